@@ -5,7 +5,7 @@ import type { Live, State } from './live.js'
 const MAX_BUFFERED_BYTES = 1_048_576
 
 /**
- * Answers a page with a stream of server-sent events: first the charts' history, then the current state once a
+ * Answers a page with a stream of server-sent events: first the charts' past points, then the current state once a
  * second. Adds the function that ends the stream to `streams`.
  */
 export function eventStream(

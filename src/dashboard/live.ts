@@ -40,7 +40,7 @@ export interface State {
 }
 
 const EVERY_MS = 1_000
-/** Ten minutes: the history that a newly opened page shows. */
+/** Ten minutes: how far back the charts of a newly opened page reach. */
 const MAX_POINTS = 600
 const MAX_INCIDENTS = 20
 /**

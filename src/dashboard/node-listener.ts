@@ -3,8 +3,8 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Readable } from 'node:stream'
 
 /**
- * The listener keeps about this many bytes of a request's body, and drops the rest. The dashboard refuses bodies far
- * below this limit, so it never takes a shortened body for a whole one.
+ * The listener keeps about this many bytes of a request's body, and drops the rest. The dashboard's own limit
+ * (`dashboard.ts`) is much lower. So a shortened body is still refused as too long, and never taken for a whole one.
  */
 const MAX_BODY_BYTES = 65_536
 

@@ -138,8 +138,8 @@ export function tokenExchange<S extends HttpSession>(
     let toldHistory: History | undefined
 
     function tokenLines(status: number): readonly Line[] {
-      // A new doubt of this request needs a new token, even if the session was uncertain before. A concurrent
-      // request may settle the old doubt without knowing of the new one.
+      // A new reason to be uncertain, such as a write of unknown position, needs a new token even if the session was
+      // uncertain before. A concurrent request may make the session certain without knowing of that write.
       const changed = session.changed || session.doubts !== doubts
       const token = changed ? session.token() : combinedToken(session, received.tokens)
       toldHistory = session.history

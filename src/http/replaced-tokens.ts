@@ -22,8 +22,8 @@ export function combinedToken(session: Session, received: readonly string[]): st
   if (received.length < 2 || session.isOfSomebody || sameHistory(session.history, EMPTY_HISTORY)) return undefined
   const issued = session.token()
   const wanted = readToken(issued)
-  // An uncertain session always issues a new token. A received token may have an equal doubt that comes from
-  // another write, and a concurrent response may settle only one of the two.
+  // An uncertain session always issues a new token. A received token may look the same, but stand for another write of
+  // unknown position. A concurrent response may find the position of only one of the two writes.
   if (wanted === undefined || wanted.history.uncertain) return issued
   // If one received token already says everything, it stays and none is issued. Otherwise each of several
   // concurrent requests would issue a new token, and the client would never get down to one.

@@ -80,8 +80,8 @@ export class TokenSet {
     if (this.#tokens.size < 2) return
     this.#dropIncluded()
     if (this.#tokens.size <= MAX_TOKENS) return
-    // No token includes another one, so the oldest must go. A mark takes their place and makes the session
-    // uncertain. The mark gets a new name each time. So the answer to a request with an earlier mark does not
+    // No token includes another one, so the oldest must go. A mark (`uncertain-<name>`) takes their place and makes the
+    // session uncertain. The mark gets a new name each time. So the answer to a request with an earlier mark does not
     // remove it.
     const marks = [...this.#tokens.values()].filter(isMark)
     const rest = [...this.#tokens.values()].filter(text => !isMark(text))

@@ -99,7 +99,7 @@ export interface Run extends Pick<VerifyReport, 'skipped' | 'seconds' | 'lag'> {
   readonly versions?: readonly VersionRecord[]
 }
 
-/** Checks the recorded history and summarizes it. */
+/** Checks the recorded reads and writes, and summarizes them. */
 export async function reportOf({ fenced, control, finals, versions = [], skipped, seconds, lag }: Run): Promise<VerifyReport> {
   const checked = await Promise.all(
     [...fenced.paths].map(async ([path, measured]) => ({ path, measured, history: await check(fenced, path, finals, versions) })),

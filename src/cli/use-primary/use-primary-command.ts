@@ -102,8 +102,8 @@ async function ask({ id: name, clientConfig }: PostgresNodeSpec, driver: Driver)
 }
 
 /**
- * Returns what the chosen server says about itself. Throws if this server does not answer or is a standby. Also
- * throws if the URLs lead to different clusters or databases: the application reads decisions only in its own
+ * Returns what the chosen server says about itself. Throws if this server does not answer or is a standby. Also throws
+ * if the URLs lead to different clusters or databases: the application reads decisions on the primary only in its own
  * database.
  */
 function checked(name: string, servers: readonly Server[]): Answer {
@@ -131,8 +131,8 @@ function refusal(why: string, cause?: unknown): ConfigurationError {
 }
 
 /**
- * The number for the decision that this command stores. It is greater than the numbers of all decisions on the
- * servers that answer. Standbys count too: they may know a decision of a primary that is gone.
+ * The number for this command's decision on which server is the primary. It is greater than the numbers of all
+ * decisions on the servers that answer. Standbys count too: they may know a decision of a primary that is gone.
  */
 function decisionAfter(servers: readonly Server[]): number {
   const known = Math.max(...servers.map(server => ('answer' in server ? (server.answer.decided ?? 0) : 0)))
@@ -147,7 +147,7 @@ async function leave({ id, clientConfig }: PostgresNodeSpec, user: string, numbe
     await onOwnConnection(driver, clientConfig, TIMEOUT_MS, systemClock, client => client.query(leaveDecision({ number })))
   } catch (error) {
     const { code, severity } = error as { code?: string; severity?: string }
-    // The connection broke before the server answered. So the decision may be stored or not.
+    // The connection broke before the server answered. So the server may or may not have stored that it is the primary.
     if (severity === undefined)
       throw new Error(`${id} has not answered (${describeError(error)}). Run this again`, { cause: error })
     const advice = code === '42501' ? `. As a superuser, run: GRANT EXECUTE ON FUNCTION lo_create(oid) TO ${quoted(user)}` : ''

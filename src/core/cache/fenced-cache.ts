@@ -50,7 +50,7 @@ export interface FencedCacheOptions {
   /** How long a value is cached at most. Milliseconds, default 60 000. */
   readonly ttlMs?: number
   /**
-   * Shortens the life of each value by a random share, at most this one, so that not all values expire at once.
+   * Shortens the time to live of each value by a random share, at most this one, so that not all values expire at once.
    * Default 0.1.
    */
   readonly jitter?: number

@@ -88,13 +88,13 @@ export class AuthorityFollower {
   /** The servers that take writes, with their incarnations. */
   readonly #writers = new Map<Node, string | undefined>()
   #isAsking = false
-  /** The servers have changed since the last question was sent. */
+  /** The servers have changed since the authority was last asked for the primary. */
   #isOutdated = false
   #isStopped = false
   #timer: Timer | undefined
-  /** The signal of the last question. */
+  /** The abort signal of the last question to the authority. */
   #signal: AbortSignal | undefined
-  /** Ends the last question, if it is still open. */
+  /** Ends the last question to the authority, if it is still open. */
   #endQuestion = () => {}
   #pauseMs = SHORTEST_PAUSE_MS
   #answeredAt = Number.NEGATIVE_INFINITY
@@ -187,7 +187,7 @@ export class AuthorityFollower {
     this.#isOutdated = false
     const signal = this.#beginQuestion()
     const answer = await settleWithin(clock, timeoutMs, async () => this.#authority.ask(signal))
-    // A later question has replaced this one.
+    // A later question to the authority has replaced this one.
     if (signal !== this.#signal) return
     if ('value' in answer) await this.#follow(answer.value)
     else this.#miss(answer.cause)
@@ -232,7 +232,7 @@ export class AuthorityFollower {
       await refresh()
       node = find()
     }
-    // Meanwhile a later question may have begun. Its answer counts.
+    // Meanwhile the authority may have been asked again. The later answer counts.
     if (this.#isStopped || question !== this.#signal) return
     if (node !== undefined) {
       this.#problem = this.#warned = undefined

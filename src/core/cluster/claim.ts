@@ -15,12 +15,18 @@ export const FIRST_EPOCH = 1
  */
 const OPERATORS = 1_000
 
-/** How many decisions operators had made, up to the one with this number. The decision with the greater count wins. */
+/**
+ * How many times operators had chosen a primary, up to the decision with this number. The decision with the greater
+ * count wins.
+ */
 export function operatorRankOf(decision: number): number {
   return Math.floor(decision / OPERATORS)
 }
 
-/** The number for an operator's next decision. It is greater than `decision`, so the new decision wins. */
+/**
+ * The number for an operator's next decision on which server is the primary. It is greater than `decision`, so the new
+ * decision wins.
+ */
 export function nextOperatorDecision(decision: number): number {
   return (operatorRankOf(decision) + 1) * OPERATORS
 }
@@ -52,7 +58,7 @@ export interface Claim {
   restartedAt: number
   /** Whether this server is a stray: somebody promoted it although the primary was still working. */
   isStray: boolean
-  /** A decision against this stray is still to be made. */
+  /** This server was promoted by mistake, and the decision that the other server stays the primary is still due. */
   isToOutbid: boolean
   /** The server has refused to store a new number for its history, so the history keeps the old one. */
   keepsEpoch: boolean
@@ -61,7 +67,7 @@ export interface Claim {
    * there is no decision, 0.
    */
   decided: number
-  /** The number of the newest decision that the server itself has stored. */
+  /** The number of the newest decision on who is the primary, as this server itself has stored it. */
   left: number
 }
 
@@ -143,7 +149,7 @@ export function isFollowed({ lineage, node }: Claim, nodes: readonly Node[]): bo
   return nodes.some(other => other !== node && other.role === 'replica' && other.lineage === lineage)
 }
 
-/** The standbys that have answered the last question. */
+/** The standbys that have answered when they were last asked for their position. */
 export function standbysOf(nodes: readonly Node[]): readonly Node[] {
   return nodes.filter(({ role, reachable }) => reachable && role === 'replica')
 }

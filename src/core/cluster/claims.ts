@@ -43,7 +43,8 @@ export class Claims {
     const { receivedAt, incarnation } = seen
     const { decided = known?.left ?? 0 } = seen
     const hasRestarted = known !== undefined && known.seen.incarnation !== incarnation
-    // If the server has lost a decision that was stored there, it has been rebuilt and promoted again meanwhile.
+    // If the server has lost its stored decision on who is the primary, the server has been rebuilt and promoted again
+    // meanwhile.
     const isRebuilt = hasRestarted && known.lineage === lineage && decided < known.left
     if (known?.lineage === lineage && !isRebuilt) {
       if (hasRestarted) known.restartedAt = receivedAt

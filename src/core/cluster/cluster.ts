@@ -62,7 +62,7 @@ export class Cluster extends NodeList {
   dispute: string | undefined
   #ancestry: Ancestry | undefined
   readonly #succession = new Succession()
-  /** Whether {@link resume} is entering the answers of all nodes. The primary is chosen after the last one. */
+  /** Whether {@link resume} is recording the answers of all nodes. The primary is chosen after the last one. */
   #isEntering = false
 
   constructor(nodes: readonly NodeConfig[], options: ClusterOptions = {}) {
@@ -79,9 +79,9 @@ export class Cluster extends NodeList {
     this.changed(node)
   }
 
-  /** Takes in a node's answer about its role and position. Ignores it if a later question has already been answered. */
+  /** Takes in a node's answer about its role and position. Ignores the answer if it is older than the last one. */
   observe(node: Node, seen: Observation): void {
-    // A node that has left may still answer an earlier question.
+    // A node that has left the cluster may still answer an earlier question for its position.
     if (seen.sentAt < node.observedAt || !this.nodes.includes(node)) return
     const { observedAt: at, applied, lineage: previous, incarnation, role } = node
     const before: KnownBefore = { at, applied, lineage: previous, incarnation, role }
@@ -123,7 +123,7 @@ export class Cluster extends NodeList {
   }
 
   /**
-   * Enters the answers of all nodes after a time in which no node was asked: at the start, or when the process was
+   * Records the answers of all nodes after a time in which no node was asked: at the start, or when the process was
    * idle. `enter` calls {@link observe} and {@link lose}. The primary is chosen after that, when all answers are known.
    */
   resume(enter: () => void): void {
@@ -147,8 +147,8 @@ export class Cluster extends NodeList {
   }
 
   /**
-   * Whether {@link resume} is still entering the answers of all nodes. Until it is done, the picture of the cluster is
-   * incomplete.
+   * Whether {@link resume} is still recording the answers of all nodes. Until then, this process knows only a part of
+   * the cluster's state.
    */
   get isIncomplete(): boolean {
     return this.#isEntering
@@ -193,7 +193,7 @@ export class Cluster extends NodeList {
     return { node: held.node, number: held.decided }
   }
 
-  /** Records whether the server has stored the decision (`isLeft`) or has refused it. */
+  /** Records whether the server has stored the decision that it is the primary (`isLeft`), or has refused to. */
   leftDecision({ node, number, epoch }: Decision, isLeft: boolean): void {
     const claim = this.#succession.claimOf(node)
     if (isLeft) {
@@ -207,8 +207,8 @@ export class Cluster extends NodeList {
   }
 
   /**
-   * Records that the primary's log had reached `offset` when the primary answered a question that was sent at `sentAt`.
-   * Such a question follows each write, for example.
+   * Records that the primary's log had reached `offset` when the primary answered a question for its position, sent at
+   * `sentAt`. Such a question follows each write, for example.
    */
   primaryAt(lineage: string, offset: bigint, sentAt: number): void {
     if (lineage === this.lineage) this.log.record(sentAt, offset)
@@ -288,7 +288,7 @@ export class Cluster extends NodeList {
       if (this.primary === node) this.primary = undefined
       return
     }
-    // Without a position in this very answer, an older one must not be entered as the primary's present position.
+    // Without a position in this very answer, an older one must not be recorded as the primary's present position.
     if (seen.epoch === undefined || seen.applied === undefined || node.lineage === undefined) return
     this.#succession.claim(node, seen.epoch, node.lineage, seen, before)
     if (node === this.#succession.held?.node) this.#succession.answered(seen.sentAt, this.nodes)

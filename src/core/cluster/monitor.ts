@@ -52,7 +52,7 @@ const PART_OF_LAG_WHEN_MISSED = 1 / 8
 const BEHIND_PAUSE_MS = 100
 /**
  * The pause between two polls of a server that cannot be reached, while there is no primary. It is longer than for
- * other servers, because each question opens a new connection.
+ * other servers, because each poll opens a new connection.
  */
 const RECONNECT_PAUSE_MS = 400
 /**
@@ -61,8 +61,8 @@ const RECONNECT_PAUSE_MS = 400
  */
 const RANDOM_SHARE = 0.5
 /**
- * How long `start` waits for a server that did not answer the previous question either. For the primary it waits the
- * full `pollTimeoutMs`.
+ * How long `start` waits for a server that did not answer the previous poll either. For the primary it waits the full
+ * `pollTimeoutMs`.
  */
 const KNOWN_SILENCE_MS = 250
 
@@ -95,9 +95,9 @@ export class Monitor {
    * Asks every node for its position, and begins to poll. To be called at the start, and after a time in which no node
    * was asked. Resolves when each node has answered or failed. Never rejects.
    *
-   * The answers of primaries are entered first, and the others in the order of configuration. The first answer that
-   * is entered decides which database system this cluster replicates. A node of another system, configured by
-   * mistake, may answer first, and must not decide that.
+   * The answers of primaries are recorded first, and the others in the order of configuration. The first answer that is
+   * recorded decides which database system this cluster replicates. A node of another system, configured by mistake,
+   * may answer first, and must not decide that.
    */
   async start(): Promise<void> {
     const asked = this.#pollers.map(async poller => ({ poller, answer: await poller.askAnew() }))
@@ -132,8 +132,8 @@ export class Monitor {
       })
       return this.#refreshing
     }
-    // The questions under way may have been sent before the event that the caller wants to hear of. So this call waits
-    // for the next ones, and shares them with all calls that come meanwhile.
+    // The polls under way may have been sent before the event that the caller wants to hear of. So this call waits for
+    // the next ones, and shares them with all calls that come meanwhile.
     this.#nextRefresh ??= this.#refreshing.then(() => {
       this.#nextRefresh = undefined
       return this.refresh()
@@ -141,7 +141,7 @@ export class Monitor {
     return this.#nextRefresh
   }
 
-  /** Like {@link refresh}, but asks only `node`. Several calls that wait for the node's next answer share one question. */
+  /** Like {@link refresh}, but asks only `node`. Several calls that wait for the node's next answer share one poll. */
   async ask(node: Node): Promise<void> {
     await this.#pollers.find(poller => poller.node === node)?.refresh()
   }
@@ -213,7 +213,7 @@ class Poller {
     return this.#poll
   }
 
-  /** Polls the node; the question is sent after this call. */
+  /** Polls the node, with a question for its position that is sent after this call. */
   async refresh(): Promise<void> {
     try {
       await this.#poll
@@ -224,8 +224,8 @@ class Poller {
   }
 
   /**
-   * Waits for the answer to an earlier question, if one is open. Then asks the node again and returns that answer.
-   * The caller must enter it into the cluster.
+   * Waits for the answer to an earlier poll, if one is open. Then asks the node again and returns that answer. The
+   * caller must report the answer to the cluster.
    */
   async askAnew(): Promise<Answer> {
     while (this.#poll !== undefined) await this.#poll.catch(() => {})
@@ -267,7 +267,7 @@ class Poller {
     else cluster.lose(this.node, { reason: describe(error), cause: error }, true)
   }
 
-  /** Plans the next question, unless the process is idle. */
+  /** Plans the next poll of the node, unless the process is idle. */
   goOn(): void {
     if (this.#stopped) return
     if (this.#context.goesOn()) this.#schedule(this.#pauseMs())

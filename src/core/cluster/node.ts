@@ -44,11 +44,11 @@ export class Node {
   readonly balanced: boolean
 
   role: Role | undefined
-  /** Whether it answered the last question. */
+  /** Whether the node answered the last question for its position. */
   reachable = false
   /** How many questions for its position the node has left unanswered since its last answer. */
   unanswered = 0
-  /** Whether it may serve: it has answered the last question, belongs to the cluster, and is no outdated primary. */
+  /** Whether the node may serve: it has answered the last poll, belongs to the cluster, and is no outdated primary. */
   usable = false
   problem: NodeProblem | undefined = { reason: 'not heard of yet' }
   incarnation: string | undefined
@@ -61,7 +61,10 @@ export class Node {
   decided = 0
   /** When the node was asked for `decided`. */
   toldAt = Number.NEGATIVE_INFINITY
-  /** When this process sent the newest question that the node has answered. On the monotonic clock of this process. */
+  /**
+   * When this process last asked the node for its position, counting only answered questions. On the monotonic clock of
+   * this process.
+   */
   observedAt = Number.NEGATIVE_INFINITY
   /** When the node was last seen to have applied more than before. This is the time when it was asked. */
   advancedAt = Number.NEGATIVE_INFINITY
@@ -109,7 +112,7 @@ export class Node {
   }
 
   /**
-   * Enters the position from the node's newest answer. `undefined`: the answer contains no position. `isSameLife`: the
+   * Records the position from the node's newest answer. `undefined`: the answer contains no position. `isSameLife`: the
    * node has not restarted since its previous answer.
    */
   notePosition(lineage: string | undefined, applied: bigint | undefined, isSameLife: boolean): void {
@@ -117,7 +120,8 @@ export class Node {
       // The next connection may reach another server, so nothing is remembered.
       this.lineage = this.applied = undefined
     } else if (lineage === undefined || applied === undefined) {
-      // Unknown means not caught up. But within one life positions only grow, so what was proven stays proven.
+      // Unknown means not caught up. But until the node restarts its position only grows, so a proven position stays
+      // proven.
       if (!isSameLife) this.lineage = this.applied = undefined
     } else if (!isSameLife || this.lineage !== lineage || this.applied === undefined || this.applied < applied) {
       this.lineage = lineage

@@ -4,8 +4,8 @@ import type { PrimaryLog } from '../position/primary-log.js'
 import type { Node } from './node.js'
 
 /**
- * Updates a replica's replication delay and replay rate from its last two answers. `before` is the earlier answer.
- * The later one is in `node` already; its question was sent at `sentAt`.
+ * Updates a replica's replication delay and replay rate from its last two answers. `before` is the earlier answer. The
+ * later one is in `node` already; the replica was asked for it at `sentAt`.
  */
 export function learnLag(
   node: Node,
@@ -18,8 +18,8 @@ export function learnLag(
   node.lagMs = log.lagMs({ at: before.at, applied: before.applied }, { at: sentAt, applied }, node.lagMs)
   const waitingSince = log.firstTimeAfter(applied)
   if (applied > before.applied) {
-    // Counted from the last advance, not from the last question. Between two quick questions there is often no advance,
-    // and a rate of 0 would mean "never". If a replica has stopped, its growing delay tells.
+    // Counted from the replica's last advance, not from the last poll. Between two quick polls there is often no
+    // advance, and a rate of 0 would mean "never". If a replica has stopped, its growing delay tells.
     const busySince = Math.max(node.advancedAt, log.firstTimeAfter(before.applied) ?? before.at)
     if (waitingSince !== undefined && waitingSince < before.at && sentAt > busySince) {
       node.noteReplayRate(Number(applied - before.applied) / (sentAt - busySince))

@@ -77,7 +77,7 @@ import {
 import { Claims } from './claims.js'
 import type { Node } from './node.js'
 
-/** A server counts as silent after this many questions in a row without an answer. */
+/** A server counts as silent after this many polls in a row without an answer. */
 export const SILENT_AFTER = 3
 
 /** A server that was promoted while the primary went on. */
@@ -122,12 +122,12 @@ export class Succession {
     this.#hasRested = true
   }
 
-  /** Enters the answer of a node that takes writes, in the history with the name `lineage` and the number `epoch`. */
+  /** Records the answer of a node that takes writes, in the history with the name `lineage` and the number `epoch`. */
   claim(node: Node, epoch: number, lineage: string, seen: Observation, before: KnownBefore): void {
     this.#claims.enter(node, epoch, lineage, seen, before)
   }
 
-  /** Enters the answer of a node that takes no writes. */
+  /** Records the answer of a node that takes no writes. */
   withdraw(node: Node): void {
     this.#claims.withdraw(node)
   }
@@ -140,9 +140,9 @@ export class Succession {
   }
 
   /**
-   * Records that the primary in use still takes writes: it has answered a question that was sent at `sentAt`. So
-   * every server that was promoted before `sentAt` is a stray (promoted by mistake), unless a standby follows it. The
-   * answer of such a standby may come a moment later. So the decision against a stray waits until all standbys have
+   * Records that the primary in use still takes writes: it has answered a question for its position, sent at `sentAt`.
+   * So every server that was promoted before `sentAt` is a stray (promoted by mistake), unless a standby follows it.
+   * The answer of such a standby may come a moment later. So the decision against a stray waits until all standbys have
    * answered.
    */
   answered(sentAt: number, nodes: readonly Node[]): void {
@@ -164,7 +164,7 @@ export class Succession {
   }
 
   /**
-   * Enters which node an authority or the operator has chosen as the primary. The operator's choice becomes a stored
+   * Records which node an authority or the operator has chosen as the primary. The operator's choice becomes a stored
    * decision, which all other processes follow. `undefined`: takes the choice back.
    */
   appoint(node: Node | undefined, isOperators: boolean): void {
@@ -197,7 +197,7 @@ export class Succession {
     // It was chosen although others take writes. They do not take over when it falls silent.
     if (previous === undefined) this.#follow(decided)
     if (this.#isOperators) {
-      // The operator's choice is done, and a decision says so. From here on the evidence counts again.
+      // The operator's choice of the primary has become a numbered decision. From now on the evidence counts again.
       this.#follow(decided)
       this.appoint(undefined, false)
     }
@@ -274,8 +274,8 @@ export class Succession {
   }
 
   /**
-   * Returns `chosen`, for which a decision or a standby speaks. Marks the servers that were promoted after it as
-   * strays (promoted by mistake), unless a newer decision speaks for them.
+   * Returns `chosen`, which is the primary by a stored decision or a standby's evidence. Marks the servers that were
+   * promoted after it as strays (promoted by mistake), unless a newer decision speaks for them.
    */
   #follow(chosen: Claim): Claim {
     for (const claim of this.#claims.all) {
@@ -305,9 +305,9 @@ export class Succession {
   }
 
   /**
-   * Gives the decision for this server a greater number than its rivals have, so that other processes choose this
-   * server, too. `known` is given when the operator has decided. Then the number must also exceed every decision that
-   * these nodes know of: a standby may know of a decision for a primary that is gone.
+   * Gives the decision that this server is the primary a greater number than its rivals have, so that other processes
+   * choose this server, too. `known` is given when the operator has decided. Then the number must also exceed every
+   * decision that these nodes know of: a standby may know of a decision for a primary that is gone.
    */
   #outbid(claim: Claim, rivals: readonly Claim[], known?: readonly Node[]): void {
     const others = [...rivals.filter(({ node }) => node !== claim.node), ...(known ?? []).filter(node => node !== claim.node)]
@@ -328,8 +328,8 @@ export class Succession {
 
   /** Whether this server takes over if the primary in use does not answer. */
   #isHeir(claim: Claim): boolean {
-    // It was never seen as a standby, and lacks a decision for the primary. So it had left the primary's history before
-    // that.
+    // The server was never seen as a standby, and lacks the stored decision that chose the primary. So it had left the
+    // primary's history before that decision.
     const hasLeft = claim.standbyUntil === undefined && claim.decided < (this.held?.decided ?? 0)
     return this.#isNewer(claim) && !hasLeft
   }
@@ -339,8 +339,8 @@ export class Succession {
     const held = this.held
     if (held === undefined || claim.node === held.node || claim.isStray) return false
     if (claim.epoch > held.epoch) return true
-    // Two promotions may give their histories the same number. The later one then gets another. The first history began
-    // without one.
+    // Two promotions may give their histories the same number. The later history then gets a new number. The first
+    // history began without a promotion.
     if (claim.epoch === FIRST_EPOCH || Math.floor(claim.epoch) !== Math.floor(held.epoch)) return false
     return !this.#claims.isFirst(claim) || isPromotedAfter(claim, held)
   }

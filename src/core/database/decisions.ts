@@ -11,11 +11,11 @@ import type { Clock } from '../support/clock.js'
 
 /** How long to wait until a server has stored the decision that it is the primary. Then it is asked again. Milliseconds. */
 const TIMEOUT_MS = 5_000
-/** The pause before a server that refused to store a decision is asked again. Milliseconds. */
+/** The pause before asking a server again that refused to store that it is the primary. Milliseconds. */
 const REFUSED_MS = 10_000
 /**
- * The shortest pause before a server that did not answer is asked again to store a decision. Milliseconds. After this
- * pause, the next change in the cluster triggers the question.
+ * The shortest pause before a server that did not answer is asked again to store that it is the primary. Milliseconds.
+ * After this pause, the next change in the cluster triggers the next attempt.
  */
 const AGAIN_MS = 50
 
@@ -24,7 +24,7 @@ export class Decisions {
   readonly #nodes: ReadonlyMap<Node, Pick<EngineNode, 'decide'>>
   readonly #clock: Clock
   readonly #warn: (message: string) => void
-  /** Nodes that have refused to store a decision. One warning is logged for each. */
+  /** Nodes that have refused to store a decision on who is the primary. One warning is logged for each. */
   readonly #refusing = new Set<Node>()
   #isBusy = false
   #notBefore = Number.NEGATIVE_INFINITY
@@ -41,7 +41,10 @@ export class Decisions {
     this.#warn = warn
   }
 
-  /** Whether a decision still has to be stored. It does not count if the server has refused to store one before. */
+  /**
+   * Whether a decision on who is the primary still has to be stored. The decision does not count if the server has
+   * refused to store one before.
+   */
   get isPending(): boolean {
     const { decision } = this.#cluster
     return decision !== undefined && !this.#refusing.has(decision.node)
@@ -65,7 +68,10 @@ export class Decisions {
     if (isStored !== undefined) this.#cluster.leftDecision(decision, isStored)
   }
 
-  /** Asks a server to store a decision. Resolves to whether it has done so. Rejects when it does not answer. */
+  /**
+   * Asks a server to store the decision that it is the primary. Resolves to whether it has done so. Rejects when it
+   * does not answer.
+   */
   async #ask({ node, ...decision }: Decision): Promise<boolean> {
     const isStored = await this.#nodes.get(node)?.decide?.(decision, TIMEOUT_MS)
     if (isStored === false && !this.#refusing.has(node)) {
@@ -74,7 +80,7 @@ export class Decisions {
         `${node.id} does not let this user create a large object, so processes that start later may not know that it is the primary. Grant EXECUTE on lo_create(oid), or configure an authority.`,
       )
     }
-    // An engine without `decide` stores no decisions.
+    // An engine without `decide` stores no decisions on who is the primary.
     return isStored ?? false
   }
 }

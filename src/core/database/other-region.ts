@@ -11,7 +11,7 @@ const FAR_TIMEOUT_MS = 2_000
 
 /** Makes the configuration for access to another region. `config`: the configuration for this process's own region. */
 export function configAbroad<C extends DatabaseConfig>(config: C, region: string): C {
-  // A question to another region takes longer than one to a server near by.
+  // Polling a server in another region takes longer than polling a server near by.
   const pollTimeoutMs = Math.max(config.pollTimeoutMs ?? 0, FAR_TIMEOUT_MS)
   return { ...config, region, name: `${config.name ?? DEFAULT_NAME} (${region})`, pollTimeoutMs }
 }

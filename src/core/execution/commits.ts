@@ -51,13 +51,13 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     if (position !== undefined) {
       const entry = position.entries[0]!
       cluster.primaryAt(entry.lineage, entry.offset, sentAt)
-      // Tidemark's own questions read the primary's position, too. Nobody in another region waits for those positions. A row
-      // for each would move the log, and so ask for the next row.
+      // Tidemark's own (`quiet`) sessions read the primary's position, too. Nobody in another region waits for those
+      // positions. Announcing each in a row of `tidemark_regions` would move the log, and so ask for the next row.
       if (session?.quiet !== true) this.#context.regions?.ownLog.wrote(entry)
       monitor.nudge()
     }
-    // No event for a statement that only read, or failed. Its position is entered all the same: it may have written
-    // after all.
+    // No event for a statement that only read, or failed. Its position is recorded all the same: the statement may have
+    // written after all.
     if (position === undefined || acknowledged) {
       publish('tidemark:write', () => ({ db: cluster.name, node: node.id, position: position?.toString() }))
     }

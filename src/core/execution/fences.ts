@@ -48,9 +48,9 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
   }
 
   /**
-   * Decides whether a write may go on after it has waited for the session's earlier writes from other regions.
+   * Decides whether a write may be sent after it has waited for the session's earlier writes from other regions.
    * `hasAll`: all of them have arrived here. If some are missing, and the option `lostWrites` is `'error'`, it throws
-   * {@link LostWriteError} or {@link NotArrivedError}. Otherwise the write goes on, and `session.lastWrite` says that
+   * {@link LostWriteError} or {@link NotArrivedError}. Otherwise the write is sent, and `session.lastWrite` says that
    * earlier writes are missing.
    */
   async tellBeforeWrite(session: Session, hasAll: boolean, signal: AbortSignal | undefined): Promise<void> {

@@ -110,7 +110,7 @@ async function askOne<L extends Lease>(
 ): Promise<Answered<L>> {
   const target = nodes.get(node)!
   const lease = target.take() ?? (await target.acquired(undefined, signal))
-  // A server that accepts the question and never answers must not keep the connection.
+  // A server that accepts the question for its position and never answers must not keep the connection.
   const cut = clock.setTimer(() => target.cut(lease), timeoutMs, { keepAlive: true })
   try {
     const seen = await target.locate(lease)

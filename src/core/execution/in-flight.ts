@@ -147,6 +147,6 @@ export class InFlight<L extends Lease> {
 /** Whether a connection must be cut because another server has taken over from the connection's server. */
 function isReplaced({ node, lease, movesOn }: Use<Lease>, primary: Node, lineage: string | undefined): boolean {
   if (node !== primary) return movesOn ? !node.reachable : lease.writes !== undefined
-  // The node's address leads to another server now, or to a later life of the same one.
+  // The node's address leads to another server now, or the same server has restarted or was promoted.
   return lease.writes !== undefined && (lease.writes !== lineage || lease.incarnation !== node.incarnation)
 }

@@ -105,8 +105,8 @@ export class Judge {
   }
 
   async #findOut(history: History): Promise<void> {
-    // Another router may have seen a promotion that this one has missed. By the old picture the session's write would
-    // look foreign, and the old primary, which lacks the write, would serve the read.
+    // Another router may have seen a promotion that this one has missed. By this router's outdated knowledge, the
+    // session's write would look foreign, and the old primary, which lacks the write, would serve the read.
     await this.findLaterPrimary({ history })
     if (!this.#isOpen(history)) return
     this.#learning ??= this.#learn().finally(() => {

@@ -35,13 +35,14 @@ export function ownResult<R>(own: OwnValue<R>, { rows }: CacheEntry): R {
 }
 
 /**
- * Runs a read whose value may be in the session cache under `own.key`. `read` sends the read. It gets the cached value
- * if that is new enough, and the ladder decides whether to use it.
+ * Runs a read whose value may be in the session cache under `own.key`. The callback `read` routes and sends the read.
+ * Its argument is the cached value, if that value is new enough. The ladder then chooses between the cached value and a
+ * server.
  *
  * Reads of the same key that run at the same time share one query. A read does not join a query that may miss something
  * that the read must see. Two kinds of reads always have a query of their own (`isAlone`):
  *
- * - A read with a deadline. Other reads must not fail by its deadline, and it must not wait longer than that.
+ * - A read with a deadline. A shared query could make other reads fail at that deadline, or make this read miss it.
  * - A quorum read. It must show every write that was acknowledged before it began, and another read's query began
  *   earlier.
  */
@@ -77,7 +78,8 @@ export async function readOwn<R>(
     const isHit = served.outcome.rung === 'sessionCache'
     tell(isHit ? 'hit' : serves ? 'bypassed' : entry === undefined ? 'miss' : 'refused')
     if (isHit) {
-      // The value may come from another session of the same author, and no replica may have it yet.
+      // Another session of the same user may have cached this value, and the replicas may still lack its write. So this
+      // session's later reads must see the value's position, too.
       if (monotonic && entry?.bound !== undefined) session.saw(entry.bound)
       return served
     }

@@ -21,8 +21,8 @@ import type { Session } from '../session/session.js'
 export type ReadForm = 'plain' | 'settling' | 'bounded' | 'checked'
 
 /**
- * The result of a read, and the server's answers to the questions that {@link ReadForm} describes. If an answer is not
- * known, it stays `undefined`. It is never guessed.
+ * The result of a read, and the server's answers to the questions for its position (see {@link ReadForm}). If an answer
+ * is not known, it stays `undefined`. It is never guessed.
  */
 export interface ReadAnswer<R> {
   readonly result: R
@@ -52,7 +52,7 @@ export interface SentRead {
   readonly form: ReadForm
   readonly fence: Fence
   readonly doubts: number
-  /** The history of the node; `undefined` when it is not known. */
+  /** The history that the node's log belongs to; `undefined` when it is not known. */
   readonly lineage: string | undefined
 }
 

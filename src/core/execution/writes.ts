@@ -112,7 +112,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     if (error !== undefined) noteError(error, node, false, this.#context)
     else if (isRead) noteRead({ session, node, fence, doubts, fallback: options.fallback }, captured, cluster)
     session?.readFrom(Position.zero, 0)
-    // Before this commit is entered, which counts as one more write of the author.
+    // Check for other writes of this user first: once recorded, this commit would count as one of them.
     const isAlone = turn === undefined || caches.isAlone(turn)
     const commit = { node, sentAt, lineage: lease.writes, acknowledged: mayWrite && error === undefined }
     const stored = capture ? this.#commits.entered(session, captured, options.scopes, commit) : undefined

@@ -9,7 +9,10 @@ export type Role = 'primary' | 'replica'
 
 /** One node's answer to the question for its role, history and position. */
 export interface Observation {
-  /** When the question was sent, on this process's monotonic clock. The answer describes the node at this moment or later. */
+  /**
+   * When the node was asked for its position, on this process's monotonic clock. The answer describes the node at this
+   * moment or later.
+   */
   readonly sentAt: number
   /** When the answer was complete, on this process's monotonic clock. */
   readonly receivedAt: number

@@ -10,7 +10,7 @@
 const CAPACITY = 512
 const MIN_SPACING_MS = 2
 
-/** How far a node had applied the primary's log when it answered the question that was sent at `at`. */
+/** How far a node had applied the primary's log when it answered a question for its position, sent at `at`. */
 export interface Applied {
   readonly at: number
   readonly applied: bigint
@@ -80,7 +80,7 @@ export class PrimaryLog {
     const waitingSince = this.firstTimeAfter(now.applied)
     const behindMs = waitingSince === undefined ? 0 : Math.max(0, now.at - waitingSince)
     if (now.applied <= before.applied) return Math.max(lagMs, behindMs)
-    // The primary had this offset at `passedAt`, but the node applied it only after the earlier question.
+    // The primary had this offset at `passedAt`, but the node still lacked it when asked at `before.at`.
     const passedAt = this.firstTimeAfter(now.applied - 1n) ?? this.lastTimeAtOrBefore(now.applied)
     return Math.max(behindMs, passedAt === undefined ? 0 : before.at - passedAt)
   }

@@ -73,7 +73,7 @@ export class OwnLog {
         this.#open.add(lineage)
         this.wrote(entry)
       },
-      // The next question for the position tries again.
+      // The next call of `announce` tries again to write the row.
       () => {},
     )
   }

@@ -70,8 +70,9 @@ interface Missing {
 }
 
 /**
- * Ends a request's wait for other regions. Call it when the request goes on. Returns whether this region has every
- * write that the session is known to have made.
+ * Ends a request's wait for writes from other regions, and records in the session which of them have arrived. Call this
+ * function when the request stops waiting and runs in this region. Returns whether this region has every write that the
+ * session is known to have made.
  */
 export type GoOn = () => boolean
 
@@ -111,8 +112,8 @@ export class Regions {
 
   /**
    * Waits for a session's writes from other regions. Call it before each request. Returns `undefined` when the request
-   * may go on at once, which is the normal case. Otherwise the promise resolves to a function, which the caller must
-   * call when the request goes on. Never rejects.
+   * need not wait, which is the normal case. Otherwise the promise resolves to a function, which the caller must call
+   * when the request runs in this region. Never rejects.
    */
   before(session: Session): Promise<GoOn> | undefined {
     const { arriving } = session
@@ -212,7 +213,7 @@ export class Regions {
         return { written, located: other.isReachable ? await other.locate(written, isUnsure) : undefined }
       }),
     )
-    // Another region's process knows no regions. So every history may be one of theirs.
+    // With no other regions configured, any history may belong to a region that is not known here.
     const isOfNobody = ({ lineage }: PositionEntry) => others.length > 0 && others.every(other => other.writes(lineage) === false)
     // A region that was removed may have sent its writes before.
     let lost = this.#arrivals.missingOf(Position.of(abroad.entries.filter(isOfNobody)))
@@ -233,7 +234,7 @@ export class Regions {
 
 const NOWHERE: Located = { position: Position.zero, lost: Position.zero }
 
-/** The positions in a session's history that belong to other regions. `system` identifies this region. */
+/** The positions of a session's writes and reads that belong to other regions. `system` identifies this region. */
 function abroadIn(history: History, system: string | undefined): Position {
   const { entries } = allWrites(history).join(history.reads)
   return entries.every(entry => !isAbroad(entry, system))

@@ -1,8 +1,8 @@
 /**
  * Fences: what a node must have applied to serve a read.
  *
- * A session's fence is computed from its history. A failover begins a new history of the log. So a position
- * from an older history must first be translated into the present one, or reported as possibly lost.
+ * A session's fence is computed from the positions of its writes and reads. A failover begins a new history of the log.
+ * So a position from an older history must first be translated into the present one, or reported as possibly lost.
  */
 import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../cluster/node.js'
@@ -24,8 +24,8 @@ import type { ScopeId } from '../token/scope.js'
  * - `possibly-lost`: a failover may have cut off the write at `position`. Only the primary may serve, and the
  *   outcome reports the loss.
  *
- * `lacksAbroad`: the session also needs data that have not arrived from another region. The read goes on
- * without them, and its outcome says so.
+ * `lacksAbroad`: the session also needs data that have not arrived from another region. The read is served without
+ * them, and its outcome says so.
  */
 export type Fence = FenceKind & { readonly lacksAbroad?: true }
 

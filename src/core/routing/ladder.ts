@@ -14,7 +14,7 @@ import type { Position } from '../position/position.js'
 import type { TidemarkError } from '../support/errors.js'
 import type { Fence } from './fence.js'
 
-/** An author's own recent value in the session cache. */
+/** A user's own recent value in the session cache. */
 export interface CacheEntry {
   readonly rows: readonly Record<string, unknown>[]
   /** The value is correct as of this position. */

@@ -21,7 +21,7 @@ export interface Preset {
 export type PresetName = 'leader-reads' | 'token-fence' | 'quorum' | 'write-through-cache' | 'fence-on-write' | 'fastest'
 
 export const PRESETS: Readonly<Record<PresetName, Preset>> = Object.freeze({
-  /** After a write, its author reads from the primary until every replica has applied the write. */
+  /** After a write, the session that wrote reads from the primary until every replica has applied the write. */
   'leader-reads': { ladder: [sticky(), fastest()] },
   /** Reads prefer to wait up to a second for a replica, to keep load off the primary. */
   'token-fence': { ladder: [replica(), wait({ budgetMs: 1_000 }), primary()] },

@@ -1,7 +1,7 @@
 /**
  * The session cache: serves a user's own recent values from memory until a replica has them.
  *
- * **One author never gets another's values.** Entries are stored by author: the user's id, or, for an anonymous
+ * **One user never gets another's values.** Entries are stored by *author*: the user's id, or, for an anonymous
  * session, an object that only this session and its forks (copies) hold.
  *
  * **Why an entry may serve a read.** Each entry has the position of the write that it shows. It serves a read
@@ -62,13 +62,18 @@ export type Author = string | object
 
 /** How much the cache may hold. */
 export interface SessionCacheLimits {
-  /** The number of authors with cached values. The least recently used author is dropped first. Default 1 000. */
+  /**
+   * The number of users (or anonymous sessions) with cached values. The least recently used one is dropped first.
+   * Default 1 000.
+   */
   readonly maxSessions?: number
-  /** The number of values per author. The least recently used value is dropped first. Default 100. */
+  /**
+   * The number of values per user (or anonymous session). The least recently used value is dropped first. Default 100.
+   */
   readonly maxEntries?: number
 }
 
-/** A load that is running, which several callers of the same author share. */
+/** A load that is running, which several callers share if they act for the same user. */
 export interface Load<R> {
   /** The value that is being loaded shows at least everything up to this position. */
   readonly needed: Position
@@ -79,7 +84,7 @@ export interface Load<R> {
 export interface KeptWrite {
   readonly author: Author
   readonly key: string
-  /** How many writes of this author had already ended when this write was sent. */
+  /** How many writes of this user (or anonymous session) had already ended when this write was sent. */
   readonly after: number
   /** The primary's known position when this write was sent. */
   readonly floor: Position
@@ -91,7 +96,7 @@ interface OwnCache {
   readonly loads: Map<string, Load<unknown>>
 }
 
-/** The session caches of one database, by author. */
+/** The session caches of one database: one for each user or anonymous session. */
 export class SessionCaches {
   readonly #byAuthor: LRUCache<Author, OwnCache>
   readonly #maxEntries: number
@@ -104,7 +109,7 @@ export class SessionCaches {
     this.#maxEntries = maxEntries
   }
 
-  /** The author's own value under `key`; `undefined` when there is none. */
+  /** The value that this user (or anonymous session) has cached under `key`; `undefined` when there is none. */
   get(author: Author, key: string): CacheEntry | undefined {
     return this.#byAuthor.get(author)?.entries.get(key)
   }
@@ -126,8 +131,8 @@ export class SessionCaches {
   }
 
   /**
-   * Whether no other write of the same author has ended since this write was sent. Only then may the cache keep
-   * the value of this write.
+   * Whether no other write of the same user (or anonymous session) has ended since this write was sent. Only then may
+   * the cache keep the value of this write.
    *
    * The server tells a write's position after the commit. So the position may include the other write as well,
    * although this write's value does not show it.
@@ -137,9 +142,9 @@ export class SessionCaches {
   }
 
   /**
-   * Call this after each write of the author. Drops the cached values whose position includes the new write,
-   * because they may not show it. `position` is `undefined` when it is not known. Then all values of the author
-   * are dropped.
+   * Call this after each write of a user (or anonymous session). Drops the cached values whose position includes the
+   * new write, because they may not show it. `position` is `undefined` when it is not known. Then all values of that
+   * user are dropped.
    */
   wrote(author: Author, position: Position | undefined): void {
     const own = this.#byAuthor.peek(author)

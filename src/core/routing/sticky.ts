@@ -1,4 +1,4 @@
-/** The rung `sticky()`: after a write, its author reads from the node that took it. */
+/** The rung `sticky()`: after a write, the session reads from the node that took the write. */
 import { number, oneOf } from '../support/kinds.js'
 import { checkOptions } from '../support/options.js'
 import { type Fence, opens } from './fence.js'

@@ -5,7 +5,7 @@ import { EMPTY_HISTORY, type History, joinHistories } from '../token/history.js'
 import { type TokenContent, TokenRejectedError } from '../token/layout.js'
 
 export interface AcceptedTokens {
-  /** The histories that the accepted tokens carry, combined into one. */
+  /** The positions of the writes and reads that the accepted tokens carry, combined. */
   readonly history: History
   readonly accepted: readonly ConsistencyToken[]
   /**
@@ -21,9 +21,9 @@ export interface AcceptedTokens {
 }
 
 /**
- * Accepts or refuses each token, and combines the positions of the accepted ones into one history. A refused token is
- * ignored, and an event reports it. While the session's user is not known, every token with a valid signature is
- * accepted, whichever user it is bound to.
+ * Accepts or refuses each token, and combines the positions of the accepted ones. A refused token is ignored, and an
+ * event reports it. While the session's user is not known, every token with a valid signature is accepted, whichever
+ * user it is bound to.
  */
 export function acceptTokens(tokens: unknown, user: string | undefined, codec: TokenCodec, db: string): AcceptedTokens {
   let history = EMPTY_HISTORY

@@ -1,6 +1,6 @@
 /**
- * Keeps a session's history: the positions that its reads must see, and whether a write's position is unknown. This
- * file knows nothing of users, tokens and token stores.
+ * Keeps a session's causal history: the positions that its reads must see, and whether a write's position is unknown.
+ * This file knows nothing of users, tokens and token stores.
  */
 
 import type { Cluster } from '../cluster/cluster.js'
@@ -59,9 +59,9 @@ export class CausalHistory {
   }
 
   /**
-   * @internal The session's history, expressed for the servers of this region. One position of this region replaces
-   * all positions in other regions. It includes the other regions' writes that have arrived here. With one region,
-   * this is the whole history, unchanged.
+   * @internal The positions of the session's writes and reads, expressed for the servers of this region. One position
+   * of this region replaces all positions in other regions. It includes the other regions' writes that have arrived
+   * here. With one region, all positions stay unchanged.
    */
   get here(): History {
     if (this.#arrived === undefined) return this.#history
@@ -108,8 +108,8 @@ export class CausalHistory {
   }
 
   /**
-   * @internal Counts the changes of the history that need a newer answer from the primary. These are writes of
-   * unknown position, positions in a log that is new to the session, and hidden positions (see {@link isHidden}).
+   * @internal Counts the changes of the session's positions that need a newer answer from the primary. These are writes
+   * of unknown position, positions in a log that is new to the session, and hidden positions (see {@link isHidden}).
    *
    * A read notes the counter when it begins, and passes it to {@link settle} when it ends. If the counter has grown
    * in between, the read's answer is too old to make the session certain again. Each time the counter grows, the
@@ -128,9 +128,9 @@ export class CausalHistory {
   }
 
   /**
-   * @internal Enters the other regions' answers into the history. Everything that the user may have written in those
-   * regions counts as written. Such possible writes are also recorded as reads, so that {@link knownWrites} can leave
-   * them out.
+   * @internal Adds the other regions' answers to the session's positions. Everything that the user may have written in
+   * those regions counts as written. Such possible writes are also recorded as reads, so that {@link knownWrites} can
+   * leave them out.
    */
   heardAbroad({ moved, movedTo, upTo, isAll }: HeardAbroad): void {
     const move = (position: Position) => (position.without(moved) === position ? position : position.without(moved).join(movedTo))
@@ -193,7 +193,7 @@ export class CausalHistory {
   /**
    * @internal Makes an uncertain session certain again. The primary has answered, and its `position` includes every
    * write that is not lost. `doubts` is the value that {@link doubts} had before the primary was asked. Two kinds of
-   * positions are removed from the history, and returned:
+   * positions are removed from the session, and returned:
    *
    * - Placeholders for "somewhere in this log": `position` now includes the write.
    * - Positions in other logs, up to `told`: the user has been told that these writes may be lost.
@@ -235,7 +235,7 @@ export class CausalHistory {
 
   /**
    * @internal Takes over the changes of `fork`, a copy of this session that has worked on its own: the positions that
-   * it has added and removed. `before` is the history that the copy began with.
+   * it has added and removed. `before` has the positions that the copy began with.
    */
   reconcile(fork: CausalHistory, before: History): void {
     const left = allWrites(fork.history)

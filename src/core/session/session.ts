@@ -41,7 +41,7 @@ export class Session extends CausalHistory {
   #author: Author
   readonly #address: SessionOptions['address']
   #brought: Pick<AcceptedTokens, 'accepted' | 'ofSomebody' | 'ofUser'>
-  /** The session's history when the session began. If the history has changed since, the client needs a new token. */
+  /** The positions that the session began with. If they have changed since, the client needs a new token. */
   #received: History
   /** Resolves when the token store has answered for this user. Reads wait for it. `undefined`: nothing to wait for. */
   #arriving: Promise<void> | undefined
@@ -50,7 +50,7 @@ export class Session extends CausalHistory {
    * as the primary has told it.
    */
   #unknown = false
-  /** The primary has told this session its position. So the history includes all writes that the user had made by then. */
+  /** The primary has told this session its position, which includes all writes that the user had made by then. */
   #settled = false
   #ended = false
   #lastOutcome: Outcome | undefined
@@ -110,7 +110,7 @@ export class Session extends CausalHistory {
     return address === undefined ? this.#author : `address ${address}`
   }
 
-  /** @internal The accepted tokens with which the session began. The session's history includes their positions. */
+  /** @internal The accepted tokens with which the session began. The session's positions include theirs. */
   get accepted(): readonly ConsistencyToken[] {
     return this.#brought.accepted
   }
@@ -126,7 +126,7 @@ export class Session extends CausalHistory {
    * record. So until this call every genuine token counts, whichever user it is bound to.
    *
    * After this call the session behaves as if it had been opened with `user`: tokens of other users do not count any
-   * more. But if the session's history has changed since it began, the session keeps all positions, also those from
+   * more. But if the session's positions have changed since it began, the session keeps all positions, also those from
    * other users' tokens. They only make reads wait longer.
    *
    * Throws {@link ConfigurationError} when `user` is not a valid id.
@@ -168,14 +168,14 @@ export class Session extends CausalHistory {
     return this.#gaveLess
   }
 
-  /** Whether the history has changed since the session began. The client needs a new token then. */
+  /** Whether the client needs a new token: what the session's reads must see has changed since the session began. */
   get changed(): boolean {
-    // In a session that began uncertain, a new doubt looks like the old one. It still needs a new token: another answer
-    // may settle the old one, which knows nothing of the new doubt.
+    // If the session began uncertain, one more write of unknown position changes nothing visible. It still needs a new
+    // token: another response, which knows nothing of this write, may replace the old token by a certain one.
     return !sameHistory(this.history, this.#received) || (this.history.uncertain && this.doubts > 0)
   }
 
-  /** The token that carries this session's history to the user's next request or device, or to another process or job. */
+  /** The token that carries this session's positions to the user's next request or device, or to a process or job. */
   token(): ConsistencyToken {
     if (this.#token?.of !== this.history) {
       this.#token = { of: this.history, text: this.#context.codec.encode(this.history, { boundTo: this.user }) }
@@ -234,8 +234,8 @@ export class Session extends CausalHistory {
   override settle(position: Position, doubts: number, told = Position.zero): Position {
     this.#settled ||= !position.isZero
     const settled = super.settle(position, doubts, told)
-    // Of the present history the store keeps everything. It has only real positions there, which may be of other
-    // devices, and later than this one.
+    // The token store keeps all positions in the history that the primary writes now. None of them is a placeholder.
+    // They may come from other devices, and be later than `position`.
     const left = Position.of(settled.entries.filter(({ lineage }) => position.offsetIn(lineage) === undefined))
     if (!settled.isZero || this.#unknown) void this.#store(position, left)
     return settled
@@ -304,7 +304,7 @@ export class Session extends CausalHistory {
     return this.#user !== undefined && !this.#brought.ofUser
   }
 
-  /** Notes whether the user may have written in other regions, at positions that the given history does not have. */
+  /** Notes whether the user may have written in other regions, at positions that the first argument lacks. */
   #noteUnsure({ uncertain, writes }: History, isOnNewDevice = false): void {
     const isUnsure = uncertain || isOnNewDevice || writes.includes(SOMEWHERE)
     this.isUnsureAbroad ||= this.#context.hasRegions === true && isUnsure
@@ -317,7 +317,7 @@ export class Session extends CausalHistory {
   }
 
   /**
-   * Completes the history of a known user, who may have written on another device. With a token store, it asks the
+   * Completes the positions of a known user, who may have written on another device. With a token store, it asks the
    * store for the user's position. Without a store, the session becomes uncertain. Exception (`isCertain`): a token of
    * this user, or an answer of the primary, proves that no write is missing.
    */

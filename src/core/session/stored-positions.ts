@@ -52,8 +52,8 @@ const MAX_UNSTORED = 10_000
 const RETRY_MS = 250
 const RETRY_BATCH = 1_000
 /**
- * How long the store may take to store a position, in milliseconds. It gets less time to look one up: a failed
- * look-up costs one question to the primary, but a position that is not stored costs one for every user.
+ * How long the store may take to store a position, in milliseconds. It gets less time to look one up: a failed look-up
+ * costs one question for the primary's position, but a position that is not stored costs one for every user.
  */
 const STORED_WITHIN_MS = 500
 const REPORTED_WITHIN_MS = 1_000

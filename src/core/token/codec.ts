@@ -17,7 +17,10 @@ import {
   TokenRejectedError,
 } from './layout.js'
 
-/** A signed text of at most 256 characters that carries a session's history. It fits in URLs and cookies unchanged. */
+/**
+ * A signed text of at most 256 characters that carries the positions of a session's writes and reads. It fits in URLs
+ * and cookies unchanged.
+ */
 export type ConsistencyToken = string
 
 export interface TokenCodecOptions {
@@ -118,8 +121,8 @@ export class TokenCodec {
   }
 
   /**
-   * The signed token for a history. If the history does not fit in a token, the token says "uncertain" instead.
-   * That sends the next read to the primary.
+   * The signed token for the positions of a session's writes and reads. If they do not fit in a token, the token says
+   * "uncertain" instead. That sends the next read to the primary.
    */
   encode(history: History, options: TokenOptions = {}): ConsistencyToken {
     const key = this.#keys[0]!
@@ -137,8 +140,8 @@ export class TokenCodec {
   }
 
   /**
-   * The history that the token carries. Throws {@link TokenRejectedError} when the token is refused, and no
-   * other error.
+   * The positions of the writes and reads that the token carries. Throws {@link TokenRejectedError} when the token is
+   * refused, and no other error.
    *
    * A token that is bound to a user is refused for another user, and also when `boundTo` is missing. A token
    * without a binding is accepted for every user.

@@ -1,7 +1,7 @@
 /**
- * A session's causal history: the positions that it has written and read, and whether a write's position is
- * unknown. Tokens carry this history. The fence of a read, which is the position that a node must have applied,
- * is computed from it.
+ * A session's causal history: the positions that it has written and read, and whether a write's position is unknown.
+ * Tokens carry this causal history. The fence of a read, which is the position that a node must have applied, is
+ * computed from it.
  */
 import { MAX_OFFSET, Position } from '../position/position.js'
 import type { Marks, ScopeId } from './scope.js'
@@ -28,8 +28,8 @@ export interface History {
   /** A position that includes everything that the session has read. `zero` unless the session asks for monotonic reads. */
   readonly reads: Position
   /**
-   * The session may have written something whose position is not known. Reasons: the answer to COMMIT was lost,
-   * the history did not fit in a token, or a known user came without a token.
+   * The session may have written something whose position is not known. Reasons: the answer to COMMIT was lost, the
+   * session's positions did not fit in a token, or a known user came without a token.
    *
    * The next read asks the primary for its position, which includes any such write. Then the session is certain
    * again.
@@ -44,7 +44,7 @@ export const EMPTY_HISTORY: History = Object.freeze({ writes: Position.zero, rea
 export const UNCERTAIN_HISTORY: History = Object.freeze({ writes: Position.zero, reads: Position.zero, uncertain: true })
 
 /**
- * Combines two histories into the smallest one that includes both.
+ * Combines two causal histories (what sessions have written and read) into the smallest one that includes both.
  *
  * Joining is commutative, associative and idempotent, so tokens may arrive in any order and repeatedly.
  * Exception: with more than `MAX_MARKS` scopes (keys, objects or tables), the order can matter. Then reads may
@@ -59,7 +59,7 @@ export function joinHistories(a: History, b: History): History {
   return { ...boundMarks(writes, joinMarks(a.marks, b.marks)), reads, uncertain }
 }
 
-/** Whether two histories say exactly the same. */
+/** Whether two causal histories (what sessions have written and read) say exactly the same. */
 export function sameHistory(a: History, b: History): boolean {
   return (
     a === b ||
@@ -122,8 +122,8 @@ export function neededBy(history: History, guarantee: Guarantee, scopes: readonl
 }
 
 /**
- * The history with `change` applied to each of its positions. Danger: reads no longer wait for writes whose
- * positions `change` removes.
+ * Applies `change` to each position of a session's writes and reads, and returns the result. Danger: reads no longer
+ * wait for writes whose positions `change` removes.
  */
 export function mapHistory(history: History, change: (position: Position) => Position): History {
   const writes = change(history.writes)
@@ -134,7 +134,7 @@ export function mapHistory(history: History, change: (position: Position) => Pos
 }
 
 /**
- * Whether any position in the session's history belongs to a lineage for which `test` returns true. A lineage
+ * Whether any position of the session's writes and reads belongs to a lineage for which `test` returns true. A lineage
  * names one log, from one failover to the next.
  */
 export function someLineage({ writes, marks, reads }: History, test: (lineage: string) => boolean): boolean {

@@ -50,7 +50,7 @@ const MAX_LINEAGES = 12
 /** How many encoded names of lineages are cached. */
 const MAX_ENCODED_NAMES = 64
 /**
- * The size of the buffer in which a token is written. It is enough for the longest history. `encodeLayout`
+ * The size of the buffer in which a token is written. It is enough for all of a session's positions. `encodeLayout`
  * checks afterwards whether the result is short enough for a token.
  */
 const SCRATCH_BYTES = 4_096
@@ -113,16 +113,16 @@ export function encodeLayout(content: TokenContent): Uint8Array {
   const lineages = lineagesOf(allWrites(history), history.reads)
   const names = lineages.map(encodeName)
   if (lineages.length <= MAX_LINEAGES && mostEpochsOfOneLog(lineages) <= MAX_EPOCHS && names.every(name => name !== undefined)) {
-    // If not all marks fit, the oldest become part of `writes`, which all reads must see. So reads wait for
-    // more, never for less.
+    // If the positions of single scopes (`marks`) do not all fit, the oldest become part of `writes`, which all reads
+    // must see. So reads wait for more, never for less.
     for (let room = history.marks?.size ?? 0; room >= 0; room--) {
       const folded = history.marks === undefined ? history : { ...history, ...boundMarks(history.writes, history.marks, room) }
       const bytes = encode(content, room === 0 ? { ...folded, marks: undefined } : folded, lineages, names)
       if (bytes.length <= MAX_TOKEN_BYTES) return bytes
     }
   }
-  // The history does not fit. The token says "uncertain", which sends the next read to the primary. Dropping a
-  // position instead would let a read miss the write.
+  // The session's positions do not fit. The token says "uncertain", which sends the next read to the primary. Dropping
+  // a position instead would let a read miss the write.
   return encode(content, { writes: Position.zero, reads: Position.zero, uncertain: true }, [], [])
 }
 

@@ -75,8 +75,9 @@ export function boundMarks(
 }
 
 /**
- * Tells roughly how new a mark is: returns its greatest offset. The result only decides which marks are dropped
- * first, so comparing offsets of different logs does no harm.
+ * Tells roughly how new a mark (the position of a session's writes to one key, object or table) is: returns its
+ * greatest offset. The result only decides which marks a full token drops first. So comparing offsets of different logs
+ * does no harm.
  */
 function age(mark: Position): bigint {
   return mark.entries.reduce((newest, { offset }) => (offset > newest ? offset : newest), 0n)

@@ -177,7 +177,7 @@ export class PostgresCanary implements Canary {
       if (possiblyLost) throw new Error('the write is possibly lost in a failover, and the answer said so')
       if (replica !== undefined && node !== replica) throw new Error(`${node} served it`)
       const misses = Number(rows[0]?.n ?? 0) < written
-      // A rung that the ladder's author chose may give less, and its answer says so.
+      // The application's ladder may allow old data. That is no violation if the outcome says `eventual`.
       const violated = misses && guarantee !== 'eventual'
       const waitedMs = clock.now() - startedAt
       if (violated) this.#warnOfViolation(name)

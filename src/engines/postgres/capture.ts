@@ -154,7 +154,7 @@ export function sendWithCapture(
     send(connection, input, values, answered)
     sendCapture(connection, captured => {
       if (!wasPipelined) connection.pipeline = false
-      // If the connection breaks, the driver fails the statement first, and then the question.
+      // If the connection breaks, the driver fails the statement first, and then the question for the position.
       callback(answer ?? { error: new Error('the statement was not answered') }, captured)
     })
   })

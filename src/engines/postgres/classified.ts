@@ -9,13 +9,13 @@ export interface Classified {
   /** The connection state that the statement may read or leave behind: settings, temporary tables, locks and the like. */
   readonly state: StateUse
   /**
-   * Whether the statement certainly writes nothing, by its text and the catalog. What its author declares does not
+   * Whether the statement certainly writes nothing, by its text and the catalog. What the application declares does not
    * count here. Default false.
    */
   readonly onlyReads?: boolean
   /**
-   * Whether the statement counts as a read for one reason alone: its author says so, by a hint or an option. On the
-   * primary, it could write.
+   * Whether the statement counts as a read for one reason alone: the application says so, by a hint or an option. On
+   * the primary, it could write.
    */
   readonly forced?: boolean
   /** The tables that the statement reads or writes. `undefined`: it may use any table. */

@@ -50,7 +50,7 @@ const NODE_OPTIONS: Kinds<NodeOptions> = {
 
 export type NodeAddress = string | pg.Pool | NodeOptions
 
-/** The database user for Tidemark's own questions: see {@link TidemarkConfig.monitor}. */
+/** The database user that asks the servers for their positions: see {@link TidemarkConfig.monitor}. */
 export interface MonitorOptions {
   /** The name of the database user. */
   readonly user: string
@@ -77,7 +77,7 @@ export interface RegionOptions {
   readonly nodes?: readonly NodeAddress[]
   /** The system that chooses the primary of this region: see {@link TidemarkConfig.authority}. Default: Tidemark chooses. */
   readonly authority?: AuthorityOption
-  /** The database user for Tidemark's own questions in this region. Default: {@link TidemarkConfig.monitor}. */
+  /** The database user that asks this region's servers for their positions. Default: {@link TidemarkConfig.monitor}. */
   readonly monitor?: MonitorOptions
 }
 
@@ -161,8 +161,8 @@ export interface PostgresNodeSpec extends NodeSpec {
   /** The driver's options for connections to this node. */
   readonly clientConfig: pg.PoolConfig
   /**
-   * The driver's options for Tidemark's own questions, with the user of the option `monitor`. `undefined`: the option
-   * is not set.
+   * The driver's options for asking a server for its position, as the user of the option `monitor`. `undefined`: the
+   * option is not set.
    */
   readonly monitorConfig: pg.PoolConfig | undefined
   /** The application's own pool, if it gave one. */

@@ -13,14 +13,14 @@ import { identifyServer, type Question } from './questions.js'
 import type { StateUse } from './statement/index.js'
 
 /**
- * Repeats the check of a connection as the database user of the option `monitor`, if the application's user may not
- * see all answers. Takes the row of answers for the application's user. Resolves to the row that the monitor's user
- * gets from the same server.
+ * Asks again which server a connection leads to, and for its position. Asks as the database user of the option
+ * `monitor`, if the application's user may not see all answers. Takes the row of answers for the application's user.
+ * Resolves to the row that the monitor's user gets from the same server.
  */
 export type MonitorCheck = (row: CheckRow) => Promise<CheckRow>
 
 export class ConnectionCheck {
-  /** The pooler in front of the server, such as PgBouncer. `undefined` until a check has found one. */
+  /** The pooler in front of the server, such as PgBouncer. `undefined` until a connection has revealed one. */
   pooler: Pooler | undefined
   readonly #tags = new WeakMap<Connection, Tag>()
   readonly #clock: Clock
@@ -56,7 +56,7 @@ export class ConnectionCheck {
     try {
       const ask = async (question: Question) => (await sendAndWait(connection, question)).rows[0] as CheckRow | undefined
       const { row: own, questions, isPooled } = await identifyServer(connection.processID, ask)
-      // Not for a standby behind a pooler: when the monitor's user asks, the pooler may lead to a later life of it.
+      // Not for a standby behind a pooler: when the monitor's user asks, the standby may have restarted unnoticed.
       const mayAskAsMonitor = !own.may_see && !(isPooled && own.recovering)
       const row = (mayAskAsMonitor && (await this.#askAsMonitor?.(own))) || own
       const identity = identityOf(row)

@@ -128,13 +128,13 @@ export class Connections {
   isCurrent({ tag }: Pick<PooledLease, 'tag'>): boolean {
     const { incarnation, role, lineage } = this.#node
     if (tag.broken || tag.pooler?.isMoved || tag.identity.incarnation !== incarnation || tag.role !== role) return false
-    // A later decision about the primary may have renumbered the history that this server writes.
+    // Since the connection was checked, Tidemark may have given this server's timeline a new number (2.001 for 2).
     return tag.writes === undefined || lineage === undefined || tag.writes === lineage
   }
 
   /**
    * Whether the connection was opened to an earlier primary: since then, the address leads to another server, or the
-   * server has restarted. The earlier primary may never answer, so Tidemark sends no question to it.
+   * server has restarted. The earlier primary may never answer, so Tidemark does not ask it for its position.
    */
   #leadsToEarlierPrimary({ identity, role, pooler }: Tag): boolean {
     return role === 'primary' && pooler === undefined && !this.#node.balanced && identity.incarnation !== this.#node.incarnation

@@ -22,8 +22,11 @@ const MAX_FRACTION = 10
 const MAX_TIMELINE = 10_000_000
 
 /**
- * SQL for two columns. `decided`: the number of the newest stored decision on which server is the primary.
- * `renumbered`: the timelines that Tidemark has renumbered, with their new numbers.
+ * SQL for two columns, which read what Tidemark has stored on a server after failovers.
+ *
+ * - `decided`: each choice of a primary is stored with a growing number. This is the greatest of these numbers.
+ * - `renumbered`: if two promotions gave their timelines the same number, Tidemark gave the later timeline a new one.
+ *   This lists the new numbers, separated by commas: `21` stands for 2.001, in place of 2.
  */
 export const DECIDED = `(SELECT pg_catalog.max(oid::bigint) OPERATOR(pg_catalog.-) ${DECISIONS} FROM pg_catalog.pg_largeobject_metadata
            WHERE ${between(DECISIONS + 1, DECISIONS + MAX_DECISION)})::int AS decided,
@@ -56,8 +59,9 @@ export function leaveDecision({ number, epoch }: Omit<Decision, 'node'>): string
 }
 
 /**
- * The new numbers of renumbered timelines. The key is the server's incarnation (its life since the last restart) and
- * the timeline's old number. A server's answer stays true for that whole life.
+ * The new numbers that Tidemark has given to timelines whose numbers were not unique. The key is the server's
+ * incarnation (its life since the last restart) and the timeline's old number. A server's answer stays true until the
+ * server restarts.
  */
 const epochs = new RecentMap<string, number>(1_000)
 

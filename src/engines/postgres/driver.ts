@@ -59,7 +59,10 @@ export type Connection = pg.PoolClient & {
   }
 }
 
-/** Type parsers for the answers to Tidemark's own questions. They do not depend on parsers that the application has set. */
+/**
+ * Type parsers for the answers to Tidemark's own queries, such as that for a server's position. They do not depend on
+ * parsers that the application has set.
+ */
 export const OWN_TYPES = {
   getTypeParser: (type: number) => (type === BOOL ? toBoolean : type === INT4 ? toInteger : String),
 } as unknown as pg.CustomTypesConfig

@@ -32,8 +32,8 @@ export const MAY_ASK = `EXISTS (SELECT FROM pg_catalog.pg_proc f JOIN pg_catalog
            AND pg_catalog.has_schema_privilege(s.oid, 'USAGE') AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE'))`
 
 /**
- * Returns the SQL that makes the function for Tidemark's questions and lets `roles` call it. It can be run again
- * without harm.
+ * Returns the SQL that makes the function which tells a server's position and timelines, and lets `roles` call it. The
+ * SQL can be run again without harm.
  */
 export function grantsFor(roles: readonly string[]): string {
   const names = roles.map(quoted).join(', ')

@@ -122,8 +122,8 @@ export function rememberingClass(Query: QueryClass): QueryClass {
     }
 
     /**
-     * Enters the remembered columns into the result, as the driver does when the server describes them. Returns false
-     * if the columns are not known yet.
+     * Puts the remembered columns into the result, as the driver does when the server describes them. Returns false if
+     * the columns are not known yet.
      */
     #recall({ columns }: Prepared): boolean {
       const { _result: result } = this

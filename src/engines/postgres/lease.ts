@@ -19,7 +19,7 @@ export interface Lease extends EngineLease {
    * the connection was checked.
    */
   readonly searchPath: SearchPath
-  /** The SQL of Tidemark's own questions to the server. It depends on the rights of the role. */
+  /** The SQL that asks the server for its identity and its position. The text depends on the rights of the role. */
   readonly questions: Questions
   /** The pooler that the connection leads through, if any. Each statement may then reach another server, see `pooler.ts`. */
   readonly pooler: Pooler | undefined

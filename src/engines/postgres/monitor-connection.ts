@@ -70,7 +70,7 @@ export class MonitorConnection {
 
   /** Has the next `probe` open a new connection. */
   renew(): void {
-    // Closing the old connection now could fail a question that is under way. That would look like a failure of the server.
+    // Closing the old connection now could fail a poll that is under way. That would look like a failure of the server.
     this.#mustRenew = true
   }
 

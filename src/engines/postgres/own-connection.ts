@@ -1,10 +1,10 @@
-/** Connections to a server for single questions of Tidemark's own. */
+/** Connections to a server for single queries that Tidemark itself needs, not the application. */
 import type pg from 'pg'
 import type { Clock } from '../../core/support/clock.js'
 import { connectClient, type Driver, destroy } from './driver.js'
 
 /**
- * Runs `work` on a new connection and closes it afterwards. So Tidemark's own questions take no connection from the
+ * Runs `work` on a new connection and closes it afterwards. So Tidemark's own queries take no connection from the
  * application.
  *
  * Rejects with the error of `work`, with a time-out after `timeoutMs`, or with the signal's reason. The connection is

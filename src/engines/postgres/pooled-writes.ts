@@ -77,7 +77,7 @@ export function askThroughPooler(lease: Lease, callback: (captured: Captured) =>
 function settle(lease: Lease, answer: Answer, said: Answer, callback: WriteCallback): void {
   const pooler = lease.pooler!
   const row = said.result?.rows[0] as PooledRow | undefined
-  // After a statement that fails, the server skips the question.
+  // After a statement that fails, the server skips the question for its position, which is in the same request.
   if (row === undefined && answer.error !== undefined) {
     askBehind(lease, answer, callback)
     return
@@ -89,7 +89,7 @@ function settle(lease: Lease, answer: Answer, said: Answer, callback: WriteCallb
   }
   if (pooler.noteAnswer(row, lease.identity)) done(true)
   else {
-    // The server is not the expected one. The check tells which history it writes.
+    // The server is not the expected one. Checking the connection again tells which history this server writes.
     lease.renew().then(
       () => done(pooler.noteAnswer(row, lease.identity)),
       () => done(false),

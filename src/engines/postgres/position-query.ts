@@ -12,8 +12,8 @@ export interface PositionRow extends Partial<Answerer> {
   readonly applied: string | null
   readonly timeline: string | null
   /**
-   * The number of the newest decision on who is the primary, as the server has stored it. `null`: none is stored.
-   * Only the check of a new connection asks for it.
+   * The number of the newest decision on who is the primary, as the server has stored it. `null`: none is stored. Only
+   * the query `Questions.check` reads it: on a new connection, and in polls while `Cluster.needsDecisions`.
    */
   readonly decided?: number | null
   readonly renumbered?: string | null
@@ -37,7 +37,8 @@ export interface CheckRow extends PositionRow {
 export interface ServerIdentity extends WalGeometry, Answerer {
   readonly system: string
   /**
-   * Names one life of the server: the system, the start of the postmaster, and the start of the checkpointer.
+   * Names one life of the server, from a start to the next restart: the system, the start of the postmaster, and the
+   * start of the checkpointer.
    *
    * The start of the postmaster is not enough. When one of its processes crashes, a standby replays from its last
    * restartpoint and opens at an *older* position, under the same postmaster. But every such restart has a new
@@ -74,8 +75,8 @@ export function isSameStart(one: ServerStart, other: ServerStart): boolean {
 const MIN_VERSION = 130_000
 
 /**
- * Reads the identity of a server from its answer to the check. Throws {@link ConfigurationError} when Tidemark cannot
- * use the server. The message says what to do.
+ * Reads the identity of a server from its answer to the first query on a connection (`Questions.check`). Throws
+ * {@link ConfigurationError} when Tidemark cannot use the server. The message says what to do.
  */
 export function identityOf(row: CheckRow): ServerIdentity {
   if (row.version < MIN_VERSION) {

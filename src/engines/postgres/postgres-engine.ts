@@ -10,8 +10,8 @@ import { PostgresNode } from './postgres-node.js'
 import { readTimelineHistory } from './timeline-history.js'
 
 /**
- * Returns the functions by which `src/core` connects to PostgreSQL servers, and reads their errors and histories. An
- * epoch in `src/core` is a timeline in PostgreSQL.
+ * Returns the functions by which `src/core` connects to PostgreSQL servers, and reads their errors and timeline
+ * histories. An epoch in `src/core` is a timeline in PostgreSQL.
  */
 export function postgresEngine(driver: Driver, clock: Clock, config: TidemarkConfig): Engine<PostgresNodeSpec, PostgresNode> {
   const connectTimeoutMs = config.connectTimeoutMs ?? DEFAULTS.connectTimeoutMs

@@ -168,8 +168,8 @@ export class PostgresNode implements EngineNode<Lease> {
   }
 
   /**
-   * Runs a question of Tidemark's own on a new connection, and returns the rows of the last statement in `text`.
-   * Rejects with the error, at the deadline, or when the signal aborts.
+   * Runs a query of Tidemark's own on a new connection, and returns the rows of the last statement in `text`. Rejects
+   * with the error, at the deadline, or when the signal aborts.
    */
   async ask<R extends pg.QueryResultRow>(text: string, timeoutMs: number, signal?: AbortSignal): Promise<R[]> {
     const question = (client: pg.Client) => client.query<R>({ text, types: OWN_TYPES })
@@ -257,8 +257,8 @@ export class PostgresNode implements EngineNode<Lease> {
   }
 
   /**
-   * Repeats the check of a connection as the monitor's user, who may see more than the application's user. `own`: the
-   * row that the application's user got.
+   * Asks again which server a connection leads to, and for its position. Asks as the monitor's user, who may see more
+   * than the application's user. `own`: the row that the application's user got.
    *
    * The server cannot have restarted between the two answers: the application's connection was open before this
    * question, and a restart would have closed it.

@@ -28,7 +28,10 @@ export interface Question {
   readonly types: typeof OWN_TYPES
 }
 
-/** The questions for one connection. They differ by the role's rights, and behind a pooler. */
+/**
+ * The queries that ask one connection's server for its identity and position. They differ by the role's rights, and
+ * behind a pooler.
+ */
 export interface Questions {
   /** Which server is this, and which position has it reached? Asked first on every new connection. */
   readonly check: Question
@@ -127,18 +130,19 @@ FROM ${POSITION}`),
 }
 
 /**
- * All sets of questions. They differ by whether the connection leads through a pooler. They also differ by how the
- * role may see the facts that not every role may see: by its own rights, or by the function of `tidemark grants`.
+ * All sets of queries for a server's identity and position. They differ by whether the connection leads through a
+ * pooler. They also differ by how the role may see the facts that not every role may see: by its own rights, or by the
+ * function of `tidemark grants`.
  */
 const QUESTIONS = {
   direct: { byRole: questionsOf(BY_ROLE, false), byFunction: questionsOf(BY_FUNCTION, false) },
   pooled: { byRole: questionsOf(BY_ROLE, true), byFunction: questionsOf(BY_FUNCTION, true) },
 }
 
-/** The first question on every new connection: every role may ask it. */
+/** The first question on every new connection: which server is this, and at which position? Every role may ask it. */
 export const CHECK_QUERY = QUESTIONS.direct.byRole.check
 
-/** The answer to the check of a new connection. */
+/** Which server answers on a new connection, and how to ask that server for its position. */
 export interface IdentifiedServer {
   readonly row: CheckRow
   readonly questions: Questions
@@ -147,9 +151,9 @@ export interface IdentifiedServer {
 }
 
 /**
- * Finds out which server answers on a new connection, and which questions the role may ask there. `ask` resolves to
- * the answer's row. `processID` is the process id that the protocol gave when the connection was opened. Rejects when
- * `ask` rejects.
+ * Finds out which server answers on a new connection, and by which queries the role may ask for its position. `ask`
+ * resolves to the answer's row. `processID` is the process id that the protocol gave when the connection was opened.
+ * Rejects when `ask` rejects.
  */
 export async function identifyServer(
   processID: number | null | undefined,

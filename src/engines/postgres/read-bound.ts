@@ -26,7 +26,7 @@ import { parseLsn } from './lsn.js'
 import { type CheckRow, identityOf, observationOf, type PositionRow, type ServerIdentity } from './position-query.js'
 
 /**
- * The upper bound of the data that a read has shown, from the server's answer to the question behind the read.
+ * The upper bound of the data that a read has shown, from the position that the server told right after the read.
  * `undefined` when the server did not say which history it is in. Then only the primary is certain not to show older
  * data to the next read.
  */
@@ -38,8 +38,8 @@ export function upperBoundOf(row: PositionRow, identity: ServerIdentity): Positi
 }
 
 /**
- * Reads the upper bound of the data that a read has shown from the answer to a question behind the read. `undefined`
- * when the answer does not give one.
+ * Reads the upper bound of the data that a read has shown from the position that the server told right after the read.
+ * `undefined` when the answer does not give one.
  */
 export function boundIn(answer: Answer | undefined, identity: ServerIdentity): Position | undefined {
   const row = answer?.result?.rows[0] as CheckRow | PositionRow | undefined

@@ -1,6 +1,6 @@
 /**
- * Sends one read to a server. The fence or the session may need more than the rows, such as the server's position.
- * Then a question for it travels with the read.
+ * Sends one read to a server. The fence or the session may need more than the rows, such as the server's position. Then
+ * a question for that position travels with the read.
  */
 import type pg from 'pg'
 import type { ReadAnswer, ReadForm } from '../../core/execution/read-form.js'
@@ -95,7 +95,7 @@ function sendPooled(form: ReadForm, sending: SendingRead): Promise<Answers> {
     const take = ([read, said]: readonly Answer[], question: Question) => {
       const row = said!.result?.rows[0] as PooledRow | undefined
       if (question === questions.whichServer && row?.incarnation === null) return ask(questions.position)
-      // After a read that fails, the server skips the question.
+      // After a read that fails, the server skips the rest of the request, and so does not say which server it is.
       const error = read!.error ?? (pooler!.noteAnswer(row, identity) ? undefined : new ServerReplacedError())
       finish(sending, error, failure => {
         const position = form === 'plain' ? undefined : boundIn(said, identity)
@@ -130,7 +130,7 @@ function sendChecked(sending: SendingRead): Promise<Answers> {
 /** Makes all statements of the same request read-only: one request is one transaction. */
 const READ_ONLY = "SELECT pg_catalog.set_config('transaction_read_only', 'on', true)"
 
-/** The functions that send a read together with a question, by the form of the read. */
+/** The functions that send a read and also ask the server for its position. {@link ReadForm} explains the keys. */
 const SENDERS = { settling: sendSettling, bounded: sendBounded, checked: sendChecked }
 
 /** Reads the position of the server from its answer. `undefined` if the answer cannot be parsed. */

@@ -28,7 +28,7 @@ export interface Ancestor {
   readonly exact: boolean
 }
 
-/** How a history was read. All but `wal-directory` give the complete history, with exact switch points. */
+/** How a timeline's history was read. All but `wal-directory` give the complete history, with exact switch points. */
 export type HistorySource = 'replication-protocol' | 'history-file' | 'wal-directory'
 
 export interface TimelineHistory {

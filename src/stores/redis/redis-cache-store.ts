@@ -16,7 +16,7 @@ const GET = script(`return redis.call('GET', KEYS[1])`)
  * The Lua script that sets a value only if the stored value is the expected one. Returns 1 when the new value
  * was set, otherwise 0.
  *
- * KEYS: the key. ARGV: whether a value is expected (1 or 0), the expected value, the new value, its life in
+ * KEYS: the key. ARGV: whether a value is expected (1 or 0), the expected value, the new value, its time to live in
  * milliseconds. In Lua, `GET` of a missing key returns `false`.
  */
 const COMPARE_AND_SET = script(`
@@ -27,8 +27,8 @@ return 1
 `)
 
 /**
- * A cache store in Redis or Redis Cluster, shared by all processes that use it. Its size is limited by the life
- * of the values and by Redis' own setting `maxmemory`.
+ * A cache store in Redis or Redis Cluster, shared by all processes that use it. Its size is limited by the values' time
+ * to live and by Redis' own setting `maxmemory`.
  *
  * Throws `ConfigurationError` when an option cannot work. Methods reject with the client's error, or after
  * `timeoutMs`.

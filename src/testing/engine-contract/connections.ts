@@ -14,7 +14,8 @@ export const connections: readonly ContractCase[] = [
         assert.equal(target.node.incarnation, undefined)
         assert.equal(target.take(), undefined)
         const lease = await stage.acquire(target)
-        // The engine must report the check's result to the cluster before it hands out the connection.
+        // The engine asks a new connection's server for its role, incarnation and position. The engine must report the
+        // answer to the cluster before it hands out the connection.
         assert.equal(target.node.incarnation, lease.incarnation)
         assert.equal(lease.writes !== undefined, name === stage.cluster.primary)
         assert.equal(target.node.role, name === stage.cluster.primary ? 'primary' : 'replica')

@@ -59,7 +59,8 @@ export const lives: readonly ContractCase[] = [
           await client.write(author, key, 'new')
           await stage.until(known, 'the replica is known to have the write')
         })
-        // A question that was under way may have told the router. Then this proves nothing, and is done again.
+        // A poll that was under way may have told the router of the rebuild. Then this attempt proves nothing, and is
+        // repeated.
         return database.cluster.node(name).usable
       }
       await stage.until(rebuilt, 'the replica is rebuilt, and the router does not know')

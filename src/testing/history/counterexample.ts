@@ -1,7 +1,9 @@
 import type { Finding } from './findings.js'
 import type { HistoryRecord } from './record.js'
 
-/** Checks these records alone, without the rest of the history. Returns whether they still show the violation. */
+/**
+ * Checks these records alone, without the rest of the recorded history. Returns whether they still show the violation.
+ */
 export type Shows = (records: readonly HistoryRecord[]) => boolean
 
 /** The search for a counterexample first tries this many records of the violation's `context`. It rarely needs more. */

@@ -1,4 +1,4 @@
-/** The history cannot be checked: a malformed line, a duplicate id or value, or a cycle of versions. */
+/** The recorded history cannot be checked: a malformed line, a duplicate id or value, or a cycle of versions. */
 export class HistoryError extends Error {
   readonly code = 'TIDEMARK_HISTORY'
   /** The number of the record, or of the line in a file, from 1. Absent if the error is not about a single record. */

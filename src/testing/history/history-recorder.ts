@@ -14,7 +14,9 @@ export type Pending = Pick<OperationRecord, 'id' | 'start'>
 export interface HistoryRecorderOptions {
   /** Called with each record. Default: the recorder keeps all records in `records`. */
   readonly onRecord?: (record: HistoryRecord) => void
-  /** A monotonic clock in milliseconds. The whole history must use the same clock. Default `performance.now`. */
+  /**
+   * A monotonic clock in milliseconds. The whole recorded history must use the same clock. Default `performance.now`.
+   */
   readonly now?: () => number
 }
 

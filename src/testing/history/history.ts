@@ -13,7 +13,7 @@ export class History {
   readonly keys = new Map<string, KeyVersions>()
   readonly sessions = new Map<string, SessionLog>()
   readonly counts = new OperationCounts()
-  /** The operation that began or ended last in the history. `latestTime` is when it did. */
+  /** The operation that began or ended last in the recorded history. `latestTime` is when it did. */
   latest: OperationRecord | undefined
   latestTime = Number.NEGATIVE_INFINITY
   readonly #ids = new Set<number>()

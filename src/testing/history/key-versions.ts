@@ -10,7 +10,7 @@ import { quote } from './words.js'
 export class KeyVersions {
   readonly key: string
   readonly root: Version
-  /** The key's final version. `undefined` if the history has no final record. */
+  /** The key's final version. `undefined` if the recorded history has no final record. */
   final: Version | undefined
   finalRecord: FinalRecord | undefined
   readonly #byValue = new Map<string, Version>()
@@ -163,8 +163,8 @@ function inherit(version: Version): void {
 }
 
 /**
- * Sets `outgrown` of siblings (versions that replaced the same version). That is the time when the history first
- * shows a version from another branch of the tree. `elsewhere` is that time for all branches that do not begin at
+ * Sets `outgrown` of siblings (versions that replaced the same version). That is the time when the recorded history
+ * first shows a version from another branch of the tree. `elsewhere` is that time for all branches that do not begin at
  * these siblings. Returns the earliest time of all branches.
  */
 function tellOthersSigns(first: Version | undefined, elsewhere: number): number {

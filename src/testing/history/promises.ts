@@ -30,7 +30,7 @@ function judgeDowngrade({ asked, achieved, record }: Operation, findings: Findin
 function judgeDeadline({ record }: Operation, deadlineMs: number, { latest, latestTime }: History, findings: Findings): void {
   const rule = 'deadlines-kept'
   const { id, start, end, session } = record
-  // Without an answer, the deadline is missed only if the history goes on beyond it.
+  // Without an answer, the deadline is missed only if the recorded history goes on beyond it.
   if ((end ?? latestTime) - start > deadlineMs) {
     const took = end === undefined ? 'was not answered' : `took ${time(end - start)} ms`
     findings.violated(rule, () => ({

@@ -9,10 +9,10 @@ import { printable } from './words.js'
 export const MAX_LINE_LENGTH = 1_048_576
 
 /**
- * Reads a history with one JSON object on each line, from a file or a stream. Holds only one line in memory.
+ * Reads a recorded history with one JSON object on each line, from a file or a stream. Holds only one line in memory.
  *
- * Throws {@link HistoryError} if the source cannot be read or a line is not a valid record. The error names the file (or
- * `stream`), the line, and what was expected. Always closes the stream.
+ * Throws {@link HistoryError} if the source cannot be read or a line is not a valid record. The error names the file
+ * (or `stream`), the line, and what was expected. Always closes the stream.
  */
 export async function* readHistory(source: string | Readable): AsyncGenerator<HistoryRecord, void, undefined> {
   const name = typeof source === 'string' ? source : 'stream'

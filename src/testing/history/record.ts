@@ -21,11 +21,11 @@ export type WrittenValue = readonly [key: string, value: string, prev?: string |
 /** One request of a client: a read, a write, or a transaction. The writes of a transaction take effect together. */
 export interface OperationRecord {
   readonly type: 'op'
-  /** Unique in the history. */
+  /** Unique in the recorded history. */
   readonly id: number
   /** The session that the operation belongs to. It may be one user on all devices, or one device. */
   readonly session: string
-  /** Milliseconds. The whole history uses one clock. */
+  /** Milliseconds. The whole recorded history uses one clock. */
   readonly start: number
   /** Absent if no answer came. */
   readonly end?: number

@@ -17,7 +17,7 @@ export interface Violation {
   readonly counterexample: readonly HistoryRecord[]
 }
 
-/** `not-decidable`: no violation was found, but the history leaves some cases open. */
+/** `not-decidable`: no violation was found, but the recorded history leaves some cases open. */
 export type Verdict = 'holds' | 'violated' | 'not-decidable'
 
 export interface RuleReport {

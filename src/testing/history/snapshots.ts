@@ -17,7 +17,7 @@ const MAX_ASKED = 32
  * - `monotonic-writes`: a snapshot with a write also has the earlier writes of the same session.
  * - `writes-follow-reads`: a snapshot with a write also has everything that the writer had read before.
  *
- * A key is checked only if the history has a write that led to another key's value in the snapshot.
+ * A key is checked only if the recorded history has a write that led to another key's value in the snapshot.
  */
 export function judgeSnapshot(read: Operation, findings: Findings): void {
   if (read.reads.length < 2) return
@@ -68,7 +68,7 @@ interface Effects {
  * moment can have known it.
  *
  * If the database gives real snapshots, there are few such versions, and the check takes linear time. Otherwise, each
- * pair of keys could need a walk over the whole history of a key. So the number of steps has a limit.
+ * pair of keys could need a walk over the whole recorded history of a key. So the number of steps has a limit.
  */
 function mayShowMore({ read, shown, versions }: Shown): Effects {
   const asked: Version[] = []

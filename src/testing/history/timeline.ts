@@ -3,7 +3,7 @@ import { includes, type Version } from './version.js'
 
 /**
  * How many earlier versions one check looks at, at most. If that is not enough, the result is `undecided`. Many steps
- * are needed only if the history does not say which versions were replaced.
+ * are needed only if the recorded history does not say which versions were replaced.
  */
 const MAX_STEPS = 64
 
@@ -24,13 +24,14 @@ export interface Entry {
 
 /**
  * Decides whether `operation` may lack a version that its session wrote or read before, because a failover lost that
- * version. A read may lack it only if the session was told of the loss. `maybe`: the history does not decide that.
+ * version. A read may lack it only if the session was told of the loss. `maybe`: the recorded history does not decide
+ * that.
  */
 export type Excuse = (did: Entry, operation: Operation) => 'yes' | 'maybe' | 'no'
 
 /**
  * The result of `Timeline.missing`. An entry: the operation wrongly lacks this earlier version. `nothing`: it lacks
- * none. `undecided`: the history does not decide that. `vacuous`: there was no earlier entry to check.
+ * none. `undecided`: the recorded history does not decide that. `vacuous`: there was no earlier entry to check.
  */
 export type Missing = Entry | 'nothing' | 'undecided' | 'vacuous'
 

@@ -4,7 +4,7 @@ import type { HistoryRecord, VersionRecord } from './record.js'
 
 /**
  * What became of a version. `kept`: it is the key's final value, or that value replaced it, directly or indirectly.
- * `lost`: neither. `unknown`: the history does not decide that.
+ * `lost`: neither. `unknown`: the recorded history does not decide that.
  */
 export type Fate = 'kept' | 'lost' | 'unknown'
 
@@ -18,7 +18,9 @@ export class Version {
   writer: Operation | undefined
   declaration: VersionRecord | undefined
   fate: Fate = 'unknown'
-  /** The oldest known version that led to this one. It is the root if the history tells every replaced version. */
+  /**
+   * The oldest known version that led to this one. It is the root if the recorded history tells every replaced version.
+   */
   top: Version = this
   firstChild: Version | undefined
   nextSibling: Version | undefined
@@ -35,8 +37,8 @@ export class Version {
    */
   firstSign = Number.POSITIVE_INFINITY
   /**
-   * The time when the history first shows another version of the key that this one did not certainly replace, directly or
-   * indirectly.
+   * The time when the recorded history first shows another version of the key that this one did not certainly replace,
+   * directly or indirectly.
    */
   outgrown = Number.POSITIVE_INFINITY
 
@@ -61,12 +63,12 @@ export class Version {
 }
 
 /**
- * Whether `shown` includes `written`. Both are versions of one key. `shown` includes itself and its ancestors (the versions
- * that it replaced, directly or indirectly).
+ * Whether `shown` includes `written`. Both are versions of one key. `shown` includes itself and its ancestors (the
+ * versions that it replaced, directly or indirectly).
  *
- * `undefined` if the history does not decide that. This happens only if some ancestors of `shown` are not known, because
- * `written` could be one of them. It is certainly none of them if it descends from the oldest known ancestor (`top`). The
- * same holds if its write began after the write of `top` had ended.
+ * `undefined` if the recorded history does not decide that. This happens only if some ancestors of `shown` are not
+ * known, because `written` could be one of them. It is certainly none of them if it descends from the oldest known
+ * ancestor (`top`). The same holds if its write began after the write of `top` had ended.
  */
 export function includes(shown: Version, written: Version): boolean | undefined {
   if (written.value === null || written.isAncestorOrSelf(shown)) return true

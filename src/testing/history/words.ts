@@ -1,6 +1,6 @@
 import type { OperationRecord } from './record.js'
 
-/** Makes text from a history safe for a terminal: control characters become `\u{…}`. */
+/** Makes text from a recorded history safe for a terminal: control characters become `\u{…}`. */
 export function printable(text: string): string {
   return text.replaceAll(/\p{C}/gu, char => `\\u{${char.codePointAt(0)!.toString(16)}}`)
 }

@@ -8,7 +8,7 @@ export function formatRecord(record: HistoryRecord): string {
   return `${JSON.stringify(record)}\n`
 }
 
-/** Writes a history to a file or a stream, for `readHistory`. Replaces an existing file. Ends the stream. */
+/** Writes a recorded history to a file or a stream, for `readHistory`. Replaces an existing file. Ends the stream. */
 export async function writeHistory(
   target: string | Writable,
   records: Iterable<HistoryRecord> | AsyncIterable<HistoryRecord>,

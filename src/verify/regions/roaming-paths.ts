@@ -11,7 +11,7 @@ import type { RawNodes } from '../raw-nodes.js'
 import type { Applications } from './applications.js'
 import { VERSIONS_SQL } from './versions.js'
 
-/** The path whose users stay in one region. Every second user only reads what an author in another region writes. */
+/** The path whose users stay in one region. Every second user only reads what a user in another region writes. */
 export const FOLLOWERS = 'followers'
 
 /** A ladder that waits longer than any replica lags in a run. So replicas serve these reads. */

@@ -43,7 +43,10 @@ export interface RegionsRun extends VerifyOptions {
   readonly disturb: (until: AbortSignal) => Promise<void>
 }
 
-/** Runs users on all paths, and checks their history. Afterwards, waits until all regions have the same rows. */
+/**
+ * Runs users on all paths, and checks their recorded reads and writes. Afterwards, waits until all regions have the
+ * same rows.
+ */
 export async function runRegions(applications: Applications, options: RegionsRun): Promise<VerifyReport> {
   const { durationMs, onProgress, onWarning } = options
   const raw = new RawNodes(applications.nodes, await loadDriver(), 'tidemark verify')

@@ -280,8 +280,8 @@ export class Checkout {
     const { statements } = this.#options
     const { nodes } = statements.executor.context
     const { result } = await statements.executor.route(scope, begun?.options ?? {}, async (lease, node, fence) => {
-      // With several servers behind one address, a check would have to run inside the transaction. That is too late:
-      // the snapshot has been taken by then.
+      // With several servers behind one address, the server's position would have to be checked inside the transaction.
+      // That is too late: the snapshot has been taken by then.
       if (node.balanced && (fence.kind === 'at' || sessionOf(scope)?.guarantee === 'monotonic-reads')) {
         lease.release()
         throw new Reroute('not-caught-up')
@@ -330,8 +330,8 @@ function sessionOf(scope: Scope): Session | undefined {
 }
 
 /**
- * Whether a read returns the same rows on every connection, and leaves nothing behind. Also true if the statement's
- * author says so, by the comment `tidemark: replica` or an option.
+ * Whether a read returns the same rows on every connection, and leaves nothing behind. Also true if the application
+ * says so, by the comment `tidemark: replica` or an option.
  */
 function runsAnywhere({ statement, standby, state }: Classified): boolean {
   return statement.kind === 'read' && (state === 'none' || standby)

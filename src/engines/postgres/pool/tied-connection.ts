@@ -52,7 +52,10 @@ interface HeldCommit {
   readonly policy: WritePolicy | undefined
 }
 
-/** The result of a statement. `held`: its commit, if there was one. The write policy may hold back the result. */
+/**
+ * The result of a statement. `held` is set if the statement has committed. The application then gets `result` only
+ * after the wait for the nodes that must apply this commit, if a write policy asks for that.
+ */
 export interface StatementResult {
   readonly result: pg.QueryResult
   readonly held?: HeldCommit | undefined

@@ -115,7 +115,7 @@ export class TransactionRecord {
    */
   takeStaged(): (position: Position | undefined) => void {
     const { context } = this.#statements.executor
-    // Checked now: entering the commit counts as a write of the author, too.
+    // Check for other writes of this user first: once recorded, this commit would count as one of them.
     const staged = this.#staged.map(({ write, rows }) => ({ write, rows: context.caches.isAlone(write) ? rows : undefined }))
     this.#staged = []
     return position => {
