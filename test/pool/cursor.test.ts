@@ -5,6 +5,7 @@ import Cursor from 'pg-cursor'
 import QueryStream from 'pg-query-stream'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { NeedsPrimaryError, type Tidemark } from '../../src/engines/postgres/index.js'
+import { openDatabase } from '../support/database.js'
 import { knowsTable, type Setup, setUp, withClient } from './setup.js'
 
 // Cursors and streams keep a portal open on one connection across round trips. They run on a fenced replica when they
@@ -253,4 +254,14 @@ describe('a query stream', () => {
     await expect(stream.toArray()).rejects.toThrow('after calling end')
     await expect(refused).rejects.toThrow('after calling end')
   })
+})
+
+test.each(['select 1', 'select 1 / 0'])("a cursor's time-out ends with the cursor, and spares the next user: %s", async text => {
+  await using single = await openDatabase(setup.cluster, { pool: { max: 1 } })
+  await withClient(single.pool, async client => {
+    const cursor = client.query(Object.assign(new Cursor(text), { query_timeout: 1_000 }))
+    await cursor.read(2).catch(() => {})
+  })
+  const { rows } = await single.session().query('select 1 as n from pg_sleep(1.2)', [], { on: 'primary' })
+  expect(rows).toEqual([{ n: 1 }])
 })

@@ -56,12 +56,31 @@ export async function sendSubmittable(connection: Connection, submittable: Submi
   // On a connection that pipelines, the driver refuses cursors.
   if (wasPipelined) connection.pipeline = false
   try {
-    ;(connection.query as (submittable: Submittable) => void).call(connection, submittable)
-    return await ending
+    const stopTimeout = handToDriver(connection, submittable)
+    return await ending.finally(stopTimeout)
   } finally {
     if (wasPipelined) connection.pipeline = true
   }
 }
+
+/**
+ * Gives the submittable to the driver. Returns a function that stops the driver's timer for `query_timeout`.
+ *
+ * The driver wraps the submittable's `callback`, and stops the timer only when that is called. A cursor never calls it.
+ * The timer would fire long after the cursor's end, and close the connection under its next user. So the returned
+ * function calls the driver's wrapper. The application's own callback does not get that call.
+ */
+function handToDriver(connection: Connection, submittable: Submittable): () => void {
+  const own = submittable.callback
+  if (typeof own === 'function') {
+    submittable.callback = (...args: unknown[]) => args[0] === STOP_TIMEOUT || own.apply(submittable, args)
+  }
+  ;(connection.query as (submittable: Submittable) => void).call(connection, submittable)
+  const { callback } = submittable
+  return () => typeof callback === 'function' && callback(STOP_TIMEOUT)
+}
+
+const STOP_TIMEOUT = Symbol('stop the time-out')
 
 /**
  * Calls back when the connection's transaction state after an error is known. The driver reports the error a moment
