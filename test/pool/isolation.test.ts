@@ -34,6 +34,8 @@ beforeAll(async () => {
     create function passes_on(t text) returns text language plpgsql stable as $$ begin return mislabelled(t); end $$;
     create function spells(t text) returns text language plpgsql stable as $$
       declare r text; begin execute 'select set_' || 'config(''app.tenant'', $1, false)' into r using t; return r; end $$;
+    create function "set-tenant"(t text) returns text language sql stable as $$ select mislabelled(t) $$;
+    create function commented(t text) returns text language sql stable as $$ /* why */ select "set-tenant"(t) /* how */ $$;
     create procedure become(t text) language plpgsql as $$ begin perform set_config('app.tenant', t, false); end $$;
     create function take_job(id int) returns boolean language sql as $$ select pg_try_advisory_lock(id) $$`,
   )
@@ -74,6 +76,7 @@ describe.each(pools)('%s', (name, pool) => {
       ['a function that is labelled STABLE', (tenant: string) => `select mislabelled('${tenant}')`],
       ['one that calls such a function', (tenant: string) => `select passes_on('${tenant}')`],
       ['one that puts its statement together', (tenant: string) => `select spells('${tenant}')`],
+      ['one with comments and quoted names', (tenant: string) => `select commented('${tenant}')`],
       ['set_config', (tenant: string) => `select set_config('app.tenant', '${tenant}', false)`],
       ['DO', (tenant: string) => `do $$ begin perform set_tenant('${tenant}'); end $$`],
       ['CALL', (tenant: string) => `call become('${tenant}')`],

@@ -69,8 +69,8 @@ const isCustom = (type: string) =>
  * Tidemark decides which statements may run on a replica. Any role can run this query, also on a standby.
  *
  * **Cost.** 5,000 rows in 80 ms for an empty database. 22,000 rows in 450 ms for one with 3,000 tables and 1,000
- * views. Half of the time goes into the facts for `tableScopes`. Keep the planner's estimate of the cost low.
- * Otherwise the server compiles the query just in time, which takes seconds.
+ * views. Half of the time goes into the facts for `tableScopes`. The query turns just-in-time compilation off,
+ * which would take seconds.
  *
  * **Locks.** The query converts views, policies and expressions to SQL. That takes an ACCESS SHARE lock on the
  * relations in them. Run it with a `statement_timeout`, and keep the result of the previous run when it fails.
@@ -84,6 +84,7 @@ const isCustom = (type: string) =>
  */
 const queryWith = (scopes: string) => `
 set local search_path = pg_catalog;
+set local jit = off;
 with recursive${functionFacts},
 -- Functions that are labelled VOLATILE, or whose bodies show an effect.
 volatile_part(oid) as (

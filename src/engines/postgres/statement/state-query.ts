@@ -5,14 +5,14 @@
  * `set_tenant()` calls `set_config()` and is wrongly labelled STABLE. Then its caller would set the tenant on one
  * connection and read on another. And triggers, defaults and policies run functions that no statement names.
  *
- * So the query looks for certain words in the bodies of functions. A function that calls one of these functions
- * counts, too, and so on. A word that is found by accident does little harm: a read goes to the primary, or a
- * connection is reset after a write.
+ * So the query looks for certain words in all code that the database stores: functions, views, policies and more.
+ * Code that names such an object counts, too, and so on. A word that is found by accident does little harm: a read
+ * goes to the primary, or a connection is reset after a write.
  */
 import { STATEFUL } from './builtins.js'
 
-/** A regular expression as an SQL literal. It has the same meaning whatever `standard_conforming_strings` is. */
-const regex = (pattern: string) => `E'${pattern.replaceAll('\\', '\\\\')}'`
+/** A text as an SQL literal. It has the same meaning whatever `standard_conforming_strings` is. */
+const literal = (text: string) => `E'${text.replace(/[\\']/g, '$&$&')}'`
 
 /** Built-in functions that leave state on the connection. */
 const LEAVING = ['set_config', String.raw`dblink\w*`, ...STATEFUL].join('|')
@@ -30,7 +30,37 @@ const SETTING = String.raw`(^|;|\m(begin|then|else|loop)\M)\s*set\M`
 /** The beginning of an identifier that is written with character codes. */
 const ESCAPED = 'u&"'
 
-const COMMENT = regex(String.raw`--[^\n]*|/\*.*?\*/`)
+/**
+ * Matches a comment, or captures a quoted text, in which `--` begins no comment. PostgreSQL takes the longest match of
+ * alternatives, even with `.*?`. So the pattern of a block comment must be unable to reach beyond the comment's end.
+ */
+const QUOTED_OR_COMMENT = literal(String.raw`('[^']*'|(?:"[^"]*")+)|--[^\n]*|/\*(?:[^*]|\*+[^*/])*\*+/`)
+
+/** The characters between the words of SQL code, except `(`. The most frequent ones come first, which is quicker. */
+const SEPARATORS = ` \n,.)';=:"\t\r\f\v*+-/<>|!#%&?@[]^{}~\`\\`
+
+/** An SQL expression: `text` with a space in place of each separator. */
+const spaced = (text: string) => `pg_catalog.translate(${text}, ${literal(SEPARATORS)}, '${' '.repeat(SEPARATORS.length)}')`
+
+/**
+ * A query for the application's objects that run code when a statement names them, except functions. The third column
+ * is that code as SQL. Operators in C are left out. So are those with a built-in name: a single `=` would make nearly
+ * all functions count.
+ */
+const OTHER_CODE = `
+    select oid, relname, pg_catalog.pg_get_viewdef(oid) from pg_catalog.pg_class where relkind = 'v' and oid >= 16384
+    union all select c.oid, c.relname, pg_catalog.pg_get_expr(p.polqual, c.oid)
+      from pg_catalog.pg_policy p join pg_catalog.pg_class c on c.oid = p.polrelid
+      where c.relrowsecurity and p.polcmd in ('r', '*')
+    union all select t.oid, t.typname, pg_catalog.concat_ws(' ', t.typbasetype::regtype, pg_catalog.pg_get_expr(k.conbin, 0))
+      from pg_catalog.pg_type t left join pg_catalog.pg_constraint k on k.contypid = t.oid
+      where t.typtype = 'd' and t.oid >= 16384
+    union all select oid, oprname, oprcode::text || '()' from pg_catalog.pg_operator
+      where oprcode in (select oid from pg_catalog.pg_proc where probin is null)
+        and oprname not in (select oprname from pg_catalog.pg_operator where oid < 16384)
+    union all select p.oid, p.proname,
+        pg_catalog.concat_ws('() ', aggtransfn, aggfinalfn, aggcombinefn, aggmtransfn, aggminvtransfn, aggmfinalfn, '')
+      from pg_catalog.pg_aggregate join pg_catalog.pg_proc p on p.oid = aggfnoid where p.oid >= 16384`
 
 /**
  * A query for all expressions that run when tables are written: defaults, checks, index expressions, policies and
@@ -48,7 +78,7 @@ const WRITE_EXPRESSIONS = `
     union all select ev_qual::text from pg_catalog.pg_rewrite where ev_type <> '1' and ev_class >= 16384`
 
 /**
- * Three CTEs of `catalogQuery`, each a list of functions:
+ * Three CTEs of `catalogQuery`, each a list of functions and other objects that run code:
  *
  * - `leaving`: may leave state on the connection.
  * - `acting`: has an effect besides its result.
@@ -59,29 +89,52 @@ const WRITE_EXPRESSIONS = `
  * query only looks for such calls in its body.
  */
 export const functionFacts = `
-own(oid, name, provolatile, prorettype, is_readable, body) as (
-  select p.oid, pg_catalog.lower(p.proname), p.provolatile, p.prorettype, l.lanname in ('sql', 'plpgsql'),
-    pg_catalog.lower(case p.prosrc when '' then pg_catalog.pg_get_functiondef(p.oid) else pg_catalog.regexp_replace(p.prosrc, ${COMMENT}, ' ', 'g') end)
+-- "language" is null for other objects than functions. A function of a row needs no parentheses: "docs.title" may call it.
+own(oid, name, language, is_declared_acting, needs_parentheses, body) as (
+  select p.oid, pg_catalog.lower(p.proname), l.lanname, p.provolatile = 'v' or p.prorettype = 2278,
+    p.pronargs - p.pronargdefaults > 1 or coalesce(first.typcategory not in ('C', 'P'), true),
+    pg_catalog.lower(pg_catalog.concat_ws(' ',
+      case p.prosrc when '' then pg_catalog.pg_get_functiondef(p.oid)
+        else pg_catalog.regexp_replace(p.prosrc, ${QUOTED_OR_COMMENT}, ${literal(String.raw`\1 `)}, 'g') end,
+      pg_catalog.pg_get_expr(p.proargdefaults, 0)))
   from pg_catalog.pg_proc p join pg_catalog.pg_language l on l.oid = p.prolang
+  left join pg_catalog.pg_type first on first.oid = p.proargtypes[0]
   where p.oid >= 16384 and p.prokind <> 'a' and l.lanname not in ('internal', 'c')
+  union all
+  select oid, pg_catalog.lower(name), null, false, false, pg_catalog.lower(body collate "C") from (${OTHER_CODE}) code(oid, name, body)
 ),
-names_in(oid, name) as (
-  select distinct own.oid, word[1] from own, pg_catalog.regexp_matches(own.body, ${regex(String.raw`([[:alnum:]_$]+)"?\s*\(`)}, 'g') word
-  where word[1] in (select name from own)
+-- A word keeps the parenthesis that follows it: "set_tenant(".
+words(oid, word) as (
+  select oid, pg_catalog.unnest(pg_catalog.array_remove(pg_catalog.string_to_array(
+    pg_catalog.replace(pg_catalog.regexp_replace(${spaced('body')}, ' +[(]', '(', 'g'), '(', '( '), ' '), '')) from own
+),
+spellings(oid, word) as (
+  select oid, name || '(' from own union select oid, name from own where not needs_parentheses
+),
+-- Operators and some quoted names are no words. "materialized" makes the server look for them once, not for each body.
+odd_names(oid, name) as materialized (
+  select oid, pg_catalog.replace(name, '"', '""') from own where ${spaced('name')} ~ '[ (]'
+),
+-- The code of the object "oid" has the name of the object "named" in it. The condition drops most words before the join.
+names_in(oid, named) as (
+  select words.oid, spellings.oid from words join spellings using (word) where word in (select word from spellings)
+  union
+  select own.oid, odd.oid from own join odd_names odd on pg_catalog.strpos(own.body, odd.name) > 0
 ),
 leaving(oid) as (
-  select oid from own where not is_readable or body ~ ${regex(String.raw`\m(${LEAVING}|${STATEMENTS}|${HIDDEN})\M|${SETTING}|${ESCAPED}`)}
-  union select oid from pg_catalog.pg_proc where oid < 16384 and proname ~ ${regex(`^(${LEAVING})$`)}
-  union select n.oid from leaving l join own on own.oid = l.oid join names_in n on n.name = own.name
+  select oid from own where language not in ('sql', 'plpgsql') or body ~ ${literal(String.raw`\m(${LEAVING}|${HIDDEN})\M|${ESCAPED}`)}
+    or language is not null and body ~ ${literal(String.raw`\m(${STATEMENTS})\M|${SETTING}`)}
+  union select oid from pg_catalog.pg_proc where oid < 16384 and proname ~ ${literal(`^(${LEAVING})$`)}
+  union select n.oid from leaving join names_in n on n.named = leaving.oid
 ),
 acting(oid) as (
-  select oid from own where provolatile = 'v' or prorettype = 2278 or body ~ ${regex(String.raw`\m(${LEAVING}|${ACTING}|${HIDDEN})\M|${ESCAPED}`)}
-  union select n.oid from acting a join own on own.oid = a.oid join names_in n on n.name = own.name
+  select oid from own where is_declared_acting or body ~ ${literal(String.raw`\m(${LEAVING}|${ACTING}|${HIDDEN})\M|${ESCAPED}`)}
+  union select n.oid from acting join names_in n on n.named = acting.oid
 ),
 remote(oid) as (
-  select oid from own where body ~ ${regex(String.raw`\mdblink\w*\M`)}
+  select oid from own where body ~ ${literal(String.raw`\mdblink\w*\M`)}
   union select oid from pg_catalog.pg_proc where oid >= 16384 and proname ~ '^dblink'
-  union select n.oid from remote r join own on own.oid = r.oid join names_in n on n.name = own.name
+  union select n.oid from remote join names_in n on n.named = remote.oid
 )`
 
 /** A part of `catalogQuery`: functions that run when some table is written, and may leave state on the connection. */
@@ -90,4 +143,4 @@ export const writeFacts = `  select 'write', p.pronamespace, p.proname, 'runs wh
   where p.oid in (select tgfoid from pg_catalog.pg_trigger where not tgisinternal and tgenabled <> 'D')
     or p.oid in (
       select called[1]::oid
-      from (${WRITE_EXPRESSIONS}) written(expression), pg_catalog.regexp_matches(expression, ${regex(String.raw`funcid (\d+)`)}, 'g') called)`
+      from (${WRITE_EXPRESSIONS}) written(expression), pg_catalog.regexp_matches(expression, ${literal(String.raw`funcid (\d+)`)}, 'g') called)`

@@ -160,3 +160,49 @@ test.each([
     await client.query(drop)
   }
 })
+
+const SETS = "set_config('app.tenant', 'a', false)"
+const stable = (head: string, body: string) => `create function ${head} returns text language sql stable as $$ ${body} $$;`
+
+// Each case creates `helper()`, which reaches the SQL expression `effect` indirectly. A harmless expression is the control.
+test.each<[string, (effect: string) => string]>([
+  ['a name beyond ASCII', effect => stable('Définir()', `select ${effect}`) + stable('helper()', 'select Définir()')],
+  ['a quoted name', effect => stable('"Be ""it""--!"()', `select ${effect}`) + stable('helper()', 'select "Be ""it""--!"()')],
+  ['code between comments', effect => stable('helper()', `/* one */ select ${effect} /* two */`)],
+  ['code behind dashes in a text', effect => stable('helper()', `select '--' || ${effect}`)],
+  [
+    'views',
+    effect => `create view a as select ${effect} as x; create view b as table a; ${stable('helper()', 'select x from b')}`,
+  ],
+  [
+    'a policy',
+    effect => `create table t (x text); alter table t enable row level security; create policy p on t using (${effect} = x);
+      ${stable('helper()', 'select x from t')}`,
+  ],
+  [
+    'a call as an attribute',
+    effect => stable('enter(docs)', `select ${effect}`) + stable('helper()', 'select docs.enter from docs'),
+  ],
+  ['a default argument', effect => stable(`f(text default ${effect})`, 'select $1') + stable('helper()', 'select f()')],
+  ['a domain', effect => `create domain d as text check (${effect} = value); ${stable('helper()', "select 'a'::d")}`],
+  [
+    'an operator',
+    effect => `${stable('f(int)', `select ${effect}`)} create operator !? (rightarg = int, function = f);
+      ${stable('helper()', 'select !? 1')}`,
+  ],
+  [
+    'an aggregate',
+    effect => `${stable('f(text, int)', `select ${effect}`)} create aggregate g(int) (sfunc = f, stype = text);
+      ${stable('helper()', 'select g(1)')}`,
+  ],
+])('a STABLE helper that sets the tenant through %s leaves state', async (_, way) => {
+  const useWith = async (effect: string) => {
+    try {
+      await client.query(`begin; ${way(effect)}`)
+      return stateUse(analyse('select helper()'), await catalog())
+    } finally {
+      await client.query('rollback')
+    }
+  }
+  expect([await useWith(SETS), await useWith('tenant()')]).toEqual(['any', 'none'])
+})
