@@ -7,11 +7,11 @@ import { allWrites, EMPTY_HISTORY } from '../token/history.js'
 import type { Database } from './database.js'
 import type { DatabaseConfig } from './database-config.js'
 
-const FAR_TIMEOUT_MS = 2_000
+/** The first poll opens a connection. With TLS and a password that takes up to ten round trips, of up to 400 ms each. */
+const FAR_TIMEOUT_MS = 4_000
 
 /** Makes the configuration for access to another region. `config`: the configuration for this process's own region. */
 export function configAbroad<C extends DatabaseConfig>(config: C, region: string): C {
-  // Polling a server in another region takes longer than polling a server near by.
   const pollTimeoutMs = Math.max(config.pollTimeoutMs ?? 0, FAR_TIMEOUT_MS)
   return { ...config, region, name: `${config.name ?? DEFAULT_NAME} (${region})`, pollTimeoutMs }
 }

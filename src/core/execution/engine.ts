@@ -24,7 +24,7 @@ export interface NodeSpec extends NodeConfig {
  * connection (rule 1 in ARCHITECTURE.md).
  */
 export interface Lease {
-  /** Identifies one uninterrupted life of the connection's server. A restart or a promotion begins another one. */
+  /** Identifies one uninterrupted life of the connection's server. A restart or a rebuild begins another one. */
   readonly incarnation: string
   /** The history (the log since a promotion) that the server writes; `undefined` on a replica. Fixed for each connection. */
   readonly writes: string | undefined

@@ -78,6 +78,15 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     return this.#whenReady(session, signal, async () => checkArrived(session, await this.#primary.acquire(signal, session)), true)
   }
 
+  /**
+   * Waits for the session's writes from other regions, before a statement on a connection that the caller has kept. The
+   * session may have learned of such writes since {@link acquirePrimary}, or may be another session. Returns `undefined`
+   * with one region. With `mayWrite`, it may reject with `LostWriteError` or `NotArrivedError`.
+   */
+  waitForOtherRegions(session: Session, mayWrite: boolean, signal: AbortSignal | undefined): Promise<void> | undefined {
+    return this.context.regions && this.#whenReady(session, signal, async () => {}, mayWrite)
+  }
+
   /** Records a transaction's commit in its session: see {@link Commits.entered}. */
   entered(
     session: Session | undefined,

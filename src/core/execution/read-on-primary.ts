@@ -54,3 +54,12 @@ export function noteRead(read: PrimaryRead, position: Position | undefined, clus
   if (session !== undefined) session.lastOutcome = outcome
   if (session?.quiet !== true) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
 }
+
+/**
+ * Publishes an outcome for a statement of a transaction or a cursor on the primary, when a write of another region has
+ * not arrived there. Such statements have no outcome otherwise.
+ */
+export function noteLackingRead(session: Session, node: Node, cluster: Cluster): void {
+  const fence: Fence = { kind: 'none', lacksAbroad: true }
+  noteRead({ session, node, fence, doubts: session.doubts, fallback: undefined }, undefined, cluster)
+}

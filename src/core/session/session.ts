@@ -151,7 +151,7 @@ export class Session extends CausalHistory {
 
   /**
    * How the last read of this session was served. Of concurrent reads, the one that ended last counts. Statements of a
-   * transaction on the primary have no outcome, and do not change this value.
+   * transaction on the primary change this value only if a write from another region has not arrived.
    */
   get lastOutcome(): Outcome | undefined {
     return this.#lastOutcome

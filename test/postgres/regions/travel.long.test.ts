@@ -1,9 +1,12 @@
 /** Users who travel between regions that take writes see their own writes at once. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import type pg from 'pg'
+import Cursor from 'pg-cursor'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { postgresTokenStore, type Tidemark, tidemark } from '../../../src/engines/postgres/index.js'
 import { CREATE_REGION_TABLE, regionTable } from '../../../src/engines/postgres/regions/region-table.js'
 import { type Regions, startRegions } from '../../../src/testing/index.js'
+import { withClient } from '../../pool/setup.js'
 import { SECRET } from '../../support/database.js'
 
 const SCHEMA = `CREATE TABLE photos (id text PRIMARY KEY, caption text);
@@ -43,7 +46,6 @@ afterAll(async () => {
 test('an author who travels sees her photo at once', async () => {
   let token: string | undefined
   let missed = 0
-  const waits: number[] = []
   for (let i = 0; i < 60; i++) {
     const [from, to] = [regions.names[i % 3]!, regions.names[(i + 1) % 3]!]
     const author = databases[from]!.session(token)
@@ -52,14 +54,11 @@ test('an author who travels sees her photo at once', async () => {
     const { rows: control } = await databases[to]!.eventual.query(READ, [`photo ${i}`])
     missed += Number(control.length === 0)
     const abroad = databases[to]!.session(token)
-    const startedAt = performance.now()
     const { rows } = await abroad.query(READ, [`photo ${i}`])
-    waits.push(performance.now() - startedAt)
     expect(rows).toEqual([{ caption: 'low tide' }])
     expect(abroad.lastOutcome).toMatchObject({ possiblyLost: false, guarantee: 'read-your-writes' })
     token = abroad.token()
   }
-  console.log('missed by control', missed, 'token', token!.length, 'waits', waits.map(Math.round).join(' '))
   expect(missed).toBeGreaterThan(0)
 })
 
@@ -191,4 +190,52 @@ test('with monotonic reads, a reader who travels does not lose sight of a photo 
   const seen = await seeAbroad('of a third region')
   await regions.distance('eu', 'ap', 160)
   expect(seen).toEqual({ rows: [{ caption: 'low tide' }], guarantee })
+})
+
+type ReadOnClient = (client: pg.PoolClient, id: string) => Promise<unknown[]>
+const byQuery: ReadOnClient = async (client, id) => (await client.query(READ, [id])).rows
+const byCursor: ReadOnClient = (client, id) => client.query(new Cursor(READ, [id])).read(2)
+const byUpdate: ReadOnClient = async (client, id) =>
+  (await client.query('UPDATE photos SET caption = caption WHERE id = $1 RETURNING caption', [id])).rows
+
+test.each([
+  ['a read in a transaction', 'BEGIN', byQuery],
+  ['a cursor', "SET app.tenant = 'a'", byCursor],
+  ['a write', "SET app.tenant = 'a'", byUpdate],
+])('on a client that has its connection already, %s waits for a write of another region', async (id, first, read) => {
+  const abroad = databases.ap!.session()
+  await withClient(abroad.pool, async client => {
+    await client.query(first)
+    const author = databases.eu!.session()
+    await author.query(SAVE, [id, 'low tide'])
+    abroad.merge(author.token())
+    expect(await read(client, id)).toEqual([{ caption: 'low tide' }])
+  })
+})
+
+test('reads of a transaction on the primary tell that a write of another region has not arrived', async () => {
+  await regions.partition('eu', 'us')
+  onTestFinished(() => regions.heal().then(() => regions.caughtUp()))
+  const author = databases.eu!.session()
+  await author.query(SAVE, ['cut off', 'low tide'])
+  for (const read of [byQuery, byCursor]) {
+    const abroad = databases.us!.session(author.token())
+    await withClient(abroad.pool, async client => {
+      await client.query('BEGIN')
+      expect(await read(client, 'cut off')).toEqual([])
+      expect(abroad.lastOutcome).toMatchObject({ guarantee: 'eventual', fallback: 'other-region' })
+    })
+  }
+})
+
+test('a region that is 560 ms away is used', async () => {
+  await regions.distance('eu', 'us', 560)
+  onTestFinished(() => regions.distance('eu', 'us', 90))
+  await using db = await tidemark({ region: 'us', regions: await regions.addresses('us'), secret: SECRET })
+  const signIn = async () => {
+    const laptop = db.session(undefined, { user: 'far away' })
+    await laptop.query(READ, ['any'])
+    return laptop.lastOutcome?.guarantee
+  }
+  await expect.poll(signIn).toBe('read-your-writes')
 })

@@ -209,6 +209,7 @@ export class Checkout {
     const opening = statements.readyFor(scope)
     if (opening !== undefined) await opening
     const classified = statements.classify(statementText(input), options, this.#tied?.searchPath)
+    const wasOnPrimary = this.#tied?.onPrimary === true
     if (this.#tied === undefined) {
       if (runsAnywhere(classified)) return { result: await statements.run(scope, input, values, options) }
       if (isReadOnlyBegin(classified, options)) await this.#tieToReplica(scope, { input, options })
@@ -218,6 +219,8 @@ export class Checkout {
     // Sent like any other read on the primary. So it settles the session, and has an outcome.
     if (isSingleRead(classified) && tied.onPrimary && !tied.inTransaction)
       return { result: await statements.run(scope, input, values, options, tied.forReads) }
+    const arriving = wasOnPrimary ? tied.waitForOtherRegions(classified, sessionOf(scope), options) : undefined
+    if (arriving !== undefined) await arriving
     const isFirst = tied.isReplaceable
     try {
       return await tied.query(input, values, classified, sessionOf(scope), options)
@@ -246,6 +249,7 @@ export class Checkout {
     const text = textOf(submittable)
     const classify = () => statements.classify(text, undefined, this.#tied?.searchPath)
     if (this.#tied === undefined) await this.#tieForCursor(scope, classify)
+    else if (this.#tied.onPrimary) await this.#tied.waitForOtherRegions(classify(), sessionOf(scope), {})
     else if (this.#tied.isReplaceable && !this.#tied.takes(classify())) await this.#moveToPrimary()
     // Through a pooler, only a transaction stays on one server.
     const isEnclosed = this.#tied!.lease.pooler !== undefined && !this.inTransaction && classify().standby

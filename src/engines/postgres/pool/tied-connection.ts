@@ -8,6 +8,7 @@ import type pg from 'pg'
 import type { NodeLease } from '../../../core/execution/execution-context.js'
 import type { Use } from '../../../core/execution/in-flight.js'
 import { OutcomeUnknownError } from '../../../core/execution/outcome-unknown-error.js'
+import { noteLackingRead } from '../../../core/execution/read-on-primary.js'
 import type { Position } from '../../../core/position/position.js'
 import type { WritePolicy } from '../../../core/routing/write-policy.js'
 import type { Session } from '../../../core/session/session.js'
@@ -128,6 +129,16 @@ export class TiedConnection {
   }
 
   /**
+   * With several regions, even the primary may lack a session's writes. So each statement waits for them, except the
+   * end of a transaction. A transaction holds locks: once the session has waited in vain, it does not wait again.
+   */
+  waitForOtherRegions({ statement, standby }: Classified, session: Session | undefined, { signal }: QueryOptions) {
+    if (session === undefined || statement.kind === 'end') return undefined
+    if (this.inTransaction && (session.lacksEarlier || (standby && session.lacksAbroad))) return undefined
+    return this.#statements.executor.waitForOtherRegions(session, !standby, signal)
+  }
+
+  /**
    * Runs one statement. Rejects with the driver's error or the signal's reason. Rejects with {@link
    * NeedsPrimaryError} when this replica cannot run the statement: nothing was sent then.
    */
@@ -215,9 +226,13 @@ export class TiedConnection {
     this.lease.uses(state)
     if (statement.changesReading || (state === 'any' && statement.kind !== 'session')) this.#kept.searchPath = null
     this.#record.add(classified, session, options)
-    // The age of a transaction's snapshot is not known.
-    if (showsData(statement.kind)) session?.readFrom(undefined)
-    return { classified, session, wasInTransaction: this.inTransaction, sentAt: this.#statements.executor.context.clock.now() }
+    const { clock, cluster } = this.#statements.executor.context
+    if (session !== undefined && showsData(statement.kind)) {
+      // The age of a transaction's snapshot is not known.
+      session.readFrom(undefined)
+      if (this.onPrimary && session.lacksAbroad) noteLackingRead(session, this.#target.node, cluster)
+    }
+    return { classified, session, wasInTransaction: this.inTransaction, sentAt: clock.now() }
   }
 
   /**
