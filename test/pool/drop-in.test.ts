@@ -1,3 +1,4 @@
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { once } from 'node:events'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
@@ -179,13 +180,19 @@ describe('Tidemark.open: a pool at once', () => {
     own.ready.then(() => {
       isReady = true
     })
+    const warnings: string[] = []
+    const onWarning = (event: unknown) => warnings.push((event as { message: string }).message)
+    subscribe('tidemark:warning', onWarning)
     try {
       const waits = "select from pg_stat_activity where application_name = 'closed' and wait_event_type = 'Lock'"
       const isWaiting = async () => (await plain.query(waits)).rowCount === 1
       await until(isWaiting, { timeoutMs: 5_000, describe: () => 'the question for the catalog waited' })
       await own.close()
       await until(() => isReady, { timeoutMs: 3_000, describe: () => 'the question was given up' })
+      // This warning would mean that close() has waited until the question reached its time limit.
+      expect(warnings).not.toContain('the catalog could not be read')
     } finally {
+      unsubscribe('tidemark:warning', onWarning)
       await locking.query('rollback')
       locking.release()
       await own.close()

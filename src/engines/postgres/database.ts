@@ -332,10 +332,11 @@ export class Tidemark {
 
   async #shutDown(): Promise<void> {
     await Promise.all(this.#others.map(other => other.close()))
+    // The start may be reading the catalog, which can take seconds. Without the catalog, waiting queries use the primary.
+    this.#classifier.stop()
     // Queries may wait for the start. As with a plain pool, they are answered first.
     if (!this.#isAbroad) await this.ready.catch(() => {})
     await Promise.all([...this.#canaries].map(canary => canary.stop()))
-    this.#classifier.stop()
     await this.#database.close()
     // On Node 20 an AsyncLocalStorage that is not disabled slows down every promise of the process.
     this.#scope.disable()
