@@ -70,7 +70,7 @@ const isCustom = (type: string) =>
  *
  * **Cost.** 5,000 rows in 80 ms for an empty database. 22,000 rows in 450 ms for one with 3,000 tables and 1,000
  * views. Half of the time goes into the facts for `tableScopes`. The query turns just-in-time compilation off,
- * which would take seconds.
+ * which would take seconds. Each megabyte of function bodies adds about 300 ms.
  *
  * **Locks.** The query converts views, policies and expressions to SQL. That takes an ACCESS SHARE lock on the
  * relations in them. Run it with a `statement_timeout`, and keep the result of the previous run when it fails.

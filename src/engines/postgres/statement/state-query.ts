@@ -36,11 +36,11 @@ const ESCAPED = 'u&"'
  */
 const QUOTED_OR_COMMENT = literal(String.raw`('[^']*'|(?:"[^"]*")+)|--[^\n]*|/\*(?:[^*]|\*+[^*/])*\*+/`)
 
-/** The characters between the words of SQL code, except `(`. The most frequent ones come first, which is quicker. */
+/** The characters between the words of SQL code, except `(`. */
 const SEPARATORS = ` \n,.)';=:"\t\r\f\v*+-/<>|!#%&?@[]^{}~\`\\`
 
-/** An SQL expression: `text` with a space in place of each separator. */
-const spaced = (text: string) => `pg_catalog.translate(${text}, ${literal(SEPARATORS)}, '${' '.repeat(SEPARATORS.length)}')`
+/** An SQL expression: `text` with a space in place of each separator. `translate()` would be slower. */
+const spaced = (text: string) => [...SEPARATORS].reduce((sql, char) => `pg_catalog.replace(${sql}, ${literal(char)}, ' ')`, text)
 
 /**
  * A query for the application's objects that run code when a statement names them, except functions. The third column
@@ -56,7 +56,7 @@ const OTHER_CODE = `
       from pg_catalog.pg_type t left join pg_catalog.pg_constraint k on k.contypid = t.oid
       where t.typtype = 'd' and t.oid >= 16384
     union all select oid, oprname, oprcode::text || '()' from pg_catalog.pg_operator
-      where oprcode in (select oid from pg_catalog.pg_proc where probin is null)
+      where oid >= 16384 and oprcode in (select oid from pg_catalog.pg_proc where probin is null)
         and oprname not in (select oprname from pg_catalog.pg_operator where oid < 16384)
     union all select p.oid, p.proname,
         pg_catalog.concat_ws('() ', aggtransfn, aggfinalfn, aggcombinefn, aggmtransfn, aggminvtransfn, aggmfinalfn, '')
