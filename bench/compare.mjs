@@ -6,10 +6,10 @@ import { Positions } from './compare/floor.mjs'
 import { load, MIXES, USERS } from './compare/load.mjs'
 import { OPTIONS } from './compare/options.mjs'
 import { pgpoolMissing } from './compare/pgpool-options.mjs'
-import { waitForLsn } from './compare/plain-options.mjs'
+import { randomReplica, waitForLsn } from './compare/plain-options.mjs'
 import { prismaMissing } from './compare/prisma-options.mjs'
 import { print } from './compare/table.mjs'
-import { percentile, round } from './measure.mjs'
+import { percentile, round, spread } from './measure.mjs'
 
 export const CLIENTS = 16
 export const REPLICAS = 2
@@ -23,23 +23,23 @@ const SIZES = {
   quick: { rounds: 1, slotMs: 350, warmUpMs: 500, clients: [1, 16, 64], replicas: [1, 2, 4] },
 }
 
-export async function run({ quick, slotMs, only = [''], lag, progress }) {
+export async function run({ quick, slotMs, rounds, only = [''], lag, progress }) {
   const postgres = await postgresVersion()
   const waitForLsnMissing =
     postgres < 19 ? `WAIT FOR LSN needs PostgreSQL 19, and this is ${postgres} (set TIDEMARK_POSTGRES_BIN)` : undefined
   const available = waitForLsnMissing === undefined ? OPTIONS : OPTIONS.filter(option => option !== waitForLsn)
   const options = available.filter(({ name }) => only.some(text => name.includes(text)))
   const base = quick ? SIZES.quick : SIZES.full
-  const sizes = { ...base, slotMs: slotMs ?? base.slotMs, options, lag }
+  const sizes = { ...base, slotMs: slotMs ?? base.slotMs, rounds: rounds ?? base.rounds, options, lag }
   const startedAt = performance.now()
-  const app = await AppProcess.start()
-  const warm = new Set()
+  const apps = new Map()
   const runs = []
   let incomplete
   try {
+    for (const { name } of options) apps.set(name, await AppProcess.start())
     const others = lag === undefined ? sizes.replicas.filter(each => each !== REPLICAS) : []
     for (const replicas of [REPLICAS, ...others]) {
-      await onCluster({ app, warm }, replicas, cellsFor(replicas, sizes), sizes, progress, each => runs.push(...each))
+      await onCluster(apps, replicas, cellsFor(replicas, sizes), sizes, progress, each => runs.push(...each))
     }
   } catch (error) {
     if (runs.length === 0) throw error
@@ -47,7 +47,7 @@ export async function run({ quick, slotMs, only = [''], lag, progress }) {
     incomplete = String(error?.stack ?? error)
     process.exitCode = 1
   } finally {
-    app.stop()
+    for (const app of apps.values()) app.stop()
   }
   const [{ model }] = cpus()
   const result = {
@@ -61,6 +61,7 @@ export async function run({ quick, slotMs, only = [''], lag, progress }) {
     minutes: round((performance.now() - startedAt) / 60_000, 1),
     users: USERS,
     slotMs: sizes.slotMs,
+    rounds: sizes.rounds,
     options: options.map(({ name, why }) => ({ name, why })),
     ...(incomplete && { incomplete }),
     leftOut: [waitForLsnMissing, pgpoolMissing, prismaMissing].filter(Boolean),
@@ -90,9 +91,9 @@ function cellsFor(replicas, sizes) {
   return [...matrix, ...sizes.clients.filter(clients => clients !== CLIENTS).map(clients => cell({ clients }))]
 }
 
-async function onCluster(shared, replicas, cells, sizes, progress, done) {
+async function onCluster(apps, replicas, cells, sizes, progress, done) {
   // Without feedback, a paused replica cancels all running reads when its replay resumes.
-  const settings = { max_connections: '300', hot_standby_feedback: 'on' }
+  const settings = { max_connections: '400', hot_standby_feedback: 'on' }
   const cluster = await startCluster({ replicas, durable: true, settings })
   const urls = {
     primary: cluster.url('primary'),
@@ -104,13 +105,20 @@ async function onCluster(shared, replicas, cells, sizes, progress, done) {
     await cluster.query('primary', `INSERT INTO photos SELECT i, 0 FROM generate_series(0, ${USERS - 1}) i`)
     await cluster.caughtUp()
     positions = await Positions.watch(urls)
-    const context = { ...shared, urls, positions, versions: new Map(), primaryPort: Number(new URL(urls.primary).port) }
+    const context = { apps, positions, versions: new Map(), primaryPort: Number(new URL(urls.primary).port) }
+    for (const [name, app] of apps) {
+      progress(`${replicas} replicas, warming up: ${name}`)
+      await app.ask('open', { name, urls })
+      const forMs = replicas === REPLICAS ? sizes.warmUpMs : sizes.slotMs / 2
+      await load(app.port, { clients: CLIENTS, writeShare: MIXES.balanced, versions: context.versions, forMs })
+    }
     for (const cell of cells) {
       await setLag(cluster, cell.lagMs)
       done(await inTurn(context, { ...cell, replicas }, sizes, progress))
       await setLag(cluster, 0)
     }
   } finally {
+    await Promise.allSettled([...apps.values()].map(app => app.ask('close')))
     await positions?.close()
     await cluster.close()
   }
@@ -131,47 +139,46 @@ async function inTurn(context, cell, sizes, progress) {
     for (let i = 0; i < options.length; i++) {
       const { name } = options[(i + turn) % options.length]
       progress(`${cell.replicas} replicas, ${describe(cell)}, round ${turn + 1} of ${rounds}: ${name}`)
-      slots.get(name).push(await slot(context, name, cell, sizes))
+      slots.get(name).push(await measure(context, name, cell, sizes))
     }
   }
-  return [...slots].map(([option, samples]) => summary(option, cell, samples))
+  const control = slots.get(randomReplica.name)
+  return [...slots].map(([option, samples]) => ({
+    ...summary(option, cell, samples),
+    toRandomReplica: control && relativeTo(control, samples),
+  }))
 }
 
 function describe({ lagMs, mix, clients }) {
   return `${lagMs === 'paused' ? 'one paused' : `lag ${lagMs} ms`}, ${mix}, ${clients} clients`
 }
 
-/** If an option cannot start, only this option fails in this slot. */
-async function slot(context, name, cell, { slotMs, warmUpMs }) {
-  try {
-    await context.app.ask('open', { name, urls: context.urls })
-  } catch (error) {
-    return { ...NOTHING, failed: 1, errors: new Set([String(error.message).slice(0, 200)]) }
-  }
-  const firstMs = context.warm.has(name) ? slotMs / 4 : Math.max(warmUpMs, slotMs / 4)
-  context.warm.add(name)
-  return measure(context, cell, slotMs, firstMs)
+/** One turn of one option. A short load comes first and does not count: the process has been idle since its last turn. */
+async function measure({ apps, positions, versions, primaryPort }, name, { clients, mix }, { slotMs }) {
+  const app = apps.get(name)
+  const work = { clients, writeShare: MIXES[mix], versions }
+  await load(app.port, { ...work, forMs: slotMs / 4 })
+  positions.reset()
+  const before = await app.ask('cpu')
+  const measured = await load(app.port, { ...work, forMs: slotMs })
+  const after = await app.ask('cpu')
+  const cpuUs = after.user + after.system - before.user - before.system
+  // Wait for one more sample of the positions: the last reads need a later one.
+  await new Promise(resolve => setTimeout(resolve, 30))
+  const must = positions.mustNotBeReplicas(measured.ownReads)
+  return { ...measured, cpuUs, must, byPrimary: measured.primary.get(primaryPort) ?? 0 }
 }
 
-const NOTHING = { readMs: [], writeMs: [], violations: 0, elapsedMs: 1, cpuUs: 0, must: 0, byPrimary: 0 }
+const throughputOf = ({ readMs, writeMs, elapsedMs }) => ((readMs.length + writeMs.length) * 1_000) / elapsedMs
 
-/** The first `firstMs` are a warm-up and do not count. */
-async function measure({ app, positions, versions, primaryPort }, { clients, mix }, slotMs, firstMs) {
-  try {
-    const work = { clients, writeShare: MIXES[mix], versions }
-    await load(app.port, { ...work, forMs: firstMs })
-    positions.reset()
-    const before = await app.ask('cpu')
-    const measured = await load(app.port, { ...work, forMs: slotMs })
-    const after = await app.ask('cpu')
-    const cpuUs = after.user + after.system - before.user - before.system
-    // Wait for one more sample of the positions: the last reads need a later one.
-    await new Promise(resolve => setTimeout(resolve, 30))
-    const must = positions.mustNotBeReplicas(measured.ownReads)
-    return { ...measured, cpuUs, must, byPrimary: measured.primary.get(primaryPort) ?? 0 }
-  } finally {
-    await app.ask('close')
-  }
+/** Divides each round of an option by the same round of the control. Returns the median, the lowest and the highest ratio. */
+function relativeTo(control, slots) {
+  const ratio = of =>
+    spread(
+      slots.map((slot, i) => of(slot) / of(control[i])),
+      2,
+    )
+  return { throughput: ratio(throughputOf), readP99: ratio(({ readMs }) => percentile(readMs, 99)) }
 }
 
 function summary(option, { lagMs, mix, clients, replicas }, slots) {
@@ -194,7 +201,7 @@ function summary(option, { lagMs, mix, clients, replicas }, slots) {
     primaryReadShare: share(sum('byPrimary')),
     floorShare: share(sum('must')),
     throughput: round((requests * 1_000) / sum('elapsedMs'), 0),
-    throughputOfRounds: slots.map(each => round(((each.readMs.length + each.writeMs.length) * 1_000) / each.elapsedMs, 0)),
+    throughputOfRounds: slots.map(each => round(throughputOf(each), 0)),
     readP50Ms: at(readMs, 50),
     readP95Ms: at(readMs, 95),
     readP99Ms: at(readMs, 99),

@@ -23,6 +23,7 @@ Benchmarks:
 Options:
       --quick      The same in less time. Use it to try a benchmark, and do not quote its numbers (compare: three minutes)
       --slot-ms N  compare only: length of one measurement of an option. Default 2500, with --quick 350
+      --rounds N   compare only: how often each option is measured in each situation. Default 2, with --quick 1
       --only TEXT  compare only: just the options whose names contain TEXT; may be repeated
       --lag MS     compare only: just one lag of the replicas: 0, 50, 500 or paused
       --json       Print one JSON object
@@ -35,6 +36,13 @@ function refuse(message) {
   process.exit(2)
 }
 
+function wholeNumber(option, text, min, max) {
+  if (text === undefined) return undefined
+  const value = Number(text)
+  if (Number.isInteger(value) && value >= min && value <= max) return value
+  return refuse(`${option} is a whole number from ${min} to ${max}, not '${text}'`)
+}
+
 function parsed() {
   try {
     return parseArgs({
@@ -43,6 +51,7 @@ function parsed() {
         json: { type: 'boolean', default: false },
         quick: { type: 'boolean', default: false },
         'slot-ms': { type: 'string' },
+        rounds: { type: 'string' },
         only: { type: 'string', multiple: true },
         lag: { type: 'string' },
         help: { type: 'boolean', short: 'h', default: false },
@@ -65,13 +74,13 @@ if (values.help) {
 if (!Object.hasOwn(BENCHMARKS, name ?? '') || rest.length > 0) {
   refuse(`expected one of ${Object.keys(BENCHMARKS).join(', ')}, not '${[name, ...rest].join(' ')}'`)
 }
-const slotMs = values['slot-ms'] === undefined ? undefined : Number(values['slot-ms'])
-if (slotMs !== undefined && (name !== 'compare' || !Number.isInteger(slotMs) || slotMs < 100 || slotMs > 60_000)) {
-  refuse(`--slot-ms is for compare, and a whole number from 100 to 60000, not '${values['slot-ms']}'`)
+for (const option of ['slot-ms', 'rounds', 'only', 'lag']) {
+  if (values[option] !== undefined && name !== 'compare') refuse(`--${option} is for compare`)
 }
-for (const option of ['only', 'lag']) if (values[option] !== undefined && name !== 'compare') refuse(`--${option} is for compare`)
+const slotMs = wholeNumber('--slot-ms', values['slot-ms'], 100, 60_000)
+const rounds = wholeNumber('--rounds', values.rounds, 1, 100)
 const { run } = await BENCHMARKS[name]()
 const progress = text => process.stderr.isTTY && process.stderr.write(`\r\x1b[K${text}`)
-const { result, table } = await run({ quick: values.quick, slotMs, only: values.only, lag: values.lag, progress })
+const { result, table } = await run({ quick: values.quick, slotMs, rounds, only: values.only, lag: values.lag, progress })
 progress('')
 console.log(values.json ? JSON.stringify(result) : table)

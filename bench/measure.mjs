@@ -123,7 +123,7 @@ export function spread(samples, digits = 3) {
 
 export function median(samples) {
   const sorted = [...samples].sort((a, b) => a - b)
-  return sorted[sorted.length >> 1]
+  return (sorted[(sorted.length - 1) >> 1] + sorted[sorted.length >> 1]) / 2
 }
 
 /** The samples may have any order. Returns undefined without samples. */

@@ -32,7 +32,7 @@ export class AppProcess {
     const id = this.#nextId++
     return new Promise((resolve, reject) => {
       this.#pending.set(id, { resolve, reject })
-      this.#child.send({ id, command, ...rest })
+      this.#child.send({ id, command, ...rest }, error => error && reject(error))
     })
   }
 

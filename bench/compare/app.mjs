@@ -1,5 +1,5 @@
-// The application: one HTTP server in its own process, so that its CPU time is separate from that of the load. The parent process
-// opens one option after the other. The code of all options stays loaded and compiled.
+// The application: one HTTP server in its own process, so that its CPU time is separate from that of the load. Each option has such a
+// process and stays open, as in production. Opening it for each turn would measure its start: new connections, and V8 compiling.
 import { createServer } from 'node:http'
 import { OPTIONS } from './options.mjs'
 

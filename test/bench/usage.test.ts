@@ -25,6 +25,7 @@ test.each([
   [['toString'], /expected one of .*, not 'toString'/],
   [['compare', 'twice'], /not 'compare twice'/],
   [['compare', '--slot-ms', '5'], /a whole number from 100 to 60000, not '5'/],
+  [['compare', '--rounds', '0'], /--rounds is a whole number from 1 to 100, not '0'/],
   [['overhead', '--slot-ms', '500'], /--slot-ms is for compare/],
   [['compare', '--fast'], /^bench: Unknown option '--fast'\n/],
 ])('%j is a usage error: exit code 2, a reason on stderr, nothing on stdout', async (args, expected) => {
