@@ -1,7 +1,7 @@
 /** Rule 7 on a real cluster: limits make reads wait for their turn, and nobody takes everybody's. */
 import { setMaxListeners } from 'node:events'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
+import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.js'
 import { fastest, primary, replica } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openDatabase, until } from '../support/database.js'
@@ -153,5 +153,38 @@ describe('while replicas are paused, and reads on the primary are slow', () => {
     expect([naps.ended, await sleeping()]).toEqual([0, 2])
     flood.abort()
     await naps.all
+  })
+})
+
+describe('while the only connection to the primary is in use', () => {
+  const WRITE = 'INSERT INTO notes VALUES ($1)'
+
+  test.each<[string, (session: PostgresSession) => Promise<unknown>]>([
+    ['writes', session => session.query(WRITE, ['flood'])],
+    ['transactions', session => session.transaction(transaction => transaction.query(WRITE, ['flood']))],
+  ])("another user waits for one of a client's many %s, not for all", async (_, write) => {
+    await using single = await openDatabase(cluster, { pool: { max: 1 }, connectTimeoutMs: 25_000 })
+    const holder = await single.pool.connect()
+    const ended: (number | string)[] = []
+    const numbers = Array.from({ length: 40 }, (_, i) => i)
+    const flood = numbers.map(i => write(single.session(undefined, { address: '192.0.2.7' })).then(() => ended.push(i)))
+    await until(() => single.pool.waitingCount === 40, 'the flood waits')
+    const ann = write(single.session(undefined, { user: 'ann' })).then(() => ended.push('ann'))
+    await until(() => single.pool.waitingCount === 41, 'Ann waits')
+    holder.release()
+    await Promise.all([...flood, ann])
+    expect(ended).toEqual([0, 'ann', ...numbers.slice(1)])
+  })
+
+  test("all of a client's writes end at their deadline, are never sent, and keep no connection", async () => {
+    await using single = await openDatabase(cluster, { pool: { max: 1 }, connectTimeoutMs: 2_000 })
+    const holder = await single.pool.connect()
+    const eve = single.session()
+    // If each deadline began only with its turn, this would take longer than the test may.
+    const writes = Array.from({ length: 40 }, () => eve.query(WRITE, ['too late']).catch(error => error.message))
+    expect(new Set(await Promise.all(writes))).toEqual(new Set(['timeout exceeded when trying to connect']))
+    holder.release()
+    expect((await eve.query(`DELETE FROM notes WHERE body = 'too late'`)).rowCount).toBe(0)
+    expect(single.pool.waitingCount).toBe(0)
   })
 })

@@ -3,11 +3,13 @@
  * connections, asks the servers for their positions, and sends statements. Tidemark's own code decides the order of
  * these steps, because safe reads and writes depend on the order (`reads.ts`, `writes.ts`).
  */
+
 import type { Authority } from '../cluster/authority.js'
 import type { Cluster, Decision } from '../cluster/cluster.js'
 import type { Node, NodeConfig, QuickKind } from '../cluster/node.js'
 import type { RerouteReason } from '../events/events.js'
 import type { Observation } from '../position/lineage.js'
+import type { Caller } from '../routing/turns.js'
 
 /** The configuration of a node. Each engine adds its own options, such as the server's address. */
 export interface NodeSpec extends NodeConfig {
@@ -44,9 +46,10 @@ export interface EngineNode<L extends Lease = Lease> {
   take(quick?: QuickKind): L | undefined
   /**
    * Waits for a connection. A new connection is checked first: see {@link Lease}. Rejects within the engine's own time
-   * limit, or with the signal's reason when the signal aborts.
+   * limit, or with the signal's reason when the signal aborts. `caller`: the user or the address that wants to write.
+   * While all connections are in use, callers should take turns.
    */
-  acquired(quick?: QuickKind, signal?: AbortSignal): Promise<L>
+  acquired(quick?: QuickKind, signal?: AbortSignal, caller?: Caller): Promise<L>
   /**
    * Asks the server for its role and position, on a connection that only serves such questions. Settles within
    * `timeoutMs`. If it rejects, the server counts as unreachable.

@@ -36,9 +36,10 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
 
   /**
    * Waits for a connection to the primary. If `session` knows of a newer primary than this process, that one is looked
-   * for first. Rejects with the driver's error, or {@link NoPrimaryError}.
+   * for first. Rejects with the driver's error, or {@link NoPrimaryError}. While all connections are in use, `caller`
+   * takes turns with other callers.
    */
-  async acquire(signal?: AbortSignal, session?: Session): Promise<NodeLease<L>> {
+  async acquire(signal?: AbortSignal, session?: Session, caller = session?.caller): Promise<NodeLease<L>> {
     const { cluster, nodes, monitor, judge } = this.#context
     const finding = session === undefined ? undefined : judge.findLaterPrimary(session)
     if (finding !== undefined) await untilAborted(finding, signal)
@@ -48,7 +49,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
       if (atHand !== undefined) return atHand
       const node = cluster.primary ?? this.#declared()
       if (node === undefined) break
-      const lease = await this.#inFlight.arrival(node, nodes.get(node)!.acquired(undefined, signal)).catch(error => {
+      const lease = await this.#inFlight.arrival(node, nodes.get(node)!.acquired(undefined, signal, caller)).catch(error => {
         if (!signal?.aborted) noteError(error, node, true, this.#context)
         throw error
       })

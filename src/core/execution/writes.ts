@@ -170,7 +170,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
   }
 
   #acquire(isRead: boolean, signal: AbortSignal | undefined, session: Session | undefined): Promise<NodeLease<L>> {
-    return this.#primary.acquire(signal).catch(error => {
+    return this.#primary.acquire(signal, undefined, session?.caller).catch(error => {
       throw isRead && error instanceof NoPrimaryError ? this.#refused(error, session) : error
     })
   }

@@ -4,7 +4,9 @@ import type { Cluster, Decision } from '../../core/cluster/cluster.js'
 import type { Node, QuickKind } from '../../core/cluster/node.js'
 import type { EngineNode } from '../../core/execution/engine.js'
 import type { Observation } from '../../core/position/lineage.js'
+import type { Caller } from '../../core/routing/turns.js'
 import type { Clock } from '../../core/support/clock.js'
+import { CallerQueues } from './caller-queues.js'
 import type { PostgresNodeSpec } from './config.js'
 import type { MonitorCheck } from './connection-check.js'
 import { Connections } from './connections.js'
@@ -38,6 +40,7 @@ export class PostgresNode implements EngineNode<Lease> {
   readonly #clock: Clock
   readonly #cluster: Cluster
   readonly #connections: Connections
+  readonly #callers: CallerQueues
   /** The connections of the token store: see {@link acquiredForStore}. */
   #forStore: Connections | undefined
   readonly #connectTimeoutMs: number
@@ -59,6 +62,7 @@ export class PostgresNode implements EngineNode<Lease> {
     this.#connectTimeoutMs = connectTimeoutMs
     this.#askAsMonitor = spec.monitorConfig && (row => this.#checkAsMonitor(row, connectTimeoutMs))
     this.#connections = new Connections(spec, this.node, cluster, driver, clock, connectTimeoutMs, this.#askAsMonitor)
+    this.#callers = new CallerQueues(this.#connections, clock, connectTimeoutMs)
     this.#monitor = new MonitorConnection(spec, this.node, cluster, this.#connections, driver, clock)
     if (this.owned && !spec.balanced) this.#lanes = new ReadLanes(this.node, this.#connections, clock, connectTimeoutMs)
     this.node.connectionsFor = quick => (this.#lanesFor(quick) === undefined ? this.pool.options.max : undefined)
@@ -77,6 +81,11 @@ export class PostgresNode implements EngineNode<Lease> {
     return this.#connections.idleCount
   }
 
+  /** Requests that wait for a connection of their own. */
+  get waitingCount(): number {
+    return this.pool.waitingCount + this.#callers.waitingCount
+  }
+
   /**
    * Returns a checked connection at once, if one is free. `quick`: for one short read, which may share the connection
    * with others. See {@link acquired}.
@@ -93,7 +102,7 @@ export class PostgresNode implements EngineNode<Lease> {
    * With `quick` the connection may be shared with other reads. Then the caller may send only one read that uses no
    * connection state, and a question for the position behind it. The read cannot be cancelled.
    */
-  acquired(quick?: QuickKind, signal?: AbortSignal): Promise<Lease> {
+  acquired(quick?: QuickKind, signal?: AbortSignal, caller?: Caller): Promise<Lease> {
     if (signal?.aborted) return Promise.reject(signal.reason)
     return new Promise((resolve, reject) => {
       const abort = () => reject(signal?.reason)
@@ -108,8 +117,9 @@ export class PostgresNode implements EngineNode<Lease> {
         } else resolve(lease)
       }
       const lanes = this.#lanesFor(quick)
-      if (lanes === undefined) this.#connections.acquire(callback)
-      else lanes.acquire(quick!, callback)
+      if (lanes !== undefined) lanes.acquire(quick!, callback)
+      else if (caller !== undefined) this.#callers.acquire(caller, callback)
+      else this.#connections.acquire(callback)
     })
   }
 

@@ -88,7 +88,7 @@ function combinedFields(nodes: readonly PostgresNode[], primary: () => PostgresN
     options: { get: () => primary().pool.options },
     totalCount: { get: () => sum(({ pool }) => pool.totalCount) },
     idleCount: { get: () => sum(({ idleCount }) => idleCount) },
-    waitingCount: { get: () => sum(({ pool }) => pool.waitingCount) },
+    waitingCount: { get: () => sum(node => node.waitingCount) },
     expiredCount: { get: () => sum(({ pool }) => pool.expiredCount) },
     // Private in the driver, but some libraries read it.
     _clients: { get: () => nodes.flatMap(({ pool }) => (pool as unknown as { readonly _clients: unknown[] })._clients) },
