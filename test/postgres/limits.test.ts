@@ -188,3 +188,20 @@ describe('while the only connection to the primary is in use', () => {
     expect(single.pool.waitingCount).toBe(0)
   })
 })
+
+test("while one of a caller's connections is still opening, his other writes use a connection that becomes free", async () => {
+  let opening: Promise<void> | undefined
+  const pool = { max: 2, onConnect: () => opening }
+  await using pair = await openDatabase(cluster, { pool })
+  const holder = await pair.pool.connect()
+  let open = () => {}
+  opening = new Promise(resolve => {
+    open = resolve
+  })
+  const session = pair.session()
+  const [first, second] = [1, 2].map(() => session.query('INSERT INTO notes VALUES ($1)', ['in turn']))
+  await until(() => pair.pool.waitingCount === 1, 'the second write waits')
+  holder.release()
+  expect((await second!.finally(open)).rowCount).toBe(1)
+  await first
+})

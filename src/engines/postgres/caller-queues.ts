@@ -30,6 +30,7 @@ export class CallerQueues {
     this.#connections = connections
     this.#clock = clock
     this.#timeoutMs = connections.pool.options.connectionTimeoutMillis || timeoutMs
+    connections.onGivenBack = () => this.#queues.size > 0 && queueMicrotask(() => this.#useFree())
   }
 
   /** How many requests wait here. The pool's own count does not include them. */
@@ -44,6 +45,14 @@ export class CallerQueues {
     const isFirst = queue.inPool + queue.waiting.size === 0
     queue.waiting.add(isFirst ? callback : this.#withDeadline(queue, callback))
     this.#advance(caller)
+  }
+
+  /** A caller's first request may wait for a new connection to open. The others need not, if a connection is free. */
+  #useFree(): void {
+    for (const caller of this.#queues.keys()) {
+      if (this.#connections.freeCount <= 0) return
+      this.#advance(caller)
+    }
   }
 
   /** Passes the caller's requests to the pool: one in any case, and more while connections are free. */

@@ -42,6 +42,8 @@ const CLOSE_GRACE_MS = 5_000
 
 export class Connections {
   readonly pool: pg.Pool
+  /** Called when a caller has given a connection back. */
+  onGivenBack: (() => void) | undefined
   readonly #owned: boolean
   /**
    * Whether a connection may stay out of the pool for a moment after its use. False for a pool that the application
@@ -176,6 +178,7 @@ export class Connections {
     if (tag.leftState === 'any' && !this.#losesState(lease)) {
       if (discard || this.#closing) this.#toPool(lease, true)
       else void this.#reset(lease)
+      this.onGivenBack?.()
       return
     }
     tag.hasOldSequences ||= tag.leftState === 'sequences'
@@ -186,6 +189,7 @@ export class Connections {
     if (discard || isLent || !this.#keepsRecent || this.#closing || this.pool.waitingCount > 0 || isOverdue)
       this.#toPool(lease, discard)
     else this.#recent.add(lease)
+    this.onGivenBack?.()
   }
 
   /**

@@ -239,3 +239,25 @@ test('a region that is 560 ms away is used', async () => {
   }
   await expect.poll(signIn).toBe('read-your-writes')
 })
+
+test("with lostWrites: 'error', an open transaction refuses each write that lacks an earlier one, but no clean-up", async () => {
+  await using strict = await tidemark({
+    region: 'us',
+    regions: await regions.addresses('us'),
+    secret: SECRET,
+    lostWrites: 'error',
+  })
+  await regions.partition('eu', 'us')
+  onTestFinished(() => regions.heal().then(() => regions.caughtUp()))
+  const [author, abroad] = [databases.eu!.session(), strict.session()]
+  await author.query(SAVE, ['out of reach', 'low tide'])
+  await withClient(abroad.pool, async client => {
+    for (const text of ['BEGIN', 'SAVEPOINT here']) await client.query(text)
+    abroad.merge(author.token())
+    await client.query('ROLLBACK TO here')
+    for (const id of ['refused', 'refused, too']) {
+      await expect(client.query(SAVE, [id, 'storm'])).rejects.toMatchObject({ code: 'TIDEMARK_NOT_ARRIVED' })
+    }
+    for (const text of ['ROLLBACK', 'RESET ALL']) await client.query(text)
+  })
+})

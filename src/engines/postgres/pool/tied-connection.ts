@@ -129,13 +129,16 @@ export class TiedConnection {
   }
 
   /**
-   * With several regions, even the primary may lack a session's writes. So each statement waits for them, except the
-   * end of a transaction. A transaction holds locks: once the session has waited in vain, it does not wait again.
+   * With several regions, even the primary may lack a session's writes. So BEGIN, reads and writes wait for them.
+   * Statements that clean up, such as ROLLBACK TO or RESET, never wait and are never refused.
    */
   waitForOtherRegions({ statement, standby }: Classified, session: Session | undefined, { signal }: QueryOptions) {
-    if (session === undefined || statement.kind === 'end') return undefined
-    if (this.inTransaction && (session.lacksEarlier || (standby && session.lacksAbroad))) return undefined
-    return this.#statements.executor.waitForOtherRegions(session, !standby, signal)
+    const { executor } = this.#statements
+    if (session === undefined || !(statement.kind === 'begin' || showsData(statement.kind))) return undefined
+    const mayWrite = statement.kind === 'begin' ? !statement.readOnly : !standby
+    // A transaction holds locks. After one wait in vain it waits again only where a write would be refused.
+    const hasGivenUp = mayWrite ? session.lacksEarlier && executor.context.lostWrites !== 'error' : session.lacksAbroad
+    return hasGivenUp && this.inTransaction ? undefined : executor.waitForOtherRegions(session, mayWrite, signal)
   }
 
   /**

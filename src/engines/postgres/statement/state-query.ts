@@ -19,10 +19,10 @@ const LEAVING = ['set_config', String.raw`dblink\w*`, ...STATEFUL].join('|')
 /** Built-in functions that write, lock, or return facts about the connection. */
 const ACTING = String.raw`nextval|setval|currval|lastval|pg_backend_pid|pg_notify|lo_\w+|pg_(try_)?advisory_xact_lock\w*`
 
-/** Words that show that a function runs SQL which is not in its body. */
-const HIDDEN = String.raw`execute|\w+_to_xml\w*|crosstab\w*|connectby|xpath_table`
-/** Words of statements that leave state on the connection. */
-const STATEMENTS = String.raw`listen|unlisten|prepare|deallocate|discard|reset|load|temp|temporary|pg_temp\w*|pg_settings`
+/** Functions that run SQL which they get as a text. The statement `EXECUTE` does so, too. */
+const HIDDEN = String.raw`\w+_to_xml\w*|crosstab\w*|connectby|xpath_table`
+/** Words of statements that may leave state on the connection. */
+const STATEMENTS = String.raw`execute|listen|unlisten|prepare|deallocate|discard|reset|load|temp|temporary|pg_temp\w*|pg_settings`
 
 /** `SET` at the beginning of a statement. The SET of an UPDATE does not match. */
 const SETTING = String.raw`(^|;|\m(begin|then|else|loop)\M)\s*set\M`
@@ -34,7 +34,16 @@ const ESCAPED = 'u&"'
  * Matches a comment, or captures a quoted text, in which `--` begins no comment. PostgreSQL takes the longest match of
  * alternatives, even with `.*?`. So the pattern of a block comment must be unable to reach beyond the comment's end.
  */
-const QUOTED_OR_COMMENT = literal(String.raw`('[^']*'|(?:"[^"]*")+)|--[^\n]*|/\*(?:[^*]|\*+[^*/])*\*+/`)
+const QUOTED_OR_COMMENT = literal(String.raw`('[^']*'|(?:"[^"]*")+)|--[^\n\r]*|/\*(?:[^*]|\*+[^*/])*\*+/`)
+
+/**
+ * Matches code in which `QUOTED_OR_COMMENT` may go wrong: an escaped quote, dollar quotes, or nested comments. Such code
+ * also counts with its comments. And a name in front of a comment counts as a call.
+ */
+const HARD_TO_SPLIT = literal(String.raw`\\'|\$([^$\s\d][^$\s]*)?\$|/\*(?:[^*]|\*+[^*/])*\**/\*`)
+
+/** Matches `(value).name`, which may call the function `name`. */
+const ATTRIBUTE = literal(String.raw`(?:\)|\$\d+)\s*\.\s*"?(?:\w|[^\x01-\x7f])+`)
 
 /** The characters between the words of SQL code, except `(`. */
 const SEPARATORS = ` \n,.)';=:"\t\r\f\v*+-/<>|!#%&?@[]^{}~\`\\`
@@ -96,6 +105,7 @@ own(oid, name, language, is_declared_acting, needs_parentheses, body) as (
     pg_catalog.lower(pg_catalog.concat_ws(' ',
       case p.prosrc when '' then pg_catalog.pg_get_functiondef(p.oid)
         else pg_catalog.regexp_replace(p.prosrc, ${QUOTED_OR_COMMENT}, ${literal(String.raw`\1 `)}, 'g') end,
+      case when p.prosrc ~ ${HARD_TO_SPLIT} then pg_catalog.regexp_replace(p.prosrc, '/[*]|--', '(', 'g') end,
       pg_catalog.pg_get_expr(p.proargdefaults, 0)))
   from pg_catalog.pg_proc p join pg_catalog.pg_language l on l.oid = p.prolang
   left join pg_catalog.pg_type first on first.oid = p.proargtypes[0]
@@ -106,7 +116,8 @@ own(oid, name, language, is_declared_acting, needs_parentheses, body) as (
 -- A word keeps the parenthesis that follows it: "set_tenant(".
 words(oid, word) as (
   select oid, pg_catalog.unnest(pg_catalog.array_remove(pg_catalog.string_to_array(
-    pg_catalog.replace(pg_catalog.regexp_replace(${spaced('body')}, ' +[(]', '(', 'g'), '(', '( '), ' '), '')) from own
+    pg_catalog.replace(pg_catalog.regexp_replace(${spaced('body')}, ' +[(]', '(', 'g'), '(', '( '), ' '), ''))
+  from (select oid, pg_catalog.regexp_replace(body, ${ATTRIBUTE}, ${literal(String.raw`\&(`)}, 'g') from own) code(oid, body)
 ),
 spellings(oid, word) as (
   select oid, name || '(' from own union select oid, name from own where not needs_parentheses
@@ -129,6 +140,7 @@ leaving(oid) as (
 ),
 acting(oid) as (
   select oid from own where is_declared_acting or body ~ ${literal(String.raw`\m(${LEAVING}|${ACTING}|${HIDDEN})\M|${ESCAPED}`)}
+    or language is not null and body ~ ${literal(String.raw`\mexecute\M`)}
   union select n.oid from acting join names_in n on n.named = acting.oid
 ),
 remote(oid) as (

@@ -170,9 +170,15 @@ test.each<[string, (effect: string) => string]>([
   ['a quoted name', effect => stable('"Be ""it""--!"()', `select ${effect}`) + stable('helper()', 'select "Be ""it""--!"()')],
   ['code between comments', effect => stable('helper()', `/* one */ select ${effect} /* two */`)],
   ['code behind dashes in a text', effect => stable('helper()', `select '--' || ${effect}`)],
+  ['code behind dashes in dollar quotes', effect => stable('helper()', `select $q$--$q$ || ${effect}`)],
+  ['code behind an escaped quote', effect => stable('helper()', `select E'it\\'s' || '--' || ${effect}`)],
+  ['code behind a carriage return', effect => stable('helper()', `-- one\rselect ${effect}`)],
+  ['nested comments', effect => stable('f()', `select ${effect}`) + stable('helper()', 'select f /* a /* b */ c */ ()')],
+  ['an attribute of a number', effect => stable('f(int)', `select ${effect}`) + stable('helper()', 'select (1).f')],
   [
     'views',
-    effect => `create view a as select ${effect} as x; create view b as table a; ${stable('helper()', 'select x from b')}`,
+    effect =>
+      `create view a as select ${effect} || 'execute' as x; create view b as table a; ${stable('helper()', 'select x from b')}`,
   ],
   [
     'a policy',
