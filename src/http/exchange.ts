@@ -117,11 +117,8 @@ export function tokenExchange<S extends HttpSession>(
   own: Readonly<Record<string, Kind>> = {},
 ): (request: HeaderReader, client?: Client) => Exchange<S> {
   checkOptions<ExchangeOptions>('the middleware', options, { ...OPTIONS, ...own })
-  const { header = TOKEN_HEADER, guarantee, ladder } = options
+  const { carrier = 'auto', header = TOKEN_HEADER, guarantee, ladder } = options
   const cookies = new TokenCookies(options.cookie)
-
-  const replaces = (tokens: readonly string[]): readonly Line[] =>
-    tokens.length === 0 ? [] : [[header + REPLACES_SUFFIX, tokens.map(tokenName).join(', ')]]
 
   return (request, client = {}) => {
     checkOptions('the client of a request', client, CLIENT)
@@ -133,7 +130,7 @@ export function tokenExchange<S extends HttpSession>(
     const lacksTokens = received.incomplete && !sameHistory(session.history, EMPTY_HISTORY)
     if (lacksTokens) session.doubt()
     const { doubts } = session
-    const overTls = client.overTls ?? false
+    const reply: Reply = { session, received, lacksTokens, header, cookies, overTls: client.overTls ?? false }
     /** The writes that the client's tokens cover, noted when the response's headers are sent. `undefined` before that. */
     let toldHistory: History | undefined
 
@@ -143,57 +140,76 @@ export function tokenExchange<S extends HttpSession>(
       const changed = session.changed || session.doubts !== doubts
       const token = changed ? session.token() : combinedToken(session, received.tokens)
       toldHistory = session.history
-      if (token === undefined) return []
-      const by = carriersOf(options.carrier ?? 'auto', received, status)
-      const lines: Line[] = []
-      if (by.cookie) {
-        if (!received.cookies.includes(token)) lines.push(['Set-Cookie', cookies.add(token, overTls)])
-        for (const old of tokensReplacedBy(session, token, received.cookies))
-          lines.push(['Set-Cookie', cookies.remove(old, overTls)])
-      }
-      if (by.header) {
-        const old = [...tokensReplacedBy(session, token, received.header), ...(lacksTokens ? received.marks : [])]
-        lines.push([header, token], ...replaces(old))
-      }
-      return lines
-    }
-
-    /** The headers for a user who logs out: they remove the user's tokens from the client. Tokens of other users stay. */
-    function logoutLines(): readonly Line[] {
-      const own = readToken(session.token())
-      // A token must go if it could include a write of the user who logs out. So only tokens that are bound to
-      // another user stay.
-      const mustGo = (text: string) => {
-        const old = readToken(text)
-        return old === undefined || own === undefined || !isOfAnotherUser(old, own)
-      }
-      const removed = received.cookies.filter(mustGo).map((old): Line => ['Set-Cookie', cookies.remove(old, overTls)])
-      return [...removed, ...replaces(received.header.filter(mustGo))]
+      return token === undefined ? [] : linesFor(token, carriersOf(carrier, received, status), reply)
     }
 
     function apply(response: HeaderWriter, status = 200): void {
-      const lines = session.ended ? logoutLines() : tokenLines(status)
+      const lines = session.ended ? logoutLines(reply) : tokenLines(status)
       if (lines.length > 0) keepFromSharedCaches(response)
       for (const [name, value] of lines) response.append(name, value)
     }
 
-    function finish(): void {
-      const { history } = session
-      const isClientInformed =
-        toldHistory === undefined
-          ? !session.changed
-          : includesHistory(toldHistory, history) && (toldHistory.uncertain || !history.uncertain)
-      // With a token store, the next request finds the user's writes there. The client needs no token for them.
-      if (isClientInformed || session.ended || session.isStored) return
-      publish('tidemark:warning', () => ({
-        db: session.db,
-        message:
-          'a session wrote after the headers of its response had been sent, or after its client had disconnected. So the client has no token for that write. Write before the response begins, or configure a token store',
-      }))
-    }
-
-    return { session, apply, finish }
+    return { session, apply, finish: () => warnOfUntoldWrite(session, toldHistory) }
   }
+}
+
+/** Everything that the token headers of one response depend on. */
+interface Reply {
+  readonly session: Session
+  readonly received: Received
+  /** The session has become uncertain, because some of the client's tokens were not read. */
+  readonly lacksTokens: boolean
+  readonly header: string
+  readonly cookies: TokenCookies
+  readonly overTls: boolean
+}
+
+/** The headers that give `token` to the client, and remove the tokens that it replaces. */
+function linesFor(token: string, by: ReturnType<typeof carriersOf>, reply: Reply): readonly Line[] {
+  const { session, received, lacksTokens, header, cookies, overTls } = reply
+  const lines: Line[] = []
+  if (by.cookie) {
+    if (!received.cookies.includes(token)) lines.push(['Set-Cookie', cookies.add(token, overTls)])
+    for (const old of tokensReplacedBy(session, token, received.cookies)) lines.push(['Set-Cookie', cookies.remove(old, overTls)])
+  }
+  if (by.header) {
+    const old = [...tokensReplacedBy(session, token, received.header), ...(lacksTokens ? received.marks : [])]
+    lines.push([header, token], ...replaces(header, old))
+  }
+  return lines
+}
+
+/** The headers for a user who logs out: they remove the user's tokens from the client. Tokens of other users stay. */
+function logoutLines({ session, received, header, cookies, overTls }: Reply): readonly Line[] {
+  const own = readToken(session.token())
+  // A token must go if it could include a write of the user who logs out. So only tokens that are bound to
+  // another user stay.
+  const mustGo = (text: string) => {
+    const old = readToken(text)
+    return old === undefined || own === undefined || !isOfAnotherUser(old, own)
+  }
+  const removed = received.cookies.filter(mustGo).map((old): Line => ['Set-Cookie', cookies.remove(old, overTls)])
+  return [...removed, ...replaces(header, received.header.filter(mustGo))]
+}
+
+function replaces(header: string, tokens: readonly string[]): readonly Line[] {
+  return tokens.length === 0 ? [] : [[header + REPLACES_SUFFIX, tokens.map(tokenName).join(', ')]]
+}
+
+/** Warns if the client has no token for a write. `toldHistory`: what its tokens cover, if the headers were sent. */
+function warnOfUntoldWrite(session: Session, toldHistory: History | undefined): void {
+  const { history } = session
+  const isClientInformed =
+    toldHistory === undefined
+      ? !session.changed
+      : includesHistory(toldHistory, history) && (toldHistory.uncertain || !history.uncertain)
+  // With a token store, the next request finds the user's writes there. The client needs no token for them.
+  if (isClientInformed || session.ended || session.isStored) return
+  publish('tidemark:warning', () => ({
+    db: session.db,
+    message:
+      'a session wrote after the headers of its response had been sent, or after its client had disconnected. So the client has no token for that write. Write before the response begins, or configure a token store',
+  }))
 }
 
 /** One header of a response. */

@@ -57,7 +57,6 @@ function ask<L extends Lease>(
   return new Promise((resolve, reject) => {
     const rest = [...candidates]
     const answers: Answered<L>[] = []
-    let asking = 0
     let over = false
     let lastError: unknown
     let timer: Timer | undefined
@@ -73,32 +72,27 @@ function ask<L extends Lease>(
       timer?.cancel()
       signal?.removeEventListener('abort', abort)
     }
-    const askMore = () => {
-      while (answers.length + asking < size) {
-        const node = rest.shift()
-        // Nobody is left to ask, so too few can answer.
-        if (node === undefined) return fail(new Reroute('unreachable', lastError))
-        asking++
-        askOne(node, timeoutMs, context, signal).then(
-          answer => {
-            asking--
-            if (over) return answer.lease.release()
-            answers.push(answer)
-            if (answers.length < size) return
-            end()
-            resolve(answers)
-          },
-          error => {
-            asking--
-            lastError = error
-            if (!over) askMore()
-          },
-        )
-      }
+    const askNext = (): void => {
+      if (over) return
+      const node = rest.shift()
+      // Nobody is left to ask, so too few can answer.
+      if (node === undefined) fail(new Reroute('unreachable', lastError))
+      else askOne(node, timeoutMs, context, signal).then(onAnswer, onError)
+    }
+    const onAnswer = (answer: Answered<L>) => {
+      if (over) return answer.lease.release()
+      answers.push(answer)
+      if (answers.length < size) return
+      end()
+      resolve(answers)
+    }
+    const onError = (error: unknown) => {
+      lastError = error
+      askNext()
     }
     timer = context.clock.setTimer(() => fail(new Reroute('time-out', lastError)), timeoutMs, { keepAlive: true })
     signal?.addEventListener('abort', abort, { once: true })
-    askMore()
+    for (let i = 0; i < size; i++) askNext()
   })
 }
 

@@ -50,49 +50,29 @@ export async function readOwn<R>(
   session: Session,
   own: OwnValue<R>,
   scopes: readonly ScopeId[] | undefined,
-  { caches, cluster, clock }: OwnValuesContext,
+  context: OwnValuesContext,
   read: (cached: CacheEntry | undefined) => Promise<Served<R>>,
   signal: AbortSignal | undefined,
   isAlone: boolean,
 ): Promise<R> {
   if (session.arriving !== undefined) await untilAborted(session.arriving, signal)
+  const { caches, cluster } = context
   const { author } = session
-  const { key } = own
-  const tell = (result: Events['tidemark:cache']['result']) => {
-    if (!session.quiet) publish('tidemark:cache', () => ({ db: cluster.name, cache: 'session', result }))
-  }
   // Without an upper bound for the read, a cached value can never be proven fresh enough.
   if (session.here.uncertain) {
-    tell('bypassed')
+    publishCacheUse(session, context, 'bypassed')
     return (await read(undefined)).result
   }
   const needed = neededBy(session.here, session.guarantee, scopes)
   const monotonic = session.guarantee === 'monotonic-reads'
   let loaded = false
-  const load = async () => {
+  const load = () => {
     loaded = true
-    const entry = caches.get(author, key)
-    const hasRead = !monotonic || (entry?.bound !== undefined && entry.floor?.includes(session.here.reads) === true)
-    const serves = entry !== undefined && shows(entry, needed) && hasRead
-    const served = await read(serves ? entry : undefined)
-    const isHit = served.outcome.rung === 'sessionCache'
-    tell(isHit ? 'hit' : serves ? 'bypassed' : entry === undefined ? 'miss' : 'refused')
-    if (isHit) {
-      // Another session of the same user may have cached this value, and the replicas may still lack its write. So this
-      // session's later reads must see the value's position, too.
-      if (monotonic && entry?.bound !== undefined) session.saw(entry.bound)
-      return served
-    }
-    // If a replica has served, it has the write, and the cached value is not needed any more. While only the primary
-    // has the write, the value is kept up to date.
-    const keeps = served.outcome.node === cluster.primary?.id && served.outcome.guarantee !== 'eventual' && !needed.isZero
-    if (keeps) caches.put(author, key, { rows: own.rowsOf(served.result), position: needed, storedAt: clock.now() })
-    else if (served.outcome.guarantee !== 'eventual') caches.delete(author, key)
-    return served
+    return loadOwn(session, own, needed, context, read)
   }
   // Only the session that loads remembers the bound of what the load has shown.
   const shares = !isAlone && !monotonic
-  let served = await (shares ? caches.loadOnce(author, key, needed, load) : load())
+  let served = await (shares ? caches.loadOnce(author, own.key, needed, load) : load())
   // The ladder of the loading read may allow stale results. This read has not chosen that.
   if (!loaded && served.outcome.guarantee === 'eventual') served = await load()
   const { result, outcome } = served
@@ -101,6 +81,42 @@ export async function readOwn<R>(
   session.lastOutcome = outcome
   session.readFrom(undefined)
   return own.withRows(copied(own.rowsOf(result)), result)
+}
+
+/** Runs the read with the cached value, if that shows every write up to `needed`. Then brings the cache up to date. */
+async function loadOwn<R>(
+  session: Session,
+  own: OwnValue<R>,
+  needed: Position,
+  context: OwnValuesContext,
+  read: (cached: CacheEntry | undefined) => Promise<Served<R>>,
+): Promise<Served<R>> {
+  const { caches, cluster, clock } = context
+  const { author } = session
+  const { key } = own
+  const monotonic = session.guarantee === 'monotonic-reads'
+  const entry = caches.get(author, key)
+  const hasRead = !monotonic || (entry?.bound !== undefined && entry.floor?.includes(session.here.reads) === true)
+  const serves = entry !== undefined && shows(entry, needed) && hasRead
+  const served = await read(serves ? entry : undefined)
+  const isHit = served.outcome.rung === 'sessionCache'
+  publishCacheUse(session, context, isHit ? 'hit' : serves ? 'bypassed' : entry === undefined ? 'miss' : 'refused')
+  if (isHit) {
+    // Another session of the same user may have cached this value, and the replicas may still lack its write. So this
+    // session's later reads must see the value's position, too.
+    if (monotonic && entry?.bound !== undefined) session.saw(entry.bound)
+    return served
+  }
+  // If a replica has served, it has the write, and the cached value is not needed any more. While only the primary
+  // has the write, the value is kept up to date.
+  const keeps = served.outcome.node === cluster.primary?.id && served.outcome.guarantee !== 'eventual' && !needed.isZero
+  if (keeps) caches.put(author, key, { rows: own.rowsOf(served.result), position: needed, storedAt: clock.now() })
+  else if (served.outcome.guarantee !== 'eventual') caches.delete(author, key)
+  return served
+}
+
+function publishCacheUse({ quiet }: Session, { cluster }: OwnValuesContext, result: Events['tidemark:cache']['result']): void {
+  if (!quiet) publish('tidemark:cache', () => ({ db: cluster.name, cache: 'session', result }))
 }
 
 /**

@@ -38,8 +38,8 @@ export interface Limits {
   /** The greatest number of reads on the primary at the same time. */
   readonly reads: number
   /**
-   * The greatest number of connections that slow reads may use at the same time. `undefined`: this read needs
-   * no connection of its own.
+   * The greatest number of connections that all reads together may hold, if each needs one for itself. `undefined`: this
+   * limit does not apply, because the read is quick and shares a connection with other reads.
    */
   readonly connections: number | undefined
 }

@@ -36,8 +36,8 @@ export class Walk {
   /** How many nodes have failed or refused the read. */
   reroutes = 0
   /**
-   * How many waits have ended well, for a replica or for a place on the primary. Limited, so that a read cannot
-   * wait for ever.
+   * How often the read was woken, because a replica had caught up or the primary had room. That may be untrue again
+   * when the read gets there, so it may wait once more. A limit on this number ends such a loop.
    */
   wakes = 0
   waitedMs = 0

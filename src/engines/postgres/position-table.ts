@@ -89,9 +89,9 @@ export function positionTable(table: string): PositionTable {
 }
 
 /**
- * Returns the SQL that joins new positions with those in the table. In each history, the greatest position stays.
+ * Returns the upsert that merges new positions with those in the table. In each history, the greatest position stays.
  *
- * PostgreSQL locks the conflicting row and reads its newest version before it evaluates SET. So concurrent calls join
+ * PostgreSQL locks the conflicting row and reads its newest version before it evaluates SET. So concurrent calls merge
  * their positions one after the other. Every process locks the rows in the order of their keys. Otherwise two
  * processes could wait for each other.
  */

@@ -37,7 +37,7 @@ export const captures: readonly ContractCase[] = [
       await stage.until(() => node(cluster.primary).node.usable, 'the primary is used again')
       assert.equal(await client.read(author, key), 'new')
       assert.equal(author.lastOutcome?.node, cluster.primary)
-      // The read has got the primary's position. So the session is certain again, and has a fence.
+      // The commit's position was not known. The read has got the primary's position, which includes that commit.
       assert.equal(author.history.uncertain, false)
       assert.equal(author.history.writes.isZero, false)
       assert.equal(database.cluster.verdict(author.history.writes.entries[0]!.lineage, 0n), 'preserved')
