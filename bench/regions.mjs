@@ -16,7 +16,8 @@ const SCHEMA = `CREATE TABLE photos (id text PRIMARY KEY, caption text);
 const OPTIONS = { secret: 'a secret for benchmarks only', pool: { max: 16, pipeline: true }, logger: { warn: () => {} } }
 
 export async function run({ quick, progress }) {
-  const sizes = quick ? { rounds: 3, roundMs: 300, trials: 10 } : { rounds: 15, roundMs: 800, trials: 60 }
+  // Many short rounds: the speed of a shared machine changes within a second.
+  const sizes = quick ? { rounds: 3, roundMs: 300, trials: 10 } : { rounds: 201, roundMs: 60, trials: 60 }
   progress('starting 3 regions')
   const regions = await startRegions({
     regions: [HOME, ...Object.keys(ROUND_TRIPS)],

@@ -46,7 +46,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    */
   read<R>(scope: Session | 'eventual', options: ReadOptions<R>, send: SendRead<L, R>, hasWaited = false): Promise<R> {
     const session = scope === 'eventual' ? undefined : scope
-    if (!hasWaited && !this.#isReady(session)) {
+    if (!hasWaited && !this.#isReady(session, true)) {
       return this.#whenReady(session, options.signal, () => this.read(scope, options, send, true))
     }
     if (session === undefined || options.own === undefined) return this.#reads.read({ session, options, send })
@@ -121,9 +121,10 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   }
 
   /** Whether a request may start at once. It then skips {@link #whenReady}, which would create a function for it. */
-  #isReady(session: Session | undefined): boolean {
+  #isReady(session: Session | undefined, isRead = false): boolean {
     const { regions, watched } = this.context
-    return (session === undefined || regions === undefined) && watched() === undefined
+    if (watched() !== undefined) return false
+    return session === undefined || regions === undefined || (isRead && !regions.mustWait(session))
   }
 
   /**

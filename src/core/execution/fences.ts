@@ -43,8 +43,8 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
     if (arriving !== undefined) return arriving.then(() => this.of(session, scopes, signal, onPrimary))
     // Only once. A position that cannot be judged after that is not waited for again.
     const judging = onPrimary ? judge.prepareOnPrimary(session) : judge.prepare(session)
-    const fenceNow = () => this.#fenceNow(session, scopes, signal)
-    return judging === undefined ? fenceNow() : judging.then(fenceNow)
+    if (judging === undefined) return this.#fenceNow(session, scopes, signal)
+    return judging.then(() => this.#fenceNow(session, scopes, signal))
   }
 
   /**

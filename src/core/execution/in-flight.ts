@@ -16,6 +16,8 @@ export interface Use<L extends Lease> {
    * any later answer on it does not count. `undefined`: the connection was not cut for that reason.
    */
   successor: string | undefined
+  /** The index in the list of all uses. */
+  index: number
 }
 
 /**
@@ -38,7 +40,8 @@ export interface Use<L extends Lease> {
 export class InFlight<L extends Lease> {
   readonly #cluster: Cluster
   readonly #cut: (node: Node, lease: L, reason?: Error) => void
-  readonly #uses = new Set<Use<L>>()
+  /** In any order. Each statement enters and leaves, and a `Set` would build a new table again and again. */
+  readonly #uses: Use<L>[] = []
   /**
    * Connections that were cut because another server became the primary, each with that server's name. The
    * application may still hold such a connection. Its next statement on it must fail as well.
@@ -61,19 +64,23 @@ export class InFlight<L extends Lease> {
 
   /** How many connections are in use, or waited for. */
   get size(): number {
-    return this.#uses.size + this.#arriving.size
+    return this.#uses.length + this.#arriving.size
   }
 
   /** Registers a connection that is about to be used. Call it before a statement is sent. */
   enter(node: Node, lease: L, movesOn: boolean): Use<L> {
-    const use = { node, lease, movesOn, successor: this.#successors.get(lease) }
-    this.#uses.add(use)
+    const use = { node, lease, movesOn, successor: this.#successors.get(lease), index: this.#uses.length }
+    this.#uses.push(use)
     return use
   }
 
   /** Ends a use of a connection. Call it when the statement has been answered, or the caller has released the connection. */
   leave(use: Use<L>): void {
-    this.#uses.delete(use)
+    if (this.#uses[use.index] !== use) return
+    const last = this.#uses.pop()!
+    if (last === use) return
+    last.index = use.index
+    this.#uses[use.index] = last
   }
 
   /**
@@ -130,7 +137,9 @@ export class InFlight<L extends Lease> {
 
   #end(isOver: (use: Use<L>) => boolean): void {
     const { primary } = this.#cluster
-    for (const use of this.#uses) {
+    // Cutting one connection may end other uses at once.
+    for (const use of [...this.#uses]) {
+      if (this.#uses[use.index] !== use) continue
       if (use.successor !== undefined || !isOver(use)) continue
       const { node, lease } = use
       if (lease.writes === undefined || primary === undefined) {

@@ -18,7 +18,7 @@ import { Position, type PositionEntry } from '../position/position.js'
 import { type HeardAbroad, SOMEWHERE } from '../session/causal-history.js'
 import type { Session, SessionOptions, Tokens } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
-import { allWrites, EMPTY_HISTORY, type History } from '../token/history.js'
+import { allWrites, EMPTY_HISTORY, type History, someLineage } from '../token/history.js'
 import { Arrivals } from './arrivals.js'
 import { OwnLog } from './own-log.js'
 import type { RegionRows } from './region-rows.js'
@@ -123,6 +123,11 @@ export class Regions {
     return missing && this.#arrive(session, missing)
   }
 
+  /** Whether {@link before} would wait. */
+  mustWait(session: Session): boolean {
+    return session.arriving !== undefined || this.#missing(session) !== undefined
+  }
+
   /** The other regions that have the session's writes which are missing here, and that could serve its next read. */
   elsewhere(session: Session): readonly OtherRegion[] {
     const missing = this.#missing(session)
@@ -133,6 +138,8 @@ export class Regions {
 
   #missing(session: Session): Missing | undefined {
     const { cluster, others } = this.#options
+    // Most users never travel. For them, no position needs to be parsed.
+    if (!session.isUnsureAbroad && !someLineage(session.history, each => each !== cluster.lineage)) return undefined
     const abroad = abroadIn(session.history, cluster.system)
     const isUnsure = session.isUnsureAbroad || (session.guarantee === 'monotonic-reads' && hasReadAbroad(session, cluster.system))
     if (abroad.isZero && !isUnsure) return undefined

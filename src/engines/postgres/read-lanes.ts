@@ -76,7 +76,7 @@ export class ReadLanes {
   readonly #connections: Connections
   readonly #clock: Clock
   readonly #timeoutMs: number
-  readonly #lanes = new Set<Lane>()
+  #lanes: Lane[] = []
   /** Waiting reads, in the order of their arrival. Each leaves at its deadline at the latest. */
   readonly #queue = new Map<LeaseCallback, QuickKind>()
   /**
@@ -99,7 +99,7 @@ export class ReadLanes {
    * share it.
    */
   take(quick: QuickKind): Lease | undefined {
-    const isFirst = this.#lanes.size + this.#lent === 0
+    const isFirst = this.#lanes.length + this.#lent === 0
     const mayGather = !isFirst && quick.tookMs <= this.#node.latencyMs && this.#queue.size === 0
     const open = mayGather ? this.#openLane(quick) : undefined
     const lease = open === undefined ? this.#connections.take() : open.lease
@@ -120,7 +120,7 @@ export class ReadLanes {
 
   #startLane(lease: PooledLease, kind: QuickKind): Lane {
     const lane = new Lane(lease, kind)
-    this.#lanes.add(lane)
+    this.#lanes.push(lane)
     lane.takesMore = true
     batchWrites(lease.connection, () => {
       lane.takesMore = false
@@ -136,7 +136,7 @@ export class ReadLanes {
     // REFILL_AT for them.
     const lane = free || this.#queue.size > 0 ? undefined : this.#leastShared(quick)
     if (lane !== undefined) callback(undefined, this.#join(lane))
-    else if (free || this.#othersWait || this.#lanes.size + this.#opening + this.#lent === 0) this.#open(callback)
+    else if (free || this.#othersWait || this.#lanes.length + this.#opening + this.#lent === 0) this.#open(callback)
     else if (this.#queue.size < MAX_QUEUED) this.#enqueue(quick, callback)
     else callback(new Error('timeout exceeded when trying to connect: too many reads are queued'), undefined)
   }
@@ -170,10 +170,10 @@ export class ReadLanes {
     const [first] = this.#queue
     if (!discard && first !== undefined && !this.#othersWait) {
       const lane = new Lane(lease, first[1])
-      this.#lanes.add(lane)
+      this.#lanes.push(lane)
       this.#serveQueue(lane)
       if (lane.sharing > 0) return
-      this.#lanes.delete(lane)
+      this.#lanes = this.#lanes.filter(other => other !== lane)
     }
     lease.release(discard)
     this.#restartQueue()
@@ -237,13 +237,13 @@ export class ReadLanes {
     this.#serveQueue(lane)
     if (lane.sharing > 0) return
     // A read that could not be sent may leave before the turn is over. The next user has the connection alone.
-    this.#lanes.delete(lane)
+    this.#lanes = this.#lanes.filter(other => other !== lane)
     this.#reuse(lane.lease, lane.spoiled)
   }
 
   /** If no connection is left to serve the queue, opens one for the first read. The others follow on it. */
   #restartQueue(): void {
-    if (this.#lanes.size + this.#opening + this.#lent > 0) return
+    if (this.#lanes.length + this.#opening + this.#lent > 0) return
     const [first] = this.#queue.keys()
     if (first === undefined) return
     this.#queue.delete(first)
