@@ -7,8 +7,8 @@ export interface TcpProxy {
   target: number
   /** Connections made so far. */
   readonly connections: number
-  /** Called with every chunk from the client before it is forwarded. */
-  onRequest: ((chunk: Buffer) => void) | undefined
+  /** Called with every chunk from the client before it is forwarded to `upstream`, the socket to the server. */
+  onRequest: ((chunk: Buffer, upstream: net.Socket) => void) | undefined
   /** Swallows what servers say from now on, on all connections. */
   deaf: boolean
   /** Cuts all connections. */
@@ -32,7 +32,7 @@ export async function tcpProxy(target: number, pick?: (connection: number) => nu
       })
     }
     client.on('data', chunk => {
-      proxy.onRequest?.(chunk)
+      proxy.onRequest?.(chunk, upstream)
       upstream.write(chunk)
     })
     upstream.on('data', chunk => {

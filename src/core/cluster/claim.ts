@@ -71,6 +71,19 @@ export interface Claim {
   left: number
 }
 
+/**
+ * Whether the answer "I am a standby" is late, and describes the server before its promotion.
+ *
+ * Two connections may ask a server at the same time. The question that was sent first may be answered last. So the times
+ * of sending do not tell which answer is newer. If Tidemark believed the late answer, the next poll would look like a
+ * second promotion. Then all writes since the real one would be reported as possibly lost.
+ *
+ * A question that was sent after the promotion was known cannot have such an answer. So a real demotion is noticed.
+ */
+export function isFromBeforePromotion({ role, incarnation, sentAt }: Observation, claim: Claim | undefined): boolean {
+  return role === 'replica' && claim?.seen.incarnation === incarnation && sentAt < claim.since
+}
+
 /** Whether this server was promoted after `other`: it was still a standby when `other` took writes already. */
 export function isPromotedAfter({ node, standbyUntil }: Claim, other: Claim): boolean {
   return node !== other.node && standbyUntil !== undefined && standbyUntil >= other.since

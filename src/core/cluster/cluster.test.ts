@@ -169,6 +169,17 @@ describe('rule 8: there is one primary', () => {
     ])
   })
 
+  test.each([
+    ['ignored if it may be from before the promotion', { sentAt: 15 }, 'r1'],
+    ['believed if it was asked for later', { sentAt: 21 }, undefined],
+    ['believed after a restart', { sentAt: 15, incarnation: 'life 2' }, undefined],
+  ])('the answer "replica" of a promoted node is %s', (_, late, primary) => {
+    const cluster = clusterAt(100, 80)
+    promote(cluster, 'r1', answer('primary', 85, 10, { epoch: 2, receivedAt: 20 }))
+    cluster.observe(cluster.node('r1'), answer('replica', 80, 30, late))
+    expect(cluster.primary?.id).toBe(primary)
+  })
+
   test('a node that is promoted while the primary answers is a stray, also when the primary falls silent later', () => {
     const strays = listen('tidemark:stray')
     const cluster = clusterAt(100, 80)

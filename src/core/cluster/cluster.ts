@@ -10,7 +10,7 @@ import { type Ancestor, Ancestry, type Verdict } from '../position/failover-verd
 import { lineageOf, type Observation, parseLineage } from '../position/lineage.js'
 import { Position } from '../position/position.js'
 import { PrimaryLog } from '../position/primary-log.js'
-import { type Claim, FIRST_EPOCH, type KnownBefore } from './claim.js'
+import { type Claim, FIRST_EPOCH, isFromBeforePromotion, type KnownBefore } from './claim.js'
 import { leftBehind } from './left-behind.js'
 import type { Node, NodeConfig, NodeProblem } from './node.js'
 import { NodeList } from './node-list.js'
@@ -83,6 +83,7 @@ export class Cluster extends NodeList {
   observe(node: Node, seen: Observation): void {
     // A node that has left the cluster may still answer an earlier question for its position.
     if (seen.sentAt < node.observedAt || !this.nodes.includes(node)) return
+    if (isFromBeforePromotion(seen, this.#succession.claimOf(node))) return
     const { observedAt: at, applied, lineage: previous, incarnation, role } = node
     const before: KnownBefore = { at, applied, lineage: previous, incarnation, role }
     node.observedAt = seen.sentAt

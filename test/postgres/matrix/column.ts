@@ -3,10 +3,10 @@ import { PRESETS, type PresetName } from '../../../src/core/routing/presets.js'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { memoryTokenStore } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, until } from '../../support/database.js'
+import { openDatabase } from '../../support/database.js'
 import { Author, SCHEMA } from './author.js'
 import { PATTERNS, type PatternName, type Routers, type Workload } from './patterns.js'
-import { isPromoted, Promotion } from './promotion.js'
+import { isPromoted, Promotion, untilEveryRouter } from './promotion.js'
 import { Tally } from './tally.js'
 
 export type Lag = 0 | 100 | 1_000 | 'paused'
@@ -92,7 +92,7 @@ export async function runColumn(lag: Lag): Promise<Column> {
     await Promise.all([during, promotion.run(cluster, databases)])
     await cluster.rejoin('primary')
     await slowDown(cluster, ['primary'], lag)
-    await until(() => databases.every(isWhole), 'every router uses every node', 30_000)
+    await untilEveryRouter(databases, isWhole, 'uses every node')
     await calm('after')
     return { cells, controls }
   } finally {

@@ -1,5 +1,6 @@
 /** A promotion that loses writes, while workloads run. */
 import { setImmediate } from 'node:timers/promises'
+import { inspect } from 'node:util'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import type { Cluster } from '../../../src/testing/index.js'
 import { until } from '../../support/database.js'
@@ -38,7 +39,7 @@ export class Promotion {
     await cluster.kill('primary')
     await cluster.promote('replica-1')
     await cluster.resumeReceiver('replica-2')
-    await until(() => databases.every(isPromoted), 'every router knows the new primary', 30_000)
+    await untilEveryRouter(databases, isPromoted, 'knows the new primary')
     this.#stage = 'over'
   }
 
@@ -117,4 +118,12 @@ export class Promotion {
 export function isPromoted(db: Tidemark): boolean {
   const isNew = db.status().some(({ node, role, timeline }) => node === 'replica-1' && role === 'primary' && timeline === 2)
   return isNew && hasPrimary(db)
+}
+
+/** Waits until `condition` holds for all routers. If it does not, the error shows what the late routers know. */
+export async function untilEveryRouter(databases: readonly Tidemark[], condition: (db: Tidemark) => boolean, what: string) {
+  await until(() => databases.every(condition), `every router ${what}`, 30_000).catch((error: Error) => {
+    const late = databases.filter(db => !condition(db)).map(db => db.status())
+    throw new Error(`${error.message}. The late routers know: ${inspect(late)}`)
+  })
 }
