@@ -265,3 +265,72 @@ test.each(['select 1', 'select 1 / 0'])("a cursor's time-out ends with the curso
   const { rows } = await single.session().query('select 1 as n from pg_sleep(1.2)', [], { on: 'primary' })
   expect(rows).toEqual([{ n: 1 }])
 })
+
+const wireOf = (cursor: unknown) => (cursor as { connection: pg.Connection }).connection
+
+describe.each(['without a session', 'in a session'])('when the connection of a cursor breaks, %s', where => {
+  const pool = () => (where === 'in a session' ? db.session().pool : db.pool)
+  const ENDLESS = 'select generate_series(1, 1000000)'
+  const cut = (cursor: unknown) => wireOf(cursor).stream.destroy()
+
+  test.each(['before', 'during'])('%s close(), then close() ends', async when => {
+    await withClient(pool(), async client => {
+      client.on('error', () => {})
+      const cursor = client.query(new Cursor(ENDLESS))
+      await cursor.read(1)
+      if (when === 'before') {
+        cut(cursor)
+        await expect(cursor.read(1)).rejects.toThrow('terminated')
+      }
+      const closing = cursor.close()
+      cut(cursor)
+      await expect(closing).resolves.toBeUndefined()
+    })
+  })
+
+  test('a stream fails', async () => {
+    await withClient(pool(), async client => {
+      client.on('error', () => {})
+      const stream = client.query(new QueryStream(ENDLESS))
+      await expect(stream.forEach(() => void cut(stream.cursor))).rejects.toThrow('terminated')
+    })
+  })
+})
+
+describe('a cursor that fails while it ends', () => {
+  test('fails its last read if the connection breaks', async () => {
+    await withClient(db.session().pool, async client => {
+      const cursor = client.query(new Cursor(NUMBERS))
+      await cursor.read(1)
+      wireOf(cursor).once('commandComplete', () => wireOf(cursor).stream.destroy())
+      await expect(cursor.read(2_000)).rejects.toThrow('terminated')
+    })
+  })
+
+  test.each(['read', 'close'] as const)('fails %s() if the server refuses the commit', async method => {
+    await db.pool.query('create table if not exists twins (n int unique deferrable initially deferred)')
+    await withClient(db.session().pool, async client => {
+      const cursor = client.query(new Cursor('insert into twins values (1), (1) returning n'))
+      await cursor.read(1)
+      await expect(method === 'read' ? cursor.read(5) : cursor.close()).rejects.toMatchObject({ code: '23505' })
+    })
+  })
+
+  test('fails close() if the connection breaks before a write is committed', async () => {
+    await withClient(db.session().pool, async client => {
+      const cursor = client.query(new Cursor('insert into numbers values (-1) returning n'))
+      await cursor.read(1)
+      wireOf(cursor).stream.destroy()
+      await expect(cursor.close()).rejects.toThrow('terminated')
+    })
+  })
+})
+
+test('a cursor can be closed long after its read has failed', async () => {
+  await withClient(db.session().pool, async client => {
+    const cursor = client.query(new Cursor('insert into numbers values (1) returning n'))
+    await expect(cursor.read(1)).rejects.toMatchObject({ code: '23505' })
+    await client.query('select 1')
+    await expect(cursor.close()).resolves.toBeUndefined()
+  })
+})

@@ -23,6 +23,7 @@ import { endLongCommit, REMOTE_APPLY_LOCAL } from '../remote-apply.js'
 import type { SearchPath, Statement } from '../statement/index.js'
 import type { Statements } from '../statements.js'
 import { askPosition, type PositionAnswer, sendAndAsk, sendCheckedBegin, shownUpTo } from './ask-position.js'
+import { settleOnFailure } from './cursor-failure.js'
 import { KeptLease } from './kept-lease.js'
 import { NeedsPrimaryError } from './needs-primary-error.js'
 import { type Submittable, sendSubmittable } from './submittable.js'
@@ -187,6 +188,7 @@ export class TiedConnection {
       // primary.
       if (!this.inTransaction && this.#needsCommitPosition(classified.statement)) this.#record.doubt(this.lease)
     }
+    settleOnFailure(submittable, !this.inTransaction && !classified.standby)
     const { error, tell } = await sendSubmittable(this.lease.connection, submittable, onReady).catch(problem => {
       this.#kept.isSpoiled = true
       throw problem
