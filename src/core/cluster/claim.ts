@@ -102,9 +102,8 @@ export function outranks(one: Claim, other: Claim, nodes: readonly Node[]): bool
 }
 
 /**
- * The number of the newest decision that this server is the primary, as far as this server or a standby tells. A
- * standby copies the decisions of the server that it follows. So the standby may report a newer decision than the
- * server, which may be cut off, or not asked yet.
+ * When Tidemark chooses a primary, it stores a numbered decision on that server. Returns this server's greatest number.
+ * Its standbys count, too: they replicate the decisions, and their last answer may be newer than the server's own.
  */
 function decisionFor({ decided, lineage, node }: Claim, nodes: readonly Node[]): number {
   const tellsMore = (other: Node) => other.role === 'replica' && other.lineage === lineage && other.toldAt > node.toldAt

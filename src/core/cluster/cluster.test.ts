@@ -632,6 +632,16 @@ describe('rule 8: there is one primary', () => {
     expect([cluster.node('p').usable, cluster.lineage, cluster.log.newest]).toEqual([false, T1, 100n])
   })
 
+  test('a promoted node takes over when another system keeps answering at the address of the primary', () => {
+    const cluster = clusterAt(100, 80)
+    cluster.observe(cluster.node('r1'), answer('primary', 85, 5, { epoch: 2 }))
+    const primaries = [10, 20, 30].map(at => {
+      cluster.observe(cluster.node('p'), answer('primary', 1, at, { system: '8' }))
+      return cluster.primary?.id
+    })
+    expect(primaries).toEqual(['p', 'p', 'r1'])
+  })
+
   test('a server that does not tell its history does not become the primary', () => {
     const cluster = newCluster(1)
     cluster.observe(cluster.node('p'), answer('primary', 100, 0, { epoch: undefined }))

@@ -88,12 +88,13 @@ export class Cluster extends NodeList {
     const before: KnownBefore = { at, applied, lineage: previous, incarnation, role }
     node.observedAt = seen.sentAt
     node.reachable = true
-    node.unanswered = 0
     if (seen.decided !== undefined) node.toldAt = seen.sentAt
     node.decided = seen.decided ?? (before.incarnation === seen.incarnation ? node.decided : 0)
     node.noteLatency(seen.receivedAt - seen.sentAt)
 
     this.system ??= seen.system
+    // If another system answers at this address, the cluster's own server is silent.
+    node.unanswered = seen.system === this.system ? 0 : node.unanswered + 1
     const lineage = seen.epoch === undefined ? undefined : lineageOf(seen.system, seen.epoch)
     const sameLife = before.incarnation === seen.incarnation && node.role === seen.role
     node.role = seen.role

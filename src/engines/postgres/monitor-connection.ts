@@ -145,6 +145,8 @@ export class MonitorConnection {
   #answeredSince(sentAt: number): Observation | undefined {
     const answered = this.#connections.pooler?.lastAnswer
     if (answered === undefined || answered.at < sentAt) return undefined
+    // The application may have asked long before `sentAt`, when this primary was still a standby.
+    if (answered.row.recovering && this.#node.role === 'primary') return undefined
     const seen = observationOf(answered.row, answered.identity, sentAt, this.#clock.now())
     return { ...seen, epoch: undefined, applied: undefined }
   }
