@@ -35,6 +35,19 @@ interface LoginRequest {
   sessionStore?: LoginStore
 }
 
+/** The arguments that Express gives to a middleware. */
+interface MiddlewareCall {
+  readonly req: Request
+  readonly res: Response
+  readonly next: NextFunction
+}
+
+/** One save of a login. When the store has answered, `text` is the login that was saved, and `error` the store's error. */
+interface Save {
+  text?: string
+  error?: unknown
+}
+
 type End = (...args: unknown[]) => Response
 
 /** Responses that already save the login first, in case the middleware runs twice. */
@@ -50,87 +63,114 @@ const responses = new WeakSet<Response>()
  *   an error status.
  * - Any other request goes to the application's error handlers, because the client must not take it for done.
  */
-export function saveLoginFirst(
-  db: HttpDatabase,
-  session: HttpSession,
-  { req, res, next }: { readonly req: Request; readonly res: Response; readonly next: NextFunction },
-): void {
-  const request = req as unknown as LoginRequest
-  const store = request.sessionStore
-  if (!request.session || store === undefined || responses.has(res)) return
-  responses.add(res)
-  const loadedContent = contentOf(request.session)
-  /**
-   * The last save of the login during this request, by the application or by `endWhenSaved` below. When the store has
-   * answered, `text` is what was saved, and `error` the store's error, if any.
-   */
-  let lastSave: { text?: string; error?: unknown } | undefined
+export function saveLoginFirst(db: HttpDatabase, session: HttpSession, call: MiddlewareCall): void {
+  const { session: login, sessionStore: store } = call.req as unknown as LoginRequest
+  if (!login || store === undefined || responses.has(call.res)) return
+  responses.add(call.res)
+  new LoginSaver(db, session, call, login, store).install()
+}
 
-  const watched = withSet(store, (id, login, done) => {
-    const text = textOf(login)
-    const save: NonNullable<typeof lastSave> = {}
-    lastSave = save
-    const answered: Done = error => {
-      Object.assign(save, { text, error })
-      done(error)
-    }
-    session.run(() => store.set(id, login, answered))
-  })
-  request.sessionStore = watched
-
-  const original = res.end.bind(res) as End
-  const end: End = (...args) => {
-    const isSaved = request.session && lastSave?.text === textOf(request.session)
-    request.sessionStore = isSaved ? withSet(store, (_id, _login, done) => done()) : store
-    try {
-      // Here express-session writes only that the login was used. No later read has to see that, so the write
-      // runs in a session of its own and not in that of the request.
-      return db.session().run(() => original(...args))
-    } finally {
-      request.sessionStore = watched
-    }
-  }
-
-  const endOrFail: End = (...args) => {
-    const error = lastSave?.error
-    if (error) {
-      lastSave!.error = undefined // reported only once
-      if (!/^(GET|HEAD)$/.test(req.method) && res.statusCode < 400) {
-        next(error)
-        return res
-      }
-      publish('tidemark:warning', () => ({ db: session.db, message: 'a changed login was not saved', cause: error }))
-    }
-    return end(...args)
-  }
-
+/** Holds back the end of one response until its login is saved. */
+class LoginSaver {
+  readonly #db: HttpDatabase
+  readonly #session: HttpSession
+  readonly #call: MiddlewareCall
+  readonly #request: LoginRequest
+  readonly #store: LoginStore
+  /** The same store, but it records each save in `#lastSave`. */
+  readonly #watchedStore: LoginStore
+  readonly #originalEnd: End
+  readonly #loadedContent: string
+  /** The last save of the login during this request, by the application or by this class. */
+  #lastSave: Save | undefined
   /**
    * The arguments of `res.end` while the login is being saved. An error handler may end the response again
    * meanwhile; then its arguments count.
    */
-  let heldArguments: unknown[] | undefined
-  const endWhenSaved: End = (...args) => {
-    if (heldArguments !== undefined) {
-      heldArguments = args
+  #heldArguments: unknown[] | undefined
+
+  constructor(db: HttpDatabase, session: HttpSession, call: MiddlewareCall, login: Login, store: LoginStore) {
+    this.#db = db
+    this.#session = session
+    this.#call = call
+    this.#request = call.req as unknown as LoginRequest
+    this.#store = store
+    this.#watchedStore = withSet(store, this.#save.bind(this))
+    this.#originalEnd = call.res.end.bind(call.res) as End
+    this.#loadedContent = contentOf(login)
+  }
+
+  /** Replaces the request's store and the response's `end`. */
+  install(): void {
+    this.#request.sessionStore = this.#watchedStore
+    this.#call.res.end = this.#endWhenSaved.bind(this) as Response['end']
+  }
+
+  #save(id: string, login: Login, done: Done): void {
+    const text = textOf(login)
+    const save: Save = {}
+    this.#lastSave = save
+    const answered: Done = error => {
+      Object.assign(save, { text, error })
+      done(error)
+    }
+    this.#session.run(() => this.#store.set(id, login, answered))
+  }
+
+  #endWhenSaved(...args: unknown[]): Response {
+    const { res } = this.#call
+    if (this.#heldArguments !== undefined) {
+      this.#heldArguments = args
       return res
     }
-    const login = request.session
-    if (!login || res.headersSent) return end(...args)
-    // A changed cookie alone does not count as a change, as in express-session. But after the application has
-    // saved a new login, express-session would also save a later change of its cookie.
-    const isChanged = lastSave === undefined ? contentOf(login) !== loadedContent : textOf(login) !== lastSave.text
-    if (!isChanged) return endOrFail(...args)
-    heldArguments = args
+    const login = this.#request.session
+    if (!login || res.headersSent) return this.#end(args)
+    if (!this.#isChanged(login)) return this.#endOrFail(args)
+    this.#heldArguments = args
     // Saving a login also extends its life, as in express-session.
     login.touch()
     login.save(() => {
-      const latest = heldArguments!
-      heldArguments = undefined
-      endOrFail(...latest)
+      const latest = this.#heldArguments!
+      this.#heldArguments = undefined
+      this.#endOrFail(latest)
     })
     return res
   }
-  res.end = endWhenSaved as typeof res.end
+
+  /**
+   * A changed cookie alone does not count as a change, as in express-session. But after the application has saved a
+   * new login, express-session would also save a later change of its cookie.
+   */
+  #isChanged(login: Login): boolean {
+    return this.#lastSave === undefined ? contentOf(login) !== this.#loadedContent : textOf(login) !== this.#lastSave.text
+  }
+
+  #endOrFail(args: unknown[]): Response {
+    const { req, res, next } = this.#call
+    const error = this.#lastSave?.error
+    if (error) {
+      this.#lastSave!.error = undefined // reported only once
+      if (!/^(GET|HEAD)$/.test(req.method) && res.statusCode < 400) {
+        next(error)
+        return res
+      }
+      publish('tidemark:warning', () => ({ db: this.#session.db, message: 'a changed login was not saved', cause: error }))
+    }
+    return this.#end(args)
+  }
+
+  #end(args: unknown[]): Response {
+    const request = this.#request
+    const isSaved = request.session && this.#lastSave?.text === textOf(request.session)
+    request.sessionStore = isSaved ? withSet(this.#store, (_id, _login, done) => done()) : this.#store
+    try {
+      // Here express-session writes only that the login was used. No later read has to see that, so the write
+      // runs in a session of its own and not in that of the request.
+      return this.#db.session().run(() => this.#originalEnd(...args))
+    } finally {
+      request.sessionStore = this.#watchedStore
+    }
+  }
 }
 
 /**

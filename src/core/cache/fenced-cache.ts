@@ -143,18 +143,21 @@ export function fencedCache(store: CacheStore, options: FencedCacheOptions = {})
   checkOptions('fencedCache()', options, OPTIONS)
   const { ttlMs = 60_000, jitter = 0.1, tombstoneMs = 600_000, storeTimeoutMs = 250, maxLoads = 10_000 } = options
   const { clock = systemClock } = options
-  const loads = new Map<string, Load>()
-  const longestLagMs = Math.min(tombstoneMs, ttlMs * (1 - jitter)) / 2
+  const cache = new StoredCache(store, { ttlMs, jitter, tombstoneMs, storeTimeoutMs, maxLoads, clock })
+  return { get: cache.get.bind(cache), invalidate: cache.invalidate.bind(cache) }
+}
 
-  /** Calls the store with a time limit. If the call fails, publishes a warning and returns `undefined`. Never rejects. */
-  async function callStore<T>(db: string, what: string, work: () => Promise<T>): Promise<{ readonly value: T } | undefined> {
-    const settled = await settleWithin(clock, storeTimeoutMs, work)
-    if ('value' in settled) return settled
-    publish('tidemark:warning', () => ({ db, message: `the store of a fenced cache failed (${what})`, cause: settled.cause }))
-    return undefined
+class StoredCache implements FencedCache {
+  readonly #store: CacheStore
+  readonly #options: Required<FencedCacheOptions>
+  readonly #loads = new Map<string, Load>()
+
+  constructor(store: CacheStore, options: Required<FencedCacheOptions>) {
+    this.#store = store
+    this.#options = options
   }
 
-  async function get<T, S extends CachingSession>(
+  async get<T, S extends CachingSession>(
     session: S,
     key: string,
     load: (session: S) => Promise<T>,
@@ -174,18 +177,18 @@ export function fencedCache(store: CacheStore, options: FencedCacheOptions = {})
       return load(session)
     }
     const needed = neededBy(session.here, session.guarantee, scopeIds(options.scope))
-    const found = await callStore(db, 'get', () => store.get(key))
+    const found = await this.#callStore(db, 'get', () => this.#store.get(key))
     const entry = found?.value === undefined ? undefined : parse(found.value)
     const hasValue = entry !== undefined && 'value' in entry
     const serves = hasValue && positionOf(entry)?.includes(needed) === true
     publishResult(found === undefined ? 'failed' : serves ? 'hit' : hasValue ? 'refused' : 'miss')
     if (serves) return entry.value as T
-    return loadOnce(key, needed, async () => {
+    return this.#loadOnce(key, needed, async () => {
       const reader = session.fork() as S
       const before = reader.history
       try {
         const value = await load(reader)
-        if (found !== undefined) await fill(key, value, reader)
+        if (found !== undefined) await this.#fill(key, value, reader)
         return { value, gaveLess: reader.gaveLess }
       } finally {
         // Also after an error: if the fork was told of a lost write, this session counts as told.
@@ -198,30 +201,32 @@ export function fencedCache(store: CacheStore, options: FencedCacheOptions = {})
    * Loads a value once for several callers. A caller shares a running load if that load is sure to see all that
    * the caller needs.
    */
-  async function loadOnce(key: string, needed: Position, load: () => Promise<Loaded>): Promise<unknown> {
-    const running = loads.get(key)
+  async #loadOnce(key: string, needed: Position, load: () => Promise<Loaded>): Promise<unknown> {
+    const running = this.#loads.get(key)
     if (running?.needed.includes(needed)) {
       // The running load may have failed because of its own caller's deadline or ladder. So this caller tries
       // for itself.
       const { value, gaveLess } = await running.loaded.catch(load)
       return gaveLess ? (await load()).value : value
     }
-    return (await startLoad(key, needed, load, running)).value
+    return (await this.#startLoad(key, needed, load, running)).value
   }
 
-  function startLoad(key: string, needed: Position, load: () => Promise<Loaded>, running: Load | undefined): Promise<Loaded> {
+  #startLoad(key: string, needed: Position, load: () => Promise<Loaded>, running: Load | undefined): Promise<Loaded> {
     const own = { needed, loaded: load() }
-    if (loads.size >= maxLoads && running === undefined) return own.loaded
-    loads.set(key, own)
+    if (this.#loads.size >= this.#options.maxLoads && running === undefined) return own.loaded
+    this.#loads.set(key, own)
     const done = () => {
-      if (loads.get(key) === own) loads.delete(key)
+      if (this.#loads.get(key) === own) this.#loads.delete(key)
     }
     own.loaded.then(done, done)
     return own.loaded
   }
 
-  async function fill(key: string, value: unknown, reader: CachingSession): Promise<void> {
+  async #fill(key: string, value: unknown, reader: CachingSession): Promise<void> {
     const { readAt, readStaleMs } = reader
+    const { ttlMs, jitter, tombstoneMs, clock } = this.#options
+    const longestLagMs = Math.min(tombstoneMs, ttlMs * (1 - jitter)) / 2
     // The value must not be shared when its position is not known, or when its node was too far behind.
     if (readAt === undefined || readStaleMs > longestLagMs) return
     const next = (present: Entry | undefined) => {
@@ -229,10 +234,10 @@ export function fencedCache(store: CacheStore, options: FencedCacheOptions = {})
       const there = positionOf(present)
       return there !== undefined && readAt.includes(there) ? { at: entriesOf(readAt), value } : undefined
     }
-    await replace(reader.db, key, ttlMs * (1 - jitter * clock.random()), next)
+    await this.#replace(reader.db, key, ttlMs * (1 - jitter * clock.random()), next)
   }
 
-  async function invalidate(session: Session, key: string): Promise<boolean> {
+  async invalidate(session: Session, key: string): Promise<boolean> {
     const { uncertain } = session.here
     const position = uncertain ? undefined : allWrites(session.here)
     const next = async (present: Entry | undefined) => {
@@ -242,7 +247,7 @@ export function fencedCache(store: CacheStore, options: FencedCacheOptions = {})
       if (there === undefined || there.includes(position)) return undefined
       return { at: entriesOf(position.join(await session.keptOf(there))) }
     }
-    return (await replace(session.db, key, tombstoneMs, next)) !== undefined
+    return (await this.#replace(session.db, key, this.#options.tombstoneMs, next)) !== undefined
   }
 
   /**
@@ -250,26 +255,32 @@ export function fencedCache(store: CacheStore, options: FencedCacheOptions = {})
    * `undefined` to keep the present one. Resolves to `true` when the entry was replaced, and to `false` when it
    * was kept. Resolves to `undefined` when the store failed, or when other callers kept changing the entry.
    */
-  async function replace(
+  async #replace(
     db: string,
     key: string,
     lifeMs: number,
     next: (present: Entry | undefined) => Entry | undefined | Promise<Entry | undefined>,
   ): Promise<boolean | undefined> {
     for (let tries = 0; tries < MAX_TRIES; tries++) {
-      const found = await callStore(db, 'get', () => store.get(key))
+      const found = await this.#callStore(db, 'get', () => this.#store.get(key))
       if (found === undefined) return undefined
       const entry = await next(found.value === undefined ? undefined : parse(found.value))
       if (entry === undefined) return false
       const text = JSON.stringify(entry)
-      const set = await callStore(db, 'compareAndSet', () => store.compareAndSet(key, found.value, text, lifeMs))
+      const set = await this.#callStore(db, 'compareAndSet', () => this.#store.compareAndSet(key, found.value, text, lifeMs))
       if (set === undefined) return undefined
       if (set.value) return true
     }
     return undefined
   }
 
-  return { get, invalidate }
+  /** Calls the store with a time limit. If the call fails, publishes a warning and returns `undefined`. Never rejects. */
+  async #callStore<T>(db: string, what: string, work: () => Promise<T>): Promise<{ readonly value: T } | undefined> {
+    const settled = await settleWithin(this.#options.clock, this.#options.storeTimeoutMs, work)
+    if ('value' in settled) return settled
+    publish('tidemark:warning', () => ({ db, message: `the store of a fenced cache failed (${what})`, cause: settled.cause }))
+    return undefined
+  }
 }
 
 function entriesOf(position: Position): (readonly [string, string])[] {

@@ -88,3 +88,12 @@ test('a wait for a connection to the primary ends when another server replaces i
   await connecting
   expect(released).toEqual(['late'])
 })
+
+test('a failover cuts exactly the statements that still run, in whatever order the others have ended', () => {
+  const enter = () => inFlight.enter(cluster.node('p'), leaseTo('p', T1), false)
+  const [first, second, third] = [enter(), enter(), enter()]
+  for (const use of [write, third, write, read]) inFlight.leave(use)
+  promote('r1', 10)
+  fallSilent(cluster, 'p')
+  expect([write, read, first, second, third].map(({ lease }) => cuts.includes(lease))).toEqual([false, false, true, true, false])
+})

@@ -14,7 +14,7 @@ import type { Position } from '../position/position.js'
 import type { TidemarkError } from '../support/errors.js'
 import type { Fence } from './fence.js'
 
-/** A user's own recent value in the session cache. */
+/** A value that a user has just written. The session cache keeps it in memory for the same user's next reads. */
 export interface CacheEntry {
   readonly rows: readonly Record<string, unknown>[]
   /** The value is correct as of this position. */

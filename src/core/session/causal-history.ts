@@ -50,7 +50,7 @@ export class CausalHistory {
   lacksAbroad = false
   /** @internal The session's last write went ahead although earlier writes may not have arrived from other regions. */
   lacksEarlier = false
-  /** From the last call of {@link arrived}: writes of other regions, and this region's position that includes them. */
+  /** A server of this region at the position `here` has the other regions' writes up to their position `abroad`. */
   #arrived: { readonly abroad: Position; readonly here: Position } | undefined
   #here: { readonly of: History; readonly history: History } | undefined
 

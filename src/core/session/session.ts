@@ -50,7 +50,7 @@ export class Session extends CausalHistory {
    * as the primary has told it.
    */
   #unknown = false
-  /** The primary has told this session its position, which includes all writes that the user had made by then. */
+  /** Whether this session has fetched the primary's position. That position includes all earlier writes of the user. */
   #settled = false
   #ended = false
   #lastOutcome: Outcome | undefined

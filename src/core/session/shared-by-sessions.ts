@@ -16,8 +16,8 @@ export interface SharedBySessions<S> {
    */
   isCertain?(session: S): Promise<boolean>
   /**
-   * Removes from a position the writes that a failover may have lost. Reads must still see the rest. See `keptOf` in
-   * `fence.ts`. Default: removes nothing. Never rejects.
+   * Lowers a position to the part of the log that has survived a failover. Reads must still see that part. See `keptOf`
+   * in `fence.ts`. Default: the position stays as it is. Never rejects.
    */
   keptOf?(position: Position): Promise<Position>
   /** Whether other regions take writes, too. Default false. */

@@ -14,15 +14,16 @@
  *
  * 1. The store has its position.
  * 2. This process has told the store that positions are missing (`TokenStore.incomplete`). From then on the store
- *    answers "not known" for every user, in every process. A session of a known user then asks the primary for its
- *    position, as without a store.
+ *    answers "not known" for every user, in every process. A session of a known user then reads only from servers
+ *    that have reached the primary's present position. The store keeps this report apart from the users' positions,
+ *    so a lock on those does not block it.
  * 3. The store has taken neither the position within `STORED_WITHIN_MS`, nor the report of rule 2 within
  *    `REPORTED_WITHIN_MS`. Then the store counts as down.
  *
  * Only the first writes whose positions the store does not take wait for these limits. While the trouble lasts, later
  * writes do not wait. This process keeps their positions in memory, and stores them as soon as the store takes them.
  * Meanwhile it does not trust the store's answers either. If no process can write to the store, each of them notices
- * that by itself.
+ * that with its own next write.
  *
  * The trouble ends in this order:
  *

@@ -296,8 +296,8 @@ export class Tidemark {
     const { nodes } = this.#database
     this.#statements.waitUntilReady(
       this.ready,
-      // With an authority, no node counts as the primary before the authority has answered. With several regions, it is not
-      // known yet which writes come from here.
+      // Whether statements may use the configured primary during the start. Not with an authority, which may name another
+      // server. Not with several regions: only after the start can Tidemark tell this region's positions from the others'.
       this.#config.authority === undefined && this.#others.length === 0 && nodes.some(({ spec }) => spec.declaredPrimary),
     )
   }

@@ -247,8 +247,8 @@ export class ReadLanes {
     const [first] = this.#queue.keys()
     if (first === undefined) return
     this.#queue.delete(first)
-    // Later, not now: if every attempt to connect fails at once, this would recurse once for each queued read.
     this.#opening++
+    // Connect in the next turn of the event loop. Otherwise attempts that fail at once would recurse through the whole queue.
     setImmediate(() => {
       this.#opening--
       this.#open(first)

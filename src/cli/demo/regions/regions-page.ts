@@ -89,7 +89,7 @@ function policyCard(name: PolicyName): Html {
   <p class="score" data-verdict="none"><b data-value="violations">0</b>
     <span>of <span data-value="ownReads">0</span> reads<br>missed her photo</span></p>
   <p class="facts"><span data-value="p50"></span> <span data-value="share"></span>
-    <span>failed: <span data-value="failedRequests">0</span></span> <span>reported lost: <span data-value="lostWritesReported">0</span></span></p>
+    <span>failed: <span data-value="failedRequests">0</span></span> <span>told “not here yet”: <span data-value="lostWritesReported">0</span></span></p>
   <div data-profile></div>
 </section>`
 }

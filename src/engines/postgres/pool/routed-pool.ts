@@ -72,10 +72,8 @@ export function createRoutedPool(options: RoutedPoolOptions): RoutedPool {
 
     static create(): RoutedPool {
       const pool = new TidemarkPool()
-      return Object.defineProperties(
-        pool,
-        combinedFields(nodes, () => pool.#requests.primary),
-      )
+      const fields = combinedFields(nodes, () => pool.#requests.primary)
+      return Object.defineProperties(pool, fields)
     }
   }
   return TidemarkPool.create()
