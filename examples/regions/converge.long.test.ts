@@ -7,6 +7,8 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } fr
 
 const NOW = 'extract(epoch from clock_timestamp()) * 1000'
 const SQL = readFileSync(new URL('converge.sql', import.meta.url), 'utf8')
+/** A table that PostgreSQL replicates as it is, for a control. */
+const PLAIN = 'create table plain (id text primary key, caption text); create publication plain for table plain'
 const NAMES = ['eu', 'us', 'ap']
 
 let regions: Regions
@@ -23,8 +25,8 @@ beforeAll(async () => {
     regions: NAMES,
     replicas: 0,
     schema: region =>
-      `${SQL}; insert into converge.regions select name, name = '${region}' from unnest('{${NAMES}}'::text[]) as name`,
-    publications: ['converge'],
+      `${SQL}; ${PLAIN}; insert into converge.regions select name, name = '${region}' from unnest('{${NAMES}}'::text[]) as name`,
+    publications: ['converge', 'plain'],
   })
 })
 
@@ -125,6 +127,18 @@ describe('the later of two writes wins everywhere', () => {
     for (const region of NAMES) expect(await photos(region)).toEqual([{ id: 'one', caption: 'second' }])
   })
 
+  test('also if an update overtakes its insert, which a plain table skips', async () => {
+    await regions.partition('eu', 'ap')
+    await query('eu', `insert into ${table} values ('one', 'first'); insert into plain values ('one', 'first')`)
+    await expect.poll(() => photos('us')).toHaveLength(1)
+    await query('us', `update ${table} set caption = 'second'; update plain set caption = 'second'`)
+    await expect.poll(() => photos('ap')).toHaveLength(1)
+    await regions.heal()
+    await regions.caughtUp()
+    expect(await photos('ap')).toEqual([{ id: 'one', caption: 'second' }])
+    expect(await query('ap', 'select * from plain')).toEqual([{ id: 'one', caption: 'first' }])
+  })
+
   test('control: without stamps, the regions exchange their values and stay different', async () => {
     await everywhere(`update converge.tables set fold = regexp_replace(fold, 'WHERE .*', '') where name = '${table}'`)
     await writeOnBothSides()
@@ -163,6 +177,51 @@ describe('a deleted row stays deleted', () => {
     await deleteBeforeUpdateArrives()
     expect(await photos('us')).toEqual([{ id: 'one', caption: 'second' }])
     expect(await photos('eu')).toEqual([])
+  })
+
+  /** In `us`, one worker applies the delete while another is in the middle of an older update. */
+  async function deleteWhileUpdateIsApplied(): Promise<void> {
+    await query('eu', `insert into ${table} values ('one', 'first')`)
+    await regions.caughtUp()
+    const holder = new pg.Client(regions.cluster('us').url('primary'))
+    await holder.connect()
+    try {
+      await holder.query(`select pg_advisory_lock(1);
+        create function hold_${table}() returns trigger language plpgsql as
+          'begin perform pg_advisory_xact_lock(1); return new; end';
+        create trigger hold before insert on converge.${table} for each row when (not new._deleted)
+          execute function hold_${table}();
+        alter table converge.${table} enable replica trigger hold`)
+      await query('ap', `update ${table} set caption = 'second'`)
+      await expect.poll(() => query('us', `select from pg_stat_activity where wait_event = 'advisory'`)).toHaveLength(1)
+      await expect.poll(() => photos('eu')).toEqual([{ id: 'one', caption: 'second' }])
+      await query('eu', `delete from ${table}`)
+      await expect.poll(() => photos('us')).toEqual([])
+    } finally {
+      await holder.end()
+    }
+    await regions.caughtUp()
+  }
+
+  test('when an older update is applied at the same time', async () => {
+    await deleteWhileUpdateIsApplied()
+    expect(await photos('us')).toEqual([])
+  })
+
+  test('control: with tombstones in a table of their own, that update brings it back', async () => {
+    const unlessBuried = 'new WHERE NOT EXISTS (SELECT FROM public.graves g WHERE g.id = new.id AND g.stamp > new._stamp)'
+    const moveTombstones = `create table graves (id text, stamp bigint);
+      create function to_grave() returns trigger language plpgsql as 'begin
+        insert into public.graves values (new.id, new._stamp); delete from converge.${table} where _deleted; return null; end';
+      create trigger to_grave after update on converge.${table} for each row when (new._deleted) execute function to_grave();
+      alter table converge.${table} enable replica trigger to_grave;
+      update converge.tables set fold = replace(fold, 'ON CONFLICT', '${unlessBuried} ON CONFLICT') where name = '${table}'`
+    await query('us', moveTombstones)
+    // One after the other, this looks sound.
+    await deleteBeforeUpdateArrives()
+    expect(await photos('us')).toEqual([])
+    await deleteWhileUpdateIsApplied()
+    expect(await photos('us')).toEqual([{ id: 'one', caption: 'second' }])
   })
 
   test('while an older update can still arrive, however often old tombstones are removed', async () => {
@@ -246,4 +305,36 @@ test('tombstones and the journal are removed after all regions have them, and no
     await everywhere('select converge_tidy()')
   }
   expect(await sizes()).toEqual(Array(3).fill([{ rows: 2, journal: 1 }]))
+})
+
+// These tests come last: they leave stamps far in the future.
+describe('stamps in the future', () => {
+  test('control: a region that refuses them on arrival stops its replication', async () => {
+    const errors = async () =>
+      (await query('us', `select apply_error_count::int as n from pg_stat_subscription_stats where subname = 'from_eu'`))[0]!.n
+    const before = Number(await errors())
+    await query('us', `alter table converge.${table} add constraint timely check (_stamp < converge.wall_clock() + (500 << 16))`)
+    await setClocks({ eu: `${NOW} + 3600000` })
+    await query('eu', `insert into ${table} values ('one', 'early')`)
+    await query('eu', `insert into plain values ('innocent')`)
+    await expect.poll(errors).toBeGreaterThan(before + 1)
+    const innocent = () => query('us', `select from plain where id = 'innocent'`)
+    expect(await innocent()).toHaveLength(0)
+    await query('us', `alter table converge.${table} drop constraint timely`)
+    await regions.caughtUp()
+    expect(await innocent()).toHaveLength(1)
+  })
+
+  test('control: a user who may choose his stamp wins against a later write', async () => {
+    const cheat = `set converge.seen = '${2n ** 62n}'; insert into ${table} values ('one', 'first')`
+    await expect(query('eu', cheat)).rejects.toThrow('more than 500 ms ahead')
+    const [row] = await query('eu', `select pg_get_functiondef('converge.next_stamp'::regproc) as sql`)
+    await query('eu', String(row!.sql).replace('IF seen >', 'IF false AND seen >'))
+    await regions.partition('eu', 'us')
+    await query('eu', cheat)
+    await query('us', `insert into ${table} values ('one', 'second')`)
+    await regions.heal()
+    await regions.caughtUp()
+    expect(await photos('us')).toEqual([{ id: 'one', caption: 'first' }])
+  })
 })

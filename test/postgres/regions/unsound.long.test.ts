@@ -7,6 +7,8 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { afterEach, expect, test, vi } from 'vitest'
 import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.js'
+import { parseLsn } from '../../../src/engines/postgres/lsn.js'
+import { Position, TokenCodec } from '../../../src/index.js'
 import { type Regions, type StartRegionsOptions, startRegions } from '../../../src/testing/index.js'
 import { PUBLICATIONS, VERSIONS_SCHEMA, VERSIONS_SQL } from '../../../src/verify/regions/versions.js'
 import { CompiledCli } from '../../cli/compiled-cli.js'
@@ -21,10 +23,16 @@ const positionsOf = (column: string, source: string) => `
   FROM tidemark_regions row JOIN pg_replication_origin ON roident = (pg_xact_commit_timestamp_origin(row.xmin)).roident
   JOIN ${source}, generate_series(1, 3) epoch WHERE ${column} IS NOT NULL`
 
+const ORIGINS = 'pg_replication_origin_status ON local_id = roident'
+/** The subscription's own worker has no open transaction. Its parallel workers may have one. */
+const WORKER_IS_DONE = `NOT EXISTS (SELECT FROM pg_stat_subscription JOIN pg_stat_activity USING (pid)
+  WHERE worker_type = 'apply' AND backend_xid IS NOT NULL)`
+
 type Patch = readonly [file: string, text: string, instead: string]
 
 const UNSOUND = {
-  remoteLsn: [TABLE, SOUND, positionsOf('remote_lsn', 'pg_replication_origin_status ON local_id = roident')],
+  remoteLsn: [TABLE, SOUND, positionsOf('remote_lsn', ORIGINS)],
+  backendXid: [TABLE, SOUND, positionsOf('remote_lsn', `${ORIGINS} AND ${WORKER_IS_DONE}`)],
   latestEndLsn: [TABLE, SOUND, positionsOf('latest_end_lsn', "pg_stat_subscription ON roname = 'pg_' || subid")],
   withoutFirstRow: [TABLE, ` HAVING min(position) = '\${FIRST}'`, ''],
   unfencedWrite: [
@@ -95,24 +103,45 @@ async function read(db: Tidemark, key: string, token: string): Promise<'seen' | 
   }
 }
 
+/** Reads until the write is missed. Both regions run each read, and only this region's answer can miss it. */
+async function expectMiss(db: Tidemark, key: string, token: string): Promise<void> {
+  await expect.poll(() => read(db, key, token)).toBe('missed')
+}
+
 async function rowsIn(region: string, condition: string): Promise<number> {
   const cluster = regions.cluster(region)
   return (await cluster.query(cluster.primary, `SELECT FROM ${condition}`)).length
 }
 
-test('remote_lsn moves before the write is visible', async () => {
-  await start({})
+test.each([
+  ['remote_lsn moves before the write is visible', 'remoteLsn', 10],
+  ["the worker's backend_xid does not show a large write that is applied in parallel", 'backendXid', 100_000],
+] as const)('%s', async (_, way, bytes) => {
+  await start({ settings: { logical_decoding_work_mem: '64kB' } })
+  await regions.cluster('us').query('primary', 'ALTER SUBSCRIPTION from_eu SET (streaming = parallel)')
   const eu = await open('eu')
-  const [sound, unsound] = [await open('us'), await open('us', 'remoteLsn')]
+  const [sound, unsound] = [await open('us'), await open('us', way)]
   const before = await write(eu, 'photo', 'before')
   expect(await read(sound, 'photo', before.token)).toBe('seen')
   // A row about the region's position follows each write. If it were still under way, it would stop the subscription first.
-  await until(async () => (await rowsIn('us', `tidemark_regions WHERE position > '0/0'`)) > 0, 'nothing is under way')
+  await until(async () => (await rowsIn('us', `tidemark_regions WHERE position > '0/0'`)) > 0, 'that row has arrived')
+  await regions.caughtUp()
   // The subscription in `us` has committed the write, and shows it only when the replica has it.
   await regions.cluster('us').pauseReceiver('replica-1')
-  const { token } = await write(eu, 'invisible photo', 'low tide')
+  const author = eu.session()
+  const beforeCommit = await author.transaction(async tx => {
+    await tx.query(FILL, [randomBytes(bytes).toString('hex')])
+    await tx.query(VERSIONS_SQL.write, ['invisible photo', 'low tide'])
+    return (await tx.query('SELECT pg_current_wal_insert_lsn() AS lsn')).rows[0]!.lsn
+  })
   await until(async () => (await rowsIn('us', `pg_stat_activity WHERE wait_event = 'SyncRep'`)) > 0, 'the write is committed')
-  expect(await read(unsound, 'invisible photo', token)).toBe('missed')
+  // The author's own token may by chance lie past later records of the log. This one names exactly the end of the commit.
+  const [origin] = await regions.cluster('us').query('primary', 'SELECT remote_lsn FROM pg_replication_origin_status')
+  const commitEnd = parseLsn(String(origin!.remote_lsn))
+  expect(commitEnd).toBeGreaterThan(parseLsn(String(beforeCommit)))
+  const writes = Position.at(author.history.writes.entries[0]!.lineage, commitEnd)
+  const token = new TokenCodec({ secret: SECRET }).encode({ writes, reads: Position.zero, uncertain: false })
+  await expectMiss(unsound, 'invisible photo', token)
   expect(await read(sound, 'invisible photo', token)).toBe('seen')
 })
 
@@ -138,8 +167,8 @@ test('after a failover, positions and rows prove nothing without the first row o
   }, 'a new primary')
   const { token } = await write(eu, 'skipped photo', 'low tide')
   expect(await read(sound, 'skipped photo', token)).toBe('seen')
-  expect(await read(remoteLsn, 'skipped photo', token)).toBe('missed')
-  expect(await read(latestEndLsn, 'skipped photo', token)).toBe('missed')
+  await expectMiss(remoteLsn, 'skipped photo', token)
+  await expectMiss(latestEndLsn, 'skipped photo', token)
   expect(await read(withoutFirstRow, 'skipped photo', token)).toBe('seen')
 
   // When the new log is longer than the lost one, `us` gets rows again.
@@ -147,7 +176,7 @@ test('after a failover, positions and rows prove nothing without the first row o
     await cluster.query('replica-1', FILL, [randomBytes(50_000).toString('hex')])
     await write(eu, 'another photo', `${i}`)
   }
-  expect(await read(withoutFirstRow, 'skipped photo', token)).toBe('missed')
+  await expectMiss(withoutFirstRow, 'skipped photo', token)
   expect(await read(sound, 'skipped photo', token)).toBe('seen')
 })
 
