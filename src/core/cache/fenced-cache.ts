@@ -35,7 +35,7 @@ import { Position } from '../position/position.js'
 import type { Session } from '../session/session.js'
 import { type Clock, systemClock } from '../support/clock.js'
 import { CLOCK, number, SCOPE, TIMEOUT } from '../support/kinds.js'
-import { checkOptions, type Kinds } from '../support/options.js'
+import { checkOptions, type Kinds, withDefaults } from '../support/options.js'
 import { settleWithin } from '../support/settle-within.js'
 import { allWrites, neededBy } from '../token/history.js'
 import { scopeIds } from '../token/scope.js'
@@ -129,6 +129,7 @@ interface Loaded {
 /** How often to retry when other callers keep changing the entry at the same time. */
 const MAX_TRIES = 8
 
+const DEFAULTS = { ttlMs: 60_000, jitter: 0.1, tombstoneMs: 600_000, storeTimeoutMs: 250, maxLoads: 10_000, clock: systemClock }
 const OPTIONS: Kinds<FencedCacheOptions> = {
   ttlMs: number({ above: 0 }),
   jitter: { expected: 'a number from 0 to less than 1', fits: value => typeof value === 'number' && value >= 0 && value < 1 },
@@ -141,9 +142,7 @@ const READ_OPTIONS: Kinds<CacheReadOptions> = { scope: SCOPE }
 
 export function fencedCache(store: CacheStore, options: FencedCacheOptions = {}): FencedCache {
   checkOptions('fencedCache()', options, OPTIONS)
-  const { ttlMs = 60_000, jitter = 0.1, tombstoneMs = 600_000, storeTimeoutMs = 250, maxLoads = 10_000 } = options
-  const { clock = systemClock } = options
-  const cache = new StoredCache(store, { ttlMs, jitter, tombstoneMs, storeTimeoutMs, maxLoads, clock })
+  const cache = new StoredCache(store, withDefaults(DEFAULTS, options))
   return { get: cache.get.bind(cache), invalidate: cache.invalidate.bind(cache) }
 }
 

@@ -46,7 +46,7 @@ export class Node {
   role: Role | undefined
   /** Whether the node answered the last question for its position. */
   reachable = false
-  /** How many questions for its position the node has left unanswered since its last answer. */
+  /** How many questions for its position the node has left unanswered in a row. Another system's answer is no answer. */
   unanswered = 0
   /** Whether the node may serve: it has answered the last poll, belongs to the cluster, and is no outdated primary. */
   usable = false

@@ -23,7 +23,7 @@
  * "Silent" means: the primary has left {@link SILENT_AFTER} questions in a row unanswered. One is not enough. A
  * primary may stall for a second while somebody promotes a standby by mistake, and it is still the primary. Processes
  * ask at different moments. So after a single question some would keep the primary and others would leave it,
- * permanently.
+ * permanently. If another database system answers at the primary's address, the question counts as unanswered.
  *
  * "Has restarted" means: since the promoted server was last seen as a standby. The primary may have died and come back
  * unnoticed, and may have been replaced in between. Or somebody promotes the other server by mistake later. So first

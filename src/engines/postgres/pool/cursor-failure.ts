@@ -37,7 +37,8 @@ export function settleOnFailure(submittable: Submittable, commitsAtEnd: boolean)
   submittable.handleError = (error, connection) => {
     const isReading = Boolean(cursor._cb) || cursor._queue.length > 0
     failure ??= { forClose: commitsAtEnd && !isReading ? error : undefined }
-    // After its last row the cursor is "done", and ignores errors. In its first state it reports them, and sends nothing.
+    // After its last row the cursor is "done", and ignores errors. An "initialized" cursor passes the error to
+    // its reads, and sends nothing to the server.
     if (cursor.state === 'done' && isReading) cursor.state = 'initialized'
     for (const callback of closing) setImmediate(finish, callback)
     handleError.call(submittable, error, connection)
