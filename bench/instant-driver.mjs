@@ -38,7 +38,7 @@ export class Connection extends EventEmitter {
     return typeof callback === 'function' ? answerLater(callback, result) : Promise.resolve(result)
   }
   #result(text) {
-    if (text.startsWith('SELECT pg_current_wal_insert_lsn')) {
+    if (text.startsWith('SELECT pg_catalog.pg_current_wal_insert_lsn')) {
       written += 64n
       return { rows: [[lsn(written)]] }
     }

@@ -2,7 +2,8 @@
 import { createRequire } from 'node:module'
 import type pg from 'pg'
 import { MissingPeerError } from '../../core/support/errors.js'
-import { type QueryClass, rememberingClass } from './known-columns.js'
+import type { QueryClass } from './driver-query.js'
+import { rememberingClass } from './known-columns.js'
 
 /** The `pg` module. */
 export type Driver = typeof pg
@@ -45,6 +46,8 @@ export type Connection = pg.PoolClient & {
    * first answer.
    */
   getTransactionStatus?(): 'I' | 'T' | 'E' | null
+  /** Whether the server has answered everything that was sent. */
+  readonly readyForQuery?: boolean
   processID?: number
   readonly connectionParameters?: { readonly query_timeout?: number | string | false }
   readonly connection?: {
@@ -92,13 +95,16 @@ export function statementText(input: QueryInput): string | undefined {
 /**
  * Sends a statement and calls back exactly once. The driver itself calls back twice for a value that it cannot
  * serialise, and throws for some inputs instead of calling back.
+ *
+ * With `extend`, the query object is of the class that `extend` makes of the driver's, and is returned.
  */
 export function send(
   connection: Connection,
   statement: QueryInput,
   values: readonly unknown[] | undefined,
   callback: QueryCallback,
-): void {
+  extend?: Extend,
+): object | undefined {
   const input = withSafeName(statement)
   let called = false
   let sending = true
@@ -111,15 +117,17 @@ export function send(
     callback(error, result)
   }
   const query = connection.query as (input: unknown, values?: unknown, callback?: QueryCallback) => void
+  let own: object | undefined
   try {
     if (name) prepareUnlessPrepared(connection, name, input)
-    const prepared = preparedQuery(connection, input, values, once)
-    if (prepared === undefined) query.call(connection, input, values, once)
-    else query.call(connection, prepared)
+    own = ownQuery(connection, input, values, once, extend)
+    if (own === undefined) query.call(connection, input, values, once)
+    else query.call(connection, own)
   } catch (error) {
     process.nextTick(once, error as Error)
   }
   sending = false
+  return own
 }
 
 /** The server keeps only so many bytes of a prepared statement's name. */
@@ -142,22 +150,30 @@ export function sendAndWait(connection: Connection, input: QueryInput): Promise<
   })
 }
 
-/**
- * Makes the driver's query object for a named statement. The driver would make the same one, but it copies the
- * configuration property by property, which costs more than the rest of a small statement.
- *
- * Returns `undefined` when the input has other settings than text, name and values. Then the driver makes the query
- * object.
- */
-function preparedQuery(connection: Connection, input: QueryInput, values: unknown, callback: QueryCallback): object | undefined {
+type Extend = (Query: QueryClass) => QueryClass
+
+/** Makes the query object for a statement. `undefined`: the driver may make it. */
+function ownQuery(connection: Connection, input: QueryInput, values: unknown, callback: QueryCallback, extend?: Extend) {
   const Query = (connection.constructor as unknown as { readonly Query?: QueryClass }).Query
-  if (typeof input === 'string' || Query === undefined) return undefined
-  const { name, text } = input
-  if (typeof name !== 'string' || name === '' || typeof text !== 'string') return undefined
-  for (const key in input) if (key !== 'name' && key !== 'text' && key !== 'values') return undefined
-  const query = new (rememberingClass(Query))(text, values || input.values, callback)
-  query.name = name
+  if (Query === undefined) return undefined
+  if (isOnlyNamed(input)) {
+    // The driver would copy the configuration property by property. That costs more than the rest of a small statement.
+    const Remembering = rememberingClass(Query)
+    const query = new (extend?.(Remembering) ?? Remembering)(input.text, values || input.values, callback)
+    query.name = input.name
+    return query
+  }
+  if (extend === undefined) return undefined
+  const query = new (extend(Query))(input, values, callback)
+  query.query_timeout = (input as TimedQuery).query_timeout
   return query
+}
+
+/** Whether a statement has a name and a text, and no other settings than its values. */
+function isOnlyNamed(input: QueryInput): input is pg.QueryConfig & { readonly name: string } {
+  if (typeof input === 'string' || typeof input.name !== 'string' || input.name === '') return false
+  for (const key in input) if (key !== 'name' && key !== 'text' && key !== 'values') return false
+  return typeof input.text === 'string'
 }
 
 /**

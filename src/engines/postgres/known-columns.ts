@@ -11,41 +11,7 @@
  * **Through a pooler** the next database session might prepare the statement anew, after a migration. So columns are
  * remembered only on connections that always lead to the same database session.
  */
-import type pg from 'pg'
-
-/** The driver's class for queries. While a connection pipelines, the driver takes only instances of it. */
-export type QueryClass = new (
-  text: string,
-  values: unknown,
-  callback: (error: Error | null, result: pg.QueryResult) => void,
-) => DriverQuery
-
-/** The members of the driver's query object that this file uses. */
-interface DriverQuery {
-  name: string
-  readonly text: string
-  readonly _result: DriverResult
-  _accumulateRows?: unknown
-  hasBeenParsed(wire: Wire): boolean
-  prepare(wire: Wire): void
-  handleRowDescription(message: unknown): void
-  handleCommandComplete(message: unknown, wire: Wire): void
-}
-
-interface DriverResult {
-  fields: Field[]
-  _parsers?: unknown[] | undefined
-  _types?: { getTypeParser(type: number, format: string): unknown } | undefined
-  _prebuiltEmptyResultObject?: object | null | undefined
-}
-
-type Field = pg.FieldDef & { readonly constructor: new (...parts: unknown[]) => Field }
-
-/** The driver's protocol object of one connection. */
-interface Wire {
-  parse(message: { readonly name: string; readonly text: string }): void
-  query(text: string): void
-}
+import { extendedOnce, type Field, type QueryClass, type Wire } from './driver-query.js'
 
 /** One prepared statement on one connection. `columns` is missing until its first answer. */
 interface Prepared {
@@ -95,15 +61,8 @@ const CHANGES_PREPARED = /\b(?:prepare|deallocate|discard\s+all)\b/i
 /** Matches statements whose columns PostgreSQL fixes when it prepares them. */
 const FIXED = /^\s*(?:\/\*[^*]*\*\/\s*)?(?:select|insert|update|delete|merge|with|values|table)\b/i
 
-const classes = new WeakMap<QueryClass, QueryClass>()
-
-/**
- * Extends the driver's class for queries, so that it remembers the columns of prepared statements. A process may have
- * several copies of the driver, so each copy gets a class of its own.
- */
-export function rememberingClass(Query: QueryClass): QueryClass {
-  const known = classes.get(Query)
-  if (known !== undefined) return known
+/** Extends the driver's class for queries, so that it remembers the columns of prepared statements. */
+export const rememberingClass = extendedOnce<QueryClass>(Query => {
   class Remembering extends Query {
     #prepared: Prepared | undefined
 
@@ -144,9 +103,8 @@ export function rememberingClass(Query: QueryClass): QueryClass {
       super.handleCommandComplete(message, wire)
     }
   }
-  classes.set(Query, Remembering)
   return Remembering
-}
+})
 
 function copyOf(field: Field): Field {
   const { name, tableID, columnID, dataTypeID, dataTypeSize, dataTypeModifier, format } = field

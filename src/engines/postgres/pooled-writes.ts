@@ -12,15 +12,13 @@
  *   it (CALL). The question follows in a second request. If the server for which the connection was checked answers
  *   it, the statement ran there.
  */
-import type { Captured } from './capture.js'
+import type { Captured, WriteCallback } from './capture-query.js'
 import { type Answer, type QueryInput, send } from './driver.js'
 import { breaksConnection, isServerError } from './driver-errors.js'
 import type { Lease } from './lease.js'
 import { type PooledRow, ServerReplacedError } from './pooler.js'
 import { sendAsOne } from './send-as-one.js'
 import type { Statement } from './statement/index.js'
-
-type WriteCallback = (answer: Answer, captured: Captured) => void
 
 /** Sends a statement and asks for the position after its commit. Calls back once, with both answers. */
 export function writeThroughPooler(

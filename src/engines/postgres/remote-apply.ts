@@ -9,7 +9,8 @@
  * connection gets it. `SET LOCAL` would need a transaction block, and some statements cannot run in one.
  */
 import type { Clock, Timer } from '../../core/support/clock.js'
-import { type Captured, sendWithCapture } from './capture.js'
+import { sendWithCapture } from './capture.js'
+import type { Captured } from './capture-query.js'
 import { type Answer, destroy, pipelined, type QueryInput, send } from './driver.js'
 import type { Lease } from './lease.js'
 import type { PostgresNode } from './postgres-node.js'

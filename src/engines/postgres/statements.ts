@@ -11,7 +11,8 @@ import type { WritePlan } from '../../core/execution/writes.js'
 import { readSoonest } from '../../core/regions/read-soonest.js'
 import type { Session } from '../../core/session/session.js'
 import { type ScopeId, scopeIds } from '../../core/token/scope.js'
-import { type Captured, capturedPosition, sendStatement } from './capture.js'
+import { capturedPosition, sendStatement } from './capture.js'
+import type { Captured } from './capture-query.js'
 import type { CatalogClassifier } from './catalog-classifier.js'
 import type { Classified } from './classified.js'
 import { type Answer, inputForRetry, type QueryInput, statementText } from './driver.js'
@@ -318,9 +319,8 @@ export class Statements {
     const { policy } = plan
     // Through a pooler, the question for the position also tells whether a standby has answered the read.
     const capture = plan.capture || (lease.pooler !== undefined && classified.statement.kind === 'read')
-    // Through a pooler the setting may reach another session than the statement. Tidemark waits for the nodes in any
-    // case.
-    if (!policy?.remoteApply || lease.pooler) return sendStatement(lease, input, values, classified.statement, capture, sent)
+    // Through a pooler the setting may reach another session than the statement. Tidemark waits for the nodes anyway.
+    if (!policy?.remoteApply || lease.pooler) return sendStatement(lease, input, values, classified, capture, sent)
     return sendDurably(lease, target, input, values, policy.timeoutMs, clock).then(({ answer, captured }) =>
       sent(answer, captured),
     )

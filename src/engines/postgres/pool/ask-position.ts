@@ -7,16 +7,17 @@
  */
 
 import type { Position } from '../../../core/position/position.js'
-import { type Captured, capturedPosition, sendCapture, sendWithCapture } from '../capture.js'
+import { capturedPosition, writeWithCapture } from '../capture.js'
+import { type Captured, sendCapture } from '../capture-query.js'
+import type { Classified } from '../classified.js'
 import { type Answer, type QueryInput, send, sendTogether } from '../driver.js'
 import { finish, Interrupt } from '../interrupt.js'
 import type { Lease } from '../lease.js'
-import { askThroughPooler, writeThroughPooler } from '../pooled-writes.js'
+import { askThroughPooler } from '../pooled-writes.js'
 import { ServerReplacedError } from '../pooler.js'
 import type { PostgresNode } from '../postgres-node.js'
 import { boundIn } from '../read-bound.js'
 import { sendAsOne } from '../send-as-one.js'
-import type { Statement } from '../statement/index.js'
 import { whenSettled } from './submittable.js'
 
 /** The server's answer to the question for its position. A primary gives `captured`, a replica gives `bound`. */
@@ -45,7 +46,7 @@ export function sendAndAsk(
   lease: Lease,
   target: PostgresNode,
   { input, values }: Input,
-  statement: Statement,
+  classified: Classified,
   asks: boolean,
   signal: AbortSignal | undefined,
 ): Promise<StatementAnswer> {
@@ -58,9 +59,7 @@ export function sendAndAsk(
         resolve(asked === undefined ? { answer: seen } : { answer: seen, asked })
       })
     if (asks && isPrimary(lease)) {
-      const both = (answer: Answer, captured: Captured) => settle(answer, { captured })
-      if (lease.pooler) writeThroughPooler(lease, input, values, statement, both)
-      else sendWithCapture(connection, input, values, both)
+      writeWithCapture(lease, input, values, classified, (answer, captured) => settle(answer, { captured }))
     } else if (asks) {
       sendTogether(connection, [[input, values], [{ ...lease.questions.position }]], ([answer, bound]) =>
         settle(answer!, { bound }),

@@ -160,7 +160,7 @@ export class TiedConnection {
     const own = { input, values }
     const sent = this.#mustCheckServer(turn)
       ? await sendCheckedBegin(this.#kept, own)
-      : await sendAndAsk(this.#kept, this.#target, own, classified.statement, this.#expectsToAsk(turn), signal)
+      : await sendAndAsk(this.#kept, this.#target, own, classified, this.#expectsToAsk(turn), signal)
     await stopWatching?.()
     const replaced = this.#replaced()
     const { answer, asked } = replaced === undefined ? sent : { answer: { error: replaced } }

@@ -1,0 +1,55 @@
+/** The driver's query objects, as far as Tidemark extends them. The driver's own types leave these members out. */
+import type pg from 'pg'
+
+/** The driver's class for queries. While a connection pipelines, the driver takes only instances of it. */
+export type QueryClass = new (
+  input: string | object,
+  values: unknown,
+  callback: (error: Error | null, result: pg.QueryResult) => void,
+) => DriverQuery
+
+interface DriverQuery {
+  name: string
+  readonly text: string
+  readonly _result: DriverResult
+  query_timeout?: number | undefined
+  _accumulateRows?: unknown
+  _canceledDueToError: unknown
+  /** Sends the messages Execute and Sync. */
+  _getRows(wire: Wire): void
+  hasBeenParsed(wire: Wire): boolean
+  prepare(wire: Wire): void
+  handleRowDescription(message: unknown): void
+  handleDataRow(message: unknown): void
+  handleCommandComplete(message: unknown, wire: Wire): void
+  handleError(error: unknown, wire: Wire): void
+  handleReadyForQuery(wire: Wire): void
+}
+
+interface DriverResult {
+  fields: Field[]
+  _parsers?: unknown[] | undefined
+  _types?: { getTypeParser(type: number, format: string): unknown } | undefined
+  _prebuiltEmptyResultObject?: object | null | undefined
+}
+
+export type Field = pg.FieldDef & { readonly constructor: new (...parts: unknown[]) => Field }
+
+/** The driver's protocol object of one connection. */
+export interface Wire {
+  readonly stream: { write(bytes: Uint8Array): boolean }
+  readonly parsedStatements: Record<string, string | undefined>
+  readonly submittedNamedStatements: Record<string, string | undefined>
+  close(message: { readonly type: 'S'; readonly name: string }): void
+  parse(message: { readonly name: string; readonly text: string }): void
+  query(text: string): void
+}
+
+/**
+ * Remembers what `extend` has made of the driver's class for queries. A process may have several copies of the driver,
+ * each with a class of its own.
+ */
+export function extendedOnce<T>(extend: (Query: QueryClass) => T): (Query: QueryClass) => T {
+  const made = new WeakMap<QueryClass, T>()
+  return Query => made.get(Query) ?? made.set(Query, extend(Query)).get(Query)!
+}
