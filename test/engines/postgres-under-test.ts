@@ -7,6 +7,7 @@ import { systemClock } from '../../src/core/support/clock.js'
 import { CatalogClassifier } from '../../src/engines/postgres/catalog-classifier.js'
 import { nodeSpecs, type PostgresNodeSpec } from '../../src/engines/postgres/config.js'
 import type { Lease } from '../../src/engines/postgres/lease.js'
+import { Opening } from '../../src/engines/postgres/opening.js'
 import { postgresEngine } from '../../src/engines/postgres/postgres-engine.js'
 import type { PostgresNode } from '../../src/engines/postgres/postgres-node.js'
 import { loadParser } from '../../src/engines/postgres/statement/index.js'
@@ -114,7 +115,13 @@ class PostgresContractCluster implements ContractCluster<Lease, PostgresNodeSpec
     )
     this.#clients.add(classifier)
     const loaded = classifier.refresh()
-    const statements = new Statements({ executor, classifier, tableScopes: false, warn: () => {} })
+    const statements = new Statements({
+      executor,
+      classifier,
+      opening: new Opening(systemClock, () => []),
+      tableScopes: false,
+      warn: () => {},
+    })
     return {
       async write(session, key, value, { asynchronous = false } = {}) {
         await loaded

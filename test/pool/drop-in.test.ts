@@ -1,7 +1,7 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { once } from 'node:events'
 import pg from 'pg'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { ConfigurationError } from '../../src/core/support/errors.js'
 import { type PostgresSession, Tidemark, tidemark } from '../../src/engines/postgres/index.js'
 import { freePort } from '../../src/testing/free-port.js'
@@ -239,5 +239,39 @@ describe('Tidemark.open: a pool at once', () => {
     } finally {
       await own.close()
     }
+  })
+})
+
+describe.each(['a plain pool', 'a session'])('with max: 1, %s serves one caller after the other', kind => {
+  async function poolOfOne(connectionTimeoutMillis: number): Promise<pg.Pool> {
+    const options = { max: 1, connectionTimeoutMillis }
+    const own = kind === 'a session' ? await tidemark({ nodes: [...cluster.urls], secret, pool: options }) : undefined
+    const pool = own?.session().pool ?? new pg.Pool({ connectionString: cluster.urls[0]!, ...options })
+    onTestFinished(() => own?.close() ?? pool.end())
+    return pool
+  }
+  const SLOW_WRITE = 'insert into photos (title) select $1 from pg_sleep(0.1)'
+  const READ = 'select from photos where title = $1'
+
+  test('a read does not overtake a write, also not behind a failure or an early release', async () => {
+    const pool = await poolOfOne(10_000)
+    const failed = expect(pool.query('select 1 / 0')).rejects.toThrow('division by zero')
+    const [, read] = await Promise.all([pool.query(SLOW_WRITE, [kind]), pool.query(READ, [kind]), failed])
+    expect(read.rowCount).toBe(1)
+    const client = await pool.connect()
+    const written = client.query(SLOW_WRITE, [kind])
+    client.release()
+    expect((await pool.query(READ, [kind])).rowCount).toBe(2)
+    await written
+  })
+
+  test('a read waits for a checked-out client, until its deadline', async () => {
+    const pool = await poolOfOne(1_000)
+    const client = await pool.connect()
+    const waiting = pool.query('select 1')
+    expect(pool.waitingCount).toBe(1)
+    await expect(waiting).rejects.toThrow('timeout exceeded when trying to connect')
+    client.release()
+    expect((await pool.query('select 1')).rowCount).toBe(1)
   })
 })

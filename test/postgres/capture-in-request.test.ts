@@ -5,7 +5,7 @@ import { type PostgresSession, parseLsn, type Tidemark } from '../../src/engines
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openDatabase } from '../support/database.js'
 
-const INSERT = 'INSERT INTO notes (body) VALUES ($1) RETURNING id, pg_current_xact_id()::text AS xid'
+const INSERT = 'INSERT INTO notes (body) VALUES ($1) RETURNING id, xmin::text AS xid'
 
 let cluster: Cluster
 let db: Tidemark
@@ -21,10 +21,7 @@ beforeAll(async () => {
   await cluster.query(
     'primary',
     `CREATE EXTENSION pg_walinspect;
-     CREATE TABLE notes (id serial, body text CHECK (body <> 'bad') UNIQUE DEFERRABLE INITIALLY DEFERRED);
-     CREATE TABLE closing (body text);
-     CREATE FUNCTION close_all() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN EXECUTE 'CLOSE ALL'; RETURN NEW; END $$;
-     CREATE TRIGGER close_all BEFORE INSERT ON closing FOR EACH ROW EXECUTE FUNCTION close_all()`,
+     CREATE TABLE notes (id serial, body text CHECK (body <> 'bad') UNIQUE DEFERRABLE INITIALLY DEFERRED)`,
   )
 })
 afterAll(() => cluster?.close())
@@ -117,7 +114,20 @@ test.each(['DISCARD ALL', 'DEALLOCATE tidemark_capture_commit', 'DEALLOCATE tide
 )
 
 test('a trigger may close all cursors', async () => {
-  expect((await session.query('INSERT INTO closing VALUES ($1)', ['kept'])).rowCount).toBe(1)
+  await cluster.query(
+    'primary',
+    `CREATE FUNCTION close_all() RETURNS void LANGUAGE sql AS 'CLOSE ALL';
+     CREATE FUNCTION tidy() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM close_all(); RETURN NEW; END $$;
+     CREATE TRIGGER tidy BEFORE INSERT ON notes FOR EACH ROW EXECUTE FUNCTION tidy()`,
+  )
+  const later = await openDatabase(cluster, { pool: { max: 1 } })
+  try {
+    for (const body of ['a', 'b', 'c']) await later.session().query(INSERT, [body])
+    expect(await bodies()).toEqual(['a', 'b', 'c'])
+  } finally {
+    await later.close()
+    await cluster.query('primary', 'DROP FUNCTION tidy, close_all CASCADE')
+  }
 })
 
 test("the application's transaction stays open, also when each statement needs a position", async () => {

@@ -29,7 +29,7 @@ export class CallerQueues {
   constructor(connections: Connections, clock: Clock, timeoutMs: number) {
     this.#connections = connections
     this.#clock = clock
-    this.#timeoutMs = connections.pool.options.connectionTimeoutMillis || timeoutMs
+    this.#timeoutMs = timeoutMs
     connections.onGivenBack = () => this.#queues.size > 0 && queueMicrotask(() => this.#useFree())
   }
 

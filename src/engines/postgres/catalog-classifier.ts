@@ -83,10 +83,7 @@ export class CatalogClassifier {
   /** Whether the snapshot of the catalog is too old: a new one was due while the process was idle, and was not taken. */
   #isOutdated = false
   #renewal: Promise<void> | undefined
-  /**
-   * Aborts when the classifier stops. Then a running query of the catalog ends, too: it may wait for a lock, and
-   * would keep the process alive.
-   */
+  /** Aborts when the classifier stops. Then a running query of the catalog ends, too: it may wait for a lock. */
   readonly #stopping = new AbortController()
 
   /**
@@ -160,17 +157,21 @@ export class CatalogClassifier {
     this.#refreshSoon()
   }
 
-  /** Copies the catalog from the first node that answers. If no node answers, the old copy stays in use. Never rejects. */
+  /**
+   * Copies the catalog from the first node that answers. If no node answers, the old copy stays in use. Never rejects.
+   * Does not keep the process alive: see `keepAliveFor`.
+   */
   async refresh(): Promise<void> {
     // This snapshot may miss changes from here on. So they schedule another one.
     this.#dueAt = Number.POSITIVE_INFINITY
     const begunAt = this.#clock.now()
     const changes = this.#changes
     const text = this.#tableScopes ? catalogQuery : plainCatalogQuery
+    const inBackground = { signal: this.#stopping.signal, keepAlive: false }
     let cause: unknown = new Error('no node can be asked')
     for (const node of await this.#nodes()) {
       try {
-        this.#catalog = buildCatalog(await node.ask<CatalogRow>(text, REFRESH_TIMEOUT_MS, this.#stopping.signal))
+        this.#catalog = buildCatalog(await node.ask<CatalogRow>(text, REFRESH_TIMEOUT_MS, inBackground))
         this.#changesSeen = changes
         cause = undefined
         break

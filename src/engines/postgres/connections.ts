@@ -44,6 +44,8 @@ export class Connections {
   readonly pool: pg.Pool
   /** Called when a caller has given a connection back. */
   onGivenBack: (() => void) | undefined
+  /** Resolves when the first connection has opened or failed. `undefined`: nobody has asked for one yet. */
+  firstConnection: Promise<void> | undefined
   readonly #owned: boolean
   /**
    * Whether a connection may stay out of the pool for a moment after its use. False for a pool that the application
@@ -279,7 +281,10 @@ export class Connections {
           this.#timeoutMs,
           { keepAlive: true },
         )
+    let onAnswer: (() => void) | undefined
+    this.firstConnection ??= new Promise(resolve => (onAnswer = resolve))
     this.pool.connect((error, connection) => {
+      onAnswer?.()
       timer?.cancel()
       if (expired) connection?.release()
       else callback(error, connection as Connection | undefined)

@@ -10,12 +10,14 @@ import type { Explanation } from '../../core/routing/explain.js'
 import type { SessionOptions, Tokens } from '../../core/session/session.js'
 import { systemClock } from '../../core/support/clock.js'
 import { ConfigurationError } from '../../core/support/errors.js'
+import { keepAliveFor } from '../../core/support/keep-alive.js'
 import { type Canary, type CanaryOptions, PostgresCanary } from './canary.js'
 import { CatalogClassifier } from './catalog-classifier.js'
 import { compareQuorums } from './compare-quorums.js'
 import { configOfRegion, joiningSpec, type NodeAddress, nodeSpecs, type PostgresNodeSpec, type TidemarkConfig } from './config.js'
 import { type Driver, loadDriver, type QueryInput, requireDriver } from './driver.js'
 import type { Lease } from './lease.js'
+import { Opening } from './opening.js'
 import { Checkout } from './pool/checkout.js'
 import type { RoutedPoolOptions } from './pool/pool-requests.js'
 import { createRoutedPool, forwardEvents, type RoutedPool } from './pool/routed-pool.js'
@@ -50,7 +52,7 @@ export async function tidemark(config: TidemarkConfig): Promise<Tidemark> {
   const [driver] = await Promise.all([loadDriver(), loadParser()])
   const db = new Tidemark(config, driver)
   try {
-    await db.start()
+    await keepAliveFor(systemClock, db.start())
     return db
   } catch (error) {
     await db.close()
@@ -74,8 +76,6 @@ export class Tidemark {
     return db
   }
 
-  /** Resolves when every node has been asked once. Rejects when Tidemark cannot start: see {@link Tidemark.open}. */
-  ready: Promise<void> = Promise.resolve()
   /**
    * A `pg.Pool`. Its statements belong to the current session, which `session.run` or the HTTP middleware sets.
    * Without a current session they go to the primary.
@@ -90,6 +90,7 @@ export class Tidemark {
   readonly #config: TidemarkConfig
   readonly #database: Database<Lease, PostgresNodeSpec, PostgresNode>
   readonly #statements: Statements
+  readonly #opening: Opening
   readonly #classifier: CatalogClassifier
   readonly #context: PostgresSessionContext
   readonly #scope = new AsyncLocalStorage<PostgresSession>()
@@ -114,7 +115,9 @@ export class Tidemark {
     const tableScopes = config.scopes === 'tables'
     const isIdle = () => database.isIdle
     this.#classifier = new CatalogClassifier(() => this.#nodesForCatalog(), clock, tableScopes, this.name, warn, isIdle)
-    this.#statements = new Statements({ executor: database.executor, classifier: this.#classifier, tableScopes, warn })
+    const opening = new Opening(clock, () => database.nodes)
+    this.#opening = opening
+    this.#statements = new Statements({ executor: database.executor, classifier: this.#classifier, opening, tableScopes, warn })
     // What this process needs to know of another region, it asks that region's servers.
     const store = isAbroad ? undefined : config.store
     if (typeof store === 'function') {
@@ -129,10 +132,7 @@ export class Tidemark {
       createPool: scope => this.#createPool({ scope: () => scope, onEnd: async () => {} }),
       runInScope: (session, work) => this.#scope.run(session, work),
     }
-    this.pool = this.#createPool({
-      scope: () => this.#scope.getStore() ?? 'primary',
-      onEnd: () => this.close(),
-    })
+    this.pool = this.#createPool({ scope: () => this.#scope.getStore() ?? 'primary', onEnd: () => this.close() })
     this.eventual = {
       pool: this.#context.createPool('eventual'),
       query: <R extends pg.QueryResultRow>(input: QueryInput, values?: readonly unknown[], options?: QueryOptions) =>
@@ -149,10 +149,7 @@ export class Tidemark {
   #joinRegions(regions: NonNullable<TidemarkConfig['regions']>): readonly Tidemark[] {
     const { region } = this.#config
     const names = this.#isAbroad ? [] : Object.keys(regions).filter(other => other !== region)
-    const dbs = names.map(other => {
-      const db = new Tidemark(configAbroad(this.#config, other), this.#driver, true)
-      return { name: other, db }
-    })
+    const dbs = names.map(name => ({ name, db: new Tidemark(configAbroad(this.#config, name), this.#driver, true) }))
     const query = storeQuery(this.#database, this.#statements, () => this.ready)
     const rows = regionTable(query, () => this.session(undefined, { quiet: true }))
     this.#database.joinRegions(
@@ -168,6 +165,11 @@ export class Tidemark {
    */
   session(tokens?: Tokens, options: SessionOptions = {}): PostgresSession {
     return new PostgresSession(this.#context, tokens, { ...options, guarantee: options.guarantee ?? this.#config.guarantee })
+  }
+
+  /** Resolves when every node has been asked once. Rejects when Tidemark cannot start: see {@link Tidemark.open}. */
+  get ready(): Promise<void> {
+    return this.#opening.ready
   }
 
   /** The current session, which `session.run` or the HTTP middleware has set. Statements of `db.pool` belong to it. */
@@ -232,7 +234,7 @@ export class Tidemark {
         clock: database.clock,
         session: () => this.session(undefined, { quiet: true }),
         replicas: () => database.cluster.nodes.filter(isSingleReplica).map(({ id }) => id),
-        refreshCatalog: () => this.#classifier.refresh(),
+        refreshCatalog: () => keepAliveFor(database.clock, this.#classifier.refresh()),
         warn: (message, cause) => database.warn(message, cause),
         ended: ended => this.#canaries.delete(ended),
       },
@@ -292,14 +294,9 @@ export class Tidemark {
   }
 
   #openNow(): void {
-    this.ready = loadParser().then(() => this.start(true))
-    const { nodes } = this.#database
-    this.#statements.waitUntilReady(
-      this.ready,
-      // Whether statements may use the configured primary during the start. Not with an authority, which may name another
-      // server. Not with several regions: only after the start can Tidemark tell this region's positions from the others'.
-      this.#config.authority === undefined && this.#others.length === 0 && nodes.some(({ spec }) => spec.declaredPrimary),
-    )
+    // No statement may use the configured primary during the start if an authority may name another server. Nor with
+    // several regions: only after the start can Tidemark tell this region's positions from the others'.
+    this.#opening.begin(() => this.start(true), this.#config.authority === undefined && this.#others.length === 0)
   }
 
   /** @internal */

@@ -3,6 +3,12 @@ import type pg from 'pg'
 import type { Clock } from '../../core/support/clock.js'
 import { connectClient, type Driver, destroy } from './driver.js'
 
+export interface OwnQueryOptions {
+  readonly signal?: AbortSignal
+  /** Whether the query keeps the process alive. Default true. */
+  readonly keepAlive?: boolean
+}
+
 /**
  * Runs `work` on a new connection and closes it afterwards. So Tidemark's own queries take no connection from the
  * application.
@@ -16,7 +22,7 @@ export async function onOwnConnection<T>(
   timeoutMs: number,
   clock: Clock,
   work: (client: pg.Client) => Promise<T>,
-  signal?: AbortSignal,
+  { signal, keepAlive = true }: OwnQueryOptions = {},
 ): Promise<T> {
   signal?.throwIfAborted()
   const client = new driver.Client(config)
@@ -25,11 +31,12 @@ export async function onOwnConnection<T>(
   const givenUp = new Promise<never>((_, reject) => {
     giveUp = reject
   })
-  const timer = clock.setTimer(() => giveUp(new Error(`no answer within ${timeoutMs} ms`)), timeoutMs, { keepAlive: true })
+  const timer = clock.setTimer(() => giveUp(new Error(`no answer within ${timeoutMs} ms`)), timeoutMs, { keepAlive })
   const abort = () => giveUp(signal?.reason)
   signal?.addEventListener('abort', abort)
   const answer = async () => {
     await connectClient(client)
+    if (!keepAlive) (client as pg.Client & { unref(): void }).unref()
     return work(client)
   }
   try {

@@ -14,7 +14,7 @@ import { leaveDecision } from './decisions.js'
 import { type Driver, destroy, OWN_TYPES, send } from './driver.js'
 import type { Lease, LeaseCallback } from './lease.js'
 import { MonitorConnection } from './monitor-connection.js'
-import { onOwnConnection } from './own-connection.js'
+import { type OwnQueryOptions, onOwnConnection } from './own-connection.js'
 import { requestCancel, ServerReplacedError } from './pooler.js'
 import { type CheckRow, isSameStart, observationOf, type PositionRow, startOf } from './position-query.js'
 import { identifyServer } from './questions.js'
@@ -62,7 +62,7 @@ export class PostgresNode implements EngineNode<Lease> {
     this.#connectTimeoutMs = connectTimeoutMs
     this.#askAsMonitor = spec.monitorConfig && (row => this.#checkAsMonitor(row, connectTimeoutMs))
     this.#connections = new Connections(spec, this.node, cluster, driver, clock, connectTimeoutMs, this.#askAsMonitor)
-    this.#callers = new CallerQueues(this.#connections, clock, connectTimeoutMs)
+    this.#callers = new CallerQueues(this.#connections, clock, this.connectTimeoutMs)
     this.#monitor = new MonitorConnection(spec, this.node, cluster, this.#connections, driver, clock)
     if (this.owned && !spec.balanced) this.#lanes = new ReadLanes(this.node, this.#connections, clock, connectTimeoutMs)
     this.node.connectionsFor = quick => (this.#lanesFor(quick) === undefined ? this.pool.options.max : undefined)
@@ -79,6 +79,16 @@ export class PostgresNode implements EngineNode<Lease> {
   /** Connections that are open and not in use. */
   get idleCount(): number {
     return this.#connections.idleCount
+  }
+
+  /** See {@link Connections.firstConnection}. */
+  get firstConnection(): Promise<void> | undefined {
+    return this.#connections.firstConnection
+  }
+
+  /** How long a caller may wait for a connection. */
+  get connectTimeoutMs(): number {
+    return this.pool.options.connectionTimeoutMillis || this.#connectTimeoutMs
   }
 
   /** Requests that wait for a connection of their own. */
@@ -181,10 +191,10 @@ export class PostgresNode implements EngineNode<Lease> {
    * Runs a query of Tidemark's own on a new connection, and returns the rows of the last statement in `text`. Rejects
    * with the error, at the deadline, or when the signal aborts.
    */
-  async ask<R extends pg.QueryResultRow>(text: string, timeoutMs: number, signal?: AbortSignal): Promise<R[]> {
+  async ask<R extends pg.QueryResultRow>(text: string, timeoutMs: number, options?: OwnQueryOptions): Promise<R[]> {
     const question = (client: pg.Client) => client.query<R>({ text, types: OWN_TYPES })
     const { clientConfig } = this.spec
-    const results = [await onOwnConnection(this.#driver, clientConfig, timeoutMs, this.#clock, question, signal)].flat()
+    const results = [await onOwnConnection(this.#driver, clientConfig, timeoutMs, this.#clock, question, options)].flat()
     return results.at(-1)!.rows
   }
 

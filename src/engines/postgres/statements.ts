@@ -19,6 +19,7 @@ import { type Answer, inputForRetry, type QueryInput, statementText } from './dr
 import { isCatalogError, isOutdatedPlan, isRefusedPlan, rerouteReasonOf, withCallersStack } from './driver-errors.js'
 import { finishForError, Interrupt } from './interrupt.js'
 import type { Lease } from './lease.js'
+import type { Opening } from './opening.js'
 import { ownRows } from './own-rows.js'
 import type { PostgresNode } from './postgres-node.js'
 import { PreparedTransactions } from './prepared-transactions.js'
@@ -56,6 +57,7 @@ interface PendingStatement {
 export interface StatementsOptions {
   readonly executor: Executor<Lease, PostgresNode>
   readonly classifier: CatalogClassifier
+  readonly opening: Opening
   /** Whether only reads of the same tables need a server that has applied a write (`scopes: 'tables'`). */
   readonly tableScopes: boolean
   readonly warn: (message: string) => void
@@ -68,41 +70,19 @@ export class Statements {
   readonly #warn: (message: string) => void
   readonly #times = new StatementTimes()
   readonly preparedTransactions = new PreparedTransactions()
-  /**
-   * Set while statements wait for the start: until all nodes have been asked for the first time. `goAhead`: a
-   * declared primary takes statements before that.
-   */
-  #opening: { readonly ready: Promise<void>; goAhead: boolean } | undefined
+  readonly #opening: Opening
 
-  constructor({ executor, classifier, tableScopes, warn }: StatementsOptions) {
+  constructor({ executor, classifier, opening, tableScopes, warn }: StatementsOptions) {
+    this.#opening = opening
     this.executor = executor
     this.classifier = classifier
     this.#tableScopes = tableScopes
     this.#warn = warn
   }
 
-  /**
-   * Makes statements wait until all nodes have been asked. With `goAhead`, statements for the primary do not wait. If
-   * `ready` rejects, all statements fail.
-   */
-  waitUntilReady(ready: Promise<void>, goAhead: boolean): void {
-    const opening = { ready, goAhead }
-    this.#opening = opening
-    ready.then(
-      () => {
-        this.#opening = undefined
-      },
-      () => {
-        opening.goAhead = false
-      },
-    )
-  }
-
   /** Resolves when Tidemark knows the servers and the catalog well enough to send a statement. `undefined`: it does now. */
   readyFor(scope: Scope): Promise<void> | undefined {
-    if (this.#opening === undefined) return this.classifier.renewIfOutdated()
-    const { goAhead, ready } = this.#opening
-    return goAhead && (scope === 'primary' || this.executor.context.cluster.nodes.length === 1) ? undefined : ready
+    return this.#opening.isPending ? this.#opening.readyFor(scope) : this.classifier.renewIfOutdated()
   }
 
   /**
@@ -129,7 +109,7 @@ export class Statements {
     const text = statementText(input)
     const classified = this.classify(text, options)
     const statement: PendingStatement = { input, values, text, classified, options, on, firstSentAt: undefined }
-    const isRead = classified.standby && on === undefined && scope !== 'primary' && this.#opening === undefined
+    const isRead = classified.standby && on === undefined && scope !== 'primary' && !this.#opening.isPending
     if (!isRead) return this.#onPrimary(scope, statement)
     const moveIfNeeded = (own: Session | 'eventual') => (error: unknown) => {
       if (error instanceof PrimaryNeeded) return this.#moveToPrimary(own, statement, error)

@@ -38,7 +38,7 @@ export interface CheckoutOptions {
    * the `primary`, or on any replica (`eventual`). Called for every statement.
    */
   readonly scope: () => Scope
-  readonly onRelease?: (error: Error | boolean | undefined) => void
+  readonly onRelease?: (error: Error | boolean | undefined, settled: Promise<unknown>) => void
   /** Called when the client begins to keep a connection, and with `undefined` when it gives the connection back. */
   readonly onTie?: (connection: Connection | undefined) => void
   /** Called when all statements so far have ended. */
@@ -158,7 +158,7 @@ export class Checkout {
       if (this.#discarded) this.#tied?.cut()
       this.#queue.finally(() => this.#untie())
     }
-    this.#options.onRelease?.(error)
+    this.#options.onRelease?.(error, this.settled)
     if (this.#isLost && !this.#discarded) this.#options.onLoss?.()
   }
 

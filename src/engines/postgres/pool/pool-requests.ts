@@ -1,12 +1,14 @@
 /** Does the work of `connect()`, `query()` and `end()` for the pool that applications use (`RoutedPool`). */
 import type pg from 'pg'
 import type { Scope } from '../../../core/execution/execution-context.js'
+import type { Leave } from '../../../core/routing/turns.js'
 import type { Driver, QueryInput } from '../driver.js'
 import { lendClient } from '../lent-client.js'
 import type { PostgresNode } from '../postgres-node.js'
 import type { Statements } from '../statements.js'
 import { type Callback, callBack } from './callback.js'
 import { Checkout, type CheckoutOptions } from './checkout.js'
+import { OneAtATime } from './one-at-a-time.js'
 import { RoutedClient } from './routed-client.js'
 import { isSubmittable, type Submittable } from './submittable.js'
 
@@ -29,6 +31,7 @@ export class PoolRequests {
   readonly #options: RoutedPoolOptions
   readonly #pool: pg.Pool
   readonly #connect: pg.Pool['connect']
+  #oneAtATime: OneAtATime | undefined
 
   constructor(options: RoutedPoolOptions, pool: pg.Pool) {
     this.#options = options
@@ -49,12 +52,23 @@ export class PoolRequests {
     return nodes.find(({ node }) => node === primary) ?? nodes[0]!
   }
 
+  /** How many callers wait for their turn. The counts of the nodes' pools do not include them. */
+  get waitingCount(): number {
+    return this.#oneAtATime?.waitingCount ?? 0
+  }
+
   async checkOut(): Promise<{ readonly release: Release }> {
     const { statements, scope } = this.#options
     if (this.#pool.ending) throw poolEnded()
-    const opening = statements.readyFor(scope())
-    if (opening !== undefined) await opening
-    return scope() === 'primary' || this.hasOneWriter ? this.#lendPrimary() : this.#routedClient()
+    const leave = this.#keepsOrder ? await this.#takeTurn() : undefined
+    try {
+      const opening = statements.readyFor(scope())
+      if (opening !== undefined) await opening
+      return scope() === 'primary' || this.hasOneWriter ? await this.#lendPrimary(leave) : this.#routedClient(leave)
+    } catch (error) {
+      leave?.()
+      throw error
+    }
   }
 
   /** Like the driver's `query`: returns a promise, or calls back. */
@@ -91,7 +105,14 @@ export class PoolRequests {
     if (this.#pool.ending) throw poolEnded()
     const { statements, scope } = this.#options
     const bound = values ?? (input as pg.QueryConfig).values
-    if (!this.#mustCheckOut) return await statements.run(scope(), input, bound)
+    if (!this.#mustCheckOut) {
+      const leave = this.#keepsOrder ? await this.#takeTurn() : undefined
+      try {
+        return await statements.run(scope(), input, bound)
+      } finally {
+        leave?.()
+      }
+    }
     const client = await this.#pool.connect()
     try {
       return await client.query(input as string, bound as unknown[])
@@ -107,6 +128,16 @@ export class PoolRequests {
   get #mustCheckOut(): boolean {
     const pool = this.#pool
     return pool.listenerCount('acquire') + pool.listenerCount('release') > 0 || pool.connect !== this.#connect
+  }
+
+  /** Whether callers go one after the other: see {@link OneAtATime}. With one node, its own pool sees to that. */
+  get #keepsOrder(): boolean {
+    return this.#options.nodes.length > 1 && this.primary.pool.options.max === 1
+  }
+
+  #takeTurn(): Promise<Leave> {
+    this.#oneAtATime ??= new OneAtATime(this.#options.statements.executor.context.clock)
+    return this.#oneAtATime.enter(this.primary.connectTimeoutMs)
   }
 
   #submit(submittable: Submittable): Promise<unknown> {
@@ -127,27 +158,31 @@ export class PoolRequests {
   /** Resolves to the error that the submittable got, if any. */
   async #submitted(submittable: Submittable): Promise<unknown> {
     const { statements, driver, scope } = this.#options
-    if (this.#pool.ending) {
-      const error = poolEnded()
+    let leave: Leave | undefined
+    try {
+      if (this.#pool.ending) throw poolEnded()
+      if (this.#keepsOrder) leave = await this.#takeTurn()
+    } catch (error) {
       process.nextTick(() => submittable.handleError(error, undefined))
       return error
     }
     const checkout = new Checkout({ statements, driver, scope })
     const error = await checkout.submit(submittable)
     checkout.release()
+    leave?.()
     return error
   }
 
   /** Makes a client that gets a connection of its own only when a statement needs that (see `Checkout`). */
-  #routedClient(): RoutedClient {
-    const client: RoutedClient = new RoutedClient(this.#checkoutOptions(() => client))
+  #routedClient(leave: Leave | undefined): RoutedClient {
+    const client: RoutedClient = new RoutedClient(this.#checkoutOptions(() => client, leave))
     this.#pool.emit('acquire', client as never)
     return client
   }
 
   /** Makes a client with a connection to the primary. */
-  async #lendPrimary(): Promise<pg.PoolClient> {
-    const checkout = new Checkout(this.#checkoutOptions(() => client))
+  async #lendPrimary(leave: Leave | undefined): Promise<pg.PoolClient> {
+    const checkout = new Checkout(this.#checkoutOptions(() => client, leave))
     const connection = await checkout.connect(this.primary.spec.clientConfig.pipeline === true)
     const { query, release, setTypeParser, getTypeParser } = checkout
     const client = lendClient(connection, { query, release, setTypeParser, getTypeParser })
@@ -155,14 +190,17 @@ export class PoolRequests {
     return client
   }
 
-  #checkoutOptions(client: () => unknown): CheckoutOptions {
+  #checkoutOptions(client: () => unknown, leave: Leave | undefined): CheckoutOptions {
     const { statements, driver, scope } = this.#options
     const pool = this.#pool
     return {
       statements,
       driver,
       scope,
-      onRelease: error => pool.emit('release', error as Error, client() as never),
+      onRelease: (error, settled) => {
+        if (leave !== undefined) settled.then(leave, leave)
+        pool.emit('release', error as Error, client() as never)
+      },
       // The driver's pool takes such a client back as an idle one, and then emits the error of its connection.
       onLoss: () => pool.listenerCount('error') > 0 && pool.emit('error', connectionLost(), client() as never),
     }

@@ -72,7 +72,7 @@ export function createRoutedPool(options: RoutedPoolOptions): RoutedPool {
 
     static create(): RoutedPool {
       const pool = new TidemarkPool()
-      const fields = combinedFields(nodes, () => pool.#requests.primary)
+      const fields = combinedFields(nodes, pool.#requests)
       return Object.defineProperties(pool, fields)
     }
   }
@@ -80,13 +80,13 @@ export function createRoutedPool(options: RoutedPoolOptions): RoutedPool {
 }
 
 /** The public fields of a pool, for all nodes' pools together. */
-function combinedFields(nodes: readonly PostgresNode[], primary: () => PostgresNode): PropertyDescriptorMap {
+function combinedFields(nodes: readonly PostgresNode[], requests: PoolRequests): PropertyDescriptorMap {
   const sum = (count: (node: PostgresNode) => number) => nodes.reduce((total, node) => total + count(node), 0)
   return {
-    options: { get: () => primary().pool.options },
+    options: { get: () => requests.primary.pool.options },
     totalCount: { get: () => sum(({ pool }) => pool.totalCount) },
     idleCount: { get: () => sum(({ idleCount }) => idleCount) },
-    waitingCount: { get: () => sum(node => node.waitingCount) },
+    waitingCount: { get: () => requests.waitingCount + sum(node => node.waitingCount) },
     expiredCount: { get: () => sum(({ pool }) => pool.expiredCount) },
     // Private in the driver, but some libraries read it.
     _clients: { get: () => nodes.flatMap(({ pool }) => (pool as unknown as { readonly _clients: unknown[] })._clients) },

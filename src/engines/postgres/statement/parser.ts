@@ -20,6 +20,8 @@ export type Fields = Readonly<Record<string, unknown>>
 /** Loads the parser: about 2 MB of WebAssembly, in about 20 ms. Idempotent. Await it before the first text is parsed. */
 export async function loadParser(): Promise<void> {
   await loadModule()
+  // V8 compiles the parser at its first use, in about 30 ms. No request should wait for that.
+  if (!loaded) parse('SELECT 1')
   loaded = true
 }
 

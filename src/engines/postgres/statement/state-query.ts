@@ -22,7 +22,7 @@ const ACTING = String.raw`nextval|setval|currval|lastval|pg_backend_pid|pg_notif
 /** Functions that run SQL which they get as a text. The statement `EXECUTE` does so, too. */
 const HIDDEN = String.raw`\w+_to_xml\w*|crosstab\w*|connectby|xpath_table`
 /** Words of statements that may leave state on the connection. */
-const STATEMENTS = String.raw`execute|listen|unlisten|prepare|deallocate|discard|reset|load|temp|temporary|pg_temp\w*|pg_settings`
+const STATEMENTS = String.raw`execute|listen|unlisten|prepare|deallocate|discard|close\s+all|reset|load|temp|temporary|pg_temp\w*|pg_settings`
 
 /** `SET` at the beginning of a statement. The SET of an UPDATE does not match. */
 const SETTING = String.raw`(^|;|\m(begin|then|else|loop)\M)\s*set\M`
