@@ -1,5 +1,6 @@
 // Measures what idle routers cost the servers. A fleet of processes has many of them.
 import { readFileSync } from 'node:fs'
+import { Socket } from 'node:net'
 import { tidemark } from '../dist/engines/postgres/index.js'
 import { startCluster } from '../dist/testing/index.js'
 import { id, ROWS, WRITE } from './cases.mjs'
@@ -36,6 +37,7 @@ export async function run({ quick, progress }) {
             2,
           ),
           connectionsPerRouter: round(mean(({ routers }) => routers[state].connections) / ROUTERS, 2),
+          bytesPerRouter: round(mean(({ routers }) => routers[state].bytes) / ROUTERS, 0),
         },
       ]),
     )
@@ -49,6 +51,8 @@ class Fleet {
   #cluster
   #connect
   #progress
+  /** All sockets that the idle routers have ever opened. */
+  #sockets = []
 
   constructor(cluster, connect, progress) {
     this.#cluster = cluster
@@ -59,7 +63,13 @@ class Fleet {
   /** Measures the servers with and without the idle routers, each without writes and beside one writer. */
   async measure(windowMs) {
     const routers = []
-    while (routers.length < ROUTERS) routers.push(await this.#connect({ pool: { application_name: NAME } }))
+    const stream = () => {
+      this.#sockets.push(new Socket())
+      return this.#sockets.at(-1)
+    }
+    while (routers.length < ROUTERS) routers.push(await this.#connect({ pool: { application_name: NAME, stream } }))
+    if (this.#sockets.length < ROUTERS * this.#cluster.nodes.length)
+      throw new Error('some sockets of the routers are not counted')
     this.#progress(`${ROUTERS} routers settle`)
     await sleep(SETTLE_MS)
     const withRouters = await this.#bothStates(windowMs, `${ROUTERS} routers`)
@@ -83,11 +93,12 @@ class Fleet {
   async #window(windowMs) {
     const postmasters = await Promise.all(this.#cluster.nodes.map(node => this.#postmasterOf(node)))
     const used = () => postmasters.reduce((sum, pid) => sum + cpuMsOf(pid), 0)
-    const [before, startedAt] = [used(), performance.now()]
+    const sent = () => this.#sockets.reduce((sum, socket) => sum + socket.bytesWritten, 0)
+    const [before, sentBefore, startedAt] = [used(), sent(), performance.now()]
     await sleep(windowMs)
     const cpuPercent = (100 * (used() - before)) / (performance.now() - startedAt)
     const counts = await Promise.all(this.#cluster.nodes.map(node => this.#connectionsTo(node)))
-    return { cpuPercent, connections: counts.reduce((sum, count) => sum + count) }
+    return { cpuPercent, bytes: sent() - sentBefore, connections: counts.reduce((sum, count) => sum + count) }
   }
 
   async #postmasterOf(node) {
@@ -130,13 +141,13 @@ function sleep(ms) {
 
 function print(result) {
   const row = (...cells) => cells.map((cell, i) => (i === 0 ? cell.padEnd(16) : String(cell).padStart(24))).join('')
-  const rows = Object.entries(result).map(([state, { serverCpuPercent, connectionsPerRouter }]) =>
-    row(state, serverCpuPercent, connectionsPerRouter),
+  const rows = Object.entries(result).map(([state, { serverCpuPercent, connectionsPerRouter, bytesPerRouter }]) =>
+    row(state, serverCpuPercent, connectionsPerRouter, bytesPerRouter),
   )
   return [
     `what ${ROUTERS} idle routers cost the servers`,
     '',
-    row('', 'servers, % of a core', 'connections a router'),
+    row('', 'servers, % of a core', 'connections a router', 'bytes a router'),
     ...rows,
   ].join('\n')
 }

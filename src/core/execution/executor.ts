@@ -6,6 +6,7 @@ import type { WritePolicy } from '../routing/write-policy.js'
 import type { Session } from '../session/session.js'
 import { untilAborted } from '../support/until-aborted.js'
 import type { ScopeId } from '../token/scope.js'
+import { Admission } from './admission.js'
 import { Commits, type SentCommit } from './commits.js'
 import type { EngineNode, Lease } from './engine.js'
 import type { ExecutionContext, NodeLease, Scope } from './execution-context.js'
@@ -23,6 +24,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    * that keeps a connection for several statements must register it here.
    */
   readonly inFlight: InFlight<L>
+  readonly #admission: Admission
   readonly #fences: Fences<L, N>
   readonly #primary: PrimaryAccess<L, N>
   readonly #commits: Commits<L, N>
@@ -32,6 +34,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   constructor(context: ExecutionContext<L, N>) {
     this.context = context
     this.inFlight = new InFlight(context.cluster, (node, lease, reason) => context.nodes.get(node)?.cut(lease, reason))
+    this.#admission = new Admission(context.clock)
     this.#primary = new PrimaryAccess(context, this.inFlight)
     this.#fences = new Fences(context, this.#primary)
     this.#commits = new Commits(context)
@@ -123,14 +126,15 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   /** Whether a request may start at once. It then skips {@link #whenReady}, which would create a function for it. */
   #isReady(session: Session | undefined, isRead = false): boolean {
     const { regions, watched } = this.context
-    if (watched() !== undefined) return false
+    if ((watched() ?? this.#admission.waitOf(session)) !== undefined) return false
     return session === undefined || regions === undefined || (isRead && !regions.mustWait(session))
   }
 
   /**
-   * Runs `work` as soon as the request may start. Normally that is at once. In two cases the request waits first:
+   * Runs `work` as soon as the request may start. Normally that is at once. In three cases the request waits first:
    *
    * - The process was idle: until all servers have been asked for their state (`database/watch.ts`).
+   * - The session's caller floods this process: until it is his turn (`admission.ts`).
    * - The session has written in another region: until the write has arrived here, or a time limit ends
    *   (`regions/regions.ts`).
    *
@@ -144,8 +148,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     mayWrite = false,
   ): Promise<T> {
     const { regions } = this.context
-    const watched = this.context.watched()
-    if (watched !== undefined) return untilAborted(watched, signal).then(() => this.#whenReady(session, signal, work, mayWrite))
+    const waiting = this.context.watched() ?? this.#admission.waitOf(session)
+    if (waiting !== undefined) return untilAborted(waiting, signal).then(() => this.#whenReady(session, signal, work, mayWrite))
     const arriving = session && regions?.before(session)
     if (session !== undefined && mayWrite) session.lacksEarlier = session.lacksAbroad
     // Only with several regions.

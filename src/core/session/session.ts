@@ -36,6 +36,8 @@ export class Session extends CausalHistory {
   readonly quiet: boolean
   /** The session's last write that did not fail. Of concurrent writes, the one that was answered last. */
   lastWrite: LastWrite | undefined
+  /** @internal Whether this session may send statements yet: see `Admission`. */
+  admitted: true | Promise<void> | undefined
   readonly #context: SessionContext
   #user: string | undefined
   #author: Author
@@ -77,6 +79,7 @@ export class Session extends CausalHistory {
       if (length > 0) publish('tidemark:token', () => ({ db: this.db, issued: 0, accepted: length, merged: length - 1 }))
       this.#received = this.#withDoubt(brought.history, brought.ofUser)
     } else {
+      this.admitted = true
       this.#brought = origin.#brought
       this.#received = origin.history
       // The origin may still wait for the token store. Its answer is for the fork as well.
@@ -100,10 +103,7 @@ export class Session extends CausalHistory {
     return this.#author
   }
 
-  /**
-   * @internal For whom this session's reads take turns when the primary has too many reads: the user, the request's
-   * address, or the session.
-   */
+  /** @internal Who takes turns with others for this session: the user, the request's address, or the session itself. */
   get caller(): Caller {
     if (this.#user !== undefined) return this.#author
     const address = typeof this.#address === 'function' ? this.#address() : this.#address

@@ -1,6 +1,8 @@
 /** The clock that all code in `src/core` uses. The simulator replaces it by a clock with virtual time. */
 // Imported once: each access to the global `performance` would run a getter.
 import { performance } from 'node:perf_hooks'
+// Not the global one: the fake timers of an application's tests would never call back.
+import { setImmediate } from 'node:timers'
 
 /**
  * The only source of time, timers and randomness in the core. The simulator replaces this one object and runs
@@ -16,6 +18,8 @@ export interface Clock {
   wallNow(): number
   /** Like the global `setTimeout`. The process may exit before the timer fires, unless `keepAlive` is true. */
   setTimer(callback: () => void, delayMs: number, options?: { readonly keepAlive?: boolean }): Timer
+  /** Like `setImmediate`. Without this method, sessions never wait for a turn of the event loop. */
+  afterTurn?(callback: () => void): void
   /** A uniformly distributed random number in [0, 1). */
   random(): number
 }
@@ -35,5 +39,6 @@ export const systemClock: Clock = {
     if (options?.keepAlive !== true) handle.unref()
     return { cancel: () => clearTimeout(handle) }
   },
+  afterTurn: setImmediate,
   random: () => Math.random(),
 }
