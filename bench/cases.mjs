@@ -58,7 +58,7 @@ export async function pathsOf({ db, raw }) {
     fencedRead: [rawRead, () => session.query(READ, [id()])],
     unfencedRead: [rawRead, () => db.eventual.query(READ, [id()])],
     write: [() => raw.primary.query(WRITE, [id(), 'raw']), () => db.session().query(WRITE, [id(), 'tidemark'])],
-    // The lowest possible cost of a write with capture: the raw driver, with the same question pipelined behind the write.
+    // The plain way to capture a write's position: the raw driver, with the same question pipelined behind the write.
     capturedWrite: [() => rawCapturedWrite(raw.primary, id()), () => db.session().query(WRITE, [id(), 'tidemark'])],
     transaction: [
       () => rawTransaction(raw.primary, id()),

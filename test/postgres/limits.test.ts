@@ -205,3 +205,26 @@ test("while one of a caller's connections is still opening, his other writes use
   expect((await second!.finally(open)).rowCount).toBe(1)
   await first
 })
+
+describe('an author who comes just behind 80 statements of one address', () => {
+  /** How many of the 80 reach the ladder before the author's read. */
+  async function aheadOfAuthor(sessionOf: () => PostgresSession): Promise<number> {
+    const order: string[] = []
+    const noting = (who: string) => ({ ladder: [{ name: who, fenced: true, step: () => void order.push(who) }, primary()] })
+    const author = () => db.session(undefined, { address: '192.0.2.1' })
+    await author().query(READ)
+    const flood = Array.from({ length: 80 }, () => sessionOf().query(READ, [], noting('flood')))
+    await Promise.all([...flood, author().query(READ, [], noting('author'))])
+    return order.indexOf('author')
+  }
+  const flooding = () => db.session(undefined, { address: '192.0.2.7' })
+
+  test('overtakes most of them if they are 80 requests', async () => {
+    expect(await aheadOfAuthor(flooding)).toBe(8)
+  })
+
+  test('overtakes none if they are one request', async () => {
+    const session = flooding()
+    expect(await aheadOfAuthor(() => session)).toBe(80)
+  })
+})

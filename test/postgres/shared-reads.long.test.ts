@@ -13,8 +13,8 @@ const WHICH = `inet_server_port() || ' from ' || inet_client_port() AS connectio
 const READ = `SELECT ${WHICH}`
 const ON_REPLICA: QueryOptions = { ladder: [replica()] }
 const ON_PRIMARY: QueryOptions = { ladder: [primary()] }
-/** Fewer than a pool has connections: none of them is in want of one. */
-const READS = 8
+/** No more than a pool has connections: none of them is in want of one. */
+const READS = 10
 
 beforeAll(async () => {
   cluster = await startCluster({ replicas: 1 })
@@ -71,12 +71,12 @@ function mostOnOne(connections: readonly string[]): number {
 }
 
 describe('reads of one turn', () => {
-  test('share connections, four to one at the most', async () => {
+  test('share connections, eight to one at the most', async () => {
     const session = db.session()
-    await untilRound('four share one', [READ], async () => {
+    await untilRound('eight share one', [READ], async () => {
       const most = mostOnOne(await Promise.all(times(READS, () => read(session, [READ]))))
-      expect(most).toBeLessThanOrEqual(4)
-      return most === 4
+      expect(most).toBeLessThanOrEqual(8)
+      return most === 8
     })
   })
 

@@ -4,7 +4,7 @@
  * How soon a node is asked again depends on who needs the answer:
  *
  * - A read waits for a replica: after one round trip, or after a small part of the replication delay if that is more.
- * - The primary has served a read because no replica was known to have the user's write: just as soon, but only once.
+ * - The primary has served a read because no replica was known to have the user's write: soon, but only once.
  *   The user often reads again. And a replica that is rarely asked seems slower than it is.
  * - A replica lacks a commit that this process knows of: several times a second, since the user who wrote it will
  *   read soon.
@@ -44,7 +44,7 @@ const MAX_URGENT_PAUSE_MS = 20
  */
 const PART_OF_LAG = 1 / 32
 /** The same after the primary has served a read because no replica was known to have the write. Nobody waits then. */
-const PART_OF_LAG_WHEN_MISSED = 1 / 8
+const PART_OF_LAG_WHEN_MISSED = 1 / 2
 /**
  * The pause between two polls of a replica that lacks a commit. Under a stream of writes, replicas always lack one. So
  * polls at this pace must cost the servers little.

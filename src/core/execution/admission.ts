@@ -32,8 +32,6 @@ interface Line {
 export class Admission {
   readonly #clock: Clock
   readonly #lines = new Map<string, Line>()
-  /** How many sessions have begun in this turn without waiting. */
-  #passed = 0
   #lastCaller: string | undefined
   #sharedUntil = Number.NEGATIVE_INFINITY
 
@@ -58,10 +56,7 @@ export class Admission {
     if (this.#lines.size === 0) this.#clock.afterTurn(this.#endTurn)
     const line = this.#lines.get(caller) ?? { begun: 0, waiting: [] }
     this.#lines.set(caller, line)
-    if (++line.begun <= BURST) {
-      this.#passed++
-      return undefined
-    }
+    if (++line.begun <= BURST) return undefined
     return new Promise(resolve => {
       const admit = () => {
         session.admitted = true
@@ -73,13 +68,16 @@ export class Admission {
 
   readonly #endTurn = (): void => {
     const overdue = this.#clock.now() - MAX_WAIT_MS
-    for (const [caller, { waiting }] of this.#lines) {
+    let ofOthers = 0
+    for (const [caller, { begun, waiting }] of this.#lines) {
+      if (begun <= BURST) ofOthers += begun
       if (waiting.length === 0) this.#lines.delete(caller)
-      let count = Math.max(1, this.#passed)
+    }
+    for (const { waiting } of this.#lines.values()) {
+      let count = Math.max(1, ofOthers)
       while (count < waiting.length && waiting[count]!.since <= overdue) count++
       for (const { admit } of waiting.splice(0, count)) admit()
     }
-    this.#passed = 0
     if (this.#lines.size > 0) this.#clock.afterTurn!(this.#endTurn)
   }
 }

@@ -1,5 +1,7 @@
 /** Loads the `pg` driver, and sends statements on its connections. */
 import { createRequire } from 'node:module'
+// Not the global one: the fake timers of an application's tests would never call back.
+import { setImmediate } from 'node:timers'
 import type pg from 'pg'
 import { MissingPeerError } from '../../core/support/errors.js'
 import type { QueryClass } from './driver-query.js'

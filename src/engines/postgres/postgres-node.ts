@@ -64,7 +64,7 @@ export class PostgresNode implements EngineNode<Lease> {
     this.#connections = new Connections(spec, this.node, cluster, driver, clock, connectTimeoutMs, this.#askAsMonitor)
     this.#callers = new CallerQueues(this.#connections, clock, this.connectTimeoutMs)
     this.#monitor = new MonitorConnection(spec, this.node, cluster, this.#connections, driver, clock)
-    if (this.owned && !spec.balanced) this.#lanes = new ReadLanes(this.node, this.#connections, clock, connectTimeoutMs)
+    if (this.owned && !spec.balanced) this.#lanes = new ReadLanes(this.node, cluster, this.#connections, clock, connectTimeoutMs)
     this.node.connectionsFor = quick => (this.#lanesFor(quick) === undefined ? this.pool.options.max : undefined)
   }
 

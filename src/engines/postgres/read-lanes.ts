@@ -6,7 +6,7 @@
  *   would leave each connection idle for a round trip between two reads.
  * - **Several reads in one turn of the event loop.** In a busy process, writing to sockets costs more than the rest
  *   of a read. So these reads go out in one write at the end of the turn. That delays no answer, since no answer is
- *   read before then. A read that comes alone goes out at once.
+ *   read before then. A read goes out at once if the process has no other statement on any server.
  *
  * A shared read may have to wait for the reads before it. That is kept short:
  *
@@ -19,6 +19,7 @@
  *   lock waits for the result of B.
  */
 import { LRUCache } from 'lru-cache'
+import type { Cluster } from '../../core/cluster/cluster.js'
 import type { Node, QuickKind } from '../../core/cluster/node.js'
 import type { Clock } from '../../core/support/clock.js'
 import type { Connections } from './connections.js'
@@ -32,7 +33,7 @@ const MAX_SHARING = 16
  */
 const REFILL_AT = 8
 /** At most this many reads of one turn of the event loop share a connection while other connections are free. */
-const MAX_TOGETHER = 4
+const MAX_TOGETHER = 8
 const QUICK_MS = 5
 const MAX_TEXTS = 2_000
 const MAX_QUEUED = 100_000
@@ -73,6 +74,7 @@ class Lane {
 
 export class ReadLanes {
   readonly #node: Node
+  readonly #cluster: Cluster
   readonly #connections: Connections
   readonly #clock: Clock
   readonly #timeoutMs: number
@@ -87,8 +89,9 @@ export class ReadLanes {
   /** How many connections were requested from the pool and have not come yet. */
   #opening = 0
 
-  constructor(node: Node, connections: Connections, clock: Clock, timeoutMs: number) {
+  constructor(node: Node, cluster: Cluster, connections: Connections, clock: Clock, timeoutMs: number) {
     this.#node = node
+    this.#cluster = cluster
     this.#connections = connections
     this.#clock = clock
     this.#timeoutMs = timeoutMs
@@ -99,8 +102,9 @@ export class ReadLanes {
    * share it.
    */
   take(quick: QuickKind): Lease | undefined {
-    const isFirst = this.#lanes.length + this.#lent === 0
-    const mayGather = !isFirst && quick.tookMs <= this.#node.latencyMs && this.#queue.size === 0
+    // The count includes this read.
+    const isAlone = this.#cluster.nodes.reduce((sum, { inFlight }) => sum + inFlight, 0) <= 1
+    const mayGather = !isAlone && quick.tookMs <= this.#node.latencyMs && this.#queue.size === 0
     const open = mayGather ? this.#openLane(quick) : undefined
     const lease = open === undefined ? this.#connections.take() : open.lease
     if (lease === undefined || !mayGather || lease.connection.pipeline !== true) return lease && this.#lend(lease)

@@ -1,0 +1,41 @@
+/** When a short program ends. Tidemark's background work keeps it alive only while the program waits for that work. */
+import { execFile } from 'node:child_process'
+import { promisify } from 'node:util'
+import pg from 'pg'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { compiledTree } from '../support/compiled-tree.js'
+import { SECRET } from '../support/database.js'
+
+let cluster: Cluster
+beforeAll(async () => {
+  cluster = await startCluster({ replicas: 1 })
+})
+afterAll(() => cluster?.close())
+
+async function outputOf(replicas: readonly string[], code: string): Promise<string> {
+  const config = { primary: cluster.url('primary'), replicas, secret: SECRET, pool: { allowExitOnIdle: true } }
+  const program = `import { subscribe } from 'node:diagnostics_channel'
+    import { Tidemark, tidemark } from '${await compiledTree()}/src/engines/postgres/index.js'
+    subscribe('tidemark:warning', ({ message }) => message.includes('catalog') && console.log(message))
+    const config = ${JSON.stringify(config)}
+    ${code}
+    console.log('done')`
+  return (await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program])).stdout
+}
+
+test('a program ends although Tidemark still waits for the catalog', async () => {
+  const locking = new pg.Client(cluster.url('primary'))
+  await locking.connect()
+  onTestFinished(() => locking.end())
+  await locking.query('begin; lock table pg_catalog.pg_policy in access exclusive mode')
+  // A program that waited would reach the time limit, and warn.
+  expect(await outputOf([], "await Tidemark.open(config).pool.query('select 1')")).toBe('done\n')
+})
+
+test.each(['tidemark(config)', 'Tidemark.open(config).ready', "Tidemark.open(config).session().query('select 1')"])(
+  'a program does not end while it waits for %s',
+  async work => {
+    expect(await outputOf([cluster.url('replica-1')], `await ${work}`)).toBe('done\n')
+  },
+)
