@@ -275,3 +275,39 @@ describe.each(['a plain pool', 'a session'])('with max: 1, %s serves one caller 
     expect((await pool.query('select 1')).rowCount).toBe(1)
   })
 })
+
+describe.each(['a plain pool', 'a session'])('in %s', kind => {
+  const poolOf = () => (kind === 'a session' ? db.session().pool : plain)
+
+  test('a statement may be frozen, or have getters', async () => {
+    class Template {
+      text = 'select $1::int as n'
+      get values() {
+        return [1]
+      }
+    }
+    for (const input of [new Template(), Object.freeze({ text: 'select $1::int as n', values: [1] })]) {
+      expect((await poolOf().query(input)).rows).toEqual([{ n: 1 }])
+      expect((await withClient(poolOf(), client => client.query(input))).rows).toEqual([{ n: 1 }])
+    }
+  })
+
+  test('end() fails unfinished statements, commits nothing, and allows a release', async () => {
+    const client = await poolOf().connect()
+    await client.query('begin')
+    const slow = client.query("insert into photos (title) select 'ended' from pg_sleep(0.5)")
+    const ended = Promise.allSettled([slow, client.query('commit')])
+    await (client as unknown as pg.Client).end()
+    client.release()
+    expect((await ended).map(({ status }) => status)).toEqual(['rejected', 'rejected'])
+    expect((await plain.query("select from photos where title = 'ended'")).rowCount).toBe(0)
+  })
+
+  test('release(true) fails a running read, and the write behind it', async () => {
+    const client = await poolOf().connect()
+    const texts = ['select pg_sleep(0.5)', "insert into photos (title) values ('released')"]
+    const ended = Promise.allSettled(texts.map(text => client.query(text)))
+    client.release(true)
+    expect((await ended).map(({ status }) => status)).toEqual(['rejected', 'rejected'])
+  })
+})

@@ -107,7 +107,7 @@ export function send(
   callback: QueryCallback,
   extend?: Extend,
 ): object | undefined {
-  const input = withSafeName(statement)
+  const input = withWritableValues(withSafeName(statement))
   let called = false
   let sending = true
   const name = typeof input === 'string' ? undefined : input.name
@@ -130,6 +130,13 @@ export function send(
   }
   sending = false
   return own
+}
+
+/** The driver assigns the values to its copy of a statement. That would fail for a frozen object, or for a getter. */
+function withWritableValues(input: QueryInput): QueryInput {
+  if (typeof input !== 'object' || !('values' in input) || Object.getOwnPropertyDescriptor(input, 'values')?.writable)
+    return input
+  return Object.create(input, { values: { value: input.values, writable: true, enumerable: true } })
 }
 
 /** The server keeps only so many bytes of a prepared statement's name. */

@@ -20,32 +20,15 @@ import type { Scope } from '../../../core/execution/execution-context.js'
 import { Reroute } from '../../../core/routing/reroute.js'
 import type { Session } from '../../../core/session/session.js'
 import type { Classified } from '../classified.js'
-import { type Connection, type Driver, type QueryInput, statementText } from '../driver.js'
+import { type Connection, type QueryInput, statementText } from '../driver.js'
 import { breaksConnection, isCatalogError, isRefusedByStandby, isServerError, withCallersStack } from '../driver-errors.js'
 import { ServerReplacedError } from '../pooler.js'
 import type { QueryOptions } from '../query-options.js'
-import type { Statements } from '../statements.js'
 import { type Callback, callBack } from './callback.js'
+import type { CheckoutOptions } from './checkout-options.js'
 import { StatementQueue } from './statement-queue.js'
 import { isSubmittable, type Submittable, textOf, watchForClose } from './submittable.js'
 import { type StatementResult, TiedConnection } from './tied-connection.js'
-
-export interface CheckoutOptions {
-  readonly driver: Driver
-  readonly statements: Statements
-  /**
-   * Returns the session that the next statement belongs to. Without a session, returns where the statement runs: on
-   * the `primary`, or on any replica (`eventual`). Called for every statement.
-   */
-  readonly scope: () => Scope
-  readonly onRelease?: (error: Error | boolean | undefined, settled: Promise<unknown>) => void
-  /** Called when the client begins to keep a connection, and with `undefined` when it gives the connection back. */
-  readonly onTie?: (connection: Connection | undefined) => void
-  /** Called when all statements so far have ended. */
-  readonly onDrain?: () => void
-  /** Called after a release without an error, if the server had already ended the connection. */
-  readonly onLoss?: () => unknown
-}
 
 export class Checkout {
   readonly #options: CheckoutOptions
@@ -155,7 +138,10 @@ export class Checkout {
     this.#discarded = Boolean(error)
     if (this.#queue.isEmpty) this.#untie()
     else {
-      if (this.#discarded) this.#tied?.cut()
+      if (this.#discarded) {
+        this.#queue.abort()
+        this.#tied?.cut()
+      }
       this.#queue.finally(() => this.#untie())
     }
     this.#options.onRelease?.(error, this.settled)
@@ -165,6 +151,10 @@ export class Checkout {
   /** Resolves when all statements have ended. After a release the connection has been given back by then, too. */
   get settled(): Promise<unknown> {
     return this.#queue.settled
+  }
+
+  get isBusy(): boolean {
+    return !this.#queue.isEmpty
   }
 
   get isReleased(): boolean {
@@ -208,13 +198,16 @@ export class Checkout {
     const scope = this.#options.scope()
     const opening = statements.readyFor(scope)
     if (opening !== undefined) await opening
+    this.#queue.throwIfAborted()
     const classified = statements.classify(statementText(input), options, this.#tied?.searchPath)
     const wasOnPrimary = this.#tied?.onPrimary === true
     if (this.#tied === undefined) {
-      if (runsAnywhere(classified)) return { result: await statements.run(scope, input, values, options) }
+      if (runsAnywhere(classified))
+        return { result: await this.#queue.untilAborted(statements.run(scope, input, values, options)) }
       if (isReadOnlyBegin(classified, options)) await this.#tieToReplica(scope, { input, options })
       else await this.#tieToPrimary(scope, options)
     } else if (this.#tied.isReplaceable && !this.#tied.takes(classified)) await this.#moveToPrimary()
+    this.#queue.throwIfAborted()
     const tied = this.#tied!
     // Sent like any other read on the primary. So it settles the session, and has an outcome.
     if (isSingleRead(classified) && tied.onPrimary && !tied.inTransaction)
@@ -256,6 +249,7 @@ export class Checkout {
     if (isEnclosed) await this.#run('BEGIN READ ONLY', undefined, {})
     const tied = this.#tied!
     try {
+      this.#queue.throwIfAborted()
       if (stopWatching()) throw new Error('The cursor was closed before it was sent')
       const error = await tied.submit(submittable, classify(), sessionOf(scope))
       // This read cannot be repeated, since the application may have rows from it. But the next read with this text

@@ -1,7 +1,8 @@
 /** The client object that `connect()` gives to an application inside a session. */
 import { EventEmitter } from 'node:events'
 import type { Connection, Driver } from '../driver.js'
-import { Checkout, type CheckoutOptions } from './checkout.js'
+import { Checkout } from './checkout.js'
+import type { CheckoutOptions } from './checkout-options.js'
 
 type Listener = readonly [event: string, listener: (message: unknown) => void]
 
@@ -11,6 +12,7 @@ export class RoutedClient extends EventEmitter {
   /** Listeners on the connection that the client keeps. They emit the connection's events on the client, too. */
   #forwarders: readonly Listener[] | undefined
   #heard: Connection | undefined
+  #isEnded = false
   readonly query: Checkout['query']
   readonly release: Checkout['release']
   readonly setTypeParser: Checkout['setTypeParser']
@@ -24,7 +26,8 @@ export class RoutedClient extends EventEmitter {
     this.#checkout = new Checkout({ ...options, onTie, onDrain: () => this.emit('drain') })
     const { query, release, setTypeParser, getTypeParser } = this.#checkout
     this.query = query
-    this.release = release
+    const releaseUnlessEnded: typeof release = error => (this.#isEnded ? undefined : release(error))
+    this.release = releaseUnlessEnded
     this.setTypeParser = setTypeParser
     this.getTypeParser = getTypeParser
     this.escapeIdentifier = options.driver.escapeIdentifier
@@ -33,10 +36,11 @@ export class RoutedClient extends EventEmitter {
 
   /**
    * Releases the client, and resolves when its statements have ended. Some libraries call `end()` on a pool's client,
-   * as if it were a connection of their own.
+   * as if it were a connection of their own. As with the driver, unfinished statements fail, and `release()` may follow.
    */
   async end(callback?: () => void): Promise<void> {
-    if (!this.#checkout.isReleased) this.release()
+    if (!this.#checkout.isReleased) this.release(this.#checkout.isBusy || undefined)
+    this.#isEnded = true
     await this.#checkout.settled
     callback?.()
   }

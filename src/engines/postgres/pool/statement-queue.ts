@@ -3,6 +3,8 @@ export class StatementQueue {
   /** Settles when the last statement has ended. */
   #tail: Promise<unknown> = Promise.resolve()
   #length = 0
+  #isAborted = false
+  #rejectRead: ((error: Error) => void) | undefined
   readonly #isClosed: () => boolean
   readonly #onDrain: (() => void) | undefined
 
@@ -31,6 +33,24 @@ export class StatementQueue {
     return result
   }
 
+  /** Fails all statements that have not been sent yet, and the read that {@link untilAborted} waits for. */
+  abort(): void {
+    this.#isAborted = true
+    this.#rejectRead?.(terminated())
+  }
+
+  throwIfAborted(): void {
+    if (this.#isAborted) throw terminated()
+  }
+
+  /** Waits for a read that has no connection of its own. Its connection cannot be cut, since other reads may share it. */
+  untilAborted<T>(read: Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      this.#rejectRead = reject
+      read.then(resolve, reject)
+    })
+  }
+
   /** Runs a job after all statements. */
   finally(job: () => void): void {
     this.#tail = this.#tail.then(job)
@@ -46,3 +66,5 @@ export class StatementQueue {
     return () => (this.#isClosed() ? Promise.reject(new Error('Connection terminated unexpectedly')) : statement())
   }
 }
+
+const terminated = () => new Error('Connection terminated')
