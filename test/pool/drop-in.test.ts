@@ -311,3 +311,12 @@ describe.each(['a plain pool', 'a session'])('in %s', kind => {
     expect((await ended).map(({ status }) => status)).toEqual(['rejected', 'rejected'])
   })
 })
+
+test("with max: 1 and a replica, the first caller's connection is under way when the call returns", async () => {
+  const own = await tidemark({ nodes: [...cluster.urls], secret, pool: { max: 1 } })
+  onTestFinished(() => own.close())
+  const asked = own.pool.query('select 1')
+  const { totalCount } = own.pool
+  await asked
+  expect(totalCount).toBe(1)
+})

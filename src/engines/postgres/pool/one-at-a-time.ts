@@ -18,6 +18,11 @@ export class OneAtATime {
     this.#turns = new Turns(clock)
   }
 
+  /** Takes the turn at once if it is free. So the first caller's connection is under way when his call returns. */
+  enterNow(): Leave | undefined {
+    return this.#turns.taken === 0 ? this.#turns.enter(this, false) : undefined
+  }
+
   /** Resolves when all earlier callers have left. After `timeoutMs` it rejects, with the error of the driver's pool. */
   async enter(timeoutMs: number): Promise<Leave> {
     this.waitingCount++

@@ -61,7 +61,7 @@ export class PoolRequests {
   async checkOut(): Promise<{ readonly release: Release }> {
     const { statements, scope } = this.#options
     if (this.#pool.ending) throw poolEnded()
-    const leave = this.#keepsOrder ? await this.#takeTurn() : undefined
+    const leave = this.#keepsOrder ? (this.#queue.enterNow() ?? (await this.#waitForTurn())) : undefined
     try {
       const opening = statements.readyFor(scope())
       if (opening !== undefined) await opening
@@ -107,7 +107,7 @@ export class PoolRequests {
     const { statements, scope } = this.#options
     const bound = values ?? (input as pg.QueryConfig).values
     if (!this.#mustCheckOut) {
-      const leave = this.#keepsOrder ? await this.#takeTurn() : undefined
+      const leave = this.#keepsOrder ? (this.#queue.enterNow() ?? (await this.#waitForTurn())) : undefined
       try {
         return await statements.run(scope(), input, bound)
       } finally {
@@ -136,9 +136,13 @@ export class PoolRequests {
     return this.#options.nodes.length > 1 && this.primary.pool.options.max === 1
   }
 
-  #takeTurn(): Promise<Leave> {
+  get #queue(): OneAtATime {
     this.#oneAtATime ??= new OneAtATime(this.#options.statements.executor.context.clock)
-    return this.#oneAtATime.enter(this.primary.connectTimeoutMs)
+    return this.#oneAtATime
+  }
+
+  #waitForTurn(): Promise<Leave> {
+    return this.#queue.enter(this.primary.connectTimeoutMs)
   }
 
   #submit(submittable: Submittable): Promise<unknown> {
@@ -162,7 +166,7 @@ export class PoolRequests {
     let leave: Leave | undefined
     try {
       if (this.#pool.ending) throw poolEnded()
-      if (this.#keepsOrder) leave = await this.#takeTurn()
+      if (this.#keepsOrder) leave = this.#queue.enterNow() ?? (await this.#waitForTurn())
     } catch (error) {
       process.nextTick(() => submittable.handleError(error, undefined))
       return error
