@@ -229,18 +229,23 @@ interface Received {
   readonly incomplete: boolean
 }
 
+const NO_TOKENS: Received = { hasTokenHeader: false, cookies: [], header: [], tokens: [], marks: [], incomplete: false }
+
 function readTokens(request: HeaderReader, headerName: string, tokenCookies: TokenCookies): Received {
   const listed = request.get(headerName)
+  const baggage = request.get('Baggage')
+  const inCookies = tokenCookies.read(request.get('Cookie'))
+  // Most requests have one cookie, or none.
+  if (listed === null && baggage === null && inCookies.length <= 1) return { ...NO_TOKENS, cookies: inCookies, tokens: inCookies }
   const items = listItems(listed).filter(isTokenText)
   const inHeader = items.filter(item => !isMark(item))
-  const inCookies = tokenCookies.read(request.get('Cookie'))
   // If there are too many, the newest count. Browsers and Tidemark's own client send the oldest first.
   const header = inHeader.slice(-MAX_TOKENS)
   const cookies = inCookies.slice(-MAX_TOKENS)
   const marks = items.filter(isMark).slice(-MAX_TOKENS)
   // Baggage comes from another service, not from the client. So tokens beyond the limit do not make the
   // client's tokens incomplete.
-  const inBaggage = tokensInBaggage(request.get('Baggage'), headerName).slice(-MAX_TOKENS)
+  const inBaggage = tokensInBaggage(baggage, headerName).slice(-MAX_TOKENS)
   return {
     hasTokenHeader: listed !== null,
     cookies,

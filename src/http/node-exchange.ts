@@ -44,14 +44,14 @@ export function nodeExchange<S extends HttpSession, R>(
     const known = findSession(db, req)
     if (known !== undefined) return identify(known, user)
     const exchange = open(
-      { get: name => textOf(req.headers[name.toLowerCase()]) },
+      { get: name => textOf(req.headers[lowerCase(name)]) },
       { user, overTls, address: () => addressOf(request, req) },
     )
     const { session } = exchange
     keepSession(db, req, session)
     emitInSession(session, req)
     beforeHeaders(res, () => exchange.apply(headersOf(res), res.statusCode))
-    res.once('close', exchange.finish)
+    res.on('close', exchange.finish)
     return session
   }
   return (req, res, request, overTls) => {
@@ -88,10 +88,17 @@ export async function openThenContinue<S extends HttpSession>(
 /** Access to the headers of a response that has not been sent yet. */
 export function headersOf(res: ServerResponse): HeaderWriter {
   return {
-    get: name => textOf(res.getHeader(name)),
+    get: name => textOf(res.getHeader(lowerCase(name))),
     set: (name, value) => res.setHeader(name, value),
     append: (name, value) => res.appendHeader(name, value),
   }
+}
+
+/** The few headers that Tidemark reads. V8 finds a property much faster by a string that it has used before. */
+const lowerCaseNames = new Map<string, string>()
+
+function lowerCase(name: string): string {
+  return lowerCaseNames.get(name) ?? lowerCaseNames.set(name, name.toLowerCase()).get(name)!
 }
 
 function textOf(value: number | string | readonly string[] | undefined): string | null {

@@ -146,3 +146,8 @@ export class Node {
 function smooth(average: number, sample: number): number {
   return average + SMOOTHING * (sample - average)
 }
+
+/** How many single statements of this process are in progress on these nodes. */
+export function inFlightOn(nodes: readonly Node[]): number {
+  return nodes.reduce((sum, { inFlight }) => sum + inFlight, 0)
+}

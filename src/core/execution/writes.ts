@@ -121,7 +121,8 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
       keepWritten(turn, rows, captured, this.#context)
     }
     // Released first: no connection is held while the write waits for replicas or for the token store.
-    const shown = await sent.release()
+    const released = sent.release()
+    const shown = released instanceof Promise ? await released : released
     if (stored !== undefined) await stored
     if (shown !== undefined) throw shown
     const sessions = session === undefined ? [] : [session]

@@ -44,8 +44,8 @@ export function fastest(options: FastestOptions = {}): Rung {
       const ready = situation.needsPrimary ? undefined : pickReplica(situation, situation.fence, { maxLagMs })
       if (ready !== undefined && isNear(ready, situation.cluster)) return ready
       const primary = usablePrimary(situation)
-      const other =
-        ready === undefined || (primary !== undefined && expectedAnswerMs(primary) < expectedAnswerMs(ready)) ? primary : ready
+      const isPrimarySooner = primary && ready && expectedAnswerMs(primary, situation) < expectedAnswerMs(ready, situation)
+      const other = ready === undefined || isPrimarySooner ? primary : ready
       const { hasTurn, hasWaited, needsPrimary } = situation
       const waiting = hasTurn || hasWaited || needsPrimary ? undefined : waitIfSooner(situation, other)
       if (waiting !== undefined || other !== primary) return waiting ?? other
@@ -68,12 +68,15 @@ function isNear(node: Node, { region }: Cluster): boolean {
  * Decides whether to wait for a replica. Returns a wait if a nearby replica will probably catch up and answer sooner
  * than the node `other`. Without `other`, distant replicas count, too.
  */
-function waitIfSooner({ cluster, excluded, fence, now }: Situation, other: Node | undefined): Step {
+function waitIfSooner(situation: Situation, other: Node | undefined): Step {
+  const { cluster, excluded, fence, now } = situation
   if (fence.kind !== 'at') return undefined
-  const otherMs = other === undefined ? ALONE_MS : expectedAnswerMs(other)
+  const otherMs = other === undefined ? ALONE_MS : expectedAnswerMs(other, situation)
   const isSooner = (node: Node) => {
     if (!isReadable(node, excluded) || node.balanced || (other !== undefined && !isNear(node, cluster))) return false
-    return cluster.expectedWaitMs(node, fence.lineage, fence.offset, now) + expectedAnswerMs(node) < otherMs
+    // It takes one more round trip to learn that the replica has caught up.
+    const waitMs = cluster.expectedWaitMs(node, fence.lineage, fence.offset, now) + node.latencyMs
+    return waitMs + expectedAnswerMs(node, situation) < otherMs
   }
   if (!cluster.nodes.some(isSooner)) return undefined
   return { kind: 'wait', budgetMs: otherMs, ...(cluster.region !== undefined && other !== undefined && { target: NEAR_REPLICA }) }
@@ -82,7 +85,12 @@ function waitIfSooner({ cluster, excluded, fence, now }: Situation, other: Node 
 /**
  * How long this node will probably take to answer, in milliseconds: the round trip, plus one more for each read
  * that is in progress there. A node with a greater weight bears more reads.
+ *
+ * Writes mostly wait for the disk, and hold up no read. They count only when they leave no connection free. If they
+ * slow down the server, the round trip shows it.
  */
-function expectedAnswerMs({ inFlight, latencyMs, weight }: Node): number {
-  return latencyMs * (1 + inFlight / weight)
+function expectedAnswerMs(node: Node, { cluster, fallbacksInFlight }: Situation): number {
+  const { inFlight, latencyMs, weight } = node
+  const hasFreeConnection = node === cluster.primary && inFlight < (node.connectionsFor(undefined) ?? 0)
+  return latencyMs * (1 + (hasFreeConnection ? fallbacksInFlight : inFlight) / weight)
 }

@@ -155,8 +155,9 @@ export class CausalHistory {
    * that it touches. Default: it may touch everything.
    */
   wrote(position: Position, scopes?: readonly ScopeId[]): void {
-    if (scopes === undefined || scopes.length === 0) this.join({ ...EMPTY_HISTORY, writes: position })
-    else this.join({ ...EMPTY_HISTORY, marks: new Map(scopes.map(scope => [scope, position])) })
+    const { zero } = Position
+    if (scopes === undefined || scopes.length === 0) this.join({ writes: position, reads: zero, uncertain: false })
+    else this.join({ writes: zero, reads: zero, uncertain: false, marks: new Map(scopes.map(scope => [scope, position])) })
   }
 
   /** @internal Records a read of the session. `position` includes everything that the read has shown. */

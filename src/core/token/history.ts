@@ -56,7 +56,7 @@ export function joinHistories(a: History, b: History): History {
   const reads = a.reads.join(b.reads)
   const uncertain = a.uncertain || b.uncertain
   if (a.marks === undefined && b.marks === undefined) return { writes, reads, uncertain }
-  return { ...boundMarks(writes, joinMarks(a.marks, b.marks)), reads, uncertain }
+  return { reads, uncertain, ...boundMarks(writes, joinMarks(a.marks, b.marks)) }
 }
 
 /** Whether two causal histories (what sessions have written and read) say exactly the same. */

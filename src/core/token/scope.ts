@@ -64,6 +64,9 @@ export function boundMarks(
   marks: Marks,
   max = MAX_MARKS,
 ): { readonly writes: Position; readonly marks?: Marks } {
+  let isBound = marks.size > 0 && marks.size <= max
+  for (const mark of marks.values()) isBound &&= !writes.includes(mark)
+  if (isBound) return { writes, marks }
   let all = writes
   let left = [...marks].filter(([, mark]) => !all.includes(mark))
   if (left.length > max) {

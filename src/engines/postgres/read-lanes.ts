@@ -18,9 +18,10 @@
  *   no server sees. Read A waits for a lock. Read B is behind A on the connection. The transaction that holds the
  *   lock waits for the result of B.
  */
+import { setImmediate } from 'node:timers'
 import { LRUCache } from 'lru-cache'
 import type { Cluster } from '../../core/cluster/cluster.js'
-import type { Node, QuickKind } from '../../core/cluster/node.js'
+import { inFlightOn, type Node, type QuickKind } from '../../core/cluster/node.js'
 import type { Clock } from '../../core/support/clock.js'
 import type { Connections } from './connections.js'
 import { batchWrites } from './driver.js'
@@ -103,7 +104,7 @@ export class ReadLanes {
    */
   take(quick: QuickKind): Lease | undefined {
     // The count includes this read.
-    const isAlone = this.#cluster.nodes.reduce((sum, { inFlight }) => sum + inFlight, 0) <= 1
+    const isAlone = inFlightOn(this.#cluster.nodes) <= 1
     const mayGather = !isAlone && quick.tookMs <= this.#node.latencyMs && this.#queue.size === 0
     const open = mayGather ? this.#openLane(quick) : undefined
     const lease = open === undefined ? this.#connections.take() : open.lease

@@ -1,6 +1,6 @@
 /** Runs single statements: decides whether each is a read or a write, and hands it to the executor (`core/execution`). */
 import type pg from 'pg'
-import type { Node } from '../../core/cluster/node.js'
+import { inFlightOn, type Node } from '../../core/cluster/node.js'
 import { publish } from '../../core/events/events.js'
 import type { NodeLease, Scope } from '../../core/execution/execution-context.js'
 import type { Executor } from '../../core/execution/executor.js'
@@ -15,7 +15,7 @@ import { capturedPosition, sendStatement } from './capture.js'
 import type { Captured } from './capture-query.js'
 import type { CatalogClassifier } from './catalog-classifier.js'
 import type { Classified } from './classified.js'
-import { type Answer, inputForRetry, type QueryInput, statementText } from './driver.js'
+import { type Answer, batchWrites, inputForRetry, type QueryInput, statementText } from './driver.js'
 import { isCatalogError, isOutdatedPlan, isRefusedPlan, rerouteReasonOf, withCallersStack } from './driver-errors.js'
 import { finishForError, Interrupt } from './interrupt.js'
 import type { Lease } from './lease.js'
@@ -278,11 +278,13 @@ export class Statements {
 
   #sendWrite(statement: PendingStatement, lease: Lease, node: Node, plan: WritePlan) {
     const { values, options, on } = statement
-    const { clock, nodes } = this.executor.context
+    const { clock, cluster, nodes } = this.executor.context
     const classified = this.#classifiedFor(lease, statement)
     const input = this.#inputFor(lease, statement)
     const target = nodes.get(node)!
     const interrupt = Interrupt.of(options.signal, lease, target)
+    // Not if it may be cancelled: the cancel request could overtake the statement.
+    if (on === undefined && !mayBeCut(statement) && inFlightOn(cluster.nodes) > BUSY_ABOVE) batchWrites(lease.connection)
     lease.uses(classified.statement.transactionAfter === 'open' ? 'any' : classified.state)
     const sent = (answer: Answer, captured: Captured): Sent<pg.QueryResult> => {
       if (classified.statement.changesCatalog) this.classifier.invalidate()
@@ -321,6 +323,12 @@ export class Statements {
 function mayBeCut({ input, options }: PendingStatement): boolean {
   return options.signal !== undefined || (typeof input === 'object' && 'query_timeout' in input)
 }
+
+/**
+ * With more statements in progress, writes go out at the end of the event loop's turn. They then reach the server
+ * together, and can share a flush to disk.
+ */
+const BUSY_ABOVE = 4
 
 const NO_OPTIONS: QueryOptions = Object.freeze({})
 
