@@ -21,6 +21,7 @@ const FLOODS = {
   'quick reads, uncertain': { kind: 'read', mark: MARK },
   'quick reads': { kind: 'read' },
   writes: { kind: 'write' },
+  transactions: { kind: 'transaction' },
 }
 
 export async function run({ quick, progress }) {

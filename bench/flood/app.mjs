@@ -14,9 +14,22 @@ const { nodes, isPlain } = JSON.parse(process.argv[2])
 const db = isPlain ? undefined : await tidemark({ nodes, secret: 'for benchmarks only', logger: { warn() {} } })
 const pool = db?.pool ?? new pg.Pool({ connectionString: nodes[0] })
 
+async function run(kind, id) {
+  if (kind !== 'transaction') return pool.query(STATEMENTS[kind], [id])
+  const client = await pool.connect()
+  try {
+    await client.query('BEGIN')
+    const result = await client.query(STATEMENTS.write, [id])
+    await client.query('COMMIT')
+    return result
+  } finally {
+    client.release()
+  }
+}
+
 async function answer(req, res) {
   const [, kind, id] = req.url.split('/')
-  const result = await pool.query(STATEMENTS[kind], [id]).catch(() => undefined)
+  const result = await run(kind, id).catch(() => undefined)
   res.statusCode = result === undefined ? 500 : 200
   res.end(String(result?.rows[0].version))
 }

@@ -159,17 +159,18 @@ describe('while replicas are paused, and reads on the primary are slow', () => {
 describe('while the only connection to the primary is in use', () => {
   const WRITE = 'INSERT INTO notes VALUES ($1)'
 
-  test.each<[string, (session: PostgresSession) => Promise<unknown>]>([
+  test.each<[string, (session: PostgresSession, of: Tidemark) => Promise<unknown>]>([
     ['writes', session => session.query(WRITE, ['flood'])],
+    ['writes through db.pool', (session, { pool }) => session.run(() => pool.query(WRITE, ['flood']))],
     ['transactions', session => session.transaction(transaction => transaction.query(WRITE, ['flood']))],
   ])("another user waits for one of a client's many %s, not for all", async (_, write) => {
     await using single = await openDatabase(cluster, { pool: { max: 1 }, connectTimeoutMs: 25_000 })
     const holder = await single.pool.connect()
     const ended: (number | string)[] = []
     const numbers = Array.from({ length: 40 }, (_, i) => i)
-    const flood = numbers.map(i => write(single.session(undefined, { address: '192.0.2.7' })).then(() => ended.push(i)))
+    const flood = numbers.map(i => write(single.session(undefined, { address: '192.0.2.7' }), single).then(() => ended.push(i)))
     await until(() => single.pool.waitingCount === 40, 'the flood waits')
-    const ann = write(single.session(undefined, { user: 'ann' })).then(() => ended.push('ann'))
+    const ann = write(single.session(undefined, { user: 'ann' }), single).then(() => ended.push('ann'))
     await until(() => single.pool.waitingCount === 41, 'Ann waits')
     holder.release()
     await Promise.all([...flood, ann])

@@ -436,3 +436,14 @@ test('a stray node of another system that answers first does not decide which sy
   expect(cluster.system).toBe(SYSTEM)
   expect(cluster.nodes.filter(node => node.usable).map(node => node.id)).toEqual(['p', 'r1'])
 })
+
+test.each([1, 6])(
+  'a replica that a read has passed by is asked once, after a round trip for each of %i statements',
+  async count => {
+    const world = new World()
+    await world.start()
+    world.cluster.primary!.inFlight = count
+    world.room.passedBy()
+    expect(await world.askedWithin(world.cluster.nodes[1]!.id, 90)).toEqual([count * ROUND_TRIP_MS])
+  },
+)

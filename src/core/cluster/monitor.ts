@@ -18,7 +18,7 @@ import { publish } from '../events/events.js'
 import type { Observation, Probe } from '../position/lineage.js'
 import type { Clock, Timer } from '../support/clock.js'
 import type { Cluster } from './cluster.js'
-import type { Node } from './node.js'
+import { inFlightOn, type Node } from './node.js'
 import type { WaitingRoom } from './waiting-room.js'
 
 export interface MonitorOptions {
@@ -45,8 +45,6 @@ const MAX_URGENT_PAUSE_MS = 20
 const PART_OF_LAG = 1 / 32
 /** The same after the primary has served a read because no replica was known to have the write. Nobody waits then. */
 const PART_OF_LAG_WHEN_MISSED = 1 / 2
-/** And at least this many round trips. They grow when the process or the server is busy, and then polls become rare. */
-const ROUND_TRIPS_WHEN_MISSED = 6
 /**
  * The pause between two polls of a replica that lacks a commit. Under a stream of writes, replicas always lack one. So
  * polls at this pace must cost the servers little.
@@ -288,7 +286,8 @@ class Poller {
     const somebodyWaits = waitingRoom.size > 0
     if ((somebodyWaits || node.isMissed) && node.role === 'replica') {
       const part = somebodyWaits ? PART_OF_LAG : PART_OF_LAG_WHEN_MISSED
-      const roundTrips = somebodyWaits ? 1 : ROUND_TRIPS_WHEN_MISSED
+      // In a busy process some read misses a replica all the time. The polls must not take the requests' time.
+      const roundTrips = somebodyWaits ? 1 : Math.max(1, inFlightOn(cluster.nodes))
       return Math.min(MAX_URGENT_PAUSE_MS, Math.max(MIN_PAUSE_MS, node.latencyMs * roundTrips, node.lagMs * part))
     }
     // No read waits for the primary. But the delay of the others is measured by its position.

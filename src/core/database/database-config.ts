@@ -62,6 +62,11 @@ export interface DatabaseConfig {
   /** At most this many reads wait for replication at once. Default 100 000. */
   readonly maxWaiting?: number
   /**
+   * How many requests a second this process serves at least for one user or address that floods it, while others use
+   * it, too. The further requests wait, for half a second at most. Default 500.
+   */
+  readonly floodPerSecond?: number
+  /**
    * Gets the log lines for an operator: `console`, pino, or any other object with `warn(message)` and, for good news,
    * `info(message)`. Default: warnings go to `process.emitWarning`, and good news nowhere. Errors in the logger are
    * ignored.
@@ -77,6 +82,7 @@ export const DATABASE_DEFAULTS = Object.freeze({
   pollTimeoutMs: 1_000,
   idleAfterMs: 15_000,
   maxWaiting: 100_000,
+  floodPerSecond: 500,
 })
 
 /** Checks an option: a number above 0, and small enough for a timer. */
@@ -98,6 +104,7 @@ export const DATABASE_OPTIONS: Kinds<DatabaseConfig> = {
   pollTimeoutMs: BOUND,
   idleAfterMs: BOUND,
   maxWaiting: BOUND,
+  floodPerSecond: number({ min: 100 }),
   logger: having('an object with a warn method, such as console or pino', 'warn'),
   clock: CLOCK,
 }

@@ -87,8 +87,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#byNode = new Map(specs.map(spec => [this.cluster.node(spec.id), engine.connect(spec, this.cluster)]))
     this.#decisions = new Decisions(this.cluster, this.#byNode, clock, message => this.warn(message))
     const probe = (id: string, timeoutMs: number) => this.#byNode.get(this.cluster.node(id))!.probe(timeoutMs)
-    const pollIntervalMs = config.pollIntervalMs ?? DATABASE_DEFAULTS.pollIntervalMs
-    const pollTimeoutMs = config.pollTimeoutMs ?? DATABASE_DEFAULTS.pollTimeoutMs
+    const { pollIntervalMs = DATABASE_DEFAULTS.pollIntervalMs, pollTimeoutMs = DATABASE_DEFAULTS.pollTimeoutMs } = config
     this.#watch = new Watch({
       clock,
       idleAfterMs: config.idleAfterMs ?? DATABASE_DEFAULTS.idleAfterMs,
@@ -135,6 +134,8 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       writePolicy: this.writePolicy,
       lostWrites: this.#config.lostWrites ?? 'reissue',
       onLostWrite: (session, position) => this.#notices.lostWrites.add(session, position),
+      floodPerSecond: this.#config.floodPerSecond ?? DATABASE_DEFAULTS.floodPerSecond,
+      warn: message => this.warn(message),
       watched: () => this.#watch.begin(),
       get regions() {
         return connected()

@@ -1,29 +1,55 @@
 import { expect, test } from 'vitest'
 import type { Session } from '../session/session.js'
 import { systemClock } from '../support/clock.js'
-import { Admission, ALONE_AFTER_MS, BURST, MAX_WAIT_MS } from './admission.js'
+import { Admission, ALONE_AFTER_MS, BURST, FLOOD, LATELY_MS, MAX_WAIT_MS } from './admission.js'
 
 /** An admission whose turns the test ends. Ann has just been there. */
-function setUp() {
+function setUp(floodPerSecond = 500) {
   let now = 0
-  const due: (() => void)[] = []
-  const admission = new Admission({ ...systemClock, now: () => now, afterTurn: callback => due.push(callback) })
-  /** Begins sessions, and returns a function that counts the admitted ones. */
+  const due = new Set<() => void>()
+  const afterTurn = (callback: () => void) => {
+    due.add(callback)
+    return { cancel: () => due.delete(callback) }
+  }
+  const warnings: string[] = []
+  const clock = { ...systemClock, now: () => now, afterTurn, setTimer: afterTurn }
+  const admission = new Admission({ clock, floodPerSecond, warn: message => warnings.push(message) })
+  /** Begins sessions that get no answer. Returns a function that counts the admitted ones. */
   const begin = (caller: string, length: number) => {
     const sessions = Array.from({ length }, () => ({ caller }) as Session)
-    const admitted = () => sessions.filter(session => admission.waitOf(session) === undefined).length
-    admitted()
-    return admitted
+    for (const session of sessions) void admission.admit(session, undefined, () => new Promise(() => {}))
+    return () => sessions.filter(({ admitted }) => admitted === true).length
   }
   const endTurn = (afterMs = 0) => {
     now += afterMs
-    for (const callback of due.splice(0)) callback()
+    for (const callback of [...due]) if (due.delete(callback)) callback()
+  }
+  let answered = 0
+  /** Eve follows each answer with a new request. */
+  const flood = (connections: number) => {
+    const again = (): unknown =>
+      admission
+        .admit({ caller: 'user eve' } as Session, undefined, () => new Promise<void>(afterTurn))
+        .then(() => {
+          answered++
+          again()
+        })
+    for (let i = 0; i < connections; i++) again()
+  }
+  /** Lets time pass, in four turns each millisecond. Returns Eve's answers per millisecond. */
+  const pass = async (ms: number, othersEveryMs: number) => {
+    answered = 0
+    for (const end = now + ms; now < end; endTurn(0.25)) {
+      if (now % othersEveryMs === 0) begin(`user ${now}`, 1)
+      await new Promise(setImmediate)
+    }
+    return answered / ms
   }
   begin('ann', 1)
-  return { begin, endTurn, due }
+  return { admission, begin, endTurn, due, flood, pass, warnings }
 }
 
-test('in each turn a flood gets as many sessions as all others together, and at least one', () => {
+test('in each turn a burst gets as many sessions as all others together, and at least one', () => {
   const { begin, endTurn } = setUp()
   const admitted = begin('eve', 80)
   expect(admitted()).toBe(BURST)
@@ -38,9 +64,7 @@ test('no session waits beyond the deadline, and then nothing keeps the event loo
   const { begin, endTurn, due } = setUp()
   const admitted = begin('eve', 80)
   endTurn(MAX_WAIT_MS)
-  expect(admitted()).toBe(80)
-  endTurn()
-  expect(due).toEqual([])
+  expect([admitted(), due.size]).toEqual([80, 0])
 })
 
 test('a caller who has the process to himself does not wait', () => {
@@ -48,4 +72,40 @@ test('a caller who has the process to himself does not wait', () => {
   begin('eve', 1)
   endTurn(ALONE_AFTER_MS)
   expect(begin('eve', 80)()).toBe(80)
+})
+
+test('a flood is slowed down once it lasts, and only while others come; the operator is told once', async () => {
+  const { flood, pass, warnings } = setUp()
+  flood(80)
+  expect(await pass(LATELY_MS, 10)).toBeGreaterThan(3)
+  expect(warnings).toEqual([])
+  expect(await pass(1_000, 10)).toBeCloseTo(0.5, 1)
+  expect(warnings).toEqual([expect.stringMatching(/^one user keeps \d+ requests waiting/)])
+  await pass(LATELY_MS, Number.POSITIVE_INFINITY)
+  expect(await pass(100, Number.POSITIVE_INFINITY)).toBeGreaterThan(3)
+})
+
+test.each([
+  ['as much as all others together', { connections: 80, othersEveryMs: 1, floodPerSecond: 500 }, 1],
+  ['what floodPerSecond allows', { connections: 80, othersEveryMs: 10, floodPerSecond: 2_000 }, 2],
+  ['every turn if he has few connections', { connections: FLOOD, othersEveryMs: 10, floodPerSecond: 500 }, 4],
+  ['every turn if his line grows too long', { connections: 400, othersEveryMs: 10, floodPerSecond: 500 }, 4],
+])('a busy caller gets %s', async (_, { connections, othersEveryMs, floodPerSecond }, perMs) => {
+  const { flood, pass } = setUp(floodPerSecond)
+  flood(connections)
+  await pass(1_500, othersEveryMs)
+  expect(await pass(500, othersEveryMs)).toBeCloseTo(perMs, 1)
+})
+
+test('a statement that is aborted in the line is never sent, and its session can go on', async () => {
+  const { admission, begin, endTurn } = setUp()
+  begin('eve', BURST)
+  const session = { caller: 'eve' } as Session
+  const sent: string[] = []
+  await expect(admission.admit(session, AbortSignal.abort('gone'), async () => sent.push('first'))).rejects.toBe('gone')
+  const second = admission.admit(session, undefined, async () => sent.push('second'))
+  expect(sent).toEqual([])
+  endTurn()
+  await second
+  expect(sent).toEqual(['second'])
 })

@@ -10,7 +10,7 @@ import type { Router } from '../routing/router.js'
 import type { SessionCaches } from '../routing/session-cache.js'
 import { COMMITTED, type WritePolicy } from '../routing/write-policy.js'
 import type { Session } from '../session/session.js'
-import type { Clock } from '../support/clock.js'
+import type { AdmissionOptions } from './admission.js'
 import type { Engine, EngineNode, Lease } from './engine.js'
 import type { Judge } from './judge.js'
 import type { LostWrites } from './lost-write-error.js'
@@ -24,7 +24,7 @@ import type { LostWrites } from './lost-write-error.js'
  */
 export type Scope = Session | 'eventual' | 'primary'
 
-export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> {
+export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> extends AdmissionOptions {
   readonly engine: Pick<Engine, 'rerouteReasonOf'>
   readonly cluster: Cluster
   readonly router: Router
@@ -45,7 +45,6 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> {
   readonly watched: () => Promise<void> | undefined
   /** The other regions that take writes. Default: there are none. */
   readonly regions?: Regions | undefined
-  readonly clock: Clock
 }
 
 /** A lease (a connection in use), and the node that it leads to. */

@@ -34,7 +34,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   constructor(context: ExecutionContext<L, N>) {
     this.context = context
     this.inFlight = new InFlight(context.cluster, (node, lease, reason) => context.nodes.get(node)?.cut(lease, reason))
-    this.#admission = new Admission(context.clock)
+    this.#admission = new Admission(context)
     this.#primary = new PrimaryAccess(context, this.inFlight)
     this.#fences = new Fences(context, this.#primary)
     this.#commits = new Commits(context)
@@ -49,6 +49,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    */
   read<R>(scope: Session | 'eventual', options: ReadOptions<R>, send: SendRead<L, R>, hasWaited = false): Promise<R> {
     const session = scope === 'eventual' ? undefined : scope
+    if (needsAdmission(session)) return this.#admission.admit(session!, options.signal, () => this.read(scope, options, send))
     if (!hasWaited && !this.#isReady(session, true)) {
       return this.#whenReady(session, options.signal, () => this.read(scope, options, send, true))
     }
@@ -63,6 +64,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    */
   write<R>(scope: Scope, options: WriteOptions<R, L>, send: SendWrite<L, R>): Promise<R> {
     const session = typeof scope === 'object' ? scope : undefined
+    if (needsAdmission(session)) return this.#admission.admit(session!, options.signal, () => this.write(scope, options, send))
     if (this.#isReady(session)) return this.#writes.write(scope, options, send)
     return this.#whenReady(session, options.signal, () => this.#writes.write(scope, options, send), options.isRead !== true)
   }
@@ -126,7 +128,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   /** Whether a request may start at once. It then skips {@link #whenReady}, which would create a function for it. */
   #isReady(session: Session | undefined, isRead = false): boolean {
     const { regions, watched } = this.context
-    if ((watched() ?? this.#admission.waitOf(session)) !== undefined) return false
+    if (watched() !== undefined) return false
     return session === undefined || regions === undefined || (isRead && !regions.mustWait(session))
   }
 
@@ -148,13 +150,15 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     mayWrite = false,
   ): Promise<T> {
     const { regions } = this.context
-    const waiting = this.context.watched() ?? this.#admission.waitOf(session)
-    if (waiting !== undefined) return untilAborted(waiting, signal).then(() => this.#whenReady(session, signal, work, mayWrite))
+    const anew = () => this.#whenReady(session, signal, work, mayWrite)
+    if (needsAdmission(session)) return this.#admission.admit(session!, signal, anew)
+    const waiting = this.context.watched()
+    if (waiting !== undefined) return untilAborted(waiting, signal).then(anew)
     const arriving = session && regions?.before(session)
     if (session !== undefined && mayWrite) session.lacksEarlier = session.lacksAbroad
     // Only with several regions.
     const again = (error: unknown) => {
-      if (error instanceof PrimaryReplaced) return this.#whenReady(session, signal, work, mayWrite)
+      if (error instanceof PrimaryReplaced) return anew()
       throw error
     }
     if (arriving === undefined) return regions === undefined ? work() : work().catch(again)
@@ -164,4 +168,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
       return work().catch(again)
     })
   }
+}
+
+function needsAdmission(session: Session | undefined): boolean {
+  return session !== undefined && session.admitted !== true
 }

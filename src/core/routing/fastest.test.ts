@@ -61,6 +61,20 @@ describe('fastest', () => {
     expect(node(world({ p: { latencyMs: 1, inFlight: 9 }, r: lagging }), at(100))).toBe('p')
   })
 
+  test('writes on the primary are no reason to wait, unless they take all connections', () => {
+    const cluster = world({ p: { latencyMs: 1, inFlight: 9 }, r: { latencyMs: 1, applied: 90 } })
+    cluster.node('p').connectionsFor = () => 10
+    expect(node(cluster, at(100))).toBe('p')
+    expect(node(cluster, at(100), { fallbacksInFlight: 9 })).toEqual({ kind: 'wait', budgetMs: 10 })
+    cluster.node('p').inFlight = 10
+    expect(node(cluster, at(100))).toEqual({ kind: 'wait', budgetMs: 11 })
+  })
+
+  test('a wait includes the round trip that shows that the replica has caught up', () => {
+    const beside = (latencyMs: number) => node(world({ p: { latencyMs }, r: { latencyMs: 4, applied: 90 } }), at(100))
+    expect([beside(7), beside(9)]).toEqual(['p', { kind: 'wait', budgetMs: 9 }])
+  })
+
   test('a distant primary is spared, too, and is used after a wait without success', () => {
     const cluster = world({ p: { latencyMs: 80 }, r: { latencyMs: 1, applied: 90, lagMs: 30 } })
     expect(node(cluster, at(100))).toEqual({ kind: 'wait', budgetMs: 80 })

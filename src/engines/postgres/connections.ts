@@ -44,8 +44,9 @@ export class Connections {
   readonly pool: pg.Pool
   /** Called when a caller has given a connection back. */
   onGivenBack: (() => void) | undefined
-  /** Resolves when the first connection has opened or failed. `undefined`: nobody has asked for one yet. */
-  firstConnection: Promise<void> | undefined
+  /** Resolves when the first connection has come back, or has not opened. `undefined`: nobody has asked for one yet. */
+  firstUse: Promise<void> | undefined
+  #onFirstUse: (() => void) | undefined
   readonly #owned: boolean
   /**
    * Whether a connection may stay out of the pool for a moment after its use. False for a pool that the application
@@ -183,6 +184,8 @@ export class Connections {
       this.onGivenBack?.()
       return
     }
+    this.#onFirstUse?.()
+    this.#onFirstUse = undefined
     tag.hasOldSequences ||= tag.leftState === 'sequences'
     tag.leftState = 'none'
     const { isLent } = lease
@@ -281,10 +284,9 @@ export class Connections {
           this.#timeoutMs,
           { keepAlive: true },
         )
-    let onAnswer: (() => void) | undefined
-    this.firstConnection ??= new Promise(resolve => (onAnswer = resolve))
+    this.firstUse ??= new Promise(resolve => (this.#onFirstUse = resolve))
     this.pool.connect((error, connection) => {
-      onAnswer?.()
+      if (error) this.#onFirstUse?.()
       timer?.cancel()
       if (expired) connection?.release()
       else callback(error, connection as Connection | undefined)

@@ -8,7 +8,7 @@ export type QueryClass = new (
   callback: (error: Error | null, result: pg.QueryResult) => void,
 ) => DriverQuery
 
-interface DriverQuery {
+export interface DriverQuery {
   name: string
   readonly text: string
   readonly _result: DriverResult
@@ -17,6 +17,8 @@ interface DriverQuery {
   _canceledDueToError: unknown
   /** Sends the messages Execute and Sync. */
   _getRows(wire: Wire): void
+  /** Returns an error instead of sending the query when a value cannot be sent. */
+  submit(wire: Wire): Error | null
   hasBeenParsed(wire: Wire): boolean
   prepare(wire: Wire): void
   handleRowDescription(message: unknown): void
@@ -43,6 +45,7 @@ export interface Wire {
   close(message: { readonly type: 'S'; readonly name: string }): void
   parse(message: { readonly name: string; readonly text: string }): void
   query(text: string): void
+  sync(): void
 }
 
 /**

@@ -6,8 +6,8 @@ import { settleWithin } from '../../core/support/settle-within.js'
 import type { PostgresNode } from './postgres-node.js'
 import { loadParser } from './statement/index.js'
 
-/** The start waits at most this long for the application's first connection. Its set-up may wait for the start. */
-const FIRST_CONNECTION_MS = 500
+/** The start waits at most this long for the application's first statement. That may be slow, or wait for the start. */
+const FIRST_USE_MS = 100
 
 export class Opening {
   /** Whether the start is under way, or has failed. */
@@ -43,11 +43,13 @@ export class Opening {
   }
 
   async #run(start: () => Promise<void>): Promise<void> {
-    await loadParser()
-    // With one server no statement waits for the start. So Tidemark's own connections let the application's go first.
+    // The application gets its pool first, and may use it at once.
+    await Promise.resolve()
+    // With one server no statement waits for the start. So the first one goes ahead of the parser, which takes long to compile.
     const [only, other] = this.#nodes()
-    const first = other === undefined ? only?.firstConnection : undefined
-    if (first !== undefined) await settleWithin(this.#clock, FIRST_CONNECTION_MS, () => first)
+    const first = other === undefined ? only?.firstUse : undefined
+    if (first !== undefined) await settleWithin(this.#clock, FIRST_USE_MS, () => first)
+    await loadParser()
     await start()
     this.isPending = false
   }

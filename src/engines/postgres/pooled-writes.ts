@@ -39,8 +39,8 @@ export function writeThroughPooler(
     sendAsOne(connection, statements, ([begin, own, commit, said]) => {
       const answer = own!.error === undefined && commit!.error !== undefined ? commit! : own!
       const done = () => settle(lease, answer, said!, callback)
-      // The statement has failed, so its transaction is still open.
-      if (begin!.error === undefined && own!.error !== undefined && !breaksConnection(own!.error))
+      // The statement has failed, so its transaction is still open. Through pgpool-II it is after a failed COMMIT, too.
+      if (begin!.error === undefined && answer.error !== undefined && !breaksConnection(answer.error))
         send(connection, 'ROLLBACK', undefined, done)
       else done()
     })

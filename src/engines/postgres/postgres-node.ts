@@ -81,9 +81,9 @@ export class PostgresNode implements EngineNode<Lease> {
     return this.#connections.idleCount
   }
 
-  /** See {@link Connections.firstConnection}. */
-  get firstConnection(): Promise<void> | undefined {
-    return this.#connections.firstConnection
+  /** See {@link Connections.firstUse}. */
+  get firstUse(): Promise<void> | undefined {
+    return this.#connections.firstUse
   }
 
   /** How long a caller may wait for a connection. */

@@ -9,28 +9,10 @@
  */
 import type pg from 'pg'
 import { type Answer, type Connection, prepareUnlessPrepared, type QueryInput, sendInTurn, withSafeName } from './driver.js'
+import { type DriverQuery, extendedOnce, type QueryClass, type Wire } from './driver-query.js'
 
 type Statement = readonly [QueryInput, (readonly unknown[] | undefined)?]
 type AnswersCallback = (answers: readonly Answer[]) => void
-
-/** A query that we hand to the driver. The driver calls these methods on it, and reads these fields. */
-interface DriverQuery {
-  readonly name?: string | undefined
-  readonly text?: string | undefined
-  /** Returns an error instead of sending the query when a value cannot be sent. */
-  submit(connection: object): Error | null
-  handleRowDescription(message: unknown): void
-  handleDataRow(message: unknown): void
-  handleCommandComplete(message: unknown, connection: object): void
-  handleError(error: unknown, connection: object): void
-  handleReadyForQuery(connection: object): void
-}
-
-type QueryClass = new (
-  config: object,
-  values: unknown,
-  callback: (error: Error | null, result: pg.QueryResult) => void,
-) => DriverQuery
 
 /**
  * Sends several statements as one request. Without a transaction block, all or none of the statements take effect.
@@ -57,21 +39,13 @@ export function sendAsOne(
   connection.query(Object.setPrototypeOf(group, prototypeFor(Query)) as pg.Submittable)
 }
 
-const prototypes = new WeakMap<QueryClass, object>()
-
 /**
  * Returns a prototype with the methods of `StatementGroup`, which inherits from the driver's class `Query`. While a
- * connection pipelines, the driver takes only instances of its own `Query` class. A process may have several copies
- * of the driver, each with its own class.
+ * connection pipelines, the driver takes only instances of its own `Query` class.
  */
-function prototypeFor(Query: QueryClass): object {
-  const known = prototypes.get(Query)
-  if (known !== undefined) return known
-  const methods = Object.getOwnPropertyDescriptors(StatementGroup.prototype)
-  const prototype = Object.create(Query.prototype as object, methods) as object
-  prototypes.set(Query, prototype)
-  return prototype
-}
+const prototypeFor = extendedOnce<object>(Query =>
+  Object.create(Query.prototype, Object.getOwnPropertyDescriptors(StatementGroup.prototype)),
+)
 
 /** Looks like one query to the driver, and passes each answer on to the query that it belongs to. */
 class StatementGroup {
@@ -88,7 +62,12 @@ class StatementGroup {
     }
     const { binary } = connection as { readonly binary?: boolean }
     this.#queries = statements.map(([input, values], index) => {
-      const config = { types, binary, ...(typeof input === 'string' ? { text: input } : input), queryMode: 'extended' }
+      const config = {
+        types,
+        binary,
+        ...(typeof input === 'string' ? { text: input } : { ...input, text: input.text }),
+        queryMode: 'extended',
+      }
       return new Query(config, values, (error, result) => {
         this.#answers[index] ??= error ? { error } : { result }
       })
@@ -107,8 +86,8 @@ class StatementGroup {
   get text() {
     return this.#queries[this.#next]?.text
   }
-  submit(connection: { readonly parsedStatements: Record<string, string | undefined>; sync(): void }): void {
-    const withoutSync = Object.create(connection, { sync: { value: () => {} } }) as object
+  submit(connection: Wire): void {
+    const withoutSync = Object.create(connection, { sync: { value: () => {} } }) as Wire
     this.#queries.forEach((query, index) => {
       const error = query.submit(withoutSync)
       if (error) this.#answers[index] = { error }
@@ -124,11 +103,11 @@ class StatementGroup {
   handleDataRow(message: unknown): void {
     this.#queries[this.#next]!.handleDataRow(message)
   }
-  handleCommandComplete(message: unknown, connection: object): void {
+  handleCommandComplete(message: unknown, connection: Wire): void {
     this.#queries[this.#next]!.handleCommandComplete(message, connection)
     this.handleEmptyQuery(connection)
   }
-  handleEmptyQuery(connection: object): void {
+  handleEmptyQuery(connection: Wire): void {
     this.#queries[this.#next]!.handleReadyForQuery(connection)
     this.#next++
     this.#skipUnsent()

@@ -4,8 +4,10 @@
  * Programs choose `max: 1` for that order: they send a write and a read without waiting in between. But each server has
  * a pool of its own. So the read would take a replica's connection, and overtake the write. Larger pools promise no
  * order, and `max` stays a limit for each server there.
+ *
+ * Statements of different users or addresses have no order to keep. So these take turns.
  */
-import { type Leave, Turns } from '../../../core/routing/turns.js'
+import { type Caller, type Leave, Turns } from '../../../core/routing/turns.js'
 import type { Clock } from '../../../core/support/clock.js'
 
 const ONE_PLACE = { reads: 1, connections: undefined }
@@ -23,10 +25,10 @@ export class OneAtATime {
     return this.#turns.taken === 0 ? this.#turns.enter(this, false) : undefined
   }
 
-  /** Resolves when all earlier callers have left. After `timeoutMs` it rejects, with the error of the driver's pool. */
-  async enter(timeoutMs: number): Promise<Leave> {
+  /** Resolves when it is the caller's turn. After `timeoutMs` it rejects, with the error of the driver's pool. */
+  async enter(timeoutMs: number, caller: Caller | undefined): Promise<Leave> {
     this.waitingCount++
-    const leave = await this.#turns.wait(this, ONE_PLACE, timeoutMs)
+    const leave = await this.#turns.wait(typeof caller === 'string' ? caller : this, ONE_PLACE, timeoutMs)
     this.waitingCount--
     if (leave === undefined) throw new Error('timeout exceeded when trying to connect')
     return leave

@@ -142,7 +142,8 @@ export class PoolRequests {
   }
 
   #waitForTurn(): Promise<Leave> {
-    return this.#queue.enter(this.primary.connectTimeoutMs)
+    const scope = this.#options.scope()
+    return this.#queue.enter(this.primary.connectTimeoutMs, typeof scope === 'object' ? scope.caller : undefined)
   }
 
   #submit(submittable: Submittable): Promise<unknown> {
