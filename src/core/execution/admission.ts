@@ -32,7 +32,7 @@ export const MAX_WAIT_MS = 500
 /** A caller has the process to himself when nobody else has begun a session for this long. */
 export const ALONE_AFTER_MS = 1_000
 /** Timers are late. A slowed line makes up for this much lost time. */
-const CATCH_UP_MS = 2
+const CATCH_UP_MS = 1
 const WARN_AGAIN_MS = 60_000
 
 export interface AdmissionOptions {

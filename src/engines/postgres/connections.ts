@@ -184,8 +184,6 @@ export class Connections {
       this.onGivenBack?.()
       return
     }
-    this.#onFirstUse?.()
-    this.#onFirstUse = undefined
     tag.hasOldSequences ||= tag.leftState === 'sequences'
     tag.leftState = 'none'
     const { isLent } = lease
@@ -194,6 +192,8 @@ export class Connections {
     if (discard || isLent || !this.#keepsRecent || this.#closing || this.pool.waitingCount > 0 || isOverdue)
       this.#toPool(lease, discard)
     else this.#recent.add(lease)
+    this.#onFirstUse?.()
+    this.#onFirstUse = undefined
     this.onGivenBack?.()
   }
 
@@ -261,6 +261,7 @@ export class Connections {
   #toPool(lease: PooledLease, discard: boolean): void {
     const { connection, tag } = lease
     this.#leased.delete(lease)
+    this.#onFirstUse?.()
     if (tag.ending === undefined) connection.release(discard)
     else void tag.ending.then(() => connection.release(discard))
   }

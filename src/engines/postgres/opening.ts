@@ -7,7 +7,7 @@ import type { PostgresNode } from './postgres-node.js'
 import { loadParser } from './statement/index.js'
 
 /** The start waits at most this long for the application's first statement. That may be slow, or wait for the start. */
-const FIRST_USE_MS = 100
+const FIRST_USE_MS = 500
 
 export class Opening {
   /** Whether the start is under way, or has failed. */
