@@ -37,7 +37,8 @@ export async function run({ quick, progress }) {
       const app = fork(new URL('flood/app.mjs', import.meta.url), [JSON.stringify(config)])
       try {
         const [port] = await once(app, 'message')
-        const slots = await inTurn(port, attacker, quick ? 2 : 9, what => progress(`${pool}, ${what}`))
+        if (!quick) await warmUp(port, attacker)
+        const slots = await inTurn(port, attacker, quick ? 2 : 13, what => progress(`${pool}, ${what}`))
         runs.push(...Object.keys(FLOODS).map(flood => ({ pool, flood, ...summary(slots[flood], slots.none) })))
       } finally {
         app.kill()
@@ -47,6 +48,17 @@ export async function run({ quick, progress }) {
   } finally {
     attacker.kill()
     await cluster.close()
+  }
+}
+
+/** Each flood runs alone, at full speed. A slowed flood would take many rounds until V8 has compiled its functions. */
+async function warmUp(port, attacker) {
+  const { token } = await ask(port, '/write/99', '', '')
+  for (const { kind, mark = '' } of Object.values(FLOODS).filter(flood => flood.kind !== undefined)) {
+    attacker.send({ port, kind, token: token + mark })
+    await sleep(5_000)
+    attacker.send({})
+    await once(attacker, 'message')
   }
 }
 
