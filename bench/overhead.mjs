@@ -6,9 +6,11 @@ import { DEFAULT_LADDER, replica, TokenCodec, wait } from '../dist/index.js'
 import { fencedSession, id, pathsOf, READ, ROWS, WRITE, withBench } from './cases.mjs'
 import { measureHttpExchange } from './http-exchange.mjs'
 import { measureLibraries } from './library-reads.mjs'
-import { nanoseconds, ratios, round } from './measure.mjs'
+import { measured, nanoseconds, ratios, round } from './measure.mjs'
 import { measureMetrics, recordListeners } from './metrics.mjs'
 
+/** V8 compiles a function only after thousands of calls. With one write in flight, that would take most of the rounds. */
+const WARM_UP_MS = 3_000
 const WAITING = 10_000
 /** More tokens than a codec remembers. */
 const TOKENS = 12_000
@@ -17,9 +19,9 @@ export async function run({ quick, progress }) {
   recordListeners()
   return await withBench(async ({ cluster, db, raw }) => {
     const paths = await pathsOf({ db, raw })
-    const measured = await measureRatios(paths, { quick, progress })
+    const ofPaths = await measureRatios(paths, { quick, progress })
     const result = {
-      ratios: { ...measured, scopedRead: await measureScopes(db, { quick, progress }) },
+      ratios: { ...ofPaths, scopedRead: await measureScopes(db, { quick, progress }) },
       metrics: await measureMetrics(db, paths.fencedRead[1], { quick, progress }),
       httpExchange: await measureHttpExchange(db, { quick, progress }),
       libraries: await measureLibraries(db, progress),
@@ -34,6 +36,8 @@ async function measureRatios(paths, { quick, progress }) {
   const result = {}
   for (const [name, [baseline, work]] of Object.entries(paths)) {
     result[name] = {}
+    progress(`${name}: warming up`)
+    for (const each of [baseline, work]) await measured(each, 16, quick ? 200 : WARM_UP_MS)
     for (const inFlight of [1, 16]) {
       const settings = { inFlight, rounds: quick ? 7 : 21, roundMs: quick ? 200 : 300, progress }
       result[name][inFlight] = (await ratios({ raw: baseline, [name]: work }, settings))[name]
@@ -108,13 +112,13 @@ async function measureParked(db, cluster, progress) {
   return { reads: WAITING, connectionsHeld: held, pollers, drainMs }
 }
 
-function print({ ratios: measured, metrics, httpExchange, libraries, ns, parked }) {
+function print({ ratios: byPath, metrics, httpExchange, libraries, ns, parked }) {
   const row = (name, ...cells) => `${name.padEnd(16)}${cells.map(cell => String(cell).padStart(11)).join('')}`
   const lines = ['throughput relative to the raw driver (1 = the same; higher is better), and CPU µs of this process each', '']
   lines.push(row('', 'in flight', 'median', 'min', 'max', 'CPU raw', 'CPU own', 'ratio'))
   const add = (name, inFlight, { median, min, max, cpu }) =>
     lines.push(row(name, inFlight, median, min, max, cpu.baselineUs, cpu.ownUs, cpu.ratio))
-  for (const [name, byConcurrency] of Object.entries(measured)) {
+  for (const [name, byConcurrency] of Object.entries(byPath)) {
     for (const [inFlight, ratio] of Object.entries(byConcurrency)) add(name, inFlight, ratio)
   }
   lines.push('scopedRead is relative to fencedRead, not to the raw driver')

@@ -40,7 +40,9 @@ export function isMark(text: string): boolean {
 
 /** The length of a token's name, in characters. */
 export const NAME_LENGTH = 8
-const TOKEN_TEXT = new RegExp(`^[\\w-]{${NAME_LENGTH},${MAX_TOKEN_LENGTH}}$`)
+/** The form of a token, as a part of a regular expression. */
+export const TOKEN_PATTERN = `[\\w-]{${NAME_LENGTH},${MAX_TOKEN_LENGTH}}`
+const TOKEN_TEXT = new RegExp(`^${TOKEN_PATTERN}$`)
 
 /** Whether the text has the form of a token or of a mark for dropped tokens. */
 export function isTokenText(text: string): boolean {

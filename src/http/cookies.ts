@@ -4,7 +4,7 @@ import { describeValue } from '../core/support/describe-value.js'
 import { ConfigurationError } from '../core/support/errors.js'
 import { ANYTHING, oneOf } from '../core/support/kinds.js'
 import { checkOptions, type Kinds } from '../core/support/options.js'
-import { isTokenText, tokenName } from './carrier.js'
+import { TOKEN_PATTERN, tokenName } from './carrier.js'
 
 export interface CookieOptions {
   /**
@@ -53,6 +53,8 @@ const LONGEST_MAX_AGE_SECONDS = 400 * 24 * 60 * 60
 /** Reads and writes the cookies that hold one token each. It leaves all other cookies alone. */
 export class TokenCookies {
   readonly #prefix: string
+  /** Finds our next cookie in a header: the end of its name, and its token. */
+  readonly #cookie: RegExp
   readonly #secure: 'auto' | boolean
   readonly #maxAge: string
   readonly #attributes: string
@@ -86,6 +88,7 @@ export class TokenCookies {
       )
     }
     this.#prefix = `${name}.`
+    this.#cookie = new RegExp(String.raw`(?:^|;)\s*${name}\.([\w-]+)=(${TOKEN_PATTERN})\s*(?=;|$)`, 'g')
     this.#secure = mustBeSecure || secure
     this.#maxAge = `Max-Age=${maxAgeSeconds}`
     this.#attributes = `Path=${path}; HttpOnly; SameSite=${sameSite}${domain === undefined ? '' : `; Domain=${domain}`}`
@@ -94,13 +97,11 @@ export class TokenCookies {
   /** The tokens in a `Cookie` header, in the order of the header. */
   read(header: string | null): string[] {
     const tokens: string[] = []
-    for (const pair of header?.split(';') ?? []) {
-      const cookie = pair.trim()
-      if (!cookie.startsWith(this.#prefix)) continue
-      const equals = cookie.indexOf('=')
-      const token = cookie.slice(equals + 1)
+    if (header === null) return tokens
+    for (let found = this.#cookie.exec(header); found !== null; found = this.#cookie.exec(header)) {
+      const token = found[2]!
       // The cookie's name must fit its token. So the content under a name can never change.
-      if (isTokenText(token) && tokenName(token) === cookie.slice(this.#prefix.length, equals)) tokens.push(token)
+      if (tokenName(token) === found[1]) tokens.push(token)
     }
     return tokens
   }

@@ -21,10 +21,15 @@ export function readYourWrites<S extends HttpSession>(
   options: NodeOptions<IncomingMessage> = {},
 ): (handler: (req: IncomingMessage, res: ServerResponse) => unknown) => RequestListener {
   const open = nodeExchange(db, options)
-  return handler => async (req, res) => {
-    const opened = open(req, res, req, 'encrypted' in req.socket)
-    const session = opened instanceof Promise ? await opened : opened
-    await session.run(() => handler(req, res))
+  // Not `async`: before Node 24, each promise within a session costs several microseconds.
+  return handler => (req, res) => {
+    const handle = (session: S) => session.run(() => handler(req, res))
+    try {
+      const opened = open(req, res, req, 'encrypted' in req.socket)
+      return opened instanceof Promise ? opened.then(handle) : Promise.resolve(handle(opened))
+    } catch (error) {
+      return Promise.reject(error)
+    }
   }
 }
 

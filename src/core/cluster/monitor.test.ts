@@ -447,3 +447,14 @@ test.each([1, 6])(
     expect(await world.askedWithin(world.cluster.nodes[1]!.id, 90)).toEqual([count * ROUND_TRIP_MS])
   },
 )
+
+test.each([
+  [60, 30],
+  [500, 100],
+])('a replica that is %i ms behind is asked after %i ms, if a read has passed it by and nobody waits', async (lagMs, afterMs) => {
+  const world = new World()
+  await world.start()
+  world.cluster.node('r1').lagMs = lagMs
+  world.room.passedBy()
+  expect(await world.askedWithin('r1', 150)).toEqual([afterMs])
+})

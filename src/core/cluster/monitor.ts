@@ -284,11 +284,13 @@ class Poller {
     // Earlier answers are of no use if the node cannot serve, or if its answers may not be remembered.
     if (!node.usable || node.balanced) return pollIntervalMs
     const somebodyWaits = waitingRoom.size > 0
-    if ((somebodyWaits || node.isMissed) && node.role === 'replica') {
-      const part = somebodyWaits ? PART_OF_LAG : PART_OF_LAG_WHEN_MISSED
+    const { isMissed, lagMs, latencyMs, role } = node
+    if (somebodyWaits && role === 'replica')
+      return Math.min(MAX_URGENT_PAUSE_MS, Math.max(MIN_PAUSE_MS, latencyMs, lagMs * PART_OF_LAG))
+    if (isMissed && role === 'replica') {
       // In a busy process some read misses a replica all the time. The polls must not take the requests' time.
-      const roundTrips = somebodyWaits ? 1 : Math.max(1, inFlightOn(cluster.nodes))
-      return Math.min(MAX_URGENT_PAUSE_MS, Math.max(MIN_PAUSE_MS, node.latencyMs * roundTrips, node.lagMs * part))
+      const busyMs = latencyMs * Math.max(1, inFlightOn(cluster.nodes))
+      return Math.min(BEHIND_PAUSE_MS, pollIntervalMs, Math.max(MIN_PAUSE_MS, busyMs, lagMs * PART_OF_LAG_WHEN_MISSED))
     }
     // No read waits for the primary. But the delay of the others is measured by its position.
     return somebodyWaits || cluster.isBehind(node) ? Math.min(BEHIND_PAUSE_MS, pollIntervalMs) : pollIntervalMs

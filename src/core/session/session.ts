@@ -42,6 +42,8 @@ export class Session extends CausalHistory {
   #user: string | undefined
   #author: Author
   readonly #address: SessionOptions['address']
+  /** The caller while the user is not known. A framework may take long to find the address. */
+  #visitor: Caller | undefined
   #brought: Pick<AcceptedTokens, 'accepted' | 'ofSomebody' | 'ofUser'>
   /** The positions that the session began with. If they have changed since, the client needs a new token. */
   #received: History
@@ -67,10 +69,10 @@ export class Session extends CausalHistory {
     checkOptions('session()', options, SESSION_OPTIONS)
     this.#context = context
     this.#user = origin === undefined ? options.user : origin.user
-    this.guarantee = options.guarantee ?? 'read-your-writes'
+    this.guarantee = options.guarantee ?? context.guarantee ?? 'read-your-writes'
     this.ladder = options.ladder
     this.quiet = options.quiet ?? false
-    this.#address = options.address
+    this.#address = origin === undefined ? options.address : origin.#address
     this.#author = origin?.author ?? authorOf(this.#user)
     if (origin === undefined) {
       const brought = acceptTokens(tokens, this.#user, context.codec, this.db)
@@ -106,8 +108,10 @@ export class Session extends CausalHistory {
   /** @internal Who takes turns with others for this session: the user, the request's address, or the session itself. */
   get caller(): Caller {
     if (this.#user !== undefined) return this.#author
+    if (this.#visitor !== undefined) return this.#visitor
     const address = typeof this.#address === 'function' ? this.#address() : this.#address
-    return address === undefined ? this.#author : `address ${address}`
+    this.#visitor = address === undefined ? this.#author : `address ${address}`
+    return this.#visitor
   }
 
   /** @internal The accepted tokens with which the session began. The session's positions include theirs. */

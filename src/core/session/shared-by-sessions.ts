@@ -1,6 +1,7 @@
 import type { Position } from '../position/position.js'
 import type { Clock } from '../support/clock.js'
 import type { TokenCodec } from '../token/codec.js'
+import type { Guarantee } from '../token/history.js'
 import type { StoredPositions } from './stored-positions.js'
 
 /** What all sessions of one database share. `S`: the class of the sessions. */
@@ -9,6 +10,8 @@ export interface SharedBySessions<S> {
   readonly db?: string | undefined
   readonly codec: TokenCodec
   readonly clock: Clock
+  /** The guarantee of sessions that name none. Default `read-your-writes`. */
+  readonly guarantee?: Guarantee | undefined
   readonly stored?: StoredPositions | undefined
   /**
    * Whether a known position in the present primary's log includes everything that the session's reads must see.

@@ -12,10 +12,10 @@ import {
   KEY_ID_BYTES,
   MAX_TOKEN_LENGTH,
   readLayout,
-  SIGNATURE_BYTES,
   type TokenContent,
   TokenRejectedError,
 } from './layout.js'
+import { Signer } from './signer.js'
 
 /**
  * A signed text of at most 256 characters that carries the positions of a session's writes and reads. It fits in URLs
@@ -64,6 +64,7 @@ const OPTIONS: Kinds<TokenCodecOptions> = { secret: SECRET, clock: CLOCK, maxClo
 interface Key {
   readonly id: Uint8Array
   readonly secret: Buffer
+  readonly signer: Signer
   /** A cache, by user, of the hashes that bind tokens to users. Each request of a user needs the same hash again. */
   readonly bindings: LRUCache<string, Buffer>
 }
@@ -82,7 +83,7 @@ class VerifiedToken {
     this.#bytes = bytes
   }
   get content(): TokenContent {
-    this.#content ??= { ...readLayout(this.#bytes), keyId: this.key.id }
+    this.#content ??= readLayout(this.#bytes)
     return this.#content
   }
 }
@@ -132,9 +133,7 @@ export class TokenCodec {
       keyId: key.id,
       binding: options.boundTo === undefined ? undefined : bind(key, options.boundTo),
     })
-    const body = bytes.subarray(0, bytes.length - SIGNATURE_BYTES)
-    bytes.set(sign(key, body), body.length)
-    const token = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('base64url')
+    const token = key.signer.signed(bytes)
     this.#verifiedTokens.set(token, new VerifiedToken(key, bytes))
     return token
   }
@@ -172,8 +171,7 @@ export class TokenCodec {
     const content = readLayout(bytes)
     const key = this.#keys.find(candidate => candidate.id.every((byte, i) => byte === content.keyId[i]))
     if (key === undefined) throw new TokenRejectedError('unknown-key', 'signed with a secret that this server does not accept')
-    const body = bytes.subarray(0, bytes.length - SIGNATURE_BYTES)
-    if (!timingSafeEqual(sign(key, body), bytes.subarray(body.length))) {
+    if (!timingSafeEqual(Buffer.from(key.signer.signed(bytes)), Buffer.from(token))) {
       throw new TokenRejectedError('bad-signature', 'the signature does not match: the token was altered')
     }
     // A copy: `bytes` belongs to a larger shared buffer, which would otherwise stay in memory with it.
@@ -202,11 +200,8 @@ function deriveKey(secret: string): Key {
   // The key id is derived from the secret, so changing the secret needs no second setting. The hash does not
   // reveal the secret.
   const id = createHash('sha256').update('tidemark key id\0').update(secret).digest().subarray(0, KEY_ID_BYTES)
-  return { id, secret: Buffer.from(secret), bindings: new LRUCache({ max: MAX_BINDINGS }) }
-}
-
-function sign(key: Key, body: Uint8Array): Buffer {
-  return createHmac('sha256', key.secret).update(body).digest().subarray(0, SIGNATURE_BYTES)
+  const bytes = Buffer.from(secret)
+  return { id, secret: bytes, signer: new Signer(bytes), bindings: new LRUCache({ max: MAX_BINDINGS }) }
 }
 
 /** The binding of a token to a user: an HMAC, so that nobody can find a guessable user id from a token. */

@@ -55,8 +55,15 @@ export function joinHistories(a: History, b: History): History {
   const writes = a.writes.join(b.writes)
   const reads = a.reads.join(b.reads)
   const uncertain = a.uncertain || b.uncertain
-  if (a.marks === undefined && b.marks === undefined) return { writes, reads, uncertain }
-  return { reads, uncertain, ...boundMarks(writes, joinMarks(a.marks, b.marks)) }
+  return withMarks({ writes, reads, uncertain }, (a.marks ?? b.marks) && joinMarks(a.marks, b.marks))
+}
+
+/** A causal history with these marks in place of its own, but at most `max` of them: see {@link boundMarks}. */
+export function withMarks({ writes, reads, uncertain }: History, marks: Marks | undefined, max?: number): History {
+  if (marks === undefined) return { writes, reads, uncertain }
+  const bound = boundMarks(writes, marks, max)
+  if (bound.marks === undefined) return { writes: bound.writes, reads, uncertain }
+  return { writes: bound.writes, reads, uncertain, marks: bound.marks }
 }
 
 /** Whether two causal histories (what sessions have written and read) say exactly the same. */
@@ -129,8 +136,7 @@ export function mapHistory(history: History, change: (position: Position) => Pos
   const writes = change(history.writes)
   const reads = change(history.reads)
   const { uncertain, marks } = history
-  if (marks === undefined) return { writes, reads, uncertain }
-  return { ...boundMarks(writes, new Map([...marks].map(([scope, mark]) => [scope, change(mark)]))), reads, uncertain }
+  return withMarks({ writes, reads, uncertain }, marks && new Map([...marks].map(([scope, mark]) => [scope, change(mark)])))
 }
 
 /**

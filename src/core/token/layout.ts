@@ -23,8 +23,8 @@ import { parseLineage } from '../position/lineage.js'
 import { MAX_LINEAGE_BYTES, Position, type PositionEntry } from '../position/position.js'
 import { TidemarkError } from '../support/errors.js'
 import { RecentMap } from '../support/recent-map.js'
-import { allWrites, type History } from './history.js'
-import { boundMarks, joinMarks, type Marks, type ScopeId } from './scope.js'
+import { allWrites, type History, withMarks } from './history.js'
+import { joinMarks, type Marks, type ScopeId } from './scope.js'
 
 export const TOKEN_VERSION = 1
 export const SIGNATURE_BYTES = 16
@@ -32,7 +32,7 @@ export const BINDING_BYTES = 8
 export const KEY_ID_BYTES = 4
 /** The greatest length of a token that is issued or accepted, in characters. */
 export const MAX_TOKEN_LENGTH = 256
-const MAX_TOKEN_BYTES = (MAX_TOKEN_LENGTH / 4) * 3
+export const MAX_TOKEN_BYTES = (MAX_TOKEN_LENGTH / 4) * 3
 /**
  * How many histories of one log a token can name. Each failover begins a new history. With more than this, the token
  * says "uncertain" instead, which sends the next read to the primary. Only several failovers within one session lead
@@ -55,8 +55,8 @@ const MAX_ENCODED_NAMES = 64
  */
 const SCRATCH_BYTES = 4_096
 /**
- * All tokens are written into this one buffer. Writing is synchronous and starts at byte 0, and only the
- * written bytes are copied out. So no bytes of one token can get into another.
+ * All tokens are written and read in this one buffer. Both are synchronous and start at byte 0, and only the
+ * token's own bytes are copied out. So no bytes of one token can get into another.
  */
 const scratch = new Uint8Array(SCRATCH_BYTES)
 const scratchView = new DataView(scratch.buffer)
@@ -65,6 +65,7 @@ const FLAG_BOUND = 2
 const SECTION_WRITES = 1
 const SECTION_READS = 2
 const SECTION_MARKS = 3
+const MARK_BYTES = 13
 
 /** Why a token was refused. */
 export type TokenRejection =
@@ -116,8 +117,7 @@ export function encodeLayout(content: TokenContent): Uint8Array {
     // If the positions of single scopes (`marks`) do not all fit, the oldest become part of `writes`, which all reads
     // must see. So reads wait for more, never for less.
     for (let room = history.marks?.size ?? 0; room >= 0; room--) {
-      const folded = history.marks === undefined ? history : { ...history, ...boundMarks(history.writes, history.marks, room) }
-      const bytes = encode(content, room === 0 ? { ...folded, marks: undefined } : folded, lineages, names)
+      const bytes = encode(content, withMarks(history, history.marks, room), lineages, names)
       if (bytes.length <= MAX_TOKEN_BYTES) return bytes
     }
   }
@@ -219,16 +219,17 @@ function writeSection(
 }
 
 function writeMarks(bytes: Uint8Array, view: DataView, at: number, marks: Marks, lineages: readonly string[]): number {
-  const entries = [...marks].flatMap(([scope, mark]) => mark.entries.map(entry => ({ scope, ...entry })))
-  bytes[at] = SECTION_MARKS
-  bytes[at + 1] = entries.length
   let next = at + 2
-  for (const { scope, lineage, offset } of entries) {
-    bytes[next] = lineages.indexOf(lineage)
-    view.setUint32(next + 1, scope)
-    view.setBigUint64(next + 5, offset)
-    next += 13
+  for (const [scope, { entries }] of marks) {
+    for (const { lineage, offset } of entries) {
+      bytes[next] = lineages.indexOf(lineage)
+      view.setUint32(next + 1, scope)
+      view.setBigUint64(next + 5, offset)
+      next += MARK_BYTES
+    }
   }
+  bytes[at] = SECTION_MARKS
+  bytes[at + 1] = (next - at - 2) / MARK_BYTES
   return next
 }
 
@@ -266,8 +267,7 @@ export function readLayout(bytes: Uint8Array): TokenContent {
       break
     }
   }
-  const history = marks === undefined ? { writes, reads, uncertain } : { reads, uncertain, ...boundMarks(writes, marks) }
-  return { history, issuedAt, keyId, binding }
+  return { history: withMarks({ writes, reads, uncertain }, marks), issuedAt, keyId, binding }
 }
 
 function readLineage(reader: Reader): string {
@@ -309,13 +309,11 @@ function lineageAt(lineages: readonly string[], index: number): string {
 
 /** Reads numbers and bytes one after the other. Throws {@link TokenRejectedError} when no bytes are left. */
 class Reader {
-  readonly #bytes: Uint8Array
-  readonly #view: DataView
   readonly #end: number
   #at = 0
   constructor(bytes: Uint8Array, end: number) {
-    this.#bytes = bytes
-    this.#view = new DataView(bytes.buffer, bytes.byteOffset, end)
+    // A view of `bytes` themselves would make V8 move them out of its heap, which costs more than this copy.
+    scratch.set(bytes)
     this.#end = end
   }
   get atEnd(): boolean {
@@ -323,19 +321,19 @@ class Reader {
   }
   take(count: number): Uint8Array {
     const at = this.#advance(count)
-    return this.#bytes.subarray(at, at + count)
+    return scratch.slice(at, at + count)
   }
   byte(): number {
-    return this.#view.getUint8(this.#advance(1))
+    return scratchView.getUint8(this.#advance(1))
   }
   uint16(): number {
-    return this.#view.getUint16(this.#advance(2))
+    return scratchView.getUint16(this.#advance(2))
   }
   uint32(): number {
-    return this.#view.getUint32(this.#advance(4))
+    return scratchView.getUint32(this.#advance(4))
   }
   bigUint64(): bigint {
-    return this.#view.getBigUint64(this.#advance(8))
+    return scratchView.getBigUint64(this.#advance(8))
   }
   /** Moves ahead by `count` bytes and returns where they begin. */
   #advance(count: number): number {

@@ -126,6 +126,7 @@ export class Tidemark {
     } else if (store !== undefined) database.keepPositionsIn(store)
     this.#context = {
       ...database.sessions,
+      guarantee: config.guarantee,
       hasRegions: config.regions !== undefined && !isAbroad,
       statements: this.#statements,
       checkOut: scope => new Checkout({ statements: this.#statements, driver, scope: () => scope }),
@@ -164,7 +165,7 @@ export class Tidemark {
    * token, and causes no error.
    */
   session(tokens?: Tokens, options: SessionOptions = {}): PostgresSession {
-    return new PostgresSession(this.#context, tokens, { ...options, guarantee: options.guarantee ?? this.#config.guarantee })
+    return new PostgresSession(this.#context, tokens, options)
   }
 
   /** Resolves when every node has been asked once. Rejects when Tidemark cannot start: see {@link Tidemark.open}. */

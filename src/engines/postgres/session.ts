@@ -75,7 +75,6 @@ export interface PostgresSessionContext extends SessionContext {
 /** A session on PostgreSQL. Its reads see everything that it wrote, on whichever node they run. */
 export class PostgresSession extends Session {
   readonly #context: PostgresSessionContext
-  readonly #options: SessionOptions
   #pool: RoutedPool | undefined
   /** Open transactions, the newest last. */
   readonly #transactions: Transaction[] = []
@@ -83,7 +82,6 @@ export class PostgresSession extends Session {
   constructor(context: PostgresSessionContext, tokens: Tokens, options: SessionOptions, origin?: PostgresSession) {
     super(context, tokens, options, origin)
     this.#context = context
-    this.#options = options
   }
 
   /** A `pg.Pool` whose statements belong to this session, wherever in the code they are sent. */
@@ -138,7 +136,7 @@ export class PostgresSession extends Session {
     const transaction: Transaction = {
       query: <R extends pg.QueryResultRow>(input: QueryInput, values?: readonly unknown[], own?: StepOptions) => {
         if (own !== undefined) checkOptions('query() of a transaction', own, STEP_OPTIONS)
-        return client.run(input, values, { ...query, ...own }) as Promise<pg.QueryResult<R>>
+        return client.run(input, values, own === undefined ? query : { ...query, ...own }) as Promise<pg.QueryResult<R>>
       },
       put: (key, value) => {
         client.keepWhenCommitted(this, key, rowsOf(value))
@@ -180,7 +178,8 @@ export class PostgresSession extends Session {
    * the two sessions again.
    */
   fork(): PostgresSession {
-    return new PostgresSession(this.#context, undefined, this.#options, this)
+    const { guarantee, ladder, quiet } = this
+    return new PostgresSession(this.#context, undefined, { guarantee, ladder, quiet }, this)
   }
 }
 
