@@ -242,6 +242,28 @@ describe('Tidemark.open: a pool at once', () => {
   })
 })
 
+describe('connect() in a session', () => {
+  const withWrongPassword = (url: string) => Object.assign(new URL(url), { password: 'wrong' }).href
+  function poolOf(primary: string, replica: string): pg.Pool {
+    const own = Tidemark.open({ primary, replicas: [replica], secret, logger: { warn: () => {} } })
+    onTestFinished(() => own.close())
+    return own.session().pool
+  }
+
+  test('fails like that of a plain pool if no server can be used', async () => {
+    const [primary, replica] = cluster.urls.map(withWrongPassword)
+    const control = new pg.Pool({ connectionString: primary })
+    onTestFinished(() => control.end())
+    for (const pool of [control, poolOf(primary!, replica!)])
+      await expect(withClient(pool, async () => 'connected')).rejects.toMatchObject({ code: '28P01' })
+  })
+
+  test('needs no primary while a replica can be used', async () => {
+    const pool = poolOf(withWrongPassword(cluster.urls[0]!), cluster.urls[1]!)
+    await expect(withClient(pool, async () => 'connected')).resolves.toBe('connected')
+  })
+})
+
 describe.each(['a plain pool', 'a session'])('with max: 1, %s serves one caller after the other', kind => {
   async function poolOfOne(connectionTimeoutMillis: number): Promise<pg.Pool> {
     const options = { max: 1, connectionTimeoutMillis }

@@ -65,7 +65,8 @@ export class PoolRequests {
     try {
       const opening = statements.readyFor(scope())
       if (opening !== undefined) await opening
-      return scope() === 'primary' || this.hasOneWriter ? await this.#lendPrimary(leave) : this.#routedClient(leave)
+      if (scope() === 'primary' || this.hasOneWriter) return await this.#lendPrimary(leave)
+      return this.#hasUsableNode ? this.#routedClient(leave) : await this.#tryPrimary(leave)
     } catch (error) {
       leave?.()
       throw error
@@ -184,6 +185,23 @@ export class PoolRequests {
     const client: RoutedClient = new RoutedClient(this.#checkoutOptions(() => client, leave))
     this.#pool.emit('acquire', client as never)
     return client
+  }
+
+  get #hasUsableNode(): boolean {
+    return this.#options.nodes.some(({ node }) => node.usable)
+  }
+
+  /**
+   * While no node can be used, a client without a connection would hide that from the caller: a health check would
+   * pass. So this connects like a plain pool, and rejects with its error, unless a node has answered meanwhile.
+   */
+  async #tryPrimary(leave: Leave | undefined): Promise<{ readonly release: Release }> {
+    try {
+      return await this.#lendPrimary(leave)
+    } catch (error) {
+      if (!this.#hasUsableNode) throw error
+      return this.#routedClient(leave)
+    }
   }
 
   /** Makes a client with a connection to the primary. */
