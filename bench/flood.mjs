@@ -32,13 +32,13 @@ export async function run({ quick, progress }) {
     await cluster.query('primary', SCHEMA)
     await cluster.caughtUp()
     for (const replica of cluster.replicas) await cluster.pause(replica)
-    for (const pool of ['Tidemark', 'plain pool']) {
-      const config = { nodes: cluster.urls, isPlain: pool !== 'Tidemark' }
+    for (const pool of ['Tidemark', 'slowed', 'plain pool']) {
+      const config = { nodes: cluster.urls, isPlain: pool === 'plain pool', floodPerSecond: pool === 'slowed' ? 500 : undefined }
       const app = fork(new URL('flood/app.mjs', import.meta.url), [JSON.stringify(config)])
       try {
         const [port] = await once(app, 'message')
         if (!quick) await warmUp(port, attacker)
-        const slots = await inTurn(port, attacker, quick ? 2 : 13, what => progress(`${pool}, ${what}`))
+        const slots = await inTurn(port, attacker, quick ? 2 : 7, what => progress(`${pool}, ${what}`))
         runs.push(...Object.keys(FLOODS).map(flood => ({ pool, flood, ...summary(slots[flood], slots.none) })))
       } finally {
         app.kill()

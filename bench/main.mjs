@@ -19,7 +19,7 @@ Benchmarks:
   presets   The six presets side by side (three minutes)
   compare   The same HTTP application on each of the usual ways to read from replicas (half an hour)
   fleet     What idle routers cost the servers (nine minutes; on Linux)
-  flood     What one client's flood does to other users (six minutes)
+  flood     What one client's flood does to other users (eight minutes)
   regions   Users who travel between regions that take writes, against everything in one region (three minutes)
 
 Options:

@@ -10,8 +10,8 @@ const STATEMENTS = {
   write: 'UPDATE photos SET version = version + 1 WHERE id = $1 RETURNING version',
 }
 
-const { nodes, isPlain } = JSON.parse(process.argv[2])
-const db = isPlain ? undefined : await tidemark({ nodes, secret: 'for benchmarks only', logger: { warn() {} } })
+const { nodes, isPlain, floodPerSecond } = JSON.parse(process.argv[2])
+const db = isPlain ? undefined : await tidemark({ nodes, floodPerSecond, secret: 'for benchmarks only', logger: { warn() {} } })
 const pool = db?.pool ?? new pg.Pool({ connectionString: nodes[0] })
 
 async function run(kind, id) {

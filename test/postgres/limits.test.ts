@@ -229,3 +229,25 @@ describe('an author who comes just behind 80 statements of one address', () => {
     expect(await aheadOfAuthor(() => session)).toBe(80)
   })
 })
+
+describe('close()', () => {
+  test("lets a caller's burst of writes use the free connections", async () => {
+    const closing = await openDatabase(cluster, { pool: { max: 20 } })
+    const clients = await Promise.all(Array.from({ length: 20 }, () => closing.pool.connect()))
+    for (const client of clients) client.release()
+    const write = (user: string) => closing.session(undefined, { user }).query('INSERT INTO notes VALUES ($1)', ['last'])
+    await write('ann')
+    const writes = Promise.allSettled(Array.from({ length: 20 }, () => write('bob')))
+    await closing.close()
+    expect((await writes).filter(({ status }) => status === 'rejected')).toEqual([])
+  })
+
+  test("fails a read that waits for its turn with the driver's error, not as an outage", async () => {
+    const closing = await openDatabase(cluster, { ladder: [primary({ maxInFlight: 1 })] })
+    const count = () => closing.eventual.query(READ)
+    await count()
+    const [running, waiting] = [count(), count().catch(error => error.message)]
+    await closing.close()
+    expect([(await running).rowCount, await waiting]).toEqual([1, 'Cannot use a pool after calling end on the pool'])
+  })
+})

@@ -437,14 +437,17 @@ test('a stray node of another system that answers first does not decide which sy
   expect(cluster.nodes.filter(node => node.usable).map(node => node.id)).toEqual(['p', 'r1'])
 })
 
-test.each([1, 6])(
-  'a replica that a read has passed by is asked once, after a round trip for each of %i statements',
-  async count => {
+test.each([
+  [1, 1],
+  [3, 9],
+])(
+  'with %i statements in progress, a replica that a read has passed by is asked once, after %i round trips',
+  async (count, roundTrips) => {
     const world = new World()
     await world.start()
     world.cluster.primary!.inFlight = count
     world.room.passedBy()
-    expect(await world.askedWithin(world.cluster.nodes[1]!.id, 90)).toEqual([count * ROUND_TRIP_MS])
+    expect(await world.askedWithin(world.cluster.nodes[1]!.id, 90)).toEqual([roundTrips * ROUND_TRIP_MS])
   },
 )
 

@@ -45,6 +45,8 @@ const MAX_URGENT_PAUSE_MS = 20
 const PART_OF_LAG = 1 / 32
 /** The same after the primary has served a read because no replica was known to have the write. Nobody waits then. */
 const PART_OF_LAG_WHEN_MISSED = 1 / 2
+/** That pause grows by this many round trips for each further statement in progress. A poll costs as much as several reads. */
+const ROUND_TRIPS_PER_STATEMENT = 4
 /**
  * The pause between two polls of a replica that lacks a commit. Under a stream of writes, replicas always lack one. So
  * polls at this pace must cost the servers little.
@@ -67,6 +69,8 @@ const RANDOM_SHARE = 0.5
 const KNOWN_SILENCE_MS = 250
 
 export class Monitor {
+  /** Whether {@link stop} was called: the database is closed. */
+  isStopped = false
   readonly #pollers: Poller[]
   readonly #context: PollerContext
   #refreshing: Promise<void> | undefined
@@ -163,6 +167,7 @@ export class Monitor {
   }
 
   stop(): void {
+    this.isStopped = true
     for (const poller of this.#pollers) poller.stop()
   }
 }
@@ -289,7 +294,7 @@ class Poller {
       return Math.min(MAX_URGENT_PAUSE_MS, Math.max(MIN_PAUSE_MS, latencyMs, lagMs * PART_OF_LAG))
     if (isMissed && role === 'replica') {
       // In a busy process some read misses a replica all the time. The polls must not take the requests' time.
-      const busyMs = latencyMs * Math.max(1, inFlightOn(cluster.nodes))
+      const busyMs = latencyMs * (1 + ROUND_TRIPS_PER_STATEMENT * Math.max(0, inFlightOn(cluster.nodes) - 1))
       return Math.min(BEHIND_PAUSE_MS, pollIntervalMs, Math.max(MIN_PAUSE_MS, busyMs, lagMs * PART_OF_LAG_WHEN_MISSED))
     }
     // No read waits for the primary. But the delay of the others is measured by its position.

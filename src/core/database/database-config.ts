@@ -62,8 +62,9 @@ export interface DatabaseConfig {
   /** At most this many reads wait for replication at once. Default 100 000. */
   readonly maxWaiting?: number
   /**
-   * How many requests a second this process serves at least for one user or address that floods it, while others use
-   * it, too. The further requests wait, for half a second at most. Default 500.
+   * Slows down one user or address that floods this process to so many requests a second, while others use it, too.
+   * The further requests wait, for half a second at most. Set it only if no user or address stands for many people, as
+   * a proxy does. Default: none; a flood only takes turns with the others.
    */
   readonly floodPerSecond?: number
   /**
@@ -82,7 +83,6 @@ export const DATABASE_DEFAULTS = Object.freeze({
   pollTimeoutMs: 1_000,
   idleAfterMs: 15_000,
   maxWaiting: 100_000,
-  floodPerSecond: 500,
 })
 
 /** Checks an option: a number above 0, and small enough for a timer. */

@@ -134,7 +134,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       writePolicy: this.writePolicy,
       lostWrites: this.#config.lostWrites ?? 'reissue',
       onLostWrite: (session, position) => this.#notices.lostWrites.add(session, position),
-      floodPerSecond: this.#config.floodPerSecond ?? DATABASE_DEFAULTS.floodPerSecond,
+      floodPerSecond: this.#config.floodPerSecond,
       warn: message => this.warn(message),
       watched: () => this.#watch.begin(),
       get regions() {
@@ -344,6 +344,8 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#expiry?.stop()
     this.#authority?.stop()
     this.#waitingRoom.close()
+    const admitting = this.executor.admitAll()
+    if (admitting !== undefined) await admitting
     await Promise.all(this.nodes.map(node => node.close()))
     this.#stats.close()
   }

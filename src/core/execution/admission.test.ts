@@ -4,7 +4,7 @@ import { systemClock } from '../support/clock.js'
 import { Admission, ALONE_AFTER_MS, BURST, FLOOD, LATELY_MS, MAX_WAIT_MS } from './admission.js'
 
 /** An admission whose turns the test ends. Ann has just been there. */
-function setUp(floodPerSecond = 500) {
+function setUp(floodPerSecond?: number) {
   let now = 0
   const due = new Set<() => void>()
   const afterTurn = (callback: () => void) => {
@@ -75,7 +75,7 @@ test('a caller who has the process to himself does not wait', () => {
 })
 
 test('a flood is slowed down once it lasts, and only while others come; the operator is told once', async () => {
-  const { flood, pass, warnings } = setUp()
+  const { flood, pass, warnings } = setUp(500)
   flood(80)
   expect(await pass(LATELY_MS, 10)).toBeGreaterThan(3)
   expect(warnings).toEqual([])
@@ -89,7 +89,8 @@ test.each([
   ['as much as all others together', { connections: 80, othersEveryMs: 1, floodPerSecond: 500 }, 1],
   ['what floodPerSecond allows', { connections: 80, othersEveryMs: 10, floodPerSecond: 2_000 }, 2],
   ['every turn if he has few connections', { connections: FLOOD, othersEveryMs: 10, floodPerSecond: 500 }, 4],
-  ['every turn if his line grows too long', { connections: 400, othersEveryMs: 10, floodPerSecond: 500 }, 4],
+  ['every turn by default: he may be a proxy', { connections: 80, othersEveryMs: 10, floodPerSecond: undefined }, 4],
+  ['an answer on each connection within the deadline', { connections: 400, othersEveryMs: 10, floodPerSecond: 500 }, 0.8],
 ])('a busy caller gets %s', async (_, { connections, othersEveryMs, floodPerSecond }, perMs) => {
   const { flood, pass } = setUp(floodPerSecond)
   flood(connections)

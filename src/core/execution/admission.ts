@@ -8,13 +8,12 @@
  * sessions wait in a line. In each turn of the event loop, as many of them go on as other callers have begun, and at
  * least one. So the turns stay short, and he loses hardly any time.
  *
- * **A flood is slowed down.** Turns are not enough against a client who answers each response with a new request. He
- * keeps everything busy. A caller floods when more than {@link FLOOD} sessions have lacked their answer for
- * {@link LATELY_MS}. His line then moves at `floodPerSecond`, or as fast as all other callers together if that is
- * more. This lasts only while others keep coming.
+ * **A flood is slowed down, if the operator wants that.** Turns are not enough against a client who answers each
+ * response with a new request. He keeps everything busy. A caller floods when more than {@link FLOOD} sessions have
+ * lacked their answer for {@link LATELY_MS}. His line then moves at `floodPerSecond`, or as fast as all other callers
+ * together if that is more. This lasts only while others keep coming.
  *
- * **A crowd is not.** An address may be a proxy, whose users do not wait for each other. Its line would only grow. So
- * once a session has waited {@link MAX_WAIT_MS}, the line only takes turns, until the caller has all his answers.
+ * That is no default, because a proxy with a backlog looks just like a flood. Slowed down, its backlog would only grow.
  *
  * A session never waits for another session's answer, so there is no deadlock. One request with a hundred statements
  * is one session, and does not wait. Nor does a caller who has the process to himself.
@@ -38,7 +37,7 @@ const WARN_AGAIN_MS = 60_000
 export interface AdmissionOptions {
   readonly clock: Clock
   /** See the option of this name in `DatabaseConfig`. */
-  readonly floodPerSecond: number
+  readonly floodPerSecond?: number | undefined
   /** Tells the operator of a problem. */
   readonly warn: (message: string) => void
 }
@@ -52,7 +51,6 @@ class Line {
   modestAt = 0
   /** When the next session may go on, if the line is slowed down. */
   nextAt = 0
-  isCrowd = false
   readonly caller: string
 
   constructor(caller: string) {
@@ -95,6 +93,14 @@ export class Admission {
     const mustWait = line.unanswered > BURST || line.waiting.length > 0
     if (!mustWait) this.#countOther(now)
     return this.#run(line, mustWait ? untilAborted(this.#wait(session, line, now), signal) : undefined, work)
+  }
+
+  /** Admits all waiting sessions. Resolves when they have had a turn to get a connection. `undefined`: none waits. */
+  admitAll(): Promise<void> | undefined {
+    if (this.#held.size === 0) return undefined
+    for (const { waiting } of this.#held) for (const { admit } of waiting.splice(0)) admit()
+    this.#held.clear()
+    return new Promise(resolve => this.#options.clock.afterTurn!(resolve))
   }
 
   async #run<T>(line: Line, waiting: Promise<void> | undefined, work: () => Promise<T>): Promise<T> {
@@ -143,14 +149,14 @@ export class Admission {
 
   #moveLine(line: Line, now: number): void {
     const { waiting } = line
-    line.isCrowd ||= now - waiting[0]!.since >= MAX_WAIT_MS
+    const { floodPerSecond } = this.#options
     let count = Math.max(1, this.#others.inTurn)
-    if (this.#floods(line, now)) {
+    if (floodPerSecond !== undefined && this.#floods(line, now) && now - waiting[0]!.since < MAX_WAIT_MS) {
       if (now < line.nextAt) {
         this.#warn(line, now)
         return
       }
-      const perMs = Math.max(this.#options.floodPerSecond / 1_000, this.#others.perMs)
+      const perMs = Math.max(floodPerSecond / 1_000, this.#others.perMs)
       line.nextAt = Math.max(line.nextAt, now - CATCH_UP_MS) + count / perMs
     }
     while (count < waiting.length && now - waiting[count]!.since >= MAX_WAIT_MS) count++
@@ -159,8 +165,8 @@ export class Admission {
     else this.#moveAfterTurn()
   }
 
-  #floods({ isCrowd, unanswered, modestAt }: Line, now: number): boolean {
-    return !isCrowd && unanswered > FLOOD && now - modestAt >= LATELY_MS && now - this.#others.at < LATELY_MS
+  #floods({ unanswered, modestAt }: Line, now: number): boolean {
+    return unanswered > FLOOD && now - modestAt >= LATELY_MS && now - this.#others.at < LATELY_MS
   }
 
   #warn({ caller, unanswered }: Line, now: number): void {

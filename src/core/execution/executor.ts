@@ -125,6 +125,11 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     return this.#whenReady(undefined, undefined, () => this.#fences.keptOf(position))
   }
 
+  /** To be called before the pools are closed: see {@link Admission.admitAll}. */
+  admitAll(): Promise<void> | undefined {
+    return this.#admission.admitAll()
+  }
+
   /** Whether a request may start at once. It then skips {@link #whenReady}, which would create a function for it. */
   #isReady(session: Session | undefined, isRead = false): boolean {
     const { regions, watched } = this.context

@@ -28,7 +28,8 @@ export function noteError(
 
 /** Returns a `Reroute` if another node may serve the failed read. Otherwise returns the error itself. */
 export function rerouted(error: unknown, node: Node, connecting: boolean, context: NodeErrorsContext): unknown {
-  if (error instanceof Reroute) return error
+  // After `close()` no other node has a connection either.
+  if (error instanceof Reroute || (connecting && context.monitor.isStopped)) return error
   noteError(error, node, connecting, context)
   const reason = context.engine.rerouteReasonOf(error, node.role === 'replica')
   if (reason !== undefined) return new Reroute(reason, error)

@@ -54,7 +54,7 @@ export function sendWithCapture(
     send(connection, input, values, answered)
     return
   }
-  pipelined(connection, () => {
+  pipelined(connection, input, () => {
     send(connection, input, values, answered)
     sendCapture(connection, captured => {
       if (!wasPipelined) connection.pipeline = false

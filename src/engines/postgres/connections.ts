@@ -28,6 +28,7 @@ import { type LeaseCallback, PooledLease, type Tag } from './lease.js'
 import { renewClient } from './lent-client.js'
 import { Pooler } from './pooler.js'
 import type { ServerIdentity } from './position-query.js'
+import { timeoutOf } from './query-timeout.js'
 import { KEEP_MS, RecentLeases } from './recent-leases.js'
 import { resetConnection } from './reset-connection.js'
 import { SetUps } from './set-up.js'
@@ -47,6 +48,8 @@ export class Connections {
   /** Resolves when the first connection has come back, or has not opened. `undefined`: nobody has asked for one yet. */
   firstUse: Promise<void> | undefined
   #onFirstUse: (() => void) | undefined
+  /** Whether the pool has a `query_timeout`. One in the address shows only with the first connection. */
+  hasTimeout: boolean
   readonly #owned: boolean
   /**
    * Whether a connection may stay out of the pool for a moment after its use. False for a pool that the application
@@ -80,6 +83,7 @@ export class Connections {
     this.#timeoutMs = timeoutMs
     this.#owned = spec.pool === undefined
     this.pool = spec.pool ?? new driver.Pool({ ...spec.clientConfig, ...PIPELINED })
+    this.hasTimeout = Boolean(this.pool.options.query_timeout)
     this.#setUps = new SetUps(this.pool)
     this.#check = new ConnectionCheck(clock, timeoutMs, askAsMonitor, (seen, identity) => {
       this.keepThroughRestart(seen, identity)
@@ -297,6 +301,7 @@ export class Connections {
   /** Asks which server answers on a connection, and for its position. Rejects when there is no answer in time. */
   check(connection: Connection): Promise<Tag> {
     this.#setUps.hooksCalled(connection)
+    this.hasTimeout ||= timeoutOf(connection) !== undefined
     if (this.#check.tagOf(connection) === undefined) {
       // Besides failing the query, the driver emits "error". Without a listener that would end the process.
       connection.on('error', error => this.#onBroken(connection, error))

@@ -108,9 +108,12 @@ export function isRefusedPlan(error: unknown): boolean {
   return isOutdatedPlan(error) && (error as { where?: string }).where === undefined
 }
 
+/** The message of the driver's error when `query_timeout` has ended a query. */
+export const DRIVER_TIMEOUT = 'Query read timeout'
+
 /** Whether the driver's `query_timeout` has ended the query. */
 export function isDriverTimeout(error: unknown): boolean {
-  return error instanceof Error && !isServerError(error) && error.message === 'Query read timeout'
+  return error instanceof Error && !isServerError(error) && error.message === DRIVER_TIMEOUT
 }
 
 /**

@@ -6,6 +6,7 @@ import type pg from 'pg'
 import { MissingPeerError } from '../../core/support/errors.js'
 import type { QueryClass } from './driver-query.js'
 import { rememberingClass } from './known-columns.js'
+import { type TimedQuery, timeoutOf, withTimeoutOf } from './query-timeout.js'
 
 /** The `pg` module. */
 export type Driver = typeof pg
@@ -51,7 +52,7 @@ export type Connection = pg.PoolClient & {
   /** Whether the server has answered everything that was sent. */
   readonly readyForQuery?: boolean
   processID?: number
-  readonly connectionParameters?: { readonly query_timeout?: number | string | false }
+  readonly connectionParameters?: { query_timeout?: number | string | false }
   readonly connection?: {
     readonly stream?: { readonly destroyed?: boolean; cork?(): void; uncork?(): void; destroy(reason?: Error): void }
     /**
@@ -228,7 +229,7 @@ export function sendTogether(
     if (wasPipelined === false) connection.pipeline = false
     callback(answers)
   }
-  pipelined(connection, () => {
+  pipelined(connection, statements[0]![0], () => {
     statements.forEach(([input, values], index) => {
       send(connection, input, values, (error, result) => settle(index, error, result))
     })
@@ -243,16 +244,11 @@ export function sendTogether(
  *   was prepared on this connection before.
  */
 export function inputForRetry(input: QueryInput, connection: Connection, spentMs: number): QueryInput {
-  if (typeof input === 'string' && !connection.connectionParameters?.query_timeout) return input
+  const limitMs = timeoutOf(connection, input)
+  if (typeof input === 'string' && limitMs === undefined) return input
   // The text may be a getter of the application's class. Then a mere copy would lack it.
   const { name: _, ...config } = typeof input === 'string' ? { text: input, name: '' } : { ...input, text: input.text }
-  const limitMs = Number((config as TimedQuery).query_timeout || connection.connectionParameters?.query_timeout)
-  return (limitMs > 0 ? { ...config, query_timeout: Math.max(1, limitMs - spentMs) } : config) as QueryInput
-}
-
-/** An option of a query that is missing in the driver's types. */
-interface TimedQuery {
-  readonly query_timeout?: number
+  return (limitMs === undefined ? config : { ...config, query_timeout: Math.max(1, limitMs - spentMs) }) as QueryInput
 }
 
 /** Sends each statement when the previous one has been answered. Calls back with all answers. */
@@ -286,13 +282,16 @@ export function batchWrites(connection: Connection, written?: () => void): void 
   })
 }
 
-/** Pipelines the statements that `sendAll` sends, and puts them into one write to the socket. */
-export function pipelined(connection: Connection, sendAll: () => void): void {
+/**
+ * Pipelines the statements that `sendAll` sends, and puts them into one write to the socket. All get the time-out of
+ * the application's statement `input`.
+ */
+export function pipelined(connection: Connection, input: QueryInput, sendAll: () => void): void {
   const stream = connection.connection?.stream
   connection.pipeline = true
   stream?.cork?.()
   try {
-    sendAll()
+    withTimeoutOf(input, connection, sendAll)
   } finally {
     stream?.uncork?.()
   }

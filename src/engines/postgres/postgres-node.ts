@@ -158,10 +158,11 @@ export class PostgresNode implements EngineNode<Lease> {
 
   /**
    * Returns the connections that quick reads share. `undefined` if the read needs a connection of its own, as it does
-   * through a pooler. `send-as-one.ts` says why.
+   * through a pooler (`send-as-one.ts` says why). Also with a time-out: one read's time-out would fail the others.
    */
   #lanesFor(quick: QuickKind | undefined): ReadLanes | undefined {
-    return quick === undefined || this.#connections.pooler !== undefined ? undefined : this.#lanes
+    const { pooler, hasTimeout } = this.#connections
+    return quick === undefined || pooler !== undefined || hasTimeout ? undefined : this.#lanes
   }
 
   probe(timeoutMs: number): Promise<Observation> {

@@ -53,7 +53,7 @@ export function sendDurably(
       })
     }
     if (wasPipelined === undefined) around()
-    else pipelined(connection, around)
+    else pipelined(connection, input, around)
   })
 }
 

@@ -24,6 +24,7 @@ import { ownRows } from './own-rows.js'
 import type { PostgresNode } from './postgres-node.js'
 import { PreparedTransactions } from './prepared-transactions.js'
 import type { QueryOptions } from './query-options.js'
+import { timeoutOf } from './query-timeout.js'
 import { sendRead } from './read.js'
 import { StatementTimes } from './read-lanes.js'
 import { sendDurably } from './remote-apply.js'
@@ -284,7 +285,8 @@ export class Statements {
     const target = nodes.get(node)!
     const interrupt = Interrupt.of(options.signal, lease, target)
     // Not if it may be cancelled: the cancel request could overtake the statement.
-    if (on === undefined && !mayBeCut(statement) && inFlightOn(cluster.nodes) > BUSY_ABOVE) batchWrites(lease.connection)
+    const mayWait = on === undefined && !mayBeCut(statement) && timeoutOf(lease.connection) === undefined
+    if (mayWait && inFlightOn(cluster.nodes) > BUSY_ABOVE) batchWrites(lease.connection)
     lease.uses(classified.statement.transactionAfter === 'open' ? 'any' : classified.state)
     const sent = (answer: Answer, captured: Captured): Sent<pg.QueryResult> => {
       if (classified.statement.changesCatalog) this.classifier.invalidate()

@@ -211,7 +211,7 @@ export class Checkout {
     const tied = this.#tied!
     // Sent like any other read on the primary. So it settles the session, and has an outcome.
     if (isSingleRead(classified) && tied.onPrimary && !tied.inTransaction)
-      return { result: await statements.run(scope, input, values, options, tied.forReads) }
+      return { result: await tied.read(scope, input, values, options) }
     const arriving = wasOnPrimary ? tied.waitForOtherRegions(classified, sessionOf(scope), options) : undefined
     if (arriving !== undefined) await arriving
     const isFirst = tied.isReplaceable

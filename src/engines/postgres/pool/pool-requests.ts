@@ -187,8 +187,10 @@ export class PoolRequests {
     return client
   }
 
+  /** With several regions, a node of another region may serve a traveller's read. */
   get #hasUsableNode(): boolean {
-    return this.#options.nodes.some(({ node }) => node.usable)
+    const { nodes, statements } = this.#options
+    return statements.executor.context.regions !== undefined || nodes.some(({ node }) => node.usable)
   }
 
   /**

@@ -5,7 +5,7 @@
  * - A connection to a replica: until its read-only transaction or its cursor has ended.
  */
 import type pg from 'pg'
-import type { NodeLease } from '../../../core/execution/execution-context.js'
+import type { Scope } from '../../../core/execution/execution-context.js'
 import type { Use } from '../../../core/execution/in-flight.js'
 import { OutcomeUnknownError } from '../../../core/execution/outcome-unknown-error.js'
 import { noteLackingRead } from '../../../core/execution/read-on-primary.js'
@@ -27,6 +27,7 @@ import { settleOnFailure } from './cursor-failure.js'
 import { KeptLease } from './kept-lease.js'
 import { NeedsPrimaryError } from './needs-primary-error.js'
 import { type Submittable, sendSubmittable } from './submittable.js'
+import { sendTimed } from './timed-statement.js'
 import { TransactionRecord } from './transaction-record.js'
 
 /** One statement, its session, and the state of the connection before it. */
@@ -107,12 +108,10 @@ export class TiedConnection {
     return this.#isFresh && !this.onPrimary && !this.#kept.isSpoiled
   }
 
-  /**
-   * This connection, for a single read outside a transaction. `Statements` sends such a read as it sends any read to
-   * the primary, but on this connection instead of one from the pool.
-   */
-  get forReads(): NodeLease<Lease> {
-    return { lease: this.#kept, node: this.#target.node }
+  /** Runs a single read outside a transaction, like any read on the primary, but on this connection. */
+  read(scope: Scope, input: QueryInput, values: readonly unknown[] | undefined, options: QueryOptions): Promise<pg.QueryResult> {
+    const on = { lease: this.#kept, node: this.#target.node }
+    return sendTimed(on.lease.connection, input, options, (timed, own) => this.#statements.run(scope, timed, values, own, on))
   }
 
   /**
@@ -146,7 +145,17 @@ export class TiedConnection {
    * Runs one statement. Rejects with the driver's error or the signal's reason. Rejects with {@link
    * NeedsPrimaryError} when this replica cannot run the statement: nothing was sent then.
    */
-  async query(
+  query(
+    input: QueryInput,
+    values: readonly unknown[] | undefined,
+    classified: Classified,
+    session: Session | undefined,
+    options: QueryOptions,
+  ): Promise<StatementResult> {
+    return sendTimed(this.lease.connection, input, options, (timed, own) => this.#query(timed, values, classified, session, own))
+  }
+
+  async #query(
     input: QueryInput,
     values: readonly unknown[] | undefined,
     classified: Classified,
