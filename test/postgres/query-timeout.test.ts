@@ -14,7 +14,7 @@ let plain: pg.Pool
 let locker: pg.Client
 
 beforeAll(async () => {
-  cluster = await startCluster({ replicas: 1 })
+  cluster = await startCluster({ replicas: 1, settings: { synchronous_standby_names: 'absent', synchronous_commit: 'local' } })
   await cluster.query(
     'primary',
     `CREATE TABLE notes (body text); CREATE TABLE locked (body text);
@@ -72,6 +72,54 @@ test("the pool's time-out cancels the statement of a client on the server", asyn
   } finally {
     client.release()
   }
+})
+
+test('a write that ignores cancel requests is ended with its connection, and never commits', async () => {
+  const stubborn = `DO $$ BEGIN LOOP
+    BEGIN INSERT INTO locked VALUES ('stubborn'); EXIT; EXCEPTION WHEN query_canceled THEN END;
+  END LOOP; END $$`
+  const client = await db.session().pool.connect()
+  try {
+    await lock()
+    await expect(client.query(stubborn)).rejects.toThrow(TIMED_OUT)
+    await until(
+      async () => (await cluster.query('primary', 'SELECT FROM pg_locks WHERE NOT granted')).length === 0,
+      'it has ended',
+    )
+    await locker.query('ROLLBACK')
+    expect(await cluster.query('primary', "SELECT FROM locked WHERE body = 'stubborn'")).toEqual([])
+  } finally {
+    client.release()
+  }
+})
+
+test("a statement with getters keeps its settings beside a time-out and a client's own parser", async () => {
+  class Statement {
+    get text() {
+      return 'SELECT 5 FROM pg_backend_pid()'
+    }
+    get rowMode() {
+      return 'array'
+    }
+  }
+  const client = await db.session().pool.connect()
+  try {
+    client.setTypeParser(pg.types.builtins.INT4, value => `parsed ${value}`)
+    expect((await client.query(new Statement())).rows).toEqual([['parsed 5']])
+  } finally {
+    client.release()
+  }
+})
+
+test('a COMMIT that waits in vain for a synchronous standby times out, and its author sees the write', async () => {
+  await cluster.pause('replica-1')
+  const session = db.session()
+  const committed = session.transaction(transaction =>
+    transaction.query("SET LOCAL synchronous_commit = on; INSERT INTO notes VALUES ('only here')"),
+  )
+  await expect(committed).rejects.toThrow(TIMED_OUT)
+  expect((await session.query("SELECT FROM notes WHERE body = 'only here'")).rowCount).toBe(1)
+  await cluster.resume('replica-1')
 })
 
 test("a statement's own time-out may be longer than the pool's, also with a question behind it", async () => {

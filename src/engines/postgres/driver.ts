@@ -7,6 +7,7 @@ import { MissingPeerError } from '../../core/support/errors.js'
 import type { QueryClass } from './driver-query.js'
 import { rememberingClass } from './known-columns.js'
 import { type TimedQuery, timeoutOf, withTimeoutOf } from './query-timeout.js'
+import { withSettings } from './with-settings.js'
 
 /** The `pg` module. */
 export type Driver = typeof pg
@@ -137,7 +138,7 @@ export function send(
 function withWritableValues(input: QueryInput): QueryInput {
   if (typeof input !== 'object' || !('values' in input) || Object.getOwnPropertyDescriptor(input, 'values')?.writable)
     return input
-  return Object.create(input, { values: { value: input.values, writable: true, enumerable: true } })
+  return withSettings(input, { values: input.values })
 }
 
 /** The server keeps only so many bytes of a prepared statement's name. */
@@ -149,8 +150,7 @@ export const MAX_NAME_BYTES = 63
  */
 export function withSafeName(input: QueryInput): QueryInput {
   if (typeof input === 'string' || typeof input.name !== 'string' || Buffer.byteLength(input.name) <= MAX_NAME_BYTES) return input
-  const { name: _, ...unnamed } = input as pg.QueryConfig
-  return unnamed
+  return withSettings(input, { name: undefined })
 }
 
 /** Sends a statement and resolves to its result. Rejects with its error. */
@@ -246,9 +246,7 @@ export function sendTogether(
 export function inputForRetry(input: QueryInput, connection: Connection, spentMs: number): QueryInput {
   const limitMs = timeoutOf(connection, input)
   if (typeof input === 'string' && limitMs === undefined) return input
-  // The text may be a getter of the application's class. Then a mere copy would lack it.
-  const { name: _, ...config } = typeof input === 'string' ? { text: input, name: '' } : { ...input, text: input.text }
-  return (limitMs === undefined ? config : { ...config, query_timeout: Math.max(1, limitMs - spentMs) }) as QueryInput
+  return withSettings(input, { name: undefined, query_timeout: limitMs && Math.max(1, limitMs - spentMs) })
 }
 
 /** Sends each statement when the previous one has been answered. Calls back with all answers. */

@@ -3,8 +3,10 @@ import { breaksConnection, isDriverTimeout, isOutdatedPlan } from './driver-erro
 import type { Lease } from './lease.js'
 import type { PostgresNode } from './postgres-node.js'
 
-/** After a cancel request, the server has this long to answer. Then the connection is cut. */
+/** After a cancel request, the server has this long to answer. Then it is asked to end the connection. */
 const GRACE_MS = 1_000
+/** The request is repeated once after this time. The server ignores one that arrives before the statement. */
+const AGAIN_MS = 500
 
 /**
  * Lets an AbortSignal end a running statement.
@@ -19,11 +21,12 @@ export class Interrupt {
   readonly #signal: AbortSignal
   readonly #lease: Lease
   readonly #node: PostgresNode
-  #cancelling: Promise<void> | undefined
-  #grace: NodeJS.Timeout | undefined
+  #cancelling: Promise<unknown> | undefined
+  #timers: readonly NodeJS.Timeout[] = []
   #cut = false
   readonly #onAbort = () => {
-    this.#cancelling = this.#cancel()
+    this.#timers = [setTimeout(() => this.#cancel(), AGAIN_MS), setTimeout(() => this.#cutConnection(), GRACE_MS)]
+    this.#cancel()
   }
 
   private constructor(signal: AbortSignal, lease: Lease, node: PostgresNode) {
@@ -44,7 +47,7 @@ export class Interrupt {
    */
   settle(spoiled: boolean, error: unknown, callback: (error: unknown) => void): void {
     this.#signal.removeEventListener('abort', this.#onAbort)
-    clearTimeout(this.#grace)
+    for (const timer of this.#timers) clearTimeout(timer)
     if (this.#cancelling === undefined) {
       this.#lease.release(spoiled)
       callback(error)
@@ -56,14 +59,17 @@ export class Interrupt {
     })
   }
 
-  async #cancel(): Promise<void> {
-    this.#grace = setTimeout(() => this.#cutConnection(), GRACE_MS)
+  #cancel(): void {
     // If the server cannot be asked, closing the connection is the only way to stop waiting.
-    await this.#node.cancel(this.#lease).catch(() => this.#cutConnection())
+    const asked = this.#node.cancel(this.#lease).catch(() => this.#cutConnection())
+    this.#cancelling = Promise.all([this.#cancelling, asked])
   }
 
   #cutConnection(): void {
+    if (this.#cut) return
     this.#cut = true
+    // The server would not notice the closed connection, and could commit after the session's next read.
+    void this.#node.terminate(this.#lease)
     this.#node.cut(this.#lease)
   }
 }

@@ -10,6 +10,7 @@
 import type pg from 'pg'
 import { type Answer, type Connection, prepareUnlessPrepared, type QueryInput, sendInTurn, withSafeName } from './driver.js'
 import { type DriverQuery, extendedOnce, type QueryClass, type Wire } from './driver-query.js'
+import { withSettings } from './with-settings.js'
 
 type Statement = readonly [QueryInput, (readonly unknown[] | undefined)?]
 type AnswersCallback = (answers: readonly Answer[]) => void
@@ -62,12 +63,8 @@ class StatementGroup {
     }
     const { binary } = connection as { readonly binary?: boolean }
     this.#queries = statements.map(([input, values], index) => {
-      const config = {
-        types,
-        binary,
-        ...(typeof input === 'string' ? { text: input } : { ...input, text: input.text }),
-        queryMode: 'extended',
-      }
+      const own = input as { readonly types?: unknown; readonly binary?: boolean }
+      const config = withSettings(input, { types: own.types ?? types, binary: own.binary ?? binary, queryMode: 'extended' })
       return new Query(config, values, (error, result) => {
         this.#answers[index] ??= error ? { error } : { result }
       })

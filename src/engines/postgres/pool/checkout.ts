@@ -24,6 +24,7 @@ import { type Connection, type QueryInput, statementText } from '../driver.js'
 import { breaksConnection, isCatalogError, isRefusedByStandby, isServerError, withCallersStack } from '../driver-errors.js'
 import { ServerReplacedError } from '../pooler.js'
 import type { QueryOptions } from '../query-options.js'
+import { withSettings } from '../with-settings.js'
 import { type Callback, callBack } from './callback.js'
 import type { CheckoutOptions } from './checkout-options.js'
 import { StatementQueue } from './statement-queue.js'
@@ -179,8 +180,8 @@ export class Checkout {
   }
 
   #withTypes(input: QueryInput): QueryInput {
-    if (this.#types === undefined) return input
-    return { types: this.#types, ...(typeof input === 'string' ? { text: input } : input) }
+    if (this.#types === undefined || (input as pg.QueryConfig).types !== undefined) return input
+    return withSettings(input, { types: this.#types })
   }
 
   #enqueue<T>(job: () => Promise<T>): Promise<T> {

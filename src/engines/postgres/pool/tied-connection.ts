@@ -27,7 +27,7 @@ import { settleOnFailure } from './cursor-failure.js'
 import { KeptLease } from './kept-lease.js'
 import { NeedsPrimaryError } from './needs-primary-error.js'
 import { type Submittable, sendSubmittable } from './submittable.js'
-import { sendTimed } from './timed-statement.js'
+import { timed } from './timed-statement.js'
 import { TransactionRecord } from './transaction-record.js'
 
 /** One statement, its session, and the state of the connection before it. */
@@ -111,7 +111,9 @@ export class TiedConnection {
   /** Runs a single read outside a transaction, like any read on the primary, but on this connection. */
   read(scope: Scope, input: QueryInput, values: readonly unknown[] | undefined, options: QueryOptions): Promise<pg.QueryResult> {
     const on = { lease: this.#kept, node: this.#target.node }
-    return sendTimed(on.lease.connection, input, options, (timed, own) => this.#statements.run(scope, timed, values, own, on))
+    const own = timed(on.lease.connection, input, options.signal)
+    if (own.input === input) return this.#statements.run(scope, input, values, options, on)
+    return this.#statements.run(scope, own.input, values, { ...options, signal: own.signal }, on).finally(own.stop)
   }
 
   /**
@@ -145,17 +147,7 @@ export class TiedConnection {
    * Runs one statement. Rejects with the driver's error or the signal's reason. Rejects with {@link
    * NeedsPrimaryError} when this replica cannot run the statement: nothing was sent then.
    */
-  query(
-    input: QueryInput,
-    values: readonly unknown[] | undefined,
-    classified: Classified,
-    session: Session | undefined,
-    options: QueryOptions,
-  ): Promise<StatementResult> {
-    return sendTimed(this.lease.connection, input, options, (timed, own) => this.#query(timed, values, classified, session, own))
-  }
-
-  async #query(
+  async query(
     input: QueryInput,
     values: readonly unknown[] | undefined,
     classified: Classified,
@@ -166,10 +158,12 @@ export class TiedConnection {
     signal?.throwIfAborted()
     const turn = this.#begin(classified, session, options)
     const stopWatching = this.#beforeCommit(turn)
-    const own = { input, values }
+    const timer = timed(this.lease.connection, input, signal)
+    const own = { input: timer.input, values }
     const sent = this.#mustCheckServer(turn)
       ? await sendCheckedBegin(this.#kept, own)
-      : await sendAndAsk(this.#kept, this.#target, own, classified, this.#expectsToAsk(turn), signal)
+      : await sendAndAsk(this.#kept, this.#target, own, classified, this.#expectsToAsk(turn), timer.signal)
+    const timeout = timer.stop()
     await stopWatching?.()
     const replaced = this.#replaced()
     const { answer, asked } = replaced === undefined ? sent : { answer: { error: replaced } }
@@ -179,6 +173,8 @@ export class TiedConnection {
     const { error, result } = answer
     const held = await this.#end(turn, { error, asked, hasRows: (result?.rows?.length ?? 0) > 0, command: result?.command })
     if (error !== undefined) throw error
+    // A cancelled COMMIT may succeed although its synchronous standbys lack it.
+    if (timeout !== undefined) throw timeout
     return { result: answer.result, held }
   }
 
