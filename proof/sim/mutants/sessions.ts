@@ -53,7 +53,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/token/codec.js',
-        find: 'if (!timingSafeEqual(sign(key, body), bytes.subarray(body.length)))',
+        find: 'if (!timingSafeEqual(Buffer.from(key.signer.signed(bytes)), Buffer.from(token)))',
         replace: 'if (false)',
       },
     ],
