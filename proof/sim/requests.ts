@@ -83,7 +83,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     invalidated,
     lives: world.lives,
     look: world.look,
-    replicas: (needed: Position) => router.replicas(needed),
+    replicas: (needed: Position) => router.replicas(running, needed),
     session,
     cache,
     strategy: router.plan.strategy,

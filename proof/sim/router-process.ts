@@ -139,15 +139,15 @@ export class RouterProcess {
 
   /**
    * The usable replicas, each with its life and history, and those of them that lack `needed`. `undefined` if a pin is not
-   * possible.
+   * possible. It looks at the process that serves the request. After a restart that may still be the old one.
    */
-  replicas(needed: Position): { readonly who: string; readonly lacking: readonly string[] } | undefined {
-    const { primary, lineage, nodes } = this.running?.db.core.cluster ?? {}
+  replicas({ db }: Running, needed: Position): { readonly who: string; readonly lacking: readonly string[] } | undefined {
+    const { primary, lineage, nodes } = db.core.cluster
     const [entry, ...others] = needed.entries
     if (!primary?.usable || entry === undefined || others.length > 0 || entry.lineage !== lineage) return undefined
     // With a region, a pin waits only for the replicas in that region. This check does not support that.
     if (this.plan.region !== undefined) return undefined
-    const usable = nodes!.filter(({ usable, role, balanced }) => usable && role === 'replica' && !balanced)
+    const usable = nodes.filter(({ usable, role, balanced }) => usable && role === 'replica' && !balanced)
     const lacking = usable.filter(node => !node.hasApplied(entry.lineage, entry.offset))
     return {
       who: usable.map(({ id, incarnation, lineage }) => `${id} ${incarnation} ${lineage}`).join(),
