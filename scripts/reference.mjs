@@ -198,7 +198,7 @@ function typeSection({ name, symbol }, page) {
     const properties = checker
       .getDeclaredTypeOfSymbol(symbol)
       .getProperties()
-      .filter(each => isOurs(each) && !isInternal(each))
+      .filter(each => isOurs(each) && !isInternal(each) && !each.name.startsWith('#'))
     const isOptions = isNamedAsOptions(name)
     if (isOptions) return [...heading, tableOf(properties, page)]
     return [...heading, properties.map(property => propertyLine(property, page)).join('\n')]

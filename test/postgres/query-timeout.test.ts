@@ -147,7 +147,7 @@ test("one user's time-out fails no read of another user with the same text", asy
   expect((await Promise.all(reads)).filter(each => each !== 'read')).toEqual([TIMED_OUT])
 })
 
-test('writes with a time-out go out at once, even if the event loop is blocked after that', async () => {
+test('writes with a time-out go out at once, not at the end of the turn', async () => {
   const write = (body: string) => db.session().query('INSERT INTO locked VALUES ($1)', [body])
   const tenOf = (body: string) => Promise.all(Array.from({ length: 10 }, () => write(body)))
   await lock()

@@ -125,7 +125,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     return this.#whenReady(undefined, undefined, () => this.#fences.keptOf(position))
   }
 
-  /** To be called before the pools are closed: see {@link Admission.admitAll}. */
+  /** Lets sessions that wait behind a flood go on. Await it before the pools are closed. `undefined`: none waits. */
   admitAll(): Promise<void> | undefined {
     return this.#admission.admitAll()
   }
