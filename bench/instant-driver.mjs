@@ -60,8 +60,7 @@ export class Connection extends EventEmitter {
       may_see: true,
       may_ask: false,
       search_path: null,
-      decided: null,
-      renumbered: null,
+      stored: '{}',
     }
   }
   getTransactionStatus() {

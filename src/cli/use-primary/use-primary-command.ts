@@ -7,7 +7,7 @@ import { nextOperatorDecision } from '../../core/cluster/claim.js'
 import { systemClock } from '../../core/support/clock.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { nodeSpecs, type PostgresNodeSpec } from '../../engines/postgres/config.js'
-import { DECIDED, leaveDecision } from '../../engines/postgres/decisions.js'
+import { leaveDecision, newestDecision, STORED } from '../../engines/postgres/decisions.js'
 import { type Driver, loadDriver } from '../../engines/postgres/driver.js'
 import { quoted } from '../../engines/postgres/grants.js'
 import { onOwnConnection } from '../../engines/postgres/own-connection.js'
@@ -44,13 +44,13 @@ interface Answer {
   readonly system: string
   readonly database: string
   readonly user: string
-  readonly decided: number | null
+  readonly stored: string
 }
 
 type Server = { readonly name: string } & ({ readonly answer: Answer } | { readonly problem: string })
 
 const QUESTION = `SELECT pg_is_in_recovery() AS recovering, (SELECT system_identifier::text FROM pg_control_system()) AS system,
-  current_database() AS database, current_user::text AS user, ${DECIDED}`
+  current_database() AS database, current_user::text AS user, ${STORED}`
 
 export const usePrimaryCommand: Command = {
   name: 'use-primary',
@@ -135,7 +135,7 @@ function refusal(why: string, cause?: unknown): ConfigurationError {
  * decisions on the servers that answer. Standbys count too: they may know a decision of a primary that is gone.
  */
 function decisionAfter(servers: readonly Server[]): number {
-  const known = Math.max(...servers.map(server => ('answer' in server ? (server.answer.decided ?? 0) : 0)))
+  const known = Math.max(...servers.map(server => ('answer' in server ? newestDecision(server.answer.stored) : 0)))
   let decision = nextOperatorDecision(known)
   if (servers.some(server => 'problem' in server))
     for (let i = 0; i < UNSEEN_DECISIONS; i++) decision = nextOperatorDecision(decision)

@@ -22,23 +22,22 @@ const MAX_FRACTION = 10
 const MAX_TIMELINE = 10_000_000
 
 /**
- * SQL for two columns, which read what Tidemark has stored on a server after failovers.
- *
- * - `decided`: each choice of a primary is stored with a growing number. This is the greatest of these numbers.
- * - `renumbered`: if two promotions gave their timelines the same number, Tidemark gave the later timeline a new one.
- *   This lists the new numbers, separated by commas: `21` stands for 2.001, in place of 2.
+ * SQL for the column `stored`: the numbers of the large objects that Tidemark has stored on a server, as `{1,2}`. Every
+ * new connection runs this, and each further function costs it a search in the catalog. So the arithmetic is done here.
+ * BETWEEN would look up its operators by the search path, where a user could have put operators of his own.
  */
-export const DECIDED = `(SELECT pg_catalog.max(oid::bigint) OPERATOR(pg_catalog.-) ${DECISIONS} FROM pg_catalog.pg_largeobject_metadata
-           WHERE ${between(DECISIONS + 1, DECISIONS + MAX_DECISION)})::int AS decided,
-         (SELECT pg_catalog.string_agg((oid::bigint OPERATOR(pg_catalog.-) ${EPOCHS})::text, ',') FROM pg_catalog.pg_largeobject_metadata
-           WHERE ${between(EPOCHS, EPOCHS + MAX_TIMELINE * MAX_FRACTION)}) AS renumbered`
+export const STORED = `ARRAY(SELECT oid FROM pg_catalog.pg_largeobject_metadata
+         WHERE oid OPERATOR(pg_catalog.>) '${DECISIONS}'
+           AND oid OPERATOR(pg_catalog.<=) '${EPOCHS + MAX_TIMELINE * MAX_FRACTION}')::text AS stored`
 
-/**
- * The SQL condition that `oid` lies between two numbers. BETWEEN would look up its operators by the search path,
- * where a user could have put operators of his own.
- */
-function between(first: number, last: number): string {
-  return `oid OPERATOR(pg_catalog.>=) ${first} AND oid OPERATOR(pg_catalog.<=) ${last}`
+/** The number of the newest decision in the column `stored`. 0: there is none. */
+export function newestDecision(stored: string): number {
+  return numbersFrom(DECISIONS, stored).reduce((newest, each) => (each > MAX_DECISION ? newest : Math.max(newest, each)), 0)
+}
+
+/** The objects in the column `stored` from `first` on, counted from there. */
+function numbersFrom(first: number, stored: string): number[] {
+  return (stored.match(/\d+/g) ?? []).map(each => Number(each) - first).filter(each => each >= 0)
 }
 
 /**
@@ -65,8 +64,9 @@ export function leaveDecision({ number, epoch }: Omit<Decision, 'node'>): string
  */
 const epochs = new RecentMap<string, number>(1_000)
 
-export function learnEpochs(incarnation: string, said: string | null | undefined): void {
-  for (const each of (said ?? '').split(',').filter(Boolean).map(Number)) {
+/** Remembers the new numbers of timelines in the column `stored`. */
+export function learnEpochs(incarnation: string, stored = ''): void {
+  for (const each of numbersFrom(EPOCHS, stored)) {
     const timeline = Math.floor(each / MAX_FRACTION)
     const key = `${incarnation}/${timeline}`
     const epoch = Number((timeline + (each % MAX_FRACTION) / 1_000).toFixed(3))

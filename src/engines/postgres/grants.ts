@@ -24,12 +24,13 @@ export const SERVER_WITH_HISTORY = `${FUNCTION}(true)`
  * names the function. Otherwise that query fails, since PostgreSQL resolves all names before it runs a query.
  *
  * Only a function of the right owner counts. A function of the same name by another user would run with the rights of
- * the application.
+ * the application. There is no join, since every new connection has to plan this.
  */
-export const MAY_ASK = `EXISTS (SELECT FROM pg_catalog.pg_proc f JOIN pg_catalog.pg_namespace s ON s.oid OPERATOR(pg_catalog.=) f.pronamespace
-         WHERE s.nspname OPERATOR(pg_catalog.=) '${SCHEMA}' AND f.proname OPERATOR(pg_catalog.=) 'server' AND f.prosecdef
-           AND pg_catalog.pg_get_userbyid(f.proowner) OPERATOR(pg_catalog.=) '${OWNER}'
-           AND pg_catalog.has_schema_privilege(s.oid, 'USAGE') AND pg_catalog.has_function_privilege(f.oid, 'EXECUTE'))`
+export const MAY_ASK = `EXISTS (SELECT FROM pg_catalog.pg_proc
+         WHERE proname OPERATOR(pg_catalog.=) 'server' AND prosecdef
+           AND pg_catalog.oideq(pronamespace, pg_catalog.to_regnamespace('${SCHEMA}'))
+           AND pg_catalog.oideq(proowner, pg_catalog.to_regrole('${OWNER}'))
+           AND pg_catalog.has_schema_privilege(pronamespace, 'USAGE') AND pg_catalog.has_function_privilege(oid, 'EXECUTE'))`
 
 /**
  * Returns the SQL that makes the function which tells a server's position and timelines, and lets `roles` call it. The

@@ -90,7 +90,7 @@ export class MonitorConnection {
       const sentAt = this.#clock.now()
       const question = this.#cluster.needsDecisions(this.#node) ? questions.check : questions.position
       const { rows } = await this.#within(deadline, client.query<PositionRow>({ ...question }), client)
-      learnEpochs(identity.incarnation, rows[0]!.renumbered)
+      learnEpochs(identity.incarnation, rows[0]!.stored)
       return observationOf(rows[0]!, identity, sentAt, this.#clock.now())
     } catch (error) {
       this.#close()

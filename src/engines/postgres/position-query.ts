@@ -1,7 +1,7 @@
 /** Reads a PostgreSQL server's answers about its identity and its position. `questions.ts` has the questions. */
 import type { Observation } from '../../core/position/lineage.js'
 import { ConfigurationError } from '../../core/support/errors.js'
-import { epochOf, learnEpochs } from './decisions.js'
+import { epochOf, learnEpochs, newestDecision } from './decisions.js'
 import { endOfLastRecord, parseLsn, type WalGeometry } from './lsn.js'
 import { type Answerer, isSameLife, ServerReplacedError } from './pooler.js'
 import type { SearchPath } from './statement/index.js'
@@ -12,11 +12,10 @@ export interface PositionRow extends Partial<Answerer> {
   readonly applied: string | null
   readonly timeline: string | null
   /**
-   * The number of the newest decision on who is the primary, as the server has stored it. `null`: none is stored. Only
-   * the query `Questions.check` reads it: on a new connection, and in polls while `Cluster.needsDecisions`.
+   * The decisions on who is the primary that the server has stored (`decisions.ts`). Only the query `Questions.check`
+   * reads them: on a new connection, and in polls while `Cluster.needsDecisions`.
    */
-  readonly decided?: number | null
-  readonly renumbered?: string | null
+  readonly stored?: string
 }
 
 export interface CheckRow extends PositionRow {
@@ -90,7 +89,7 @@ export function identityOf(row: CheckRow): ServerIdentity {
     )
   }
   const { system, incarnation, pid } = row
-  learnEpochs(incarnation, row.renumbered)
+  learnEpochs(incarnation, row.stored)
   return {
     system,
     incarnation,
@@ -118,7 +117,7 @@ export function observationOf(row: PositionRow, identity: ServerIdentity, sentAt
     epoch:
       row.timeline === null ? undefined : epochOf(identity.incarnation, parseTimeline(row.timeline, row.recovering ? 10 : 16)),
     applied: applied !== undefined && !row.recovering ? endOfLastRecord(applied, identity) : applied,
-    decided: row.decided === undefined ? undefined : (row.decided ?? 0),
+    decided: row.stored === undefined ? undefined : newestDecision(row.stored),
   }
 }
 

@@ -16,7 +16,7 @@
  *
  * Every name and operator is written with its schema. The application's search path could find other objects first.
  */
-import { DECIDED } from './decisions.js'
+import { STORED } from './decisions.js'
 import { OWN_TYPES } from './driver.js'
 import { MAY_ASK, SERVER, SERVER_WITH_HISTORY } from './grants.js'
 import type { CheckRow } from './position-query.js'
@@ -117,7 +117,7 @@ function questionsOf({ received, checkpointer, record, maySee }: RestrictedFacts
        ${maySee} AS may_see,
        ${MAY_ASK} AS may_ask,
        ${searchPath("pg_catalog.current_setting('search_path')")} AS search_path,
-       ${DECIDED}
+       ${STORED}
 FROM ${POSITION}`),
     position: isPooled
       ? question(`SELECT ${where}, ${whichServer} FROM ${POSITION}`)
