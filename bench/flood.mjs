@@ -13,6 +13,8 @@ const PAUSE_MS = 80
 const SCHEMA = `CREATE TABLE photos (id int PRIMARY KEY, version int NOT NULL);
   INSERT INTO photos SELECT i, 0 FROM generate_series(0, 999) i;
   CREATE FUNCTION slow() RETURNS int LANGUAGE plpgsql STABLE AS $$ BEGIN PERFORM pg_sleep(0.05); RETURN 1; END $$`
+/** JSON has no Infinity. */
+const POOLS = { Tidemark: {}, 'turns only': { floodPerSecond: Number.MAX_VALUE }, 'plain pool': { isPlain: true } }
 const MARK = ', uncertain-aaaaaaaa'
 const FLOODS = {
   none: {},
@@ -32,8 +34,8 @@ export async function run({ quick, progress }) {
     await cluster.query('primary', SCHEMA)
     await cluster.caughtUp()
     for (const replica of cluster.replicas) await cluster.pause(replica)
-    for (const pool of ['Tidemark', 'slowed', 'plain pool']) {
-      const config = { nodes: cluster.urls, isPlain: pool === 'plain pool', floodPerSecond: pool === 'slowed' ? 500 : undefined }
+    for (const pool of Object.keys(POOLS)) {
+      const config = { nodes: cluster.urls, ...POOLS[pool] }
       const app = fork(new URL('flood/app.mjs', import.meta.url), [JSON.stringify(config)])
       try {
         const [port] = await once(app, 'message')

@@ -2,6 +2,7 @@
 import { setMaxListeners } from 'node:events'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.js'
+import { tokenExchange } from '../../src/http/index.js'
 import { fastest, primary, replica } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openDatabase, until } from '../support/database.js'
@@ -54,6 +55,30 @@ test('a client that floods the primary delays only itself', async () => {
   expect(await cluster.query('primary', sleeping)).toEqual([{ n: 3 }])
   flood.abort()
   await ended
+})
+
+test('by default one device that floods is slowed down, and the operator is told; a crowd behind a proxy is not', async () => {
+  const warnings: string[] = []
+  await using own = await openDatabase(cluster, { logger: { warn: line => warnings.push(line) } })
+  const open = tokenExchange(own)
+  const stop = new AbortController()
+  const keepAsking = async (address: string, headers: Record<string, string>) => {
+    while (!stop.signal.aborted) await open(new Headers(headers), { address }).session.query('SELECT pg_sleep(0.002)')
+  }
+  const on80 = (ask: (i: string) => Promise<void>) => Array.from({ length: 80 }, (_, i) => ask(String(i)))
+  const asking = [
+    keepAsking('visitor', {}),
+    ...on80(i => keepAsking('proxy', { 'x-forwarded-for': `192.0.2.${i}` })),
+    ...on80(i => keepAsking('router', { 'user-agent': `browser ${i}` })),
+    ...on80(() => keepAsking('flood', { 'x-forwarded-for': '192.0.2.7', 'user-agent': 'curl' })),
+  ]
+  try {
+    await until(() => warnings.length > 0, 'a caller is slowed down')
+  } finally {
+    stop.abort()
+    await Promise.all(asking)
+  }
+  expect(warnings).toEqual([expect.stringMatching(/^"address flood" keeps \d+ requests waiting/)])
 })
 
 test('a replica that is too far behind serves no reads; if all are, the freshest one serves, and the outcome says so', async () => {

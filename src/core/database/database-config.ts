@@ -62,9 +62,8 @@ export interface DatabaseConfig {
   /** At most this many reads wait for replication at once. Default 100 000. */
   readonly maxWaiting?: number
   /**
-   * Slows down one user or address that floods this process to so many requests a second, while others use it, too.
-   * The further requests wait, for half a second at most. Set it only if no user or address stands for many people, as
-   * a proxy does. Default: none; a flood only takes turns with the others.
+   * Slows down one client that floods this process to so many requests a second, while others use it, too. The further
+   * requests wait, for half a second at most. With `Infinity` a flood only takes turns with the others. Default 200.
    */
   readonly floodPerSecond?: number
   /**
@@ -83,6 +82,7 @@ export const DATABASE_DEFAULTS = Object.freeze({
   pollTimeoutMs: 1_000,
   idleAfterMs: 15_000,
   maxWaiting: 100_000,
+  floodPerSecond: 200,
 })
 
 /** Checks an option: a number above 0, and small enough for a timer. */
@@ -104,7 +104,10 @@ export const DATABASE_OPTIONS: Kinds<DatabaseConfig> = {
   pollTimeoutMs: BOUND,
   idleAfterMs: BOUND,
   maxWaiting: BOUND,
-  floodPerSecond: number({ min: 100 }),
+  floodPerSecond: {
+    expected: 'a number of at least 100, or Infinity',
+    fits: value => typeof value === 'number' && value >= 100,
+  },
   logger: having('an object with a warn method, such as console or pino', 'warn'),
   clock: CLOCK,
 }

@@ -134,7 +134,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       writePolicy: this.writePolicy,
       lostWrites: this.#config.lostWrites ?? 'reissue',
       onLostWrite: (session, position) => this.#notices.lostWrites.add(session, position),
-      floodPerSecond: this.#config.floodPerSecond,
+      floodPerSecond: this.#config.floodPerSecond ?? DATABASE_DEFAULTS.floodPerSecond,
       warn: message => this.warn(message),
       watched: () => this.#watch.begin(),
       get regions() {

@@ -8,36 +8,30 @@
  * sessions wait in a line. In each turn of the event loop, as many of them go on as other callers have begun, and at
  * least one. So the turns stay short, and he loses hardly any time.
  *
- * **A flood is slowed down, if the operator wants that.** Turns are not enough against a client who answers each
- * response with a new request. He keeps everything busy. A caller floods when more than {@link FLOOD} sessions have
- * lacked their answer for {@link LATELY_MS}. His line then moves at `floodPerSecond`, or as fast as all other callers
- * together if that is more. This lasts only while others keep coming.
- *
- * That is no default, because a proxy with a backlog looks just like a flood. Slowed down, its backlog would only grow.
+ * **A flood is slowed down** (`flood-brake.ts`). Its line moves at `floodPerSecond`, or half as fast as all other
+ * callers together if that is more. This lasts only while others keep coming.
  *
  * A session never waits for another session's answer, so there is no deadlock. One request with a hundred statements
  * is one session, and does not wait. Nor does a caller who has the process to himself.
  */
 import type { Session } from '../session/session.js'
 import type { Clock, Timer } from '../support/clock.js'
+import { RecentMap } from '../support/recent-map.js'
 import { untilAborted } from '../support/until-aborted.js'
+import { FloodBrake, LATELY_MS, MAX_WAIT_MS } from './flood-brake.js'
 
 /** A browser opens six connections to one host. */
 export const BURST = 8
-export const FLOOD = 32
-export const LATELY_MS = 200
-/** After this time a session goes on in any case. */
-export const MAX_WAIT_MS = 500
 /** A caller has the process to himself when nobody else has begun a session for this long. */
 export const ALONE_AFTER_MS = 1_000
-/** Timers are late. A slowed line makes up for this much lost time. */
-const CATCH_UP_MS = 1
+/** Tidemark remembers the usual rates of this many callers. */
+const MAX_CALLERS = 5_000
 const WARN_AGAIN_MS = 60_000
 
 export interface AdmissionOptions {
   readonly clock: Clock
   /** See the option of this name in `DatabaseConfig`. */
-  readonly floodPerSecond?: number | undefined
+  readonly floodPerSecond: number
   /** Tells the operator of a problem. */
   readonly warn: (message: string) => void
 }
@@ -47,10 +41,7 @@ class Line {
   /** The number includes those that wait. */
   unanswered = 0
   readonly waiting: { readonly since: number; readonly admit: () => void }[] = []
-  /** When the caller last began a session that was not one too many (see {@link FLOOD}). */
-  modestAt = 0
-  /** When the next session may go on, if the line is slowed down. */
-  nextAt = 0
+  readonly brake = new FloodBrake()
   readonly caller: string
 
   constructor(caller: string) {
@@ -60,7 +51,7 @@ class Line {
 
 export class Admission {
   readonly #options: AdmissionOptions
-  readonly #lines = new Map<string, Line>()
+  readonly #lines = new RecentMap<string, Line>(MAX_CALLERS)
   /** The lines in which sessions wait. */
   readonly #held = new Set<Line>()
   /** Sessions that began without a wait: how many in this turn, how many lately, and when the last one did. */
@@ -87,9 +78,8 @@ export class Admission {
     this.#lastCaller = caller
     if (now >= this.#sharedUntil) return work()
 
-    const line = this.#lines.get(caller) ?? new Line(caller)
-    this.#lines.set(caller, line)
-    if (++line.unanswered <= FLOOD) line.modestAt = now
+    const line = this.#lines.get(caller) ?? this.#newLine(caller)
+    line.brake.count(session, ++line.unanswered, now)
     const mustWait = line.unanswered > BURST || line.waiting.length > 0
     if (!mustWait) this.#countOther(now)
     return this.#run(line, mustWait ? untilAborted(this.#wait(session, line, now), signal) : undefined, work)
@@ -103,12 +93,18 @@ export class Admission {
     return new Promise(resolve => this.#options.clock.afterTurn!(resolve))
   }
 
+  #newLine(caller: string): Line {
+    const line = new Line(caller)
+    this.#lines.set(caller, line)
+    return line
+  }
+
   async #run<T>(line: Line, waiting: Promise<void> | undefined, work: () => Promise<T>): Promise<T> {
     try {
       if (waiting !== undefined) await waiting
       return await work()
     } finally {
-      if (--line.unanswered === 0) this.#lines.delete(line.caller)
+      line.unanswered--
     }
   }
 
@@ -142,31 +138,31 @@ export class Admission {
     const { clock } = this.#options
     this.#isMoveDue = false
     this.#timer?.cancel()
-    for (const line of this.#held) this.#moveLine(line, clock.now())
+    let pauseMs = MAX_WAIT_MS
+    for (const line of this.#held) pauseMs = Math.min(pauseMs, this.#moveLine(line, clock.now()))
     this.#others.inTurn = 0
-    if (this.#held.size > 0 && !this.#isMoveDue) this.#timer = clock.setTimer(this.#moveAfterTurn, 1, { keepAlive: true })
+    if (this.#held.size === 0) return
+    if (pauseMs === 0) this.#moveAfterTurn()
+    else this.#timer = clock.setTimer(this.#moveAfterTurn, Math.ceil(pauseMs), { keepAlive: true })
   }
 
-  #moveLine(line: Line, now: number): void {
-    const { waiting } = line
-    const { floodPerSecond } = this.#options
-    let count = Math.max(1, this.#others.inTurn)
-    if (floodPerSecond !== undefined && this.#floods(line, now) && now - waiting[0]!.since < MAX_WAIT_MS) {
-      if (now < line.nextAt) {
-        this.#warn(line, now)
-        return
-      }
-      const perMs = Math.max(floodPerSecond / 1_000, this.#others.perMs)
-      line.nextAt = Math.max(line.nextAt, now - CATCH_UP_MS) + count / perMs
+  /** Admits the sessions whose turn it is. Returns how long the next one must wait. 0: until the next turn. */
+  #moveLine(line: Line, now: number): number {
+    const { waiting, brake } = line
+    const others = this.#others
+    const isSlowed = brake.isOn(line.unanswered, now) && now - others.at < LATELY_MS
+    const perMs = Math.max(this.#options.floodPerSecond / 1_000, others.perMs / 2)
+    let count = 0
+    let pauseMs = 0
+    for (const share = Math.max(1, others.inTurn); count < share; count++) {
+      pauseMs = isSlowed ? brake.pass(waiting.length, perMs, now) : 0
+      if (pauseMs > 0) break
     }
     while (count < waiting.length && now - waiting[count]!.since >= MAX_WAIT_MS) count++
     for (const { admit } of waiting.splice(0, count)) admit()
     if (waiting.length === 0) this.#held.delete(line)
-    else this.#moveAfterTurn()
-  }
-
-  #floods({ unanswered, modestAt }: Line, now: number): boolean {
-    return unanswered > FLOOD && now - modestAt >= LATELY_MS && now - this.#others.at < LATELY_MS
+    if (pauseMs > 0) this.#warn(line, now)
+    return pauseMs
   }
 
   #warn({ caller, unanswered }: Line, now: number): void {
@@ -175,7 +171,7 @@ export class Admission {
     // A user's id may be personal, so it is not logged.
     const who = caller.startsWith('user ') ? 'one user' : JSON.stringify(caller.slice(0, 60))
     this.#options.warn(
-      `${who} keeps ${unanswered} requests waiting, and is slowed down in favour of other users. If that is your proxy, let your framework trust it. If the load is wanted, raise floodPerSecond (now ${this.#options.floodPerSecond})`,
+      `${who} keeps ${unanswered} requests waiting, and is slowed down in favour of other users. If the load is wanted, raise floodPerSecond (now ${this.#options.floodPerSecond})`,
     )
   }
 }

@@ -1,7 +1,7 @@
 /** The options of a session. */
 
 import type { Ladder } from '../routing/ladder.js'
-import { FLAG, GUARANTEE, LADDER } from '../support/kinds.js'
+import { CALLBACK, FLAG, GUARANTEE, LADDER } from '../support/kinds.js'
 import type { Kinds } from '../support/options.js'
 import type { Guarantee } from '../token/history.js'
 
@@ -22,6 +22,8 @@ export interface SessionOptions {
    * Default: without a user, each session takes turns for itself.
    */
   readonly address?: string | (() => string | undefined) | undefined
+  /** @internal Describes the device that sent the request, as far as its headers tell: see `FloodBrake`. */
+  readonly device?: (() => string) | undefined
   /** Default `read-your-writes`. */
   readonly guarantee?: Guarantee | undefined
   /** The ladder of this session's reads. Default: the database's. */
@@ -43,6 +45,7 @@ export const SESSION_OPTIONS: Kinds<SessionOptions> = {
     expected: 'an address as a text, or a function that returns one',
     fits: value => typeof value === 'string' || typeof value === 'function',
   },
+  device: CALLBACK,
   guarantee: GUARANTEE,
   ladder: LADDER,
   quiet: FLAG,

@@ -41,7 +41,7 @@ export class Session extends CausalHistory {
   readonly #context: SessionContext
   #user: string | undefined
   #author: Author
-  readonly #address: SessionOptions['address']
+  readonly #client: Pick<SessionOptions, 'address' | 'device'>
   /** The caller while the user is not known. A framework may take long to find the address. */
   #visitor: Caller | undefined
   #brought: Pick<AcceptedTokens, 'accepted' | 'ofSomebody' | 'ofUser'>
@@ -72,7 +72,7 @@ export class Session extends CausalHistory {
     this.guarantee = options.guarantee ?? context.guarantee ?? 'read-your-writes'
     this.ladder = options.ladder
     this.quiet = options.quiet ?? false
-    this.#address = origin === undefined ? options.address : origin.#address
+    this.#client = origin === undefined ? { address: options.address, device: options.device } : origin.#client
     this.#author = origin?.author ?? authorOf(this.#user)
     if (origin === undefined) {
       const brought = acceptTokens(tokens, this.#user, context.codec, this.db)
@@ -109,9 +109,20 @@ export class Session extends CausalHistory {
   get caller(): Caller {
     if (this.#user !== undefined) return this.#author
     if (this.#visitor !== undefined) return this.#visitor
-    const address = typeof this.#address === 'function' ? this.#address() : this.#address
+    const address = this.#address
     this.#visitor = address === undefined ? this.#author : `address ${address}`
     return this.#visitor
+  }
+
+  /** @internal Tells the devices of one caller apart. `undefined`: the session is the application's own, not a request's. */
+  get device(): string | undefined {
+    const parts = [this.#address, this.#client.device?.()]
+    return parts.every(part => part === undefined) ? undefined : parts.join(' ')
+  }
+
+  get #address(): string | undefined {
+    const { address } = this.#client
+    return typeof address === 'function' ? address() : address
   }
 
   /** @internal The accepted tokens with which the session began. The session's positions include theirs. */
