@@ -63,8 +63,8 @@ const RECONNECT_PAUSE_MS = 400
  */
 const RANDOM_SHARE = 0.5
 /**
- * How long `start` waits for a server that did not answer the previous poll either. For the primary it waits the full
- * `pollTimeoutMs`.
+ * How long `start` waits for a server that did not answer the previous poll either. It waits the full `pollTimeoutMs`
+ * for the primary, and when no server has answered.
  */
 const KNOWN_SILENCE_MS = 250
 
@@ -236,7 +236,7 @@ class Poller {
     while (this.#poll !== undefined) await this.#poll.catch(() => {})
     const { node } = this
     const { cluster, pollTimeoutMs } = this.#context
-    const isKnownSilence = node.unanswered > 0 && node !== cluster.primary
+    const isKnownSilence = node.unanswered > 0 && node !== cluster.primary && cluster.nodes.some(each => each.reachable)
     const answer = this.ask(isKnownSilence ? Math.min(KNOWN_SILENCE_MS, pollTimeoutMs) : pollTimeoutMs)
     this.#poll = answer.then(() => {
       this.#poll = undefined

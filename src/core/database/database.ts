@@ -37,7 +37,7 @@ import { Membership } from './membership.js'
 import { type NodeStatus, statusOf } from './node-status.js'
 import { Notices } from './notices.js'
 import { OperatorLog } from './operator-log.js'
-import { refuseTwins } from './start-checks.js'
+import { askAgainIfSilent, refuseTwins } from './start-checks.js'
 import { Watch } from './watch.js'
 
 /** The time limit for reading a server's record of failovers. Milliseconds. After it, the record counts as unknown. */
@@ -270,7 +270,8 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   async start(patient = false): Promise<void> {
     this.#stats.open()
     checkQuorums(this.#ladder, this.writePolicy, this.cluster)
-    await this.#askAll()
+    const { pollTimeoutMs = DATABASE_DEFAULTS.pollTimeoutMs } = this.#config
+    await (patient ? this.#askAll() : askAgainIfSilent(() => this.#askAll(), this.cluster, this.clock, pollTimeoutMs))
     // Closed while the servers were asked, as in a short program. Their silence means nothing then.
     if (this.#closed !== undefined) return
     refuseTwins(this.cluster)

@@ -1,7 +1,22 @@
 /** Checks the nodes when a database starts, and tells the operator what is wrong with them. */
 
 import type { Cluster } from '../cluster/cluster.js'
+import type { Clock } from '../support/clock.js'
 import { ConfigurationError } from '../support/errors.js'
+
+const TRIES_AT_START = 5
+
+/**
+ * Calls `ask` again while no server answers within `timeoutMs`. A server that wakes from sleep misses the first
+ * time-out, and so does a process that starts on a busy machine. An error comes sooner, and is not tried again.
+ */
+export async function askAgainIfSilent(ask: () => Promise<void>, cluster: Cluster, clock: Clock, timeoutMs: number) {
+  for (let tries = 0; tries < TRIES_AT_START; tries++) {
+    const askedAt = clock.now()
+    await ask()
+    if (cluster.nodes.some(node => node.reachable) || clock.now() - askedAt < timeoutMs / 2) return
+  }
+}
 
 /** Throws {@link ConfigurationError} when two nodes are the same server. */
 export function refuseTwins({ nodes }: Cluster): void {

@@ -46,7 +46,7 @@ export interface Eventual {
  *
  * Resolves when every node has been asked once. Logs a warning for a node that cannot be used, and takes it in when
  * it answers. Rejects with {@link ConfigurationError} when the configuration cannot work, or when no node can be
- * used.
+ * used. If all nodes are silent, it asks them five times before that, each for `pollTimeoutMs`.
  */
 export async function tidemark(config: TidemarkConfig): Promise<Tidemark> {
   const [driver] = await Promise.all([loadDriver(), loadParser()])
