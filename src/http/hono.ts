@@ -9,6 +9,11 @@ import { retryAfter } from './retry-later.js'
 export interface HonoOptions extends ExchangeOptions {
   /** Returns the authenticated user of a request. Put the middleware after authentication. Default: no user. */
   readonly user?: UserOf<Context> | undefined
+  /**
+   * Returns the client's address, by which visitors without a user take turns. Behind a proxy, return the address that
+   * the proxy has seen. Default: the address of the connection on Hono's server for Node, and none on other servers.
+   */
+  readonly address?: ((c: Context) => string | undefined) | undefined
 }
 
 /**
@@ -24,13 +29,14 @@ export interface HonoOptions extends ExchangeOptions {
  * ```
  */
 export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, options: HonoOptions = {}): MiddlewareHandler {
-  const open = tokenExchange(db, options, { user: CALLBACK })
+  const open = tokenExchange(db, options, { user: CALLBACK, address: CALLBACK })
+  const { address = addressOfConnection } = options
   return async (c, next) => {
     const user = await options.user?.(c)
     const known = findSession(db, c)
     if (known !== undefined) return identify(known, user).run(next)
     const request = { get: (name: string) => c.req.header(name) ?? null }
-    const exchange = open(request, { user, overTls: new URL(c.req.url).protocol === 'https:' })
+    const exchange = open(request, { user, overTls: new URL(c.req.url).protocol === 'https:', address: () => address(c) })
     keepSession(db, c, exchange.session)
     onEnd(c, exchange.finish)
 
@@ -54,6 +60,11 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
 /** The session of a request. Throws `ConfigurationError` when the request did not pass {@link readYourWrites}. */
 export function sessionOf<S extends HttpSession>(db: HttpDatabase<S>, c: Context): S {
   return requireSession(db, c)
+}
+
+function addressOfConnection(c: Context): string | undefined {
+  const env = c.env as { readonly incoming?: { readonly socket?: { readonly remoteAddress?: string } } } | undefined
+  return env?.incoming?.socket?.remoteAddress
 }
 
 /**

@@ -201,6 +201,15 @@ test('express: behind a trusted proxy that ends TLS, the cookie is for TLS only'
   expect((await send(origin, 'GET', '/')).tokenCookies[0]).not.toMatch(/Secure/)
 })
 
+test.each([
+  ['of the connection', {}, 'address 127.0.0.1'],
+  ['that the option returns', { address: () => '192.0.2.7' }, 'address 192.0.2.7'],
+])('hono: visitors take turns by the address %s', async (_, options, caller) => {
+  const db = new TestDatabase()
+  const app = new Hono().use(onHono.readYourWrites(db, options)).get('/', c => c.text(String(db.current.caller)))
+  expect((await send(await listen(createServer(getRequestListener(app.fetch))), 'GET', '/')).body).toBe(caller)
+})
+
 test('hono: an error handler of the application that answers NotReadyError otherwise has its way', async () => {
   const { NotReadyError } = await import('../../src/core/routing/degrade.js')
   const app = new Hono().use(onHono.readYourWrites(new TestDatabase()))

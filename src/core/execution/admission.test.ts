@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
 import type { Session } from '../session/session.js'
 import { systemClock } from '../support/clock.js'
-import { Admission, ALONE_AFTER_MS, BURST } from './admission.js'
-import { FLOOD, LATELY_MS, MAX_WAIT_MS, USUAL_FOR_MS } from './flood-brake.js'
+import { Admission, ALONE_AFTER_MS, BURST, SESSIONS_AT_START } from './admission.js'
+import { CATCH_UP_AT_START_MS, FLOOD, LATELY_MS, MAX_WAIT_MS, USUAL_FOR_MS } from './flood-brake.js'
 
 /** An admission whose turns the test ends. Ann has just been there. */
-function setUp(floodPerSecond = 200) {
+function setUp(floodPerSecond = 200, earlierSessions = SESSIONS_AT_START) {
   let now = 0
   const due = new Set<() => void>()
   const afterTurn = (callback: () => void) => {
@@ -55,6 +55,8 @@ function setUp(floodPerSecond = 200) {
     stall = undefined
     end()
   }
+  for (let i = 0; i < earlierSessions; i++) begin(`visitor ${i}`, 1)
+  endTurn(10_000)
   begin('ann', 1)
   return { admission, begin, endTurn, due, eve, flood, pass, stallFor, warnings }
 }
@@ -100,6 +102,7 @@ test.each([
   ['what floodPerSecond allows', { connections: 80, floodPerSecond: 2_000 }, 2],
   ['an answer on each connection within the deadline', { connections: 300 }, 0.8],
   ['every turn without a limit', { connections: 80, floodPerSecond: Infinity }, 4],
+  ['every turn if hardly anybody else comes', { connections: 80, othersEveryMs: 50 }, 4],
   ['every turn if he has few connections', { connections: FLOOD }, 4],
   ['every turn if he has several devices', { connections: 80, devices: ['phone', 'phone', 'laptop'] }, 4],
   ['every turn if he is the application itself', { connections: 80, devices: [undefined] }, 4],
@@ -135,6 +138,24 @@ test('a crowd whose usual rate is not known recovers from a stall', async () => 
   await pass(3_000, 10)
   expect(warnings).toHaveLength(1)
   expect(eve.open).toBeLessThan(BURST)
+})
+
+test('a caller who has a backlog in a new process gets time to catch up', async () => {
+  const { flood, pass, endTurn } = setUp(200, 0)
+  flood(64)
+  await pass(1_000, 10)
+  expect(await pass(500, 10)).toBeGreaterThan(3)
+  endTurn(CATCH_UP_AT_START_MS)
+  await pass(1_000, 10)
+  expect(await pass(500, 10)).toBeCloseTo(0.2, 1)
+})
+
+test("slow statements are no flood: they do not slow down their caller's quick ones", async () => {
+  const { flood, pass, begin, warnings } = setUp()
+  begin('user eve', 40)
+  flood(4)
+  await pass(1_000, 10)
+  expect([await pass(500, 10), warnings]).toEqual([expect.closeTo(4, 1), []])
 })
 
 test('a rate that a caller had long ago does not spare his flood', async () => {

@@ -9,7 +9,7 @@
  * least one. So the turns stay short, and he loses hardly any time.
  *
  * **A flood is slowed down** (`flood-brake.ts`). Its line moves at `floodPerSecond`, or half as fast as all other
- * callers together if that is more. This lasts only while others keep coming.
+ * callers together if that is more. This lasts only while the others are busy enough to gain from it.
  *
  * A session never waits for another session's answer, so there is no deadlock. One request with a hundred statements
  * is one session, and does not wait. Nor does a caller who has the process to himself.
@@ -18,7 +18,7 @@ import type { Session } from '../session/session.js'
 import type { Clock, Timer } from '../support/clock.js'
 import { RecentMap } from '../support/recent-map.js'
 import { untilAborted } from '../support/until-aborted.js'
-import { FloodBrake, LATELY_MS, MAX_WAIT_MS } from './flood-brake.js'
+import { type Batch, FloodBrake, LATELY_MS, MAX_WAIT_MS } from './flood-brake.js'
 
 /** A browser opens six connections to one host. */
 export const BURST = 8
@@ -26,6 +26,10 @@ export const BURST = 8
 export const ALONE_AFTER_MS = 1_000
 /** Tidemark remembers the usual rates of this many callers. */
 const MAX_CALLERS = 5_000
+/** A process is new for this many sessions. */
+export const SESSIONS_AT_START = 1_000
+/** A flood is slowed down while all others together begin at least 50 sessions a second. */
+const BUSY_PER_MS = 0.05
 const WARN_AGAIN_MS = 60_000
 
 export interface AdmissionOptions {
@@ -56,6 +60,7 @@ export class Admission {
   readonly #held = new Set<Line>()
   /** Sessions that began without a wait: how many in this turn, how many lately, and when the last one did. */
   readonly #others = { inTurn: 0, perMs: 0, at: Number.NEGATIVE_INFINITY }
+  #sessions = 0
   #isMoveDue = false
   #timer: Timer | undefined
   #lastCaller: string | undefined
@@ -79,8 +84,8 @@ export class Admission {
     if (now >= this.#sharedUntil) return work()
 
     const line = this.#lines.get(caller) ?? this.#newLine(caller)
-    line.brake.count(session, ++line.unanswered, now)
-    const mustWait = line.unanswered > BURST || line.waiting.length > 0
+    line.brake.count(session, line.waiting.length, ++this.#sessions <= SESSIONS_AT_START, now)
+    const mustWait = ++line.unanswered > BURST || line.waiting.length > 0
     if (!mustWait) this.#countOther(now)
     return this.#run(line, mustWait ? untilAborted(this.#wait(session, line, now), signal) : undefined, work)
   }
@@ -100,20 +105,27 @@ export class Admission {
   }
 
   async #run<T>(line: Line, waiting: Promise<void> | undefined, work: () => Promise<T>): Promise<T> {
+    let batch: Batch | undefined
     try {
       if (waiting !== undefined) await waiting
+      batch = line.brake.goesOn(this.#options.clock.now())
       return await work()
     } finally {
       line.unanswered--
+      if (batch !== undefined) batch.unanswered--
     }
   }
 
   #countOther(now: number): void {
     const others = this.#others
     if (this.#held.size > 0) others.inTurn++
-    // A moving average, in which older sessions count less and less.
-    others.perMs = others.perMs * Math.exp((others.at - now) / LATELY_MS) + 1 / LATELY_MS
+    others.perMs = this.#othersPerMs(now) + 1 / LATELY_MS
     others.at = now
+  }
+
+  /** A moving average, in which older sessions count less and less. */
+  #othersPerMs(now: number): number {
+    return this.#others.perMs * Math.exp((this.#others.at - now) / LATELY_MS)
   }
 
   #wait(session: Session, line: Line, since: number): Promise<void> {
@@ -149,19 +161,19 @@ export class Admission {
   /** Admits the sessions whose turn it is. Returns how long the next one must wait. 0: until the next turn. */
   #moveLine(line: Line, now: number): number {
     const { waiting, brake } = line
-    const others = this.#others
-    const isSlowed = brake.isOn(line.unanswered, now) && now - others.at < LATELY_MS
-    const perMs = Math.max(this.#options.floodPerSecond / 1_000, others.perMs / 2)
+    const othersPerMs = this.#othersPerMs(now)
+    const isSlowed = othersPerMs >= BUSY_PER_MS && brake.isOn(waiting.length, now)
+    const perMs = Math.max(this.#options.floodPerSecond / 1_000, othersPerMs / 2)
     let count = 0
     let pauseMs = 0
-    for (const share = Math.max(1, others.inTurn); count < share; count++) {
+    for (const share = Math.max(1, this.#others.inTurn); count < share; count++) {
       pauseMs = isSlowed ? brake.pass(waiting.length, perMs, now) : 0
       if (pauseMs > 0) break
     }
     while (count < waiting.length && now - waiting[count]!.since >= MAX_WAIT_MS) count++
     for (const { admit } of waiting.splice(0, count)) admit()
     if (waiting.length === 0) this.#held.delete(line)
-    if (pauseMs > 0) this.#warn(line, now)
+    else if (pauseMs > 0 && now - waiting[0]!.since >= LATELY_MS / 2) this.#warn(line, now)
     return pauseMs
   }
 
