@@ -25,7 +25,7 @@ export const BURST = 8
 /** A caller has the process to himself when nobody else has begun a session for this long. */
 export const ALONE_AFTER_MS = 1_000
 /** Tidemark remembers the usual rates of this many callers. */
-const MAX_CALLERS = 5_000
+const MAX_CALLERS = 2_000
 /** A process is new for this many sessions. */
 export const SESSIONS_AT_START = 1_000
 /** A flood is slowed down while all others together begin at least 50 sessions a second. */
