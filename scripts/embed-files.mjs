@@ -27,8 +27,13 @@ async function parser(from) {
     // It has nothing but types.
     ['export * from "@pgsql/types";', ''],
     ["import PgQueryModule from './libpg-query.js';", ''],
-    // What `loadModule({ wasm })` sets.
-    ['let provided;', `let provided = new WebAssembly.Module(brotliDecompressSync(Buffer.from('${wasm}', 'base64')));`],
+    // `provided` is what `loadModule({ wasm })` sets.
+    [
+      'const module = provided;',
+      `const module = provided ??= new WebAssembly.Module(brotliDecompressSync(Buffer.from('${wasm}', 'base64')));`,
+    ],
+    // The package loads the parser when it is imported. Tidemark loads it when it needs it.
+    ['\ninstantiate();', ''],
   ]) {
     if (!library.includes(part)) throw new Error(`libpg-query has changed: there is no ${part} in it any more`)
     library = library.replace(part, by)

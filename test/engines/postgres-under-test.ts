@@ -118,7 +118,7 @@ class PostgresContractCluster implements ContractCluster<Lease, PostgresNodeSpec
     const statements = new Statements({
       executor,
       classifier,
-      opening: new Opening(systemClock, () => []),
+      opening: new Opening(systemClock, context.cluster, () => []),
       tableScopes: false,
       warn: () => {},
     })

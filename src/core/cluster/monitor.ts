@@ -73,6 +73,7 @@ export class Monitor {
   isStopped = false
   readonly #pollers: Poller[]
   readonly #context: PollerContext
+  #isStarted = false
   #refreshing: Promise<void> | undefined
   #nextRefresh: Promise<void> | undefined
 
@@ -104,6 +105,7 @@ export class Monitor {
    * may answer first, and must not decide that.
    */
   async start(): Promise<void> {
+    this.#isStarted = true
     const asked = this.#pollers.map(async poller => ({ poller, answer: await poller.askAnew() }))
     const answered = await Promise.all(asked)
     const rank = ({ answer }: { answer: Answer }) => (answer.seen?.role === 'primary' ? 0 : 1)
@@ -119,9 +121,10 @@ export class Monitor {
 
   /**
    * Asks all nodes for their positions soon. To be called when a read waits, a write was committed, or a connection
-   * broke. Cheap: several calls cause one question to each node.
+   * broke. Cheap: several calls cause one question to each node. Does nothing before {@link start}.
    */
   nudge(): void {
+    if (!this.#isStarted) return
     for (const poller of this.#pollers) poller.nudge()
   }
 

@@ -226,6 +226,11 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     return this.#stats.snapshot()
   }
 
+  /** Begins to count for {@link stats}, as `start` does. For an engine that runs statements before the start. */
+  beginCounting(): void {
+    this.#stats.open()
+  }
+
   /** The number of reads that wait for a replica to catch up. */
   get waiting(): number {
     return this.#waitingRoom.size
@@ -268,7 +273,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
    * server, or when no node can be used. `patient`: without a usable node, it only warns.
    */
   async start(patient = false): Promise<void> {
-    this.#stats.open()
+    this.beginCounting()
     checkQuorums(this.#ladder, this.writePolicy, this.cluster)
     const { pollTimeoutMs = DATABASE_DEFAULTS.pollTimeoutMs } = this.#config
     await (patient ? this.#askAll() : askAgainIfSilent(() => this.#askAll(), this.cluster, this.clock, pollTimeoutMs))

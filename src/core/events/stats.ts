@@ -147,6 +147,7 @@ export class StatsCollector {
   }
 
   open(): void {
+    this.#unlisten()
     this.#unlisten = listen(this.#db, this.#counting())
   }
 

@@ -109,8 +109,13 @@ export class TokenCodec {
    * Caching is safe, because signature and content depend only on the text and the keys, which do not change.
    * The user and the issue time are checked on every use. Refused tokens are not cached, so they cannot
    * displace valid ones.
+   *
+   * The limit is a size, since the option `max` would allocate all memory at once.
    */
-  readonly #verifiedTokens = new LRUCache<ConsistencyToken, VerifiedToken>({ max: MAX_VERIFIED_TOKENS })
+  readonly #verifiedTokens = new LRUCache<ConsistencyToken, VerifiedToken>({
+    maxSize: MAX_VERIFIED_TOKENS,
+    sizeCalculation: () => 1,
+  })
 
   constructor(options: TokenCodecOptions) {
     checkOptions('TokenCodec', options, OPTIONS, 'secret')

@@ -25,12 +25,11 @@ import type { PostgresNodeSpec } from './config.js'
 import { ConnectionCheck, type MonitorCheck } from './connection-check.js'
 import { type Connection, type Driver, destroy } from './driver.js'
 import { type LeaseCallback, PooledLease, type Tag } from './lease.js'
-import { renewClient } from './lent-client.js'
 import { Pooler } from './pooler.js'
 import type { ServerIdentity } from './position-query.js'
 import { timeoutOf } from './query-timeout.js'
 import { KEEP_MS, RecentLeases } from './recent-leases.js'
-import { resetConnection } from './reset-connection.js'
+import { Resets } from './resets.js'
 import { SetUps } from './set-up.js'
 
 /**
@@ -45,9 +44,6 @@ export class Connections {
   readonly pool: pg.Pool
   /** Called when a caller has given a connection back. */
   onGivenBack: (() => void) | undefined
-  /** Resolves when the first connection has come back, or has not opened. `undefined`: nobody has asked for one yet. */
-  firstUse: Promise<void> | undefined
-  #onFirstUse: (() => void) | undefined
   /** Whether the pool has a `query_timeout`. One in the address shows only with the first connection. */
   hasTimeout: boolean
   readonly #owned: boolean
@@ -66,7 +62,7 @@ export class Connections {
   readonly #recent: RecentLeases
   /** Every connection that is out of the pool. */
   readonly #leased = new Set<PooledLease>()
-  #resetting = 0
+  readonly #resets: Resets
   #closing = false
 
   constructor(
@@ -85,6 +81,7 @@ export class Connections {
     this.pool = spec.pool ?? new driver.Pool({ ...spec.clientConfig, ...PIPELINED })
     this.hasTimeout = Boolean(this.pool.options.query_timeout)
     this.#setUps = new SetUps(this.pool)
+    this.#resets = new Resets(this.#setUps, clock, timeoutMs)
     this.#check = new ConnectionCheck(clock, timeoutMs, askAsMonitor, (seen, identity) => {
       this.keepThroughRestart(seen, identity)
       cluster.observe(node, seen)
@@ -109,7 +106,7 @@ export class Connections {
 
   /** Connections that are open and not in use. */
   get idleCount(): number {
-    return this.pool.idleCount + this.#recent.size + this.#resetting
+    return this.pool.idleCount + this.#recent.size + this.#resets.size
   }
 
   /** How many connections a caller could get now, without waiting for another caller's. */
@@ -151,6 +148,12 @@ export class Connections {
 
   /** Calls back with a checked connection, or with the driver's error when there is none within the deadline. */
   acquire(callback: LeaseCallback<PooledLease>): void {
+    const waitsForReset = this.#resets.hasUnclaimed && this.#recent.size === 0 && this.#wouldOpenNew && !this.#closing
+    if (waitsForReset) this.#resets.wait(() => this.#acquire(callback))
+    else this.#acquire(callback)
+  }
+
+  #acquire(callback: LeaseCallback<PooledLease>): void {
     const kept = this.take()
     if (kept !== undefined) {
       callback(undefined, kept)
@@ -158,7 +161,7 @@ export class Connections {
     }
     const pauseMs = this.#wouldOpenNew ? this.#staggered.pauseMs : 0
     if (pauseMs > 0) {
-      this.#clock.setTimer(() => this.acquire(callback), pauseMs, { keepAlive: true })
+      this.#clock.setTimer(() => this.#acquire(callback), pauseMs, { keepAlive: true })
       return
     }
     this.#connect((error, connection) => {
@@ -167,7 +170,7 @@ export class Connections {
       if (tag !== undefined && this.isCurrent({ tag })) return callback(undefined, this.#lease(connection, tag))
       if (tag !== undefined && this.#leadsToEarlierPrimary(tag)) {
         connection.release(true)
-        return this.acquire(callback)
+        return this.#acquire(callback)
       }
       this.check(connection).then(
         checked => callback(undefined, this.#lease(connection, checked)),
@@ -196,8 +199,6 @@ export class Connections {
     if (discard || isLent || !this.#keepsRecent || this.#closing || this.pool.waitingCount > 0 || isOverdue)
       this.#toPool(lease, discard)
     else this.#recent.add(lease)
-    this.#onFirstUse?.()
-    this.#onFirstUse = undefined
     this.onGivenBack?.()
   }
 
@@ -209,38 +210,17 @@ export class Connections {
     return pooler?.switchesSessions === true && connection.getTransactionStatus?.() === 'I'
   }
 
-  /**
-   * Clears the state that the last caller left on the connection: settings, locks, temporary tables. Meanwhile the
-   * connection counts as in use.
-   *
-   * Closes the connection if the reset fails, or if the application's set-up cannot be repeated. Also closes a
-   * connection to a pooler: the pooler itself resets the database session behind it.
-   */
-  async #reset(lease: PooledLease): Promise<void> {
-    const { connection, tag } = lease
-    let isReset = this.#setUps.canRepeat && tag.pooler === undefined
-    if (isReset) {
-      const timer = this.#clock.setTimer(() => destroy(connection), this.#timeoutMs, { keepAlive: true })
-      this.#resetting++
-      isReset = await this.#renew(connection).then(
-        () => true,
-        () => false,
-      )
-      this.#resetting--
-      timer.cancel()
-    }
-    tag.leftState = 'none'
-    tag.hasOldSequences = false
-    this.giveBack(lease, !isReset || tag.broken)
-  }
-
-  async #renew(connection: Connection): Promise<void> {
-    await resetConnection(connection)
-    renewClient(connection)
-    await this.#setUps.repeat(connection)
+  #reset(lease: PooledLease): Promise<void> {
+    return this.#resets.run(lease, isReset => {
+      lease.tag.leftState = 'none'
+      lease.tag.hasOldSequences = false
+      this.giveBack(lease, !isReset || lease.tag.broken)
+    })
   }
 
   async close(): Promise<void> {
+    // Callers who have asked before get their connection.
+    this.#resets.endWaits()
     this.#closing = true
     this.#staggered.stop()
     this.#recent.clear()
@@ -265,7 +245,6 @@ export class Connections {
   #toPool(lease: PooledLease, discard: boolean): void {
     const { connection, tag } = lease
     this.#leased.delete(lease)
-    this.#onFirstUse?.()
     if (tag.ending === undefined) connection.release(discard)
     else void tag.ending.then(() => connection.release(discard))
   }
@@ -289,9 +268,7 @@ export class Connections {
           this.#timeoutMs,
           { keepAlive: true },
         )
-    this.firstUse ??= new Promise(resolve => (this.#onFirstUse = resolve))
     this.pool.connect((error, connection) => {
-      if (error) this.#onFirstUse?.()
       timer?.cancel()
       if (expired) connection?.release()
       else callback(error, connection as Connection | undefined)

@@ -64,8 +64,11 @@ export class Tidemark {
   /**
    * As {@link tidemark}, but returns at once. For code that cannot wait, such as a module that exports `db.pool`.
    *
-   * Statements wait until every node has been asked. With one node they do not wait. Servers that cannot be reached
-   * yet are taken in when they answer, as with a plain pool, and a warning is logged.
+   * Statements wait until every node has been asked. Servers that cannot be reached yet are taken in when they answer,
+   * as with a plain pool, and a warning is logged.
+   *
+   * With a `primary` and no other node, statements do not wait. Then Tidemark asks the server only after the first
+   * statements, or when `ready`, `wake()` or `status()` is used.
    *
    * Throws {@link ConfigurationError} when the configuration cannot work. Some errors show only when the servers
    * answer: two addresses that lead to one server, for example. Then `ready` and all statements reject.
@@ -115,7 +118,7 @@ export class Tidemark {
     const tableScopes = config.scopes === 'tables'
     const isIdle = () => database.isIdle
     this.#classifier = new CatalogClassifier(() => this.#nodesForCatalog(), clock, tableScopes, this.name, warn, isIdle)
-    const opening = new Opening(clock, () => database.nodes)
+    const opening = new Opening(clock, database.cluster, () => database.nodes)
     this.#opening = opening
     this.#statements = new Statements({ executor: database.executor, classifier: this.#classifier, opening, tableScopes, warn })
     // What this process needs to know of another region, it asks that region's servers.
@@ -188,7 +191,9 @@ export class Tidemark {
    * Add the node in every process before you add or remove the next one.
    */
   async addNode(address: NodeAddress): Promise<void> {
-    await this.#database.addNode(joiningSpec(address, this.#config))
+    const spec = joiningSpec(address, this.#config)
+    await this.ready
+    await this.#database.addNode(spec)
   }
 
   /**
@@ -250,6 +255,7 @@ export class Tidemark {
    * db.wake()` first.
    */
   status(): NodeStatus[] {
+    this.#opening.hurry()
     return this.#database.status().map(statusOf)
   }
 
@@ -257,8 +263,9 @@ export class Tidemark {
    * Makes an idle process ask its servers again, as the next request would. Resolves when `status()` is up to date,
    * which is at once while requests run. Never rejects.
    */
-  wake(): Promise<void> {
-    return this.#database.wake()
+  async wake(): Promise<void> {
+    await this.ready.catch(() => {})
+    await this.#database.wake()
   }
 
   /** The system that chooses the primary (option `authority`): its name and its last answer. */
@@ -295,6 +302,7 @@ export class Tidemark {
   }
 
   #openNow(): void {
+    this.#database.beginCounting()
     // No statement may use the configured primary during the start if an authority may name another server. Nor with
     // several regions: only after the start can Tidemark tell this region's positions from the others'.
     this.#opening.begin(() => this.start(true), this.#config.authority === undefined && this.#others.length === 0)
@@ -322,7 +330,8 @@ export class Tidemark {
    * primary, the catalog of a replica is better than none.
    */
   async #nodesForCatalog(): Promise<readonly PostgresNode[]> {
-    await this.#database.wake()
+    // Waking counts as a request. If each new try for the catalog did that, the process would never become idle.
+    if (this.#database.isIdle) await this.#database.wake()
     const { cluster, nodes } = this.#database
     const usable = nodes.filter(({ node }) => node.usable)
     return usable.sort((a, b) => Number(b.node === cluster.primary) - Number(a.node === cluster.primary))
@@ -333,7 +342,7 @@ export class Tidemark {
     // The start may be reading the catalog, which can take seconds. Without the catalog, waiting queries use the primary.
     this.#classifier.stop()
     // Queries may wait for the start. As with a plain pool, they are answered first.
-    if (!this.#isAbroad) await this.ready.catch(() => {})
+    if (!this.#isAbroad) await this.#opening.close()
     await Promise.all([...this.#canaries].map(canary => canary.stop()))
     await this.#database.close()
     // On Node 20 an AsyncLocalStorage that is not disabled slows down every promise of the process.

@@ -81,11 +81,6 @@ export class PostgresNode implements EngineNode<Lease> {
     return this.#connections.idleCount
   }
 
-  /** See {@link Connections.firstUse}. */
-  get firstUse(): Promise<void> | undefined {
-    return this.#connections.firstUse
-  }
-
   /** How long a caller may wait for a connection. */
   get connectTimeoutMs(): number {
     return this.pool.options.connectionTimeoutMillis || this.#connectTimeoutMs

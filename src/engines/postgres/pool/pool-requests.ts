@@ -209,9 +209,15 @@ export class PoolRequests {
   /** Makes a client with a connection to the primary. */
   async #lendPrimary(leave: Leave | undefined): Promise<pg.PoolClient> {
     const checkout = new Checkout(this.#checkoutOptions(() => client, leave))
-    const connection = await checkout.connect(this.primary.spec.clientConfig.pipeline === true)
+    const pipeline = this.primary.spec.clientConfig.pipeline === true
+    const connection = await checkout.connect(pipeline)
+    const end = (callback: () => void) => {
+      // Tidemark pipelines its question behind a write. Then the driver would wait for the write, and not fail it.
+      if (connection.pipeline === true) connection.pipeline = pipeline
+      return (connection as unknown as pg.Client).end(callback)
+    }
     const { query, release, setTypeParser, getTypeParser } = checkout
-    const client = lendClient(connection, { query, release, setTypeParser, getTypeParser })
+    const client = lendClient(connection, { query, release, end, setTypeParser, getTypeParser })
     this.#pool.emit('acquire', client)
     return client
   }

@@ -89,9 +89,11 @@ function combinedFields(nodes: readonly PostgresNode[], requests: PoolRequests):
     waitingCount: { get: () => requests.waitingCount + sum(node => node.waitingCount) },
     expiredCount: { get: () => sum(({ pool }) => pool.expiredCount) },
     // Private in the driver, but some libraries read it.
-    _clients: { get: () => nodes.flatMap(({ pool }) => (pool as unknown as { readonly _clients: unknown[] })._clients) },
+    _clients: { get: () => nodes.flatMap(({ pool }) => clientsOf(pool).map(lentClient)) },
   }
 }
+
+const clientsOf = (pool: pg.Pool) => (pool as unknown as { readonly _clients: readonly pg.Client[] })._clients
 
 /**
  * Makes `pool` emit the events of the nodes' pools. Do not call it for a session's pool: the nodes' pools would keep

@@ -130,10 +130,11 @@ export class StatementCache {
   constructor(options: StatementCacheOptions = {}) {
     requireParser()
     const { maxStatements, maxTotalCharacters, maxCharacters } = { ...STATEMENT_CACHE_DEFAULTS, ...options }
+    // Each text counts as at least its share of the characters. The option `max` would allocate all memory at once.
+    const share = Math.max(1, Math.floor(maxTotalCharacters / maxStatements))
     this.#entries = new LRUCache({
-      max: maxStatements,
-      maxSize: maxTotalCharacters,
-      sizeCalculation: (_, text) => text.length || 1,
+      maxSize: Math.min(maxTotalCharacters, share * maxStatements),
+      sizeCalculation: (_, text) => Math.max(share, text.length),
     })
     this.#maxCharacters = maxCharacters
     this.#onCrash = options.onCrash

@@ -1,0 +1,155 @@
+/** `db.pool` with a single server does no more than a plain pool, until Tidemark has a reason to. */
+import { once } from 'node:events'
+import { type AddressInfo, createServer, Socket } from 'node:net'
+import pg from 'pg'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { VirtualClock } from '../../src/core/support/virtual-clock.js'
+import type { TidemarkConfig } from '../../src/engines/postgres/config.js'
+import { Tidemark } from '../../src/engines/postgres/index.js'
+import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { SECRET, until } from '../support/database.js'
+import { withClient } from './setup.js'
+
+let cluster: Cluster
+beforeAll(async () => {
+  cluster = await startCluster({ replicas: 0 })
+})
+afterAll(() => cluster?.close())
+
+/** Opens a database whose time stands still. `opened` counts the connections that it tries to open, for any purpose. */
+function open(config: Partial<TidemarkConfig> = {}) {
+  const clock = new VirtualClock()
+  const counts = { opened: 0 }
+  const stream = () => {
+    counts.opened++
+    return new Socket()
+  }
+  const logger = { warn: () => {} }
+  const db = Tidemark.open({ primary: cluster.url('primary'), secret: SECRET, clock, logger, ...config, pool: { stream } })
+  onTestFinished(() => db.close())
+  return { db, clock, counts }
+}
+
+function plainPool(): pg.Pool {
+  const pool = new pg.Pool({ connectionString: cluster.url('primary') })
+  onTestFinished(() => pool.end())
+  return pool
+}
+
+/** The address of a server that closes every connection at once. */
+async function brokenServer(): Promise<string> {
+  const server = createServer(socket => socket.destroy())
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => void server.close())
+  return `postgres://postgres@127.0.0.1:${(server.address() as AddressInfo).port}/postgres`
+}
+
+describe('the start', () => {
+  test('a pool that is not used opens no connection, also not when it is closed', async () => {
+    const { db, clock, counts } = open()
+    await clock.advance(60_000)
+    await db.close()
+    await db.ready
+    expect(counts.opened).toBe(0)
+  })
+
+  test('follows the first statements, which are counted', async () => {
+    const { db, clock, counts } = open({ name: 'first statements' })
+    await db.pool.query('select 1')
+    await db.session().query('create table first_statements ()')
+    expect(counts.opened).toBe(1)
+    await clock.advance(250)
+    await until(() => counts.opened === 3, 'the server was asked for its position and its catalog')
+    expect(db.stats().writes.certain).toBe(1)
+  })
+
+  test('a server that has never answered is tried for statements only', async () => {
+    const { db, clock, counts } = open({ primary: await brokenServer() })
+    await expect(db.pool.query('select 1')).rejects.toThrow()
+    await clock.advance(60_000)
+    expect(counts.opened).toBe(1)
+  })
+
+  test.each<[string, (db: Tidemark) => Promise<unknown>]>([
+    ['ready', db => db.ready],
+    ['wake()', db => db.wake()],
+    ['status()', db => until(() => db.status()[0]!.usable, 'the server was asked')],
+  ])('%s needs no statement', async (_, ask) => {
+    const { db } = open()
+    await ask(db)
+    expect(db.status()).toMatchObject([{ role: 'primary', usable: true }])
+  })
+
+  test('a process becomes idle although it cannot read the catalog', async () => {
+    const db = Tidemark.open({ primary: await brokenServer(), secret: SECRET, idleAfterMs: 1_500, logger: { warn: () => {} } })
+    onTestFinished(() => db.close())
+    await db.ready
+    await until(() => db.status()[0]!.ageMs > 0, 'the process is idle')
+  })
+})
+
+describe('a connection that is being reset', () => {
+  const PID = 'select pg_backend_pid() as pid, current_setting($1, true) as tenant'
+
+  test.each(['a plain pool', 'db.pool'])('goes to the next caller of %s', async kind => {
+    const pool = kind === 'db.pool' ? open().db.pool : plainPool()
+    for (let i = 0; i < 5; i++) await withClient(pool, client => client.query("set app.tenant = 'a'"))
+    expect(pool.totalCount).toBe(1)
+  })
+
+  /** Releases a connection whose reset hangs until the test calls `finish`. */
+  async function withSlowReset() {
+    const opened = open()
+    const { pool } = opened.db
+    const client = await pool.connect()
+    const { rows } = await client.query("select pg_backend_pid() as pid, set_config('app.tenant', 'a', false)")
+    const finish = await new Promise<() => void>(isHanging => {
+      pool.once('connect', () => new Promise<void>(isHanging))
+      client.release()
+    })
+    return { ...opened, pool, finish, pid: rows[0].pid }
+  }
+
+  test('has no state left for the caller who has waited', async () => {
+    const { pool, finish, pid } = await withSlowReset()
+    const next = pool.query(PID, ['app.tenant'])
+    finish()
+    expect((await next).rows).toEqual([{ pid, tenant: '' }])
+  })
+
+  test('holds up one caller only, and him not for long', async () => {
+    const { pool, clock, finish, pid } = await withSlowReset()
+    const first = pool.query(PID, ['app.tenant'])
+    await withClient(pool, async () => {
+      await clock.advance(50)
+      expect((await first).rows[0].pid).not.toBe(pid)
+    })
+    finish()
+  })
+
+  test('its waiting caller is answered before the pool ends', async () => {
+    const { pool, finish } = await withSlowReset()
+    const next = pool.query('select 1 as n')
+    const ended = pool.end()
+    expect((await next).rows).toEqual([{ n: 1 }])
+    finish()
+    await ended
+  })
+})
+
+test.each(['a plain pool', 'a session'])('end() on a client of %s fails its running write', async kind => {
+  const other = await plainPool().connect()
+  await other.query('select pg_advisory_lock(1)')
+  const client = await (kind === 'a session' ? open().db.session().pool : plainPool()).connect()
+  try {
+    const failed = client.query('select pg_advisory_xact_lock(1)').catch(error => error)
+    const waits = "select from pg_stat_activity where wait_event = 'advisory' and pid = $1"
+    const { processID } = client as unknown as { readonly processID: number }
+    await until(async () => (await other.query(waits, [processID])).rowCount === 1, 'the statement waits')
+    await (client as unknown as pg.Client).end()
+    expect(await failed).toMatchObject({ message: 'Connection terminated' })
+  } finally {
+    other.release(true)
+    client.release()
+  }
+})
