@@ -242,6 +242,31 @@ describe('Tidemark.open: a pool at once', () => {
   })
 })
 
+test('a server that is added later belongs to the pool: it serves reads, is set up by listeners, and is counted', async () => {
+  const own = await tidemark({ primary: cluster.urls[0]!, secret, logger: { warn: () => {} } })
+  onTestFinished(() => own.close())
+  own.pool.on('connect', client => void client.query("set time zone 'Asia/Tokyo'"))
+  await own.addNode(cluster.urls[1]!)
+  const where = "select inet_server_port()::text as port, current_setting('timezone') as zone"
+  const session = own.session()
+  await session.run(() => own.pool.query('select 1'))
+  expect(session.lastOutcome?.node).toContain(new URL(cluster.urls[1]!).port)
+  expect(own.pool.totalCount).toBe(1)
+  const { rows } = await session.query(where, [], { on: 'replica' })
+  expect(rows).toEqual([{ port: new URL(cluster.urls[1]!).port, zone: 'Asia/Tokyo' }])
+})
+
+test.each(['a plain pool', 'a session'])('after end() on a client of %s, its connection is closed', async kind => {
+  const client = await (kind === 'a session' ? db.session().pool : plain).connect()
+  const events: string[] = []
+  client.on('end', () => events.push('end')).on('error', () => events.push('error'))
+  const { rows } = await client.query('select pg_advisory_lock(7), pg_backend_pid() as pid')
+  await (client as unknown as pg.Client).end()
+  client.release()
+  expect((await plain.query('select from pg_stat_activity where pid = $1', [rows[0].pid])).rowCount).toBe(0)
+  expect(events).toEqual(['end'])
+})
+
 describe('connect() in a session', () => {
   const withWrongPassword = (url: string) => Object.assign(new URL(url), { password: 'wrong' }).href
   function poolOf(primary: string, replica: string): pg.Pool {

@@ -25,7 +25,14 @@ function open(config: Partial<TidemarkConfig> = {}) {
     return new Socket()
   }
   const logger = { warn: () => {} }
-  const db = Tidemark.open({ primary: cluster.url('primary'), secret: SECRET, clock, logger, ...config, pool: { stream } })
+  const db = Tidemark.open({
+    primary: cluster.url('primary'),
+    secret: SECRET,
+    clock,
+    logger,
+    ...config,
+    pool: { ...config.pool, stream },
+  })
   onTestFinished(() => db.close())
   return { db, clock, counts }
 }
@@ -98,8 +105,8 @@ describe('a connection that is being reset', () => {
   })
 
   /** Releases a connection whose reset hangs until the test calls `finish`. */
-  async function withSlowReset() {
-    const opened = open()
+  async function withSlowReset(max = 10) {
+    const opened = open({ pool: { max } })
     const { pool } = opened.db
     const client = await pool.connect()
     const { rows } = await client.query("select pg_backend_pid() as pid, set_config('app.tenant', 'a', false)")
@@ -107,6 +114,7 @@ describe('a connection that is being reset', () => {
       pool.once('connect', () => new Promise<void>(isHanging))
       client.release()
     })
+    onTestFinished(finish)
     return { ...opened, pool, finish, pid: rows[0].pid }
   }
 
@@ -117,29 +125,50 @@ describe('a connection that is being reset', () => {
     expect((await next).rows).toEqual([{ pid, tenant: '' }])
   })
 
-  test('holds up one caller only, and him not for long', async () => {
-    const { pool, clock, finish, pid } = await withSlowReset()
-    const first = pool.query(PID, ['app.tenant'])
-    await withClient(pool, async () => {
-      await clock.advance(50)
-      expect((await first).rows[0].pid).not.toBe(pid)
-    })
-    finish()
+  test('holds up a caller only for a moment', async () => {
+    const { pool, clock, pid } = await withSlowReset()
+    const next = pool.query(PID, ['app.tenant'])
+    await clock.advance(50)
+    expect((await next).rows[0].pid).not.toBe(pid)
   })
 
-  test('its waiting caller is answered before the pool ends', async () => {
-    const { pool, finish } = await withSlowReset()
+  test('a later caller does not take the last place from the one who waits', async () => {
+    const { pool, finish } = await withSlowReset(2)
+    const order: string[] = []
+    const all = ['first', 'second', 'third'].map(name => withClient(pool, async () => order.push(name)))
+    await all[0]
+    finish()
+    await Promise.all(all)
+    expect(order).toEqual(['first', 'second', 'third'])
+  })
+
+  test.each([1, 2])('with max: %i its waiting caller is answered before the pool ends', async max => {
+    const { pool, clock, finish } = await withSlowReset(max)
     const next = pool.query('select 1 as n')
     const ended = pool.end()
-    expect((await next).rows).toEqual([{ n: 1 }])
+    await clock.advance(0)
     finish()
+    expect((await next).rows).toEqual([{ n: 1 }])
     await ended
   })
+
+  test('is closed if a listener never finishes', async () => {
+    const { pool, clock, pid } = await withSlowReset(1)
+    await clock.advance(5_000)
+    expect((await pool.query(PID, ['app.tenant'])).rows[0].pid).not.toBe(pid)
+  })
+})
+
+test('the only server cannot be removed before the start either', async () => {
+  const { db } = open({ primary: { name: 'only', url: cluster.url('primary') } })
+  await expect(db.removeNode('only')).rejects.toThrow('is the primary')
 })
 
 test.each(['a plain pool', 'a session'])('end() on a client of %s fails its running write', async kind => {
   const other = await plainPool().connect()
   await other.query('select pg_advisory_lock(1)')
+  // A client that waited for its statement would then get an answer.
+  const unlock = setTimeout(() => other.query('select pg_advisory_unlock(1)'), 3_000)
   const client = await (kind === 'a session' ? open().db.session().pool : plainPool()).connect()
   try {
     const failed = client.query('select pg_advisory_xact_lock(1)').catch(error => error)
@@ -149,6 +178,7 @@ test.each(['a plain pool', 'a session'])('end() on a client of %s fails its runn
     await (client as unknown as pg.Client).end()
     expect(await failed).toMatchObject({ message: 'Connection terminated' })
   } finally {
+    clearTimeout(unlock)
     other.release(true)
     client.release()
   }

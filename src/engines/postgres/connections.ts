@@ -148,7 +148,9 @@ export class Connections {
 
   /** Calls back with a checked connection, or with the driver's error when there is none within the deadline. */
   acquire(callback: LeaseCallback<PooledLease>): void {
-    const waitsForReset = this.#resets.hasUnclaimed && this.#recent.size === 0 && this.#wouldOpenNew && !this.#closing
+    // An earlier caller goes first. Otherwise this one could take the last place in the pool.
+    this.#resets.endWait()
+    const waitsForReset = this.#resets.size > 0 && this.#recent.size === 0 && this.#wouldOpenNew && !this.#closing
     if (waitsForReset) this.#resets.wait(() => this.#acquire(callback))
     else this.#acquire(callback)
   }
@@ -187,7 +189,7 @@ export class Connections {
     const { tag } = lease
     if (tag.leftState === 'any' && !this.#losesState(lease)) {
       if (discard || this.#closing) this.#toPool(lease, true)
-      else void this.#reset(lease)
+      else this.#reset(lease)
       this.onGivenBack?.()
       return
     }
@@ -210,8 +212,8 @@ export class Connections {
     return pooler?.switchesSessions === true && connection.getTransactionStatus?.() === 'I'
   }
 
-  #reset(lease: PooledLease): Promise<void> {
-    return this.#resets.run(lease, isReset => {
+  #reset(lease: PooledLease): void {
+    this.#resets.begin(lease, isReset => {
       lease.tag.leftState = 'none'
       lease.tag.hasOldSequences = false
       this.giveBack(lease, !isReset || lease.tag.broken)
@@ -219,8 +221,9 @@ export class Connections {
   }
 
   async close(): Promise<void> {
-    // Callers who have asked before get their connection.
-    this.#resets.endWaits()
+    // A caller who waits only because of a reset gets his connection. A plain pool would have given it to him already.
+    this.#resets.endWait()
+    if (this.#resets.size > 0 && this.pool.waitingCount > 0) await this.#resets.ended()
     this.#closing = true
     this.#staggered.stop()
     this.#recent.clear()

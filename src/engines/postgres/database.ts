@@ -111,7 +111,11 @@ export class Tidemark {
     this.#isAbroad = isAbroad
     this.#config = config
     this.#driver = driver
-    const database = new Database<Lease, PostgresNodeSpec, PostgresNode>(postgresEngine(driver, clock, own), specs, own, isAbroad)
+    const engine = postgresEngine(driver, clock, own, node => {
+      forwardEvents(node, () => this.pool)
+      forwardEvents(node, () => this.eventual.pool)
+    })
+    const database = new Database<Lease, PostgresNodeSpec, PostgresNode>(engine, specs, own, isAbroad)
     this.#database = database
     this.name = database.cluster.name
     const warn = (message: string, cause?: unknown) => database.warn(message, cause)
@@ -142,7 +146,6 @@ export class Tidemark {
       query: <R extends pg.QueryResultRow>(input: QueryInput, values?: readonly unknown[], options?: QueryOptions) =>
         this.#statements.run('eventual', input, values, statementOptions(options)) as Promise<pg.QueryResult<R>>,
     }
-    for (const pool of [this.pool, this.eventual.pool]) forwardEvents(pool, database.nodes)
     this.#others = config.regions === undefined ? [] : this.#joinRegions(config.regions)
   }
 
@@ -204,6 +207,7 @@ export class Tidemark {
    * quorum could no longer be reached. Then nothing has changed.
    */
   async removeNode(name: string): Promise<void> {
+    await this.ready
     await this.#database.removeNode(name)
   }
 
@@ -321,7 +325,7 @@ export class Tidemark {
   }
 
   #createPool(options: Pick<RoutedPoolOptions, 'scope' | 'onEnd'>): RoutedPool {
-    const { nodes } = this.#database
+    const nodes = () => this.#database.nodes
     return createRoutedPool({ statements: this.#statements, driver: this.#driver, nodes, ...options })
   }
 

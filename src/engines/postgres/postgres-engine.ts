@@ -11,13 +11,22 @@ import { readTimelineHistory } from './timeline-history.js'
 
 /**
  * Returns the functions by which `src/core` connects to PostgreSQL servers, and reads their errors and timeline
- * histories. An epoch in `src/core` is a timeline in PostgreSQL.
+ * histories. An epoch in `src/core` is a timeline in PostgreSQL. `onNode` gets each node before it opens a connection.
  */
-export function postgresEngine(driver: Driver, clock: Clock, config: TidemarkConfig): Engine<PostgresNodeSpec, PostgresNode> {
+export function postgresEngine(
+  driver: Driver,
+  clock: Clock,
+  config: TidemarkConfig,
+  onNode?: (node: PostgresNode) => void,
+): Engine<PostgresNodeSpec, PostgresNode> {
   const connectTimeoutMs = config.connectTimeoutMs ?? DEFAULTS.connectTimeoutMs
   return {
     authority: authorityOf(config, driver, clock),
-    connect: (spec, cluster) => new PostgresNode(spec, cluster, driver, clock, connectTimeoutMs),
+    connect(spec, cluster) {
+      const node = new PostgresNode(spec, cluster, driver, clock, connectTimeoutMs)
+      onNode?.(node)
+      return node
+    },
     rerouteReasonOf,
     async history({ spec, node }, epoch, timeoutMs) {
       const record = await readTimelineHistory(

@@ -1,11 +1,12 @@
 /**
- * The connections of one pool that are being reset, and the callers who wait for them.
+ * The connections of one pool that are being reset, and the caller who waits for one.
  *
  * To the application such a connection is idle: it has released it. A plain pool would give it to the next caller. So
  * that caller waits a moment for the reset, and opens no second connection. A reset is also quicker than connecting.
  */
 import type { Clock } from '../../core/support/clock.js'
-import { destroy } from './driver.js'
+import { settleWithin } from '../../core/support/settle-within.js'
+import { type Connection, destroy } from './driver.js'
 import type { PooledLease } from './lease.js'
 import { renewClient } from './lent-client.js'
 import { resetConnection } from './reset-connection.js'
@@ -15,13 +16,12 @@ import type { SetUps } from './set-up.js'
 const WAIT_MS = 50
 
 export class Resets {
-  /** How many connections are being reset. */
-  size = 0
   readonly #setUps: SetUps
   readonly #clock: Clock
   readonly #timeoutMs: number
-  /** Each function ends the wait of one caller. In the order of their arrival. */
-  readonly #waiting = new Set<() => void>()
+  readonly #running = new Set<Promise<void>>()
+  /** Lets the waiting caller go on. */
+  #endWait: (() => void) | undefined
 
   constructor(setUps: SetUps, clock: Clock, timeoutMs: number) {
     this.#setUps = setUps
@@ -29,50 +29,58 @@ export class Resets {
     this.#timeoutMs = timeoutMs
   }
 
+  /** How many connections are being reset. */
+  get size(): number {
+    return this.#running.size
+  }
+
   /**
    * Clears the state that the last caller left on the connection: settings, locks, temporary tables. Then calls
-   * `giveBack`, and lets the next caller go on.
+   * `giveBack`, and lets the waiting caller go on.
    *
-   * `giveBack` must close the connection if it was not reset. That is so if the reset fails, or if the application's
-   * set-up cannot be repeated. It is also so through a pooler, which itself resets the database session behind it.
+   * `giveBack` must close the connection if it was not reset. That is so if the reset fails or takes too long, or if
+   * the application's set-up cannot be repeated. It is also so through a pooler, which itself resets the database
+   * session behind it.
    */
-  async run({ connection, tag }: PooledLease, giveBack: (isReset: boolean) => void): Promise<void> {
-    if (!this.#setUps.canRepeat || tag.pooler !== undefined) return giveBack(false)
-    const timer = this.#clock.setTimer(() => destroy(connection), this.#timeoutMs, { keepAlive: true })
-    let isReset = true
-    this.size++
-    try {
-      await resetConnection(connection)
-      renewClient(connection)
-      await this.#setUps.repeat(connection)
-    } catch {
-      isReset = false
+  begin({ connection, tag }: PooledLease, giveBack: (isReset: boolean) => void): void {
+    if (!this.#setUps.canRepeat || tag.pooler !== undefined) {
+      giveBack(false)
+      return
     }
-    this.size--
-    timer.cancel()
-    giveBack(isReset)
-    const [next] = this.#waiting
-    next?.()
+    const reset = settleWithin(this.#clock, this.#timeoutMs, () => this.#renew(connection)).then(result => {
+      const isReset = 'value' in result
+      if (!isReset) destroy(connection)
+      this.#running.delete(reset)
+      giveBack(isReset)
+      this.endWait()
+    })
+    this.#running.add(reset)
   }
 
-  /** Whether a connection is being reset that no caller waits for. */
-  get hasUnclaimed(): boolean {
-    return this.size > this.#waiting.size
-  }
-
-  /** Calls `goOn` once: when a reset has ended, or when that takes too long. */
+  /** Calls `goOn` once: when a reset has ended, when that takes too long, or at {@link endWait}. */
   wait(goOn: () => void): void {
-    const endWait = () => {
-      this.#waiting.delete(endWait)
+    this.endWait()
+    const timer = this.#clock.setTimer(() => this.endWait(), WAIT_MS, { keepAlive: true })
+    this.#endWait = () => {
+      this.#endWait = undefined
       timer.cancel()
       goOn()
     }
-    const timer = this.#clock.setTimer(endWait, WAIT_MS, { keepAlive: true })
-    this.#waiting.add(endWait)
   }
 
-  /** Lets all callers go on now. */
-  endWaits(): void {
-    for (const endWait of [...this.#waiting]) endWait()
+  /** Lets the waiting caller go on, if there is one. */
+  endWait(): void {
+    this.#endWait?.()
+  }
+
+  /** Resolves when the connections that are being reset now have been given back. */
+  async ended(): Promise<void> {
+    await Promise.all(this.#running)
+  }
+
+  async #renew(connection: Connection): Promise<void> {
+    await resetConnection(connection)
+    renewClient(connection)
+    await this.#setUps.repeat(connection)
   }
 }

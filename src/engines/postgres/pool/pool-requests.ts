@@ -16,7 +16,8 @@ import { isSubmittable, type Submittable } from './submittable.js'
 export interface RoutedPoolOptions {
   readonly statements: Statements
   readonly driver: Driver
-  readonly nodes: readonly PostgresNode[]
+  /** Returns the present nodes. They change when a server is added or removed. */
+  readonly nodes: () => readonly PostgresNode[]
   /**
    * Returns the session that the next statement belongs to. Without a session, returns where the statement runs: on
    * the `primary`, or on any replica (`eventual`). Called for every statement.
@@ -42,14 +43,14 @@ export class PoolRequests {
 
   /** Whether there is one node only, and it takes writes. */
   get hasOneWriter(): boolean {
-    const { nodes } = this.#options
+    const nodes = this.#options.nodes()
     return nodes.length === 1 && nodes[0]!.node.role !== 'replica'
   }
 
   /** The node whose settings count for the whole pool: the primary, or the first node while no primary is known. */
   get primary(): PostgresNode {
-    const { nodes, statements } = this.#options
-    const { primary } = statements.executor.context.cluster
+    const nodes = this.#options.nodes()
+    const { primary } = this.#options.statements.executor.context.cluster
     return nodes.find(({ node }) => node === primary) ?? nodes[0]!
   }
 
@@ -134,7 +135,7 @@ export class PoolRequests {
 
   /** Whether callers go one after the other: see {@link OneAtATime}. With one node, its own pool sees to that. */
   get #keepsOrder(): boolean {
-    return this.#options.nodes.length > 1 && this.primary.pool.options.max === 1
+    return this.#options.nodes().length > 1 && this.primary.pool.options.max === 1
   }
 
   get #queue(): OneAtATime {
@@ -190,7 +191,7 @@ export class PoolRequests {
   /** With several regions, a node of another region may serve a traveller's read. */
   get #hasUsableNode(): boolean {
     const { nodes, statements } = this.#options
-    return statements.executor.context.regions !== undefined || nodes.some(({ node }) => node.usable)
+    return statements.executor.context.regions !== undefined || nodes().some(({ node }) => node.usable)
   }
 
   /**

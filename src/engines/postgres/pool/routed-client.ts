@@ -35,13 +35,21 @@ export class RoutedClient extends EventEmitter {
   }
 
   /**
-   * Releases the client, and resolves when its statements have ended. Some libraries call `end()` on a pool's client,
-   * as if it were a connection of their own. As with the driver, unfinished statements fail, and `release()` may follow.
+   * Releases the client, and closes the connection that it keeps. Some libraries call `end()` on a pool's client, as if
+   * it were a connection of their own. As with the driver, unfinished statements fail, and `release()` may follow.
    */
   async end(callback?: () => void): Promise<void> {
-    if (!this.#checkout.isReleased) this.release(this.#checkout.isBusy || undefined)
+    const checkout = this.#checkout
+    const connection = checkout.isReleased ? undefined : checkout.connection
+    const isOpen = connection?.connection?.stream?.destroyed === false
+    // The server frees the connection's locks before it closes the socket.
+    const closed = isOpen && new Promise<void>(resolve => connection.once('end', resolve))
+    // A connection that has ended before has emitted the event itself.
+    const emitsEnd = !this.#isEnded && (isOpen || connection === undefined)
     this.#isEnded = true
-    await this.#checkout.settled
+    if (!checkout.isReleased) checkout.release(checkout.isBusy || connection !== undefined || undefined)
+    await Promise.all([checkout.settled, closed])
+    if (emitsEnd) this.emit('end')
     callback?.()
   }
 
@@ -73,9 +81,9 @@ export class RoutedClient extends EventEmitter {
   }
 
   #makeForwarders(): readonly Listener[] {
-    const forward = (event: string): Listener => [event, message => this.emit(event, message)]
+    const forward = (event: string): Listener => [event, message => this.#isEnded || this.emit(event, message)]
     // An "error" event without a listener throws. The statements on a broken connection fail in any case.
-    const error: Listener = ['error', message => this.listenerCount('error') > 0 && this.emit('error', message)]
+    const error: Listener = ['error', message => !this.#isEnded && this.listenerCount('error') > 0 && this.emit('error', message)]
     return [forward('notification'), forward('notice'), forward('end'), error]
   }
 }

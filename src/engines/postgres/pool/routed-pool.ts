@@ -80,8 +80,8 @@ export function createRoutedPool(options: RoutedPoolOptions): RoutedPool {
 }
 
 /** The public fields of a pool, for all nodes' pools together. */
-function combinedFields(nodes: readonly PostgresNode[], requests: PoolRequests): PropertyDescriptorMap {
-  const sum = (count: (node: PostgresNode) => number) => nodes.reduce((total, node) => total + count(node), 0)
+function combinedFields(nodes: RoutedPoolOptions['nodes'], requests: PoolRequests): PropertyDescriptorMap {
+  const sum = (count: (node: PostgresNode) => number) => nodes().reduce((total, node) => total + count(node), 0)
   return {
     options: { get: () => requests.primary.pool.options },
     totalCount: { get: () => sum(({ pool }) => pool.totalCount) },
@@ -89,24 +89,22 @@ function combinedFields(nodes: readonly PostgresNode[], requests: PoolRequests):
     waitingCount: { get: () => requests.waitingCount + sum(node => node.waitingCount) },
     expiredCount: { get: () => sum(({ pool }) => pool.expiredCount) },
     // Private in the driver, but some libraries read it.
-    _clients: { get: () => nodes.flatMap(({ pool }) => clientsOf(pool).map(lentClient)) },
+    _clients: { get: () => nodes().flatMap(({ pool }) => clientsOf(pool).map(lentClient)) },
   }
 }
 
 const clientsOf = (pool: pg.Pool) => (pool as unknown as { readonly _clients: readonly pg.Client[] })._clients
 
 /**
- * Makes `pool` emit the events of the nodes' pools. Do not call it for a session's pool: the nodes' pools would keep
+ * Makes `pool()` emit the events of a node's pool. Do not call it for a session's pool: the node's pool would keep
  * that pool in memory after the session.
  */
-export function forwardEvents(pool: RoutedPool, nodes: readonly PostgresNode[]): void {
-  for (const node of nodes) {
-    if (!node.owned) continue
-    node.pool.on('connect', client => whileSetUp(client, emitConnect(pool, lentClient(client))))
-    node.pool.on('remove', client => pool.emit('remove', lentClient(client)))
-    // An "error" event without a listener throws. The node's pool replaces a broken idle connection by itself.
-    node.pool.on('error', (error, client) => pool.listenerCount('error') > 0 && pool.emit('error', error, lentClient(client)))
-  }
+export function forwardEvents(node: PostgresNode, pool: () => RoutedPool): void {
+  if (!node.owned) return
+  node.pool.on('connect', client => whileSetUp(client, emitConnect(pool(), lentClient(client))))
+  node.pool.on('remove', client => pool().emit('remove', lentClient(client)))
+  // An "error" event without a listener throws. The node's pool replaces a broken idle connection by itself.
+  node.pool.on('error', (error, client) => pool().listenerCount('error') > 0 && pool().emit('error', error, lentClient(client)))
 }
 
 const NO_OPTIONS =
