@@ -310,6 +310,8 @@ export class Tidemark {
     // No statement may use the configured primary during the start if an authority may name another server. Nor with
     // several regions: only after the start can Tidemark tell this region's positions from the others'.
     this.#opening.begin(() => this.start(true), this.#config.authority === undefined && this.#others.length === 0)
+    // The servers of another region may never get a statement. But a traveller's read needs their positions.
+    if (this.#isAbroad) this.#opening.hurry()
   }
 
   /** @internal */
