@@ -1,9 +1,11 @@
 /**
  * The start of a database that the application uses at once (`Tidemark.open`), and which statements wait for it.
  *
- * The start loads the parser, asks the servers and reads the catalog. With one server there is nothing to route, so no
- * statement needs that. Then the start follows the application's first statements, and does not compete with them. A
- * pool that is never used, or whose server never answers, does nothing in the background: like a plain pool.
+ * The start loads the parser, asks the servers and reads the catalog. With one server there is nothing to route, so
+ * statements do not wait for the start. It follows the application's first statements, and does not compete with them.
+ * The price: until the catalog is known, most statements count as leaving state, and their connection is reset.
+ *
+ * Like a plain pool, this one does nothing in the background if it is never used, or if its server never answers.
  */
 import type { Cluster } from '../../core/cluster/cluster.js'
 import type { Scope } from '../../core/execution/execution-context.js'
