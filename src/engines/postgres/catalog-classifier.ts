@@ -29,11 +29,16 @@ const REFRESH_INTERVAL_MS = 60_000
  */
 const REFRESH_SOON_MS = 250
 /**
- * The pause after reading the catalog, as a multiple of the time that the reading took. A program may use unknown
- * names again and again, or create a table for each request. Without a pause, Tidemark would then read the catalog
- * all the time.
+ * The share of the time that Tidemark spends on reading the catalog, in the long run. A program may use unknown names
+ * again and again, or create a table for each request. Without a limit, Tidemark would then read the catalog all the
+ * time.
  */
-const BREAK_FACTOR = 10
+const READING_SHARE = 0.1
+/**
+ * How much reading may go beyond that share. So one slow reading does not put off the next one. That is common: a
+ * process starts on a busy machine, and then runs its migrations.
+ */
+const SPARE_READING_MS = 3_000
 /** The time limit for reading the catalog. Another program may hold a lock that the query needs. */
 const REFRESH_TIMEOUT_MS = 10_000
 
@@ -79,7 +84,8 @@ export class CatalogClassifier {
   #changes = 0
   #changesSeen = 0
   #dueAt = Number.POSITIVE_INFINITY
-  #breakUntil = 0
+  /** The time at which the readings so far will be within their share again. */
+  #withinShareAt = 0
   /** Whether the snapshot of the catalog is too old: a new one was due while the process was idle, and was not taken. */
   #isOutdated = false
   #renewal: Promise<void> | undefined
@@ -179,8 +185,7 @@ export class CatalogClassifier {
         cause = error
       }
     }
-    const now = this.#clock.now()
-    this.#breakUntil = now + BREAK_FACTOR * (now - begunAt)
+    this.#withinShareAt = Math.max(this.#withinShareAt, begunAt) + (this.#clock.now() - begunAt) / READING_SHARE
     if (cause !== undefined && !this.#stopping.signal.aborted)
       publish('tidemark:warning', () => ({ db: this.#db, message: 'the catalog could not be read', cause }))
     this.#schedule(cause === undefined ? REFRESH_INTERVAL_MS : REFRESH_AGAIN_MS)
@@ -204,7 +209,8 @@ export class CatalogClassifier {
   }
 
   #refreshSoon(): void {
-    this.#schedule(Math.max(REFRESH_SOON_MS, this.#breakUntil - this.#clock.now()))
+    const allowedAt = this.#withinShareAt - SPARE_READING_MS / READING_SHARE
+    this.#schedule(Math.max(REFRESH_SOON_MS, allowedAt - this.#clock.now()))
   }
 
   #schedule(delayMs: number): void {
