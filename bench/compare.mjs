@@ -23,21 +23,22 @@ const SIZES = {
   quick: { rounds: 1, slotMs: 350, warmUpMs: 500, clients: [1, 16, 64], replicas: [1, 2, 4] },
 }
 
-export async function run({ quick, slotMs, rounds, only = [''], lag, progress }) {
+export async function run({ quick, slotMs, rounds, only = [''], lag, mix, progress }) {
   const postgres = await postgresVersion()
   const waitForLsnMissing =
     postgres < 19 ? `WAIT FOR LSN needs PostgreSQL 19, and this is ${postgres} (set TIDEMARK_POSTGRES_BIN)` : undefined
   const available = waitForLsnMissing === undefined ? OPTIONS : OPTIONS.filter(option => option !== waitForLsn)
   const options = available.filter(({ name }) => only.some(text => name.includes(text)))
+  const isPart = lag !== undefined || mix !== undefined
   const base = quick ? SIZES.quick : SIZES.full
-  const sizes = { ...base, slotMs: slotMs ?? base.slotMs, rounds: rounds ?? base.rounds, options, lag }
+  const sizes = { ...base, slotMs: slotMs ?? base.slotMs, rounds: rounds ?? base.rounds, options, lag, mix, isPart }
   const startedAt = performance.now()
   const apps = new Map()
   const runs = []
   let incomplete
   try {
     for (const { name } of options) apps.set(name, await AppProcess.start())
-    const others = lag === undefined ? sizes.replicas.filter(each => each !== REPLICAS) : []
+    const others = isPart ? [] : sizes.replicas.filter(each => each !== REPLICAS)
     for (const replicas of [REPLICAS, ...others]) {
       await onCluster(apps, replicas, cellsFor(replicas, sizes), sizes, progress, each => runs.push(...each))
     }
@@ -86,8 +87,9 @@ function cellsFor(replicas, sizes) {
   const cell = over => ({ ...AT, clients: CLIENTS, ...over })
   if (replicas !== REPLICAS) return [cell()]
   const lags = sizes.lag === undefined ? LAGS : LAGS.filter(lagMs => String(lagMs) === sizes.lag)
-  const matrix = lags.flatMap(lagMs => Object.keys(MIXES).map(mix => cell({ lagMs, mix })))
-  if (sizes.lag !== undefined) return matrix
+  const mixes = sizes.mix === undefined ? Object.keys(MIXES) : [sizes.mix]
+  const matrix = lags.flatMap(lagMs => mixes.map(mix => cell({ lagMs, mix })))
+  if (sizes.isPart) return matrix
   return [...matrix, ...sizes.clients.filter(clients => clients !== CLIENTS).map(clients => cell({ clients }))]
 }
 

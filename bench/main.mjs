@@ -28,6 +28,7 @@ Options:
       --rounds N   compare only: how often each option is measured in each situation. Default 2, with --quick 1
       --only TEXT  compare only: just the options whose names contain TEXT; may be repeated
       --lag MS     compare only: just one lag of the replicas: 0, 50, 500 or paused
+      --mix NAME   compare only: just one mix of reads and writes: read-heavy or balanced
       --json       Print one JSON object
   -h, --help       Show this
 
@@ -45,6 +46,11 @@ function wholeNumber(option, text, min, max) {
   return refuse(`${option} is a whole number from ${min} to ${max}, not '${text}'`)
 }
 
+function oneOf(option, text, choices) {
+  if (text === undefined || choices.includes(text)) return text
+  return refuse(`${option} is one of ${choices.join(', ')}, not '${text}'`)
+}
+
 function parsed() {
   try {
     return parseArgs({
@@ -56,6 +62,7 @@ function parsed() {
         rounds: { type: 'string' },
         only: { type: 'string', multiple: true },
         lag: { type: 'string' },
+        mix: { type: 'string' },
         help: { type: 'boolean', short: 'h', default: false },
       },
     })
@@ -76,13 +83,15 @@ if (values.help) {
 if (!Object.hasOwn(BENCHMARKS, name ?? '') || rest.length > 0) {
   refuse(`expected one of ${Object.keys(BENCHMARKS).join(', ')}, not '${[name, ...rest].join(' ')}'`)
 }
-for (const option of ['slot-ms', 'rounds', 'only', 'lag']) {
+for (const option of ['slot-ms', 'rounds', 'only', 'lag', 'mix']) {
   if (values[option] !== undefined && name !== 'compare') refuse(`--${option} is for compare`)
 }
 const slotMs = wholeNumber('--slot-ms', values['slot-ms'], 100, 60_000)
 const rounds = wholeNumber('--rounds', values.rounds, 1, 100)
+const lag = oneOf('--lag', values.lag, ['0', '50', '500', 'paused'])
+const mix = oneOf('--mix', values.mix, ['read-heavy', 'balanced'])
 const { run } = await BENCHMARKS[name]()
 const progress = text => process.stderr.isTTY && process.stderr.write(`\r\x1b[K${text}`)
-const { result, table } = await run({ quick: values.quick, slotMs, rounds, only: values.only, lag: values.lag, progress })
+const { result, table } = await run({ quick: values.quick, slotMs, rounds, only: values.only, lag, mix, progress })
 progress('')
 console.log(values.json ? JSON.stringify(result) : table)
