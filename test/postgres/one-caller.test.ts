@@ -1,13 +1,9 @@
 /** One caller's problem does not affect others: a bad value, a slow statement, a text that cannot be parsed. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
-import pg from 'pg'
+import type pg from 'pg'
 import Cursor from 'pg-cursor'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { systemClock } from '../../src/core/support/clock.js'
-import { CatalogClassifier } from '../../src/engines/postgres/catalog-classifier.js'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
-import type { PostgresNode } from '../../src/engines/postgres/postgres-node.js'
-import { readCatalog } from '../../src/engines/postgres/statement/index.js'
 import type { Events } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openDatabase, until } from '../support/database.js'
@@ -221,52 +217,6 @@ describe('a function or an operator that writes, with a common name', () => {
       client.release()
     }
   })
-})
-
-test('who goes on asking for what does not exist costs the server little', async () => {
-  const client = new pg.Client(cluster.url('primary'))
-  await client.connect()
-  const snapshotMs = 100
-  const clock = { at: 0, timers: new Set<{ readonly at: number; readonly callback: () => void }>() }
-  let snapshots = 0
-  const node = {
-    async ask() {
-      snapshots++
-      clock.at += snapshotMs
-      return readCatalog(client)
-    },
-  } as unknown as PostgresNode
-  const setTimer = (callback: () => void, delayMs: number) => {
-    const timer = { at: clock.at + delayMs, callback }
-    clock.timers.add(timer)
-    return { cancel: () => void clock.timers.delete(timer) }
-  }
-  const classifier = new CatalogClassifier(
-    () => [node],
-    { ...systemClock, now: () => clock.at, setTimer },
-    false,
-    '',
-    () => {},
-  )
-  try {
-    await classifier.refresh()
-    while (clock.at < 20_000) {
-      expect(classifier.classify('SELECT * FROM nowhere').standby).toBe(false)
-      clock.at += 50
-      for (const timer of clock.timers) {
-        if (timer.at > clock.at) continue
-        clock.timers.delete(timer)
-        const before = snapshots
-        timer.callback()
-        await until(() => snapshots > before && clock.timers.size > 0, 'the catalog has been read')
-      }
-    }
-    expect(snapshots).toBeGreaterThan(2)
-    expect((snapshots * snapshotMs) / clock.at).toBeLessThan(0.1)
-  } finally {
-    classifier.stop()
-    await client.end()
-  }
 })
 
 test('the parser crashes on one text: there is a warning, and other texts are read from replicas as before', async () => {

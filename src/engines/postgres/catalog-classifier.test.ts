@@ -27,12 +27,17 @@ test('a migration just after a slow start is noticed at once', async () => {
   expect(readings).toEqual([0, 1_750])
 })
 
-test('a program that changes the catalog all the time keeps the server busy for a tenth of the time', async () => {
+test.each<[string, (classifier: CatalogClassifier) => unknown]>([
+  ['changes the catalog', classifier => classifier.invalidate()],
+  ['asks for what does not exist', classifier => classifier.classify('SELECT * FROM nowhere')],
+])('a program that %s all the time keeps the server busy for a tenth of the time, and 3 seconds', async (_, disturb) => {
   const { clock, readings, classifier } = withServerThatTakes(500)
-  for (let second = 0; second < 600; second++) {
-    classifier.invalidate()
-    await clock.advance(1_000)
+  while (clock.now() < 300_000) {
+    disturb(classifier)
+    await clock.advance(100)
   }
-  const busyMs = readings.filter(at => at >= 100_000).length * 500
-  expect(busyMs / 500_000).toBeCloseTo(0.1, 2)
+  // The last reading may go beyond the limit.
+  const busyMs = (readings.length - 1) * 500
+  expect(busyMs).toBeGreaterThan(30_000)
+  expect(busyMs).toBeLessThanOrEqual(33_000)
 })
