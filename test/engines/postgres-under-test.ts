@@ -106,13 +106,13 @@ class PostgresContractCluster implements ContractCluster<Lease, PostgresNodeSpec
 
   client(executor: Executor<Lease, PostgresNode>): ContractClient {
     const { context } = executor
-    const classifier = new CatalogClassifier(
-      () => [...context.nodes.values()].filter(({ node }) => node.usable),
-      systemClock,
-      false,
-      'default',
-      () => {},
-    )
+    const classifier = new CatalogClassifier({
+      nodes: () => [...context.nodes.values()].filter(({ node }) => node.usable),
+      clock: systemClock,
+      tableScopes: false,
+      db: 'default',
+      warn() {},
+    })
     this.#clients.add(classifier)
     const loaded = classifier.refresh()
     const statements = new Statements({

@@ -495,13 +495,13 @@ describe('the classifier', () => {
   test('returns the scopes of reads and writes, and none between a change of the catalog and the next snapshot', async () => {
     // The real connection; only pooling is left out.
     const node = { ask: () => readCatalog(client) } as unknown as PostgresNode
-    const classifier = new CatalogClassifier(
-      () => [node],
-      systemClock,
-      true,
-      'default',
-      () => {},
-    )
+    const classifier = new CatalogClassifier({
+      nodes: () => [node],
+      clock: systemClock,
+      tableScopes: true,
+      db: 'default',
+      warn() {},
+    })
     try {
       expect(classifier.classify(INSERT).scopes).toBeUndefined()
       await classifier.refresh()
@@ -514,7 +514,7 @@ describe('the classifier', () => {
 
       const begun = classifier.refresh()
       await client.query('create trigger log_it after insert on posts for each row execute function log_it()')
-      classifier.invalidate()
+      classifier.invalidate(false)
       expect(classifier.classify(INSERT).scopes).toBeUndefined()
       await begun
       // This snapshot began before the trigger existed. So it would say that the statement writes only posts.
@@ -524,7 +524,7 @@ describe('the classifier', () => {
       expect(classifier.classify(INSERT).scopes).toBeUndefined()
       expect(classifier.classify('select * from users').scopes).toEqual(['table:users'])
       await client.query('drop trigger log_it on posts')
-      classifier.invalidate()
+      classifier.invalidate(false)
       await classifier.refresh()
       expect(classifier.classify(INSERT).scopes).toEqual(['table:posts'])
     } finally {

@@ -39,21 +39,34 @@ const READING_SHARE = 0.1
  * process starts on a busy machine, and then runs its migrations.
  */
 const SPARE_READING_MS = 3_000
-/** The time limit for reading the catalog. Another program may hold a lock that the query needs. */
+/** The time limit for reading the catalog. */
 const REFRESH_TIMEOUT_MS = 10_000
 
 /** The shortest time between two warnings that a statement has crashed the SQL parser. An attacker may cause many. */
 const WARN_AGAIN_MS = 60_000
 
-/** If the catalog could not be read, Tidemark tries again after this time. */
-const REFRESH_AGAIN_MS = 1_000
+/** If the catalog could not be read, Tidemark tries again after these pauses. The last one repeats. */
+const RETRY_PAUSES_MS = [1_000, 2_000, 4_000]
+const LOCK_NOT_AVAILABLE = '55P03'
 /**
  * After an idle period, statements wait at most this long for a new copy of the catalog. If it takes longer, Tidemark
  * uses the old copy.
  */
 const RENEWAL_TIMEOUT_MS = 1_000
 
-type Warn = (message: string, cause?: unknown) => void
+export interface ClassifierOptions {
+  /** Returns the nodes whose catalog can be read, the best one first. */
+  readonly nodes: () => Promise<readonly PostgresNode[]> | readonly PostgresNode[]
+  readonly clock: Clock
+  /** Whether to find out which tables each statement uses. That takes time. */
+  readonly tableScopes: boolean
+  readonly db: string
+  readonly warn: (message: string, cause?: unknown) => void
+  /** While this returns true, the catalog is not read. The next statement then waits until it has been read. */
+  readonly isIdle?: () => boolean
+  /** Called when a new snapshot shows that earlier statements may have left state on their connections unnoticed. */
+  readonly onMisjudged?: () => void
+}
 
 const unknown = (reason: string): Classified => ({ statement: unknownStatement(reason), standby: false, state: 'any' })
 const NOTHING = unknown('it has no text')
@@ -66,15 +79,12 @@ const NOT_YET = unknown('the parser is not loaded yet')
  * go to the primary.
  */
 export class CatalogClassifier {
-  readonly #nodes: () => Promise<readonly PostgresNode[]> | readonly PostgresNode[]
-  readonly #isIdle: () => boolean
-  readonly #clock: Clock
-  readonly #db: string
-  readonly #warn: Warn
+  readonly #options: ClassifierOptions
   #warnedOfCrashAt = Number.NEGATIVE_INFINITY
   /** What the parser found out about each recent SQL text. `undefined` until the parser has been loaded. */
   #cache: StatementCache | undefined
-  readonly #tableScopes: boolean
+  #snapshot: Catalog = emptyCatalog
+  /** What statements are judged by. It differs from the snapshot after a migration that may have changed code. */
   #catalog: Catalog = emptyCatalog
   #timer: Timer | undefined
   /**
@@ -83,6 +93,13 @@ export class CatalogClassifier {
    */
   #changes = 0
   #changesSeen = 0
+  /** The number of the last change that may have changed code. */
+  #lastCodeChange = 0
+  /** How many readings of the catalog are under way. */
+  #readings = 0
+  /** How many readings have failed since the last one that succeeded. */
+  #failures = 0
+  #hasWarnedOfLock = false
   #dueAt = Number.POSITIVE_INFINITY
   /** The time at which the readings so far will be within their share again. */
   #withinShareAt = 0
@@ -92,25 +109,8 @@ export class CatalogClassifier {
   /** Aborts when the classifier stops. Then a running query of the catalog ends, too: it may wait for a lock. */
   readonly #stopping = new AbortController()
 
-  /**
-   * - `nodes` returns the nodes whose catalog can be read, the best one first.
-   * - `tableScopes`: whether to find out which tables each statement uses. That takes time.
-   * - While `isIdle` returns true, the catalog is not read. The next statement then waits until it has been read.
-   */
-  constructor(
-    nodes: () => Promise<readonly PostgresNode[]> | readonly PostgresNode[],
-    clock: Clock,
-    tableScopes: boolean,
-    db: string,
-    warn: Warn,
-    isIdle = () => false,
-  ) {
-    this.#db = db
-    this.#warn = warn
-    this.#nodes = nodes
-    this.#isIdle = isIdle
-    this.#clock = clock
-    this.#tableScopes = tableScopes
+  constructor(options: ClassifierOptions) {
+    this.#options = options
   }
 
   classify(text: string | undefined, path: SearchPath = this.#catalog.path): Classified {
@@ -126,7 +126,7 @@ export class CatalogClassifier {
     if (anywhere.verdict.unknown) this.#refreshSoon()
     // After our own DDL, an older snapshot may lack a trigger. Then a write could touch more tables than it seems to.
     const isCurrent = this.#changes === this.#changesSeen
-    const scopes = this.#tableScopes && isCurrent ? anywhere.scopes : undefined
+    const scopes = this.#options.tableScopes && isCurrent ? anywhere.scopes : undefined
     const { onlyReads } = anywhere
     if (statement.hint !== undefined) {
       const standby = anywhere.verdict.allowed
@@ -147,7 +147,7 @@ export class CatalogClassifier {
 
   renewIfOutdated(): Promise<void> | undefined {
     if (!this.#isOutdated) return undefined
-    this.#renewal ??= settleWithin(this.#clock, RENEWAL_TIMEOUT_MS, () => this.refresh()).then(() => {
+    this.#renewal ??= settleWithin(this.#options.clock, RENEWAL_TIMEOUT_MS, () => this.refresh()).then(() => {
       this.#isOutdated = false
       this.#renewal = undefined
     })
@@ -158,8 +158,16 @@ export class CatalogClassifier {
     this.#cache?.get(text).judgedBy(this.#catalog).refuse()
   }
 
-  invalidate(): void {
+  /**
+   * To be called after DDL. `changesCode`: see `Statement`. Then the snapshot may take a function for harmless that now
+   * writes, or sets a tenant. So it does not count for the application's code any more.
+   */
+  invalidate(changesCode: boolean): void {
     this.#changes++
+    if (changesCode) {
+      this.#lastCodeChange = this.#changes
+      if (this.#catalog === this.#snapshot) this.#catalog = this.#snapshot.withUnknownCode()
+    }
     this.#refreshSoon()
   }
 
@@ -168,27 +176,24 @@ export class CatalogClassifier {
    * Does not keep the process alive: see `keepAliveFor`.
    */
   async refresh(): Promise<void> {
-    // This snapshot may miss changes from here on. So they schedule another one.
+    const { clock } = this.#options
+    this.#timer?.cancel()
     this.#dueAt = Number.POSITIVE_INFINITY
-    const begunAt = this.#clock.now()
+    const begunAt = clock.now()
     const changes = this.#changes
-    const text = this.#tableScopes ? catalogQuery : plainCatalogQuery
-    const inBackground = { signal: this.#stopping.signal, keepAlive: false }
-    let cause: unknown = new Error('no node can be asked')
-    for (const node of await this.#nodes()) {
-      try {
-        this.#catalog = buildCatalog(await node.ask<CatalogRow>(text, REFRESH_TIMEOUT_MS, inBackground))
-        this.#changesSeen = changes
-        cause = undefined
-        break
-      } catch (error) {
-        cause = error
-      }
+    this.#readings++
+    try {
+      this.#use(await this.#read(), changes)
+      this.#withinShareAt = Math.max(this.#withinShareAt, begunAt) + (clock.now() - begunAt) / READING_SHARE
+      this.#failures = 0
+      this.#hasWarnedOfLock = false
+    } catch (cause) {
+      this.#failures++
+      this.#tellOfFailure(cause)
     }
-    this.#withinShareAt = Math.max(this.#withinShareAt, begunAt) + (this.#clock.now() - begunAt) / READING_SHARE
-    if (cause !== undefined && !this.#stopping.signal.aborted)
-      publish('tidemark:warning', () => ({ db: this.#db, message: 'the catalog could not be read', cause }))
-    this.#schedule(cause === undefined ? REFRESH_INTERVAL_MS : REFRESH_AGAIN_MS)
+    this.#readings--
+    this.#schedule(RETRY_PAUSES_MS[Math.min(this.#failures, RETRY_PAUSES_MS.length) - 1] ?? REFRESH_INTERVAL_MS)
+    if (this.#changes !== changes) this.#refreshSoon()
   }
 
   stop(): void {
@@ -196,32 +201,78 @@ export class CatalogClassifier {
     this.#timer?.cancel()
   }
 
+  async #read(): Promise<Catalog> {
+    const text = this.#options.tableScopes ? catalogQuery : plainCatalogQuery
+    const inBackground = { signal: this.#stopping.signal, keepAlive: false }
+    let cause: unknown = new Error('no node can be asked')
+    for (const node of await this.#options.nodes()) {
+      try {
+        return buildCatalog(await node.ask<CatalogRow>(text, REFRESH_TIMEOUT_MS, inBackground))
+      } catch (error) {
+        // A replica has the same lock, or it is behind and has an older catalog.
+        if (isLocked(error)) throw error
+        cause = error
+      }
+    }
+    throw cause
+  }
+
+  /** Goes over to a new snapshot, which includes the first `changes` changes. */
+  #use(snapshot: Catalog, changes: number): void {
+    const wasMisjudged = this.#snapshot !== emptyCatalog && snapshot.hasMoreEffectsThan(this.#snapshot)
+    this.#snapshot = snapshot
+    this.#changesSeen = changes
+    this.#catalog = changes < this.#lastCodeChange ? snapshot.withUnknownCode() : snapshot
+    if (wasMisjudged) this.#options.onMisjudged?.()
+  }
+
+  #tellOfFailure(cause: unknown): void {
+    const { db, warn } = this.#options
+    if (this.#stopping.signal.aborted) return
+    if (isLocked(cause) && !this.#hasWarnedOfLock) {
+      this.#hasWarnedOfLock = true
+      warn(
+        'the catalog could not be read, because a migration holds a lock on a view or on one of its tables. Until it ends, statements with names that Tidemark does not know run on the primary',
+        cause,
+      )
+    } else publish('tidemark:warning', () => ({ db, message: 'the catalog could not be read', cause }))
+  }
+
   #warnOfCrash(text: string): void {
-    const now = this.#clock.now()
+    const now = this.#options.clock.now()
     if (now - this.#warnedOfCrashAt < WARN_AGAIN_MS) return
     this.#warnedOfCrashAt = now
-    this.#warn(
+    this.#options.warn(
       `the SQL parser crashed on a statement of ${text.length} characters, which is nested too deeply: ${text.slice(0, 80)}… Such a statement runs on the primary. Other statements are not affected: Tidemark replaces the parser`,
     )
     parserReplacement()?.catch(cause => {
-      this.#warn('the SQL parser could not be replaced. New statements run on the primary until this process is restarted', cause)
+      this.#options.warn(
+        'the SQL parser could not be replaced. New statements run on the primary until this process is restarted',
+        cause,
+      )
     })
   }
 
   #refreshSoon(): void {
+    // One reading at a time, and a failed one has its own pause. Otherwise readings would pile up behind a lock.
+    if (this.#readings > 0 || this.#failures > 0) return
     const allowedAt = this.#withinShareAt - SPARE_READING_MS / READING_SHARE
-    this.#schedule(Math.max(REFRESH_SOON_MS, allowedAt - this.#clock.now()))
+    this.#schedule(Math.max(REFRESH_SOON_MS, allowedAt - this.#options.clock.now()))
   }
 
   #schedule(delayMs: number): void {
-    const dueAt = this.#clock.now() + delayMs
+    const dueAt = this.#options.clock.now() + delayMs
     if (this.#stopping.signal.aborted || dueAt >= this.#dueAt) return
     this.#dueAt = dueAt
     this.#timer?.cancel()
-    this.#timer = this.#clock.setTimer(() => {
-      this.#isOutdated = this.#isIdle()
+    this.#timer = this.#options.clock.setTimer(() => {
+      this.#isOutdated = this.#options.isIdle?.() === true
       if (this.#isOutdated) this.#dueAt = Number.POSITIVE_INFINITY
       else void this.refresh()
     }, delayMs)
   }
+}
+
+function isLocked(error: unknown): boolean {
+  return (error as { readonly code?: unknown } | undefined)?.code === LOCK_NOT_AVAILABLE
 }

@@ -63,6 +63,8 @@ export class Connections {
   /** Every connection that is out of the pool. */
   readonly #leased = new Set<PooledLease>()
   readonly #resets: Resets
+  /** Connections that were last clean before this time may have state: see {@link resetAll}. */
+  #resetAllAt = Number.NEGATIVE_INFINITY
   #closing = false
 
   constructor(
@@ -130,9 +132,19 @@ export class Connections {
     return undefined
   }
 
+  /** Resets each connection before its next user gets it. For statements that have left state unnoticed. */
+  resetAll(): void {
+    this.#resetAllAt = this.#clock.now()
+  }
+
+  #needsReset({ cleanAt }: Tag): boolean {
+    return cleanAt < this.#resetAllAt
+  }
+
   /** Whether a connection works, and its last check is still true: the same server is at this address, in the same role. */
   isCurrent({ tag }: Pick<PooledLease, 'tag'>): boolean {
     const { incarnation, role, lineage } = this.#node
+    if (this.#needsReset(tag)) return false
     if (tag.broken || tag.pooler?.isMoved || tag.identity.incarnation !== incarnation || tag.role !== role) return false
     // Since the connection was checked, Tidemark may have given this server's timeline a new number (2.001 for 2).
     return tag.writes === undefined || lineage === undefined || tag.writes === lineage
@@ -174,6 +186,10 @@ export class Connections {
         connection.release(true)
         return this.#acquire(callback)
       }
+      if (tag !== undefined && this.#needsReset(tag)) {
+        this.giveBack(this.#lease(connection, tag), false)
+        return this.acquire(callback)
+      }
       this.check(connection).then(
         checked => callback(undefined, this.#lease(connection, checked)),
         problem => {
@@ -187,6 +203,8 @@ export class Connections {
   /** Takes a connection back from a caller. Keeps it for the next caller for a moment, or gives it to the pool. */
   readonly giveBack = (lease: PooledLease, discard: boolean): void => {
     const { tag } = lease
+    if (this.#needsReset(tag)) tag.leftState = 'any'
+    if (tag.leftState === 'any') tag.cleanAt = this.#clock.now()
     if (tag.leftState === 'any' && !this.#losesState(lease)) {
       if (discard || this.#closing) this.#toPool(lease, true)
       else this.#reset(lease)

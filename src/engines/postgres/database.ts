@@ -120,8 +120,17 @@ export class Tidemark {
     this.name = database.cluster.name
     const warn = (message: string, cause?: unknown) => database.warn(message, cause)
     const tableScopes = config.scopes === 'tables'
-    const isIdle = () => database.isIdle
-    this.#classifier = new CatalogClassifier(() => this.#nodesForCatalog(), clock, tableScopes, this.name, warn, isIdle)
+    this.#classifier = new CatalogClassifier({
+      nodes: () => this.#nodesForCatalog(),
+      clock,
+      tableScopes,
+      db: this.name,
+      warn,
+      isIdle: () => database.isIdle,
+      onMisjudged: () => {
+        for (const node of database.nodes) node.resetConnections()
+      },
+    })
     const opening = new Opening(clock, database.cluster, () => database.nodes)
     this.#opening = opening
     this.#statements = new Statements({ executor: database.executor, classifier: this.#classifier, opening, tableScopes, warn })

@@ -60,6 +60,8 @@ export interface Tag {
    * before a statement that may read them.
    */
   hasOldSequences: boolean
+  /** When the connection was opened, or when its last reset began. */
+  cleanAt: number
 }
 
 export class PooledLease implements Lease {

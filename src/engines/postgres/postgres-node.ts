@@ -194,6 +194,11 @@ export class PostgresNode implements EngineNode<Lease> {
     return results.at(-1)!.rows
   }
 
+  /** Resets each of the application's connections before its next user gets it. */
+  resetConnections(): void {
+    this.#connections.resetAll()
+  }
+
   /** Asks the server for its position, on the given connection and after all statements that were sent there before. */
   locate({ connection, identity, questions }: Lease): Promise<Observation> {
     const sentAt = this.#clock.now()

@@ -289,7 +289,7 @@ export class Statements {
     if (mayWait && inFlightOn(cluster.nodes) > BUSY_ABOVE) batchWrites(lease.connection)
     lease.uses(classified.statement.transactionAfter === 'open' ? 'any' : classified.state)
     const sent = (answer: Answer, captured: Captured): Sent<pg.QueryResult> => {
-      if (classified.statement.changesCatalog) this.classifier.invalidate()
+      if (classified.statement.changesCatalog) this.classifier.invalidate(classified.statement.changesCode)
       return {
         result: answer.result,
         error: answer.error,

@@ -36,6 +36,7 @@ export class TransactionRecord {
   readonly #sessions = new Set<Session>()
   #mayHaveWritten = false
   #mayHaveChangedCatalog = false
+  #mayHaveChangedCode = false
   /**
    * The scopes (tables, or keys that the application has given) that the transaction may have written. `undefined`:
    * possibly everything.
@@ -72,6 +73,7 @@ export class TransactionRecord {
       this.#addScopes(this.#statements.scopesOf(classified, options))
     }
     if (statement.changesCatalog) this.#mayHaveChangedCatalog = true
+    if (statement.changesCode) this.#mayHaveChangedCode = true
   }
 
   #addScopes(scopes: readonly ScopeId[] | undefined): void {
@@ -125,10 +127,10 @@ export class TransactionRecord {
 
   /** Empties the record when no transaction is open any more. The next statement begins a new record. */
   clear(): void {
-    if (this.#mayHaveChangedCatalog) this.#statements.classifier.invalidate()
+    if (this.#mayHaveChangedCatalog) this.#statements.classifier.invalidate(this.#mayHaveChangedCode)
     this.#sessions.clear()
     this.#scopes = new Set()
     this.#policy = undefined
-    this.#mayHaveWritten = this.#mayHaveChangedCatalog = false
+    this.#mayHaveWritten = this.#mayHaveChangedCatalog = this.#mayHaveChangedCode = false
   }
 }

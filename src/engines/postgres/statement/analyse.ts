@@ -36,6 +36,10 @@ const SESSION_STATEMENTS: Readonly<Record<string, Part>> = {
 /** The parser's node types for writes that do not change PostgreSQL's catalog. */
 const WITHOUT_DDL = /^(Insert|Update|Delete|Merge|Copy|Truncate|Lock|Notify|Vacuum|CheckPoint|Execute)/
 
+/** Words of DDL that changes which code other statements run. The parse tree would not show them inside a DO block. */
+export const CODE_CHANGE =
+  /\b(create|replace|constraint|alter)\s+(function|routine|aggregate|operator|cast|trigger|policy|rule|view|domain|extension)\b|\balter\s+table\b/i
+
 const CURSOR_WITH_HOLD = 0x20
 
 /**
@@ -51,6 +55,7 @@ export function analyse(text: string): Statement {
   const kind = kindOf(parts, names)
   const onlyRows = touchesOnlyRows(parsed.statements, names)
   const hasNames = onlyRows || kind === 'read' || kind === 'session'
+  const changesCatalog = kind === 'write' && parsed.statements.some(mayChangeCatalog)
   const last = parts.findLast(part => part.transactionAfter !== undefined)
   return {
     kind,
@@ -64,7 +69,8 @@ export function analyse(text: string): Statement {
     transactionAfter: last?.transactionAfter ?? 'unchanged',
     readOnly: kind === 'begin' && parts[0]?.readOnly === true,
     commits: kind === 'end' && parts[0]?.commits === true,
-    changesCatalog: kind === 'write' && parsed.statements.some(mayChangeCatalog),
+    changesCatalog,
+    changesCode: changesCatalog && CODE_CHANGE.test(text),
     copyTo: parts.some(part => part.copyTo),
     hint: hintOf(text),
     hasNames,
@@ -75,7 +81,15 @@ export function analyse(text: string): Statement {
 
 /** The assumptions about a text that could not be analysed. */
 export function unknownStatement(reason: string, hint?: 'primary' | 'replica'): Statement {
-  const nothing = { isMulti: false, readOnly: false, commits: false, changesCatalog: false, copyTo: false, hasNames: false }
+  const nothing = {
+    isMulti: false,
+    readOnly: false,
+    commits: false,
+    changesCatalog: false,
+    changesCode: false,
+    copyTo: false,
+    hasNames: false,
+  }
   const redefining = { leavesState: true, changesReading: true, showsSettings: false, prepared: undefined, hasBackslash: true }
   return { kind: 'unknown', reason, ...redefining, transactionAfter: 'unchanged', ...nothing, hint, ...NO_NAMES, targets: [] }
 }

@@ -73,7 +73,8 @@ const isCustom = (type: string) =>
  * which would take seconds. Each megabyte of function bodies adds about 300 ms.
  *
  * **Locks.** The query converts views, policies and expressions to SQL. That takes an ACCESS SHARE lock on the
- * relations in them. Run it with a `statement_timeout`, and keep the result of the previous run when it fails.
+ * relations in them. A migration may hold a lock that conflicts, and then the query fails after half a second. It must
+ * give up by itself: a server that waits for a lock does not notice that its client has gone.
  *
  * **Why it returns the SQL of views and policies.** `pg_depend` would be simpler, but has no entries for built-in
  * functions. A view over `nextval()` or `pg_advisory_lock()` would look harmless there. So Tidemark parses the SQL.
@@ -85,6 +86,7 @@ const isCustom = (type: string) =>
 const queryWith = (scopes: string) => `
 set local search_path = pg_catalog;
 set local jit = off;
+set local lock_timeout = 500;
 with recursive${functionFacts},
 -- Functions that are labelled VOLATILE, or whose bodies show an effect.
 volatile_part(oid) as (

@@ -89,6 +89,37 @@ export class Catalog {
     return catalog
   }
 
+  /**
+   * Returns this snapshot for the time after a migration that may have changed code, until there is a new snapshot.
+   * The application's functions, views and policies may do anything then, and so may triggers. Plain tables count as
+   * before, so most reads still use replicas.
+   */
+  withUnknownCode(): Catalog {
+    const changed = (kind: string, entry: CatalogEntry): CatalogEntry => {
+      const hasCode = entry.schema !== 'pg_catalog' && (kind === 'function' || kind === 'operator' || entry.uses.length > 0)
+      return hasCode ? { ...entry, obstacle: entry.obstacle ?? JUST_CHANGED } : entry
+    }
+    const entries = mapValues(this.#entries, (names, kind) => mapValues(names, each => each.map(entry => changed(kind, entry))))
+    const { path, obstacle, scopes, stateLeftByWrites = `a trigger ${JUST_CHANGED}` } = this
+    return new Catalog(entries, { path, obstacle, scopes, stateLeftByWrites }, this.#schemas, this.#analysed)
+  }
+
+  /**
+   * Whether a statement that looked harmless by the snapshot `earlier` may leave state on its connection by this one.
+   * New names do not count: a statement with an unknown name never looks harmless.
+   */
+  hasMoreEffectsThan(earlier: Catalog): boolean {
+    if (this.obstacle !== undefined && earlier.obstacle === undefined) return true
+    if (this.stateLeftByWrites !== undefined && earlier.stateLeftByWrites === undefined) return true
+    for (const [kind, names] of this.#entries) {
+      for (const [name, entries] of names) {
+        const before = earlier.#entries.get(kind)?.get(name)
+        if (before !== undefined && entries.some(entry => hasNewEffect(entry, before))) return true
+      }
+    }
+    return false
+  }
+
   /** The objects that a name may mean. Empty when the snapshot does not know the name. */
   find(kind: NamedKind, { schema, name, args }: Name): readonly CatalogEntry[] {
     const entries = this.#entries.get(kind)?.get(name) ?? []
@@ -107,6 +138,23 @@ export class Catalog {
     this.#analysed.set(sql, statement)
     return statement
   }
+}
+
+const JUST_CHANGED = 'may have been changed by a migration a moment ago'
+
+function mapValues<V>(map: ReadonlyMap<string, V>, change: (value: V, key: string) => V): Map<string, V> {
+  return new Map(Array.from(map, ([key, value]) => [key, change(value, key)]))
+}
+
+/** Whether `entry` has got an obstacle or new code. `before`: the entries with its name in an earlier snapshot. */
+function hasNewEffect({ schema, least, most, obstacle, uses }: CatalogEntry, before: readonly CatalogEntry[]): boolean {
+  if (obstacle === undefined && uses.length === 0) return false
+  const alike = before.filter(old => old.least === least && old.most === most)
+  const same = alike.filter(old => old.schema === schema)
+  if (same.length > 0 && uses.some(sql => !same.some(old => old.uses.includes(sql)))) return true
+  // An object in a new schema was taken for those of the same name in other schemas.
+  const takenFor = same.length > 0 ? same : alike
+  return obstacle !== undefined && takenFor.length > 0 && takenFor.every(old => old.obstacle === undefined)
 }
 
 type NamedKind = Exclude<CatalogRow['kind'], 'path' | 'every' | 'write' | ScopeKind>

@@ -1,6 +1,6 @@
 /** Caches the results of parsing SQL texts, and of looking up their names in PostgreSQL's catalog. */
 import { LRUCache } from 'lru-cache'
-import { analyse, unknownStatement } from './analyse.js'
+import { analyse, CODE_CHANGE, unknownStatement } from './analyse.js'
 import type { Catalog } from './catalog.js'
 import { CRASHED, isParserUsable, requireParser } from './parser.js'
 import { type StateUse, stateUse } from './state-use.js'
@@ -125,6 +125,7 @@ export class StatementCache {
   readonly #maxCharacters: number
   readonly #onCrash: ((text: string) => void) | undefined
   readonly #tooLong: ClassifiedStatement
+  readonly #longMigration: ClassifiedStatement
   readonly #notNow = new ClassifiedStatement(unknownStatement('the parser is being replaced'))
 
   constructor(options: StatementCacheOptions = {}) {
@@ -139,6 +140,7 @@ export class StatementCache {
     this.#maxCharacters = maxCharacters
     this.#onCrash = options.onCrash
     this.#tooLong = new ClassifiedStatement(unknownStatement(`it is longer than ${maxCharacters} characters`))
+    this.#longMigration = new ClassifiedStatement({ ...this.#tooLong.statement, changesCatalog: true, changesCode: true })
   }
 
   /** How many texts are kept now. */
@@ -149,7 +151,7 @@ export class StatementCache {
   get(text: string): ClassifiedStatement {
     const cached = this.#entries.get(text)
     if (cached !== undefined) return cached
-    if (text.length > this.#maxCharacters) return this.#tooLong
+    if (text.length > this.#maxCharacters) return CODE_CHANGE.test(text) ? this.#longMigration : this.#tooLong
     if (!isParserUsable()) return this.#notNow
     const classified = new ClassifiedStatement(analyse(text))
     this.#entries.set(text, classified)
