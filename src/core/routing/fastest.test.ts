@@ -61,19 +61,13 @@ describe('fastest', () => {
     expect(node(world({ p: { latencyMs: 1, inFlight: 9 }, r: lagging }), at(100))).toBe('p')
   })
 
-  test('statements on the primary are no reason to wait, unless they take all connections', () => {
+  test('writes on the primary are no reason to wait, unless they take all connections', () => {
     const cluster = world({ p: { latencyMs: 1, inFlight: 9 }, r: { latencyMs: 1, applied: 90 } })
     cluster.node('p').connectionsFor = () => 10
     expect(node(cluster, at(100))).toBe('p')
-    expect(node(cluster, at(100), { fallbacksInFlight: 9 })).toBe('p')
+    expect(node(cluster, at(100), { fallbacksInFlight: 9 })).toEqual({ kind: 'wait', budgetMs: 10 })
     cluster.node('p').inFlight = 10
     expect(node(cluster, at(100))).toEqual({ kind: 'wait', budgetMs: 11 })
-  })
-
-  test('reads on free connections of a distant primary do not make it more distant', () => {
-    const cluster = world({ p: { latencyMs: 80, inFlight: 3 }, r: { latencyMs: 1, applied: 90, lagMs: 250 } })
-    cluster.node('p').connectionsFor = () => 10
-    expect(node(cluster, at(100), { fallbacksInFlight: 3 })).toBe('p')
   })
 
   test('a wait includes the round trip that shows that the replica has caught up', () => {

@@ -5,7 +5,7 @@
  * 2. Otherwise there are three ways: wait for a nearby replica to catch up, read from a replica in another
  *    region, or read from the primary. The rung chooses the one with the least expected time.
  *
- * The expected time comes from measurements: the round trip to the node, the queue for its connections,
+ * The expected time comes from measurements: the round trip to the node, the number of reads in progress there,
  * and the recent delay of replication. So a nearby idle primary serves at once. A busy or distant primary is
  * spared, as long as waiting is quicker.
  *
@@ -44,7 +44,7 @@ export function fastest(options: FastestOptions = {}): Rung {
       const ready = situation.needsPrimary ? undefined : pickReplica(situation, situation.fence, { maxLagMs })
       if (ready !== undefined && isNear(ready, situation.cluster)) return ready
       const primary = usablePrimary(situation)
-      const isPrimarySooner = primary && ready && expectedAnswerMs(primary) < expectedAnswerMs(ready)
+      const isPrimarySooner = primary && ready && expectedAnswerMs(primary, situation) < expectedAnswerMs(ready, situation)
       const other = ready === undefined || isPrimarySooner ? primary : ready
       const { hasTurn, hasWaited, needsPrimary } = situation
       const waiting = hasTurn || hasWaited || needsPrimary ? undefined : waitIfSooner(situation, other)
@@ -71,25 +71,26 @@ function isNear(node: Node, { region }: Cluster): boolean {
 function waitIfSooner(situation: Situation, other: Node | undefined): Step {
   const { cluster, excluded, fence, now } = situation
   if (fence.kind !== 'at') return undefined
-  const otherMs = other === undefined ? ALONE_MS : expectedAnswerMs(other)
+  const otherMs = other === undefined ? ALONE_MS : expectedAnswerMs(other, situation)
   const isSooner = (node: Node) => {
     if (!isReadable(node, excluded) || node.balanced || (other !== undefined && !isNear(node, cluster))) return false
     // It takes one more round trip to learn that the replica has caught up.
     const waitMs = cluster.expectedWaitMs(node, fence.lineage, fence.offset, now) + node.latencyMs
-    return waitMs + expectedAnswerMs(node) < otherMs
+    return waitMs + expectedAnswerMs(node, situation) < otherMs
   }
   if (!cluster.nodes.some(isSooner)) return undefined
   return { kind: 'wait', budgetMs: otherMs, ...(cluster.region !== undefined && other !== undefined && { target: NEAR_REPLICA }) }
 }
 
 /**
- * How long this node will probably take to answer, in milliseconds. With a free connection that is one round trip.
- * Statements on the other connections hold up no read. If they slow down the server, the round trip shows it.
+ * How long this node will probably take to answer, in milliseconds: the round trip, plus one more for each read
+ * that is in progress there. A node with a greater weight bears more reads.
  *
- * Without a free connection, each statement in progress adds a round trip. A node with a greater weight bears more.
+ * Writes mostly wait for the disk, and hold up no read. They count only when they leave no connection free. If they
+ * slow down the server, the round trip shows it.
  */
-function expectedAnswerMs(node: Node): number {
+function expectedAnswerMs(node: Node, { cluster, fallbacksInFlight }: Situation): number {
   const { inFlight, latencyMs, weight } = node
-  const hasFreeConnection = inFlight < (node.connectionsFor(undefined) ?? 0)
-  return hasFreeConnection ? latencyMs : latencyMs * (1 + inFlight / weight)
+  const hasFreeConnection = node === cluster.primary && inFlight < (node.connectionsFor(undefined) ?? 0)
+  return latencyMs * (1 + (hasFreeConnection ? fallbacksInFlight : inFlight) / weight)
 }
