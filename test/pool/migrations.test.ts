@@ -117,3 +117,30 @@ test("a migration's lock piles up no connections, and the operator is told", asy
   expect(warnings.filter(message => message.includes('holds a lock'))).toHaveLength(1)
   await knowsTable(db, 'notes')
 })
+
+test.each([
+  ['through Tidemark leaves no tenant', 'own'],
+  ['by another program leaves none once it is noticed', 'foreign'],
+])('a trigger that is added %s', async (_, table) => {
+  await cluster.query('primary', `CREATE TABLE ${table}_rows (id int)`)
+  db = await openDatabase(cluster, { pool: { max: 1, idleTimeoutMillis: 0 } })
+  const migration = `
+    CREATE FUNCTION on_insert() RETURNS trigger LANGUAGE plpgsql AS $$
+      BEGIN PERFORM set_config('app.tenant', 'ann', false); RETURN NULL; END $$;
+    CREATE TRIGGER on_insert AFTER INSERT ON ${table}_rows EXECUTE FUNCTION on_insert();
+    CREATE TABLE after_${table} ()`
+  await (table === 'own' ? db.pool.query(migration) : cluster.query('primary', migration))
+  try {
+    await db.session().query(`INSERT INTO ${table}_rows VALUES (1)`)
+    if (table === 'foreign') {
+      expect(await tenantOn('primary')).toBe('ann')
+      // An unknown name makes Tidemark read the catalog. The option keeps this read off the primary's connection.
+      await cluster.caughtUp()
+      await db.session().query('TABLE after_foreign', [], { on: 'replica' })
+      await until(async () => (await tenantOn('primary')) === '', 'the connection has been reset')
+    }
+    expect(await tenantOn('primary')).toBe('')
+  } finally {
+    await cluster.query('primary', 'DROP FUNCTION on_insert CASCADE')
+  }
+})
