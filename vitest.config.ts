@@ -1,6 +1,8 @@
 import { defineConfig } from 'vitest/config'
 
 const LONG = '**/*.long.test.ts'
+// Some examples have dependencies of their own.
+const INSTALLED = '**/node_modules/**'
 
 export default defineConfig({
   // Examples import the library by its name, which stands for its sources here.
@@ -23,7 +25,7 @@ export default defineConfig({
         test: {
           name: 'integration',
           include: ['test/**/*.test.ts', 'examples/**/*.test.ts'],
-          exclude: [LONG],
+          exclude: [LONG, INSTALLED],
           setupFiles: 'test/support/setup.ts',
         },
       },
