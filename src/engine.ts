@@ -10,7 +10,7 @@ export { DATABASE_DEFAULTS, DATABASE_OPTIONS, type DatabaseConfig } from './core
 export type { NodeStatus } from './core/database/node-status.js'
 export type { Logger } from './core/database/operator-log.js'
 export type { RerouteReason } from './core/events/events.js'
-export type { Engine, EngineNode, Lease, NodeSpec, OlderEpoch } from './core/execution/engine.js'
+export type { Engine, EngineNode, LatestAnswer, Lease, NodeSpec, OlderEpoch } from './core/execution/engine.js'
 export type { NodeLease, Scope } from './core/execution/execution-context.js'
 export type { Executor } from './core/execution/executor.js'
 export { NoPrimaryError } from './core/execution/no-primary-error.js'

@@ -18,7 +18,7 @@ export interface Done {
   /** The replaced values, in the order of the writes. */
   readonly replaced?: readonly (string | null)[]
   /** The guarantee that the read claims. */
-  readonly achieved?: 'eventual' | 'read-your-writes' | 'monotonic-reads'
+  readonly achieved?: 'eventual' | 'read-your-writes' | 'monotonic-reads' | 'latest'
   readonly possiblyLost?: boolean
   /** Whether the user's other devices know of the write too. */
   readonly everywhere?: boolean

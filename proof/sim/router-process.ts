@@ -111,6 +111,7 @@ export class RouterProcess {
     const exchanges = {
       'read-your-writes': tokenExchange(http, { guarantee: 'read-your-writes' }),
       'monotonic-reads': tokenExchange(http, { guarantee: 'monotonic-reads' }),
+      latest: tokenExchange(http, { guarantee: 'latest' }),
     }
     this.running = { db, exchanges, cache: fencedCache(cacheStore, { clock: this.clock }) }
   }

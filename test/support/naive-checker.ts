@@ -17,7 +17,7 @@ export function naiveCheck(records: readonly HistoryRecord[]): Case[] {
   return new NaiveChecker(records).cases()
 }
 
-const STRENGTH = { eventual: 0, 'read-your-writes': 1, 'monotonic-reads': 2 }
+const STRENGTH = { eventual: 0, 'read-your-writes': 1, 'monotonic-reads': 2, latest: 3 }
 const strength = (op: OperationRecord) => STRENGTH[op.achieved ?? op.asked ?? 'read-your-writes']
 
 type DidOf = (op: OperationRecord) => readonly (readonly [key: string, value: string | null, ...unknown[]])[]

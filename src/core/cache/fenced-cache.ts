@@ -83,6 +83,8 @@ export interface FencedCache {
    * `load` must read through the session that it receives, and through no other. This is how the cache learns
    * the position of the value. Values are stored as JSON. If the store fails, the value is loaded; the call
    * does not fail.
+   *
+   * With the guarantee `latest`, a cached value serves only if nothing was committed since it was read.
    */
   get<T, S extends CachingSession>(
     session: S,
@@ -175,14 +177,19 @@ class StoredCache implements FencedCache {
       publishResult('bypassed')
       return load(session)
     }
-    const needed = neededBy(session.here, session.guarantee, scopeIds(options.scope))
+    const { isLatest } = session
+    const needed = isLatest ? await session.latestPosition() : neededBy(session.here, session.guarantee, scopeIds(options.scope))
+    if (needed === undefined) {
+      publishResult('bypassed')
+      return load(session)
+    }
     const found = await this.#callStore(db, 'get', () => this.#store.get(key))
     const entry = found?.value === undefined ? undefined : parse(found.value)
     const hasValue = entry !== undefined && 'value' in entry
     const serves = hasValue && positionOf(entry)?.includes(needed) === true
     publishResult(found === undefined ? 'failed' : serves ? 'hit' : hasValue ? 'refused' : 'miss')
     if (serves) return entry.value as T
-    return this.#loadOnce(key, needed, async () => {
+    const loadAndFill = async () => {
       const reader = session.fork() as S
       const before = reader.history
       try {
@@ -193,7 +200,9 @@ class StoredCache implements FencedCache {
         // Also after an error: if the fork was told of a lost write, this session counts as told.
         session.reconcile(reader, before)
       }
-    }) as Promise<T>
+    }
+    // A running load began before this call. So it may lack a commit that `latest` must show.
+    return isLatest ? (await loadAndFill()).value : (this.#loadOnce(key, needed, loadAndFill) as Promise<T>)
   }
 
   /**

@@ -153,6 +153,11 @@ export class Monitor {
     await this.#pollers.find(poller => poller.node === node)?.refresh()
   }
 
+  /** The node's answer to the last poll. `undefined`: it gave none. */
+  lastAnswerOf(node: Node): Observation | undefined {
+    return this.#pollers.find(poller => poller.node === node)?.lastAnswer
+  }
+
   async #refresh(): Promise<void> {
     await Promise.all(this.#pollers.map(poller => poller.refresh()))
   }
@@ -187,6 +192,7 @@ type Answer = { readonly seen: Observation; readonly error?: undefined } | { rea
 
 class Poller {
   readonly node: Node
+  lastAnswer: Observation | undefined
   readonly #context: PollerContext
   #timer: Timer | undefined
   #dueAt = Number.POSITIVE_INFINITY
@@ -270,6 +276,7 @@ class Poller {
   enter({ seen, error }: Answer): void {
     const { cluster } = this.#context
     this.#polling = false
+    this.lastAnswer = seen
     if (this.#stopped) return
     if (seen !== undefined) cluster.observe(this.node, seen)
     else cluster.lose(this.node, { reason: describe(error), cause: error }, true)

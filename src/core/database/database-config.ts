@@ -21,7 +21,8 @@ export interface DatabaseConfig {
   readonly name?: string
   /**
    * Signs tokens. At least 16 bytes, and the same in all processes. A list allows rotation: the first secret signs, and
-   * all are accepted. Default: a random secret, with a warning. With `NODE_ENV=production` there is no default.
+   * all are accepted. Default: a random secret, with a warning. With `NODE_ENV=production` there is no default. The
+   * guarantee `latest` needs no secret.
    */
   readonly secret?: string | readonly string[] | undefined
   /** The region of this process. Nodes in the same region are preferred. */
@@ -42,7 +43,10 @@ export interface DatabaseConfig {
   readonly lostWrites?: LostWrites
   /** Limits the size of the session cache: users' own recent values, which `sessionCache` rungs serve. */
   readonly sessionCache?: SessionCacheLimits
-  /** The guarantee of sessions that choose none. Default `read-your-writes`. */
+  /**
+   * The guarantee of sessions that choose none. Default `read-your-writes`. `latest` also holds for statements without a
+   * session, so replicas serve those, too.
+   */
   readonly guarantee?: Guarantee
   /** How long a read waits for the token store at most. Milliseconds, default 100. */
   readonly storeTimeoutMs?: number

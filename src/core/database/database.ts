@@ -27,7 +27,7 @@ import { StoredPositions } from '../session/stored-positions.js'
 import type { TokenStore } from '../session/token-store.js'
 import { type Clock, systemClock } from '../support/clock.js'
 import { ConfigurationError } from '../support/errors.js'
-import { secretOrRandom, TokenCodec } from '../token/codec.js'
+import { TokenCodec } from '../token/codec.js'
 import { DATABASE_DEFAULTS, type DatabaseConfig, strategyOf } from './database-config.js'
 import { Decisions } from './decisions.js'
 import { appliedByAll, Expiry } from './expiry.js'
@@ -37,6 +37,7 @@ import { Membership } from './membership.js'
 import { type NodeStatus, statusOf } from './node-status.js'
 import { Notices } from './notices.js'
 import { OperatorLog } from './operator-log.js'
+import { secretOf } from './secret-of.js'
 import { askAgainIfSilent, refuseTwins } from './start-checks.js'
 import { Watch } from './watch.js'
 
@@ -51,6 +52,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   readonly writePolicy: WritePolicy | undefined
   readonly clock: Clock
   readonly #codec: TokenCodec
+  readonly #missSecret: (() => void) | undefined
   readonly #config: DatabaseConfig
   readonly #engine: Engine<S, N>
   readonly #authority: AuthorityFollower | undefined
@@ -79,7 +81,9 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.writePolicy = writePolicy
     this.clock = clock
     this.#log = new OperatorLog(config.name, config.logger)
-    this.#codec = new TokenCodec({ secret: secretOrRandom(config.secret, message => this.warn(message)), clock })
+    const { secret, missSecret } = secretOf(config, message => this.warn(message))
+    this.#codec = new TokenCodec({ secret, clock })
+    this.#missSecret = missSecret
     this.cluster = new Cluster(specs, { region: config.region, name: config.name })
     this.#notices = new Notices(this.cluster, clock, this.#log, isAbroad)
     this.#stats = new StatsCollector(this.cluster.name)
@@ -133,6 +137,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       ladder,
       writePolicy: this.writePolicy,
       lostWrites: this.#config.lostWrites ?? 'reissue',
+      pollTimeoutMs: this.#config.pollTimeoutMs ?? DATABASE_DEFAULTS.pollTimeoutMs,
       onLostWrite: (session, position) => this.#notices.lostWrites.add(session, position),
       floodPerSecond: this.#config.floodPerSecond ?? DATABASE_DEFAULTS.floodPerSecond,
       warn: message => this.warn(message),
@@ -180,7 +185,10 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       db: this.cluster.name,
       codec: this.#codec,
       clock: this.clock,
+      guarantee: this.#config.guarantee,
+      missSecret: this.#missSecret,
       stored: this.#stored,
+      latestPosition: () => this.executor.latestPosition(),
       isCertain: session => this.executor.isCertain(session),
       keptOf: position => this.executor.keptOf(position),
     }

@@ -51,5 +51,7 @@ export function explainNextRead(token: string | undefined, options: ExplainOptio
   const seconds = Math.round(ageMs / 1_000)
   const idle =
     ageMs === 0 ? '' : ` This process is idle: the read would ask the servers first. They answered last ${seconds} s ago.`
-  return { ...explained, needs: rejected + explained.needs + unasked + idle }
+  const latest =
+    guarantee === 'latest' ? " The guarantee is latest: the read also needs the primary's position, which is not asked here." : ''
+  return { ...explained, needs: rejected + explained.needs + latest + unasked + idle }
 }

@@ -11,7 +11,10 @@ export type FallbackReason =
    * a right, which a recent migration may have created.
    */
   | 'behind'
-  /** The position of something that the session wrote or saw is not known. So no replica can prove that it is new enough. */
+  /**
+   * The position of something that the session wrote or saw is not known. With `latest`: the primary did not tell its
+   * position. So no replica can prove that it is new enough.
+   */
   | 'uncertain'
   /** A failover may have cut off a write of the session. */
   | 'possibly-lost'
@@ -19,6 +22,8 @@ export type FallbackReason =
   | 'other-region'
   /** No replica was usable, or every usable one failed this read. */
   | 'no-replica'
+  /** The read had the guarantee `latest`, and there was no primary to say what it must see. */
+  | 'no-primary'
   /** A replica refused the statement, because the statement writes. */
   | 'needs-primary'
 

@@ -34,6 +34,17 @@ export interface Lease {
   release(discard?: boolean): void
 }
 
+/** A primary's answer to the question behind the guarantee `latest`. */
+export interface LatestAnswer {
+  /** Its position must include every commit that the server has acknowledged, also one that is not on disk yet. */
+  readonly seen: Observation
+  /**
+   * Describes which transactions had ended, at a moment before the position was read. Two equal texts from one
+   * incarnation must prove that no commit was acknowledged between them. Default: not known.
+   */
+  readonly ended?: string | undefined
+}
+
 /** The engine's access to one server: its connections for statements, and one for questions about its position. */
 export interface EngineNode<L extends Lease = Lease> {
   readonly spec: NodeSpec
@@ -55,6 +66,11 @@ export interface EngineNode<L extends Lease = Lease> {
    * `timeoutMs`. If it rejects, the server counts as unreachable.
    */
   probe(timeoutMs: number): Promise<Observation>
+  /**
+   * Asks the primary what a read with the guarantee `latest` must see. It is called for one question at a time, and must
+   * not wait behind the application's statements. Settles within `timeoutMs`. Without this method, `probe` is used.
+   */
+  latest?(timeoutMs: number): Promise<LatestAnswer>
   /** Closes the connection that `probe` keeps open, because the process is idle. Without this method, it stays open. */
   rest?(): void
   /**

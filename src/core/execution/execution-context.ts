@@ -20,9 +20,18 @@ import type { LostWrites } from './lost-write-error.js'
  *
  * - A session: on a server that has reached the session's position.
  * - `eventual`: for no session, on any replica.
+ * - `latest`: for no session, on a server that has every acknowledged commit.
  * - `primary`: for no session, on the primary.
  */
-export type Scope = Session | 'eventual' | 'primary'
+export type Scope = ReadScope | 'primary'
+
+/** A {@link Scope} in which a replica may serve. */
+export type ReadScope = Session | 'eventual' | 'latest'
+
+/** Whether a read in this scope, with these options, has the guarantee `latest`. */
+export function isLatest(scope: Scope | undefined, options?: { readonly guarantee?: 'latest' | undefined }): boolean {
+  return options?.guarantee === 'latest' || (typeof scope === 'object' ? scope.isLatest : scope === 'latest')
+}
 
 export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> extends AdmissionOptions {
   readonly engine: Pick<Engine, 'rerouteReasonOf'>
@@ -35,6 +44,8 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   readonly ladder: Ladder
   readonly writePolicy: WritePolicy | undefined
   readonly lostWrites: LostWrites
+  /** How long a server may take to tell its position. Milliseconds. */
+  readonly pollTimeoutMs: number
   /** Called when a session has been told that its write at `position` is lost, or possibly lost. */
   readonly onLostWrite: (session: Session, position: Position) => void
   /**

@@ -9,9 +9,10 @@ import type { ScopeId } from '../token/scope.js'
 import { Admission } from './admission.js'
 import { Commits, type SentCommit } from './commits.js'
 import type { EngineNode, Lease } from './engine.js'
-import type { ExecutionContext, NodeLease, Scope } from './execution-context.js'
+import { type ExecutionContext, isLatest, type NodeLease, type ReadScope, type Scope } from './execution-context.js'
 import { Fences } from './fences.js'
 import { InFlight } from './in-flight.js'
+import { LatestFences } from './latest-fences.js'
 import { PrimaryAccess } from './primary-access.js'
 import { checkArrived, PrimaryReplaced } from './primary-replaced.js'
 import { type ReadAttempt, type ReadOptions, Reads, type RouteOptions, type SendRead } from './reads.js'
@@ -26,6 +27,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   readonly inFlight: InFlight<L>
   readonly #admission: Admission
   readonly #fences: Fences<L, N>
+  readonly #latest: LatestFences<L, N>
   readonly #primary: PrimaryAccess<L, N>
   readonly #commits: Commits<L, N>
   readonly #reads: Reads<L, N>
@@ -37,22 +39,25 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     this.#admission = new Admission(context)
     this.#primary = new PrimaryAccess(context, this.inFlight)
     this.#fences = new Fences(context, this.#primary)
+    this.#latest = new LatestFences(context, this.#fences)
     this.#commits = new Commits(context)
-    this.#reads = new Reads(context, this.#fences, this.inFlight)
+    this.#reads = new Reads(context, this.#fences, this.#latest, this.inFlight)
     this.#writes = new Writes(context, this.#fences, this.#primary, this.inFlight, this.#commits)
   }
 
   /**
-   * Runs one read. `scope` is the session that reads, or `eventual` for a read without a fence. The ladder chooses the
-   * node, and `send` sends the read there. Rejects with the error of `send`, the signal's reason or `LostWriteError`.
+   * Runs one read. `scope` is the session that reads, or the guarantee of a read without a session. The ladder chooses
+   * the node, and `send` sends the read there. Rejects with the error of `send`, the signal's reason or `LostWriteError`.
    * If no rung serves, it rejects with `NotServedError` or `NotReadyError`.
    */
-  read<R>(scope: Session | 'eventual', options: ReadOptions<R>, send: SendRead<L, R>, hasWaited = false): Promise<R> {
-    const session = scope === 'eventual' ? undefined : scope
+  read<R>(scope: ReadScope, options: ReadOptions<R>, send: SendRead<L, R>, hasWaited = false): Promise<R> {
+    const session = typeof scope === 'object' ? scope : undefined
     if (needsAdmission(session)) return this.#admission.admit(session!, options.signal, () => this.read(scope, options, send))
     if (!hasWaited && !this.#isReady(session, true)) {
       return this.#whenReady(session, options.signal, () => this.read(scope, options, send, true))
     }
+    // No value in the session cache is known to show the commits of others.
+    if (isLatest(scope, options)) return this.#reads.read({ session, options, send, isLatest: true })
     if (session === undefined || options.own === undefined) return this.#reads.read({ session, options, send })
     return this.#reads.readOwn(session, options.own, options, send)
   }
@@ -70,9 +75,10 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   }
 
   /** Runs a read-only transaction. Chooses the node; `attempt` sends the reads, and must release the connection. */
-  route<R>(scope: Session | 'eventual', options: RouteOptions, attempt: ReadAttempt<L, R>): Promise<Served<R>> {
-    const session = scope === 'eventual' ? undefined : scope
-    return this.#whenReady(session, options.signal, () => this.#reads.readServed({ session, options, attempt }))
+  route<R>(scope: ReadScope, options: RouteOptions, attempt: ReadAttempt<L, R>): Promise<Served<R>> {
+    const session = typeof scope === 'object' ? scope : undefined
+    const read = { session, options, attempt, isLatest: isLatest(scope, options) }
+    return this.#whenReady(session, options.signal, () => this.#reads.readServed(read))
   }
 
   /**
@@ -123,6 +129,11 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   /** After a failover, converts `position` to the new primary's log, without writes that may be lost. Never rejects. */
   keptOf(position: Position): Promise<Position> {
     return this.#whenReady(undefined, undefined, () => this.#fences.keptOf(position))
+  }
+
+  /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
+  latestPosition(): Promise<Position | undefined> {
+    return this.#whenReady(undefined, undefined, () => this.#latest.position())
   }
 
   /** Lets sessions that wait behind a flood go on. Await it before the pools are closed. `undefined`: none waits. */

@@ -38,6 +38,7 @@ export interface ReadAnswer<R> {
 export function formOf(fence: Fence, session: Session | undefined, balanced: boolean, isPrimary: boolean): ReadForm {
   const bounds = session?.guarantee === 'monotonic-reads'
   if (balanced && (fence.kind === 'at' || bounds)) return 'checked'
+  if (fence.isLatest) return bounds ? 'bounded' : 'plain'
   if (session !== undefined && isPrimary && (fence.kind === 'primary' || fence.kind === 'possibly-lost')) return 'settling'
   return bounds ? 'bounded' : 'plain'
 }

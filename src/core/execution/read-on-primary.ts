@@ -20,6 +20,8 @@ export interface PrimaryRead {
   readonly doubts: number
   /** Why the replica that was tried first did not serve. */
   readonly fallback: FallbackReason | undefined
+  /** Whether the read has asked for the guarantee `latest`. Default false. */
+  readonly isLatest?: boolean
 }
 
 /**
@@ -39,13 +41,14 @@ export function noteRead(read: PrimaryRead, position: Position | undefined, clus
   const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
   if ((possiblyLost || fence.kind === 'primary') && position !== undefined)
     session?.settle(position, doubts, fence.kind === 'possibly-lost' ? fence.position : undefined)
+  const asked = read.isLatest ? 'latest' : (session?.guarantee ?? 'eventual')
   const outcome: Outcome = {
     node: node.id,
     rung: 'primary',
     fallback: fence.lacksAbroad ? 'other-region' : fallback,
     wait: undefined,
     waitedMs: 0,
-    guarantee: possiblyLost || fence.lacksAbroad || session === undefined ? 'eventual' : session.guarantee,
+    guarantee: possiblyLost || fence.lacksAbroad ? 'eventual' : asked,
     possiblyLost,
     stalenessMs: 0,
     tooOld: false,

@@ -2,7 +2,7 @@
 
 import type { Node, QuickKind } from '../cluster/node.js'
 import type { Outcome, Served } from '../events/outcome.js'
-import { type Fence, isReplaced, NO_FENCE } from '../routing/fence.js'
+import { type Fence, isOvertaken, isReplaced, NO_FENCE } from '../routing/fence.js'
 import type { CacheEntry, Gather, Ladder, Rung } from '../routing/ladder.js'
 import { isQuorum } from '../routing/quorum.js'
 import { Reroute } from '../routing/reroute.js'
@@ -15,12 +15,15 @@ import type { ExecutionContext } from './execution-context.js'
 import type { Fences } from './fences.js'
 import { gatherFreshest } from './gather.js'
 import type { InFlight } from './in-flight.js'
+import type { LatestFences } from './latest-fences.js'
 import { rerouted } from './node-errors.js'
 import { type OwnValue, ownResult, readOwn } from './own-values.js'
 import { covers, enterRead, formOf, type ReadAnswer, type ReadForm, readFloor } from './read-form.js'
 import { stillServes } from './still-serves.js'
 
 export interface RouteOptions {
+  /** `latest`: this read sees every commit that was acknowledged before it began. Default: as its scope says. */
+  readonly guarantee?: 'latest' | undefined
   /** Overrides the session's ladder for this read. */
   readonly ladder?: Ladder | undefined
   /**
@@ -51,8 +54,9 @@ export type SendRead<L extends Lease, R> = (lease: L, node: Node, form: ReadForm
 
 /** One read request: either a single statement (`send`), or several statements on one connection (`attempt`). */
 interface Read<L extends Lease, R> {
-  /** `undefined`: a read without a fence, for no session. */
+  /** `undefined`: a read for no session. It has no fence, unless it `isLatest`. */
   readonly session: Session | undefined
+  readonly isLatest?: boolean
   readonly options: ReadOptions<R>
   readonly send?: SendRead<L, R>
   readonly attempt?: ReadAttempt<L, R>
@@ -63,11 +67,13 @@ interface Read<L extends Lease, R> {
 export class Reads<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
   readonly #fences: Fences<L, N>
+  readonly #latest: LatestFences<L, N>
   readonly #inFlight: InFlight<L>
 
-  constructor(context: ExecutionContext<L, N>, fences: Fences<L, N>, inFlight: InFlight<L>) {
+  constructor(context: ExecutionContext<L, N>, fences: Fences<L, N>, latest: LatestFences<L, N>, inFlight: InFlight<L>) {
     this.#context = context
     this.#fences = fences
+    this.#latest = latest
     this.#inFlight = inFlight
   }
 
@@ -85,7 +91,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     const { session, options } = read
     const { cluster, nodes, router } = this.#context
     // Promises are the greater part of what a read costs here. So each step is awaited only if it has to wait.
-    const judged = session === undefined ? NO_FENCE : this.#fences.of(session, options.scopes, options.signal)
+    const judged = this.#fenceOf(read)
     const fence = judged instanceof Promise ? await untilAborted(judged, options.signal) : judged
     const walk = new Walk(this.#requestOf(read, fence, cached))
     for (;;) {
@@ -101,7 +107,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
           node = to
           const lease = nodes.get(node)!.take(options.quick) ?? (await this.#connect(node, options))
           if (!stillServes(cluster, node, lease, rung, fence)) throw this.#changed(lease)
-          result = await this.#ask(read, node, lease, fence)
+          result = await this.#ask(read, node, lease, fence, rung)
         }
       } catch (error) {
         router.failed(walk, stop, error)
@@ -129,11 +135,22 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     return readOwn(session, own, scopes, this.#context, read, signal, isAlone)
   }
 
-  #requestOf<R>({ session, options }: Read<L, R>, fence: Fence, cached: CacheEntry | undefined): ReadRequest {
+  #fenceOf<R>(read: Read<L, R>): Fence | Promise<Fence> {
+    const { session, options } = read
+    if (read.isLatest) return this.#latest.of(session, options, this.#ladderOf(read))
+    return session === undefined ? NO_FENCE : this.#fences.of(session, options.scopes, options.signal)
+  }
+
+  #ladderOf<R>({ session, options }: Read<L, R>): Ladder {
+    return options.ladder ?? session?.ladder ?? this.#context.ladder
+  }
+
+  #requestOf<R>(read: Read<L, R>, fence: Fence, cached: CacheEntry | undefined): ReadRequest {
+    const { session, options } = read
     return {
       fence,
-      ladder: options.ladder ?? session?.ladder ?? this.#context.ladder,
-      guarantee: session?.guarantee,
+      ladder: this.#ladderOf(read),
+      guarantee: read.isLatest ? 'latest' : session?.guarantee,
       signal: options.signal,
       by: session,
       quiet: session?.quiet,
@@ -176,16 +193,20 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     const { node, lease } = await gatherFreshest(to, required, this.#context, read.options.signal)
     node.inFlight++
     try {
-      return { result: await this.#ask(read, node, lease, required), node }
+      return { result: await this.#ask(read, node, lease, required, rung), node }
     } finally {
       node.inFlight--
     }
   }
 
   /** Sends the read on its connection. Then the session remembers the position that the read has seen. */
-  async #ask<R>({ session, send, attempt }: Read<L, R>, node: Node, lease: L, fence: Fence): Promise<R> {
-    if (send === undefined) return attempt!(lease, node, fence)
+  async #ask<R>({ session, send, attempt }: Read<L, R>, node: Node, lease: L, fence: Fence, rung: Rung): Promise<R> {
     const { clock, cluster } = this.#context
+    if (rung.fenced && isOvertaken(fence, cluster, node)) {
+      lease.release()
+      throw new Reroute('not-caught-up')
+    }
+    if (send === undefined) return attempt!(lease, node, fence)
     // Taken before the read is sent: the read need not have seen what the node applies later.
     const floor = session && readFloor(node, cluster)
     const staleMs = session && cluster.stalenessMs(node, clock.now())
@@ -197,6 +218,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
       const answer = await send(lease, node, form)
       if (form === 'checked' && !covers(answer.checked, fence)) throw new Reroute('not-caught-up')
       if (isReplaced(fence, cluster, node)) throw new Reroute('not-caught-up')
+      if (rung.fenced && isOvertaken(fence, cluster, node)) throw new Reroute('not-caught-up')
       if (session !== undefined) {
         enterRead(session, { form, fence, doubts, lineage }, answer)
         session.readFrom(floor, staleMs)

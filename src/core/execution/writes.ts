@@ -17,7 +17,7 @@ import { untilAborted } from '../support/until-aborted.js'
 import type { ScopeId } from '../token/scope.js'
 import type { Commits } from './commits.js'
 import type { EngineNode, Lease } from './engine.js'
-import { type ExecutionContext, type NodeLease, policyOf, type Scope } from './execution-context.js'
+import { type ExecutionContext, isLatest, type NodeLease, policyOf, type Scope } from './execution-context.js'
 import type { Fences } from './fences.js'
 import type { InFlight } from './in-flight.js'
 import { NoPrimaryError } from './no-primary-error.js'
@@ -46,6 +46,8 @@ export interface WriteOptions<R, L extends Lease = Lease> {
   readonly scopes?: readonly ScopeId[] | undefined
   /** The statement is a read that only the primary may serve. It has a fence and an outcome. Default false. */
   readonly isRead?: boolean
+  /** The guarantee that such a read has asked for. Default: as its scope says. */
+  readonly guarantee?: 'latest' | undefined
   /** The statement may write, so the caller's answer waits for the write policy. Default: true, unless `isRead` is set. */
   readonly mayWrite?: boolean
   /** Why the replica that was tried first did not serve. Default: no replica was tried. */
@@ -110,7 +112,13 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
 
     const { captured, error } = sent
     if (error !== undefined) noteError(error, node, false, this.#context)
-    else if (isRead) noteRead({ session, node, fence, doubts, fallback: options.fallback }, captured, cluster)
+    else if (isRead) {
+      noteRead(
+        { session, node, fence, doubts, fallback: options.fallback, isLatest: isLatest(scope, options) },
+        captured,
+        cluster,
+      )
+    }
     session?.readFrom(Position.zero, 0)
     // Check for other writes of this user first: once recorded, this commit would count as one of them.
     const isAlone = turn === undefined || caches.isAlone(turn)

@@ -24,6 +24,13 @@ import { MAX_LAG_MS, REPLICA_OPTIONS, type ReplicaOptions } from './replica.js'
 /** How long a read waits for a replica when no other node can serve it. Milliseconds. */
 const ALONE_MS = 1_000
 
+/**
+ * How long a read with the guarantee `latest` may wait for a replica, even if the primary would be quicker. After any
+ * commit, by anybody, every such read finds the replicas behind for a moment. Without this wait the primary would get
+ * all those reads, besides the questions for its position. Milliseconds.
+ */
+const LATEST_WAIT_MS = 10
+
 /** The options of `primary()` and of `replica()`. */
 export type FastestOptions = PrimaryOptions & ReplicaOptions
 
@@ -71,7 +78,8 @@ function isNear(node: Node, { region }: Cluster): boolean {
 function waitIfSooner(situation: Situation, other: Node | undefined): Step {
   const { cluster, excluded, fence, now } = situation
   if (fence.kind !== 'at') return undefined
-  const otherMs = other === undefined ? ALONE_MS : expectedAnswerMs(other, situation)
+  const leastMs = fence.isLatest ? LATEST_WAIT_MS : 0
+  const otherMs = other === undefined ? ALONE_MS : Math.max(leastMs, expectedAnswerMs(other, situation))
   const isSooner = (node: Node) => {
     if (!isReadable(node, excluded) || node.balanced || (other !== undefined && !isNear(node, cluster))) return false
     // It takes one more round trip to learn that the replica has caught up.

@@ -26,13 +26,15 @@ import type { ScopeId } from '../token/scope.js'
  *
  * `lacksAbroad`: the session also needs data that have not arrived from another region. The read is served without
  * them, and its outcome says so.
+ *
+ * `isLatest`: the fence stands for the guarantee `latest`. If only the primary may serve, `because` says why.
  */
-export type Fence = FenceKind & { readonly lacksAbroad?: true }
+export type Fence = FenceKind & { readonly lacksAbroad?: true; readonly isLatest?: true }
 
 type FenceKind =
   | { readonly kind: 'none' }
   | { readonly kind: 'at'; readonly lineage: string; readonly offset: bigint }
-  | { readonly kind: 'primary'; readonly position?: Position }
+  | { readonly kind: 'primary'; readonly position?: Position; readonly because?: 'behind' | 'no-primary' | 'uncertain' }
   | { readonly kind: 'possibly-lost'; readonly position: Position; readonly verdict: Verdict }
 
 /** Every healthy node satisfies this fence. */
@@ -88,6 +90,15 @@ export function isLeftMeanwhile(fence: Fence, cluster: Cluster, node: Node | und
 export function isReplaced(fence: Fence, cluster: Cluster, node: Node): boolean {
   if (node === cluster.primary || node.role !== 'primary' || node.balanced) return false
   return (fence.kind === 'at' || fence.kind === 'primary') && !opens(fence, node)
+}
+
+/**
+ * Whether another server has become the primary since the fence of a `latest` read was computed, and `node` is not that
+ * server. The new primary may have acknowledged commits before the read began, while this process still asked the old one.
+ */
+export function isOvertaken(fence: Fence, cluster: Cluster, node: Node): boolean {
+  if (fence.isLatest !== true || node === cluster.primary) return false
+  return fence.kind !== 'at' || fence.lineage !== cluster.lineage || node.role === 'primary'
 }
 
 /** Whether a position belongs to an older history, and the cluster's present history may lack it. */

@@ -37,5 +37,6 @@ export function notServed(walk: Walk, cluster: Cluster): NotServedError {
 
 function requiredBy(fence: Fence): string {
   if (fence.kind === 'none') return 'any healthy node'
+  if (fence.kind === 'primary' && fence.isLatest) return 'the primary, which alone knows the latest commit'
   return fence.kind === 'at' ? `${fence.lineage}@${fence.offset}` : 'the primary'
 }

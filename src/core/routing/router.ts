@@ -266,7 +266,8 @@ function primaryRung({ request: { ladder } }: Walk): number {
  * writes.
  */
 function couldUseReplica({ needsPrimary, request: { fence, ladder } }: Walk): boolean {
-  return !needsPrimary && fence.kind === 'at' && ladder.some(takesReplicas)
+  const isBehind = fence.kind === 'at' || (fence.kind === 'primary' && fence.because === 'behind')
+  return !needsPrimary && isBehind && ladder.some(takesReplicas)
 }
 
 function callerOf({ by }: ReadRequest): Caller {

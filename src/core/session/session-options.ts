@@ -24,7 +24,7 @@ export interface SessionOptions {
   readonly address?: string | (() => string | undefined) | undefined
   /** @internal Describes the device that sent the request, as far as its headers tell: see `FloodBrake`. */
   readonly device?: (() => string) | undefined
-  /** Default `read-your-writes`. */
+  /** Default: the database's, which is `read-your-writes` unless it is configured. */
   readonly guarantee?: Guarantee | undefined
   /** The ladder of this session's reads. Default: the database's. */
   readonly ladder?: Ladder | undefined

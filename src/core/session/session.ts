@@ -57,6 +57,7 @@ export class Session extends CausalHistory {
   /** Whether this session has fetched the primary's position. That position includes all earlier writes of the user. */
   #settled = false
   #ended = false
+  #latestUntil: number
   #lastOutcome: Outcome | undefined
   #gaveLess = false
   /** Every read of this session has seen at least the state at this position. `null`: not known for some read. */
@@ -69,9 +70,13 @@ export class Session extends CausalHistory {
     checkOptions('session()', options, SESSION_OPTIONS)
     this.#context = context
     this.#user = origin === undefined ? options.user : origin.user
-    this.guarantee = options.guarantee ?? context.guarantee ?? 'read-your-writes'
+    // Tidemark's own sessions read back their own writes, and need no more.
+    const inherited = options.quiet && context.guarantee === 'latest' ? undefined : context.guarantee
+    this.guarantee = options.guarantee ?? inherited ?? 'read-your-writes'
     this.ladder = options.ladder
     this.quiet = options.quiet ?? false
+    this.#latestUntil = origin === undefined ? 0 : origin.#latestUntil
+    if (this.#needsTokens && !this.quiet) context.missSecret?.()
     this.#client = origin === undefined ? { address: options.address, device: options.device } : origin.#client
     this.#author = origin?.author ?? authorOf(this.#user)
     if (origin === undefined) {
@@ -159,6 +164,34 @@ export class Session extends CausalHistory {
     this.#noteUnsure(left.history, this.#isOnNewDevice)
   }
 
+  /**
+   * @internal Gives this session's reads the guarantee `latest` until `wallMs`, a time by `Clock.wallNow`. An earlier time
+   * than that of an earlier call changes nothing. Later forks inherit it.
+   */
+  readLatestUntil(wallMs: number): void {
+    this.#latestUntil = Math.max(this.#latestUntil, wallMs)
+  }
+
+  /** @internal The latest time that {@link readLatestUntil} was given. 0: none. */
+  get latestUntil(): number {
+    return this.#latestUntil
+  }
+
+  /** @internal Whether a read that begins now has the guarantee `latest`. */
+  get isLatest(): boolean {
+    return this.guarantee === 'latest' || (this.#latestUntil > 0 && this.#context.clock.wallNow() < this.#latestUntil)
+  }
+
+  /** @internal A position that includes every commit that was acknowledged before this call. `undefined`: not known. */
+  async latestPosition(): Promise<Position | undefined> {
+    return this.#context.latestPosition?.()
+  }
+
+  /** Whether the guarantee relies on tokens. With `latest`, only writes in other regions do. */
+  get #needsTokens(): boolean {
+    return this.guarantee !== 'latest' || this.#context.hasRegions === true
+  }
+
   /** The name of the session's database. */
   get db(): string {
     return this.#context.db ?? DEFAULT_NAME
@@ -185,6 +218,8 @@ export class Session extends CausalHistory {
 
   /** Whether the client needs a new token: what the session's reads must see has changed since the session began. */
   get changed(): boolean {
+    // No other process could read the token, and none needs it.
+    if (this.#context.missSecret !== undefined && !this.#needsTokens) return false
     // If the session began uncertain, one more write of unknown position changes nothing visible. It still needs a new
     // token: another response, which knows nothing of this write, may replace the old token by a certain one.
     return !sameHistory(this.history, this.#received) || (this.history.uncertain && this.doubts > 0)

@@ -23,6 +23,13 @@ export interface SharedBySessions<S> {
    * in `fence.ts`. Default: the position stays as it is. Never rejects.
    */
   keptOf?(position: Position): Promise<Position>
+  /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
+  latestPosition?(): Promise<Position | undefined>
+  /**
+   * Set if no secret is configured, because the guarantee `latest` needs none. To be called for a session that relies on
+   * tokens after all. Warns, or throws `ConfigurationError`, as the start without a secret does otherwise.
+   */
+  readonly missSecret?: (() => void) | undefined
   /** Whether other regions take writes, too. Default false. */
   readonly hasRegions?: boolean | undefined
 }

@@ -16,6 +16,11 @@ export type Guarantee =
    * node serves it.
    */
   | 'monotonic-reads'
+  /**
+   * A read sees every commit that the primary acknowledged before the read began, whoever wrote it. It needs no token.
+   * With several regions, that is the primary of this process's region.
+   */
+  | 'latest'
 
 export interface History {
   /** A position that includes every write of the session, except for writes recorded in `marks`. All reads must see it. */

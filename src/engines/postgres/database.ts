@@ -81,7 +81,7 @@ export class Tidemark {
 
   /**
    * A `pg.Pool`. Its statements belong to the current session, which `session.run` or the HTTP middleware sets.
-   * Without a current session they go to the primary.
+   * Without a current session they go to the primary, unless the option `guarantee` is `latest`.
    */
   readonly pool: RoutedPool
   readonly name: string
@@ -142,14 +142,14 @@ export class Tidemark {
     } else if (store !== undefined) database.keepPositionsIn(store)
     this.#context = {
       ...database.sessions,
-      guarantee: config.guarantee,
       hasRegions: config.regions !== undefined && !isAbroad,
       statements: this.#statements,
       checkOut: scope => new Checkout({ statements: this.#statements, driver, scope: () => scope }),
       createPool: scope => this.#createPool({ scope: () => scope, onEnd: async () => {} }),
       runInScope: (session, work) => this.#scope.run(session, work),
     }
-    this.pool = this.#createPool({ scope: () => this.#scope.getStore() ?? 'primary', onEnd: () => this.close() })
+    const withoutSession = config.guarantee === 'latest' ? 'latest' : 'primary'
+    this.pool = this.#createPool({ scope: () => this.#scope.getStore() ?? withoutSession, onEnd: () => this.close() })
     this.eventual = {
       pool: this.#context.createPool('eventual'),
       query: <R extends pg.QueryResultRow>(input: QueryInput, values?: readonly unknown[], options?: QueryOptions) =>

@@ -2,7 +2,7 @@
 import type pg from 'pg'
 import type { Cluster, Decision } from '../../core/cluster/cluster.js'
 import type { Node, QuickKind } from '../../core/cluster/node.js'
-import type { EngineNode } from '../../core/execution/engine.js'
+import type { EngineNode, LatestAnswer } from '../../core/execution/engine.js'
 import type { Observation } from '../../core/position/lineage.js'
 import type { Caller } from '../../core/routing/turns.js'
 import type { Clock } from '../../core/support/clock.js'
@@ -12,6 +12,7 @@ import type { MonitorCheck } from './connection-check.js'
 import { Connections } from './connections.js'
 import { leaveDecision } from './decisions.js'
 import { type Driver, destroy, OWN_TYPES, send } from './driver.js'
+import { askLatest } from './latest-question.js'
 import type { Lease, LeaseCallback } from './lease.js'
 import { MonitorConnection } from './monitor-connection.js'
 import { type OwnQueryOptions, onOwnConnection } from './own-connection.js'
@@ -41,8 +42,8 @@ export class PostgresNode implements EngineNode<Lease> {
   readonly #cluster: Cluster
   readonly #connections: Connections
   readonly #callers: CallerQueues
-  /** The connections of the token store: see {@link acquiredForStore}. */
-  #forStore: Connections | undefined
+  /** Tidemark's own connections, by their purpose. Each kind is opened when it is first needed. */
+  readonly #own = new Map<'store' | 'latest', Connections>()
   readonly #connectTimeoutMs: number
   readonly #askAsMonitor: MonitorCheck | undefined
   /**
@@ -133,19 +134,21 @@ export class PostgresNode implements EngineNode<Lease> {
    * takes no connection from the application. And the store never waits behind the application's statements.
    */
   acquiredForStore(): Promise<Lease> {
+    return this.#acquiredFor('store', STORE_CONNECTIONS)
+  }
+
+  latest(timeoutMs: number): Promise<LatestAnswer> {
+    return askLatest(() => this.#acquiredFor('latest', 1), this.#clock, timeoutMs)
+  }
+
+  #acquiredFor(purpose: 'store' | 'latest', max: number): Promise<Lease> {
     if (this.#closed !== undefined) return Promise.reject(new Error('closed'))
-    const clientConfig = { ...this.spec.clientConfig, min: 0, max: STORE_CONNECTIONS, allowExitOnIdle: true }
+    const clientConfig = { ...this.spec.clientConfig, min: 0, max, allowExitOnIdle: true }
     const spec = { ...this.spec, pool: undefined, clientConfig }
-    this.#forStore ??= new Connections(
-      spec,
-      this.node,
-      this.#cluster,
-      this.#driver,
-      this.#clock,
-      this.#connectTimeoutMs,
-      this.#askAsMonitor,
-    )
-    const connections = this.#forStore
+    const connections =
+      this.#own.get(purpose) ??
+      new Connections(spec, this.node, this.#cluster, this.#driver, this.#clock, this.#connectTimeoutMs, this.#askAsMonitor)
+    this.#own.set(purpose, connections)
     return new Promise((resolve, reject) => {
       connections.acquire((error, lease) => (lease === undefined ? reject(error) : resolve(lease)))
     })
@@ -273,7 +276,7 @@ export class PostgresNode implements EngineNode<Lease> {
 
   close(): Promise<void> {
     this.#monitor.close()
-    this.#closed ??= Promise.all([this.#connections.close(), this.#forStore?.close()]).then(() => {})
+    this.#closed ??= Promise.all([this.#connections, ...this.#own.values()].map(each => each.close())).then(() => {})
     return this.#closed
   }
 

@@ -18,7 +18,8 @@ export interface QueryOptions extends StatementOptions {
   readonly timeoutMs?: number | undefined
 }
 
-export interface TransactionOptions extends Pick<QueryOptions, 'signal' | 'timeoutMs' | 'scope' | 'writePolicy' | 'ladder'> {
+export interface TransactionOptions
+  extends Pick<QueryOptions, 'signal' | 'timeoutMs' | 'scope' | 'writePolicy' | 'ladder' | 'guarantee'> {
   /** Runs in a `READ ONLY` transaction, on a replica that has applied the session's writes if there is one. Default false. */
   readonly readOnly?: boolean
   /** Default: the server's setting. `serializable` always runs on the primary, since standbys do not support it. */
@@ -31,7 +32,14 @@ const LEVELS = { 'read committed': 'READ COMMITTED', 'repeatable read': 'REPEATA
 type StepOptions = Pick<QueryOptions, 'scope' | 'cache'>
 
 const STEP_OPTIONS: Kinds<StepOptions> = { scope: SCOPE, cache: TEXT }
-const COMMON_OPTIONS = { ladder: LADDER, signal: SIGNAL, timeoutMs: TIMEOUT, scope: SCOPE, writePolicy: WRITE_POLICY }
+const COMMON_OPTIONS = {
+  ladder: LADDER,
+  signal: SIGNAL,
+  timeoutMs: TIMEOUT,
+  scope: SCOPE,
+  writePolicy: WRITE_POLICY,
+  guarantee: oneOf('latest'),
+}
 const QUERY_OPTIONS: Kinds<QueryOptions> = { ...COMMON_OPTIONS, ...STEP_OPTIONS, on: oneOf('primary', 'replica') }
 const TRANSACTION_OPTIONS: Kinds<TransactionOptions> = {
   ...COMMON_OPTIONS,

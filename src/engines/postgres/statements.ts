@@ -2,7 +2,7 @@
 import type pg from 'pg'
 import { inFlightOn, type Node } from '../../core/cluster/node.js'
 import { publish } from '../../core/events/events.js'
-import type { NodeLease, Scope } from '../../core/execution/execution-context.js'
+import { isLatest, type NodeLease, type ReadScope, type Scope } from '../../core/execution/execution-context.js'
 import type { Executor } from '../../core/execution/executor.js'
 import { NoPrimaryError } from '../../core/execution/no-primary-error.js'
 import type { SendRead } from '../../core/execution/reads.js'
@@ -112,12 +112,12 @@ export class Statements {
     const statement: PendingStatement = { input, values, text, classified, options, on, firstSentAt: undefined }
     const isRead = classified.standby && on === undefined && scope !== 'primary' && !this.#opening.isPending
     if (!isRead) return this.#onPrimary(scope, statement)
-    const moveIfNeeded = (own: Session | 'eventual') => (error: unknown) => {
+    const moveIfNeeded = (own: ReadScope) => (error: unknown) => {
       if (error instanceof PrimaryNeeded) return this.#moveToPrimary(own, statement, error)
       throw withCallersStack(error)
     }
-    // It might write after all, and would do so in each region.
-    const mayLeave = typeof scope === 'object' && classified.forced !== true
+    // It might write after all, and would do so in each region. And another region may lack the latest commits of this one.
+    const mayLeave = typeof scope === 'object' && classified.forced !== true && !isLatest(scope, options)
     const elsewhere = mayLeave ? this.executor.context.regions?.elsewhere(scope) : undefined
     if (elsewhere === undefined || elsewhere.length === 0) return this.#read(scope, statement).catch(moveIfNeeded(scope))
     const there = (own: Session, signal: AbortSignal) => (own as PostgresSession).query(input, values, { ...options, signal })
@@ -194,11 +194,12 @@ export class Statements {
     return own === undefined ? scopeIds(scopes) : [...own, ...scopeIds(inPart)!]
   }
 
-  #read(scope: Session | 'eventual', statement: PendingStatement): Promise<pg.QueryResult> {
+  #read(scope: ReadScope, statement: PendingStatement): Promise<pg.QueryResult> {
     const { text, classified, options } = statement
     const mayShare = text !== undefined && classified.state === 'none' && !mayBeCut(statement)
-    const plain = mayShare && (scope === 'eventual' || scope.guarantee !== 'monotonic-reads')
+    const plain = mayShare && (typeof scope !== 'object' || scope.guarantee !== 'monotonic-reads')
     const read = {
+      guarantee: options.guarantee,
       ladder: options.ladder,
       signal: options.signal,
       quick: plain ? this.#times.quick(text) : undefined,
@@ -259,6 +260,7 @@ export class Statements {
       // writes.
       scopes: fallback === 'needs-primary' ? undefined : this.scopesOf(classified, options),
       isRead,
+      guarantee: options.guarantee,
       // A SELECT that calls a function may write. So may a statement that a standby has refused.
       mayWrite: !isRead || classified.onlyReads !== true,
       fallback,

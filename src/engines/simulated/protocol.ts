@@ -26,6 +26,8 @@ export type Statement =
   | { readonly kind: 'check' }
   /** Asks where the log ends, and how much of it is on disk (`pg_current_wal_insert_lsn()`, `pg_current_wal_flush_lsn()`). */
   | { readonly kind: 'log-end' }
+  /** Asks what a read with the guarantee `latest` must see. The answer is a {@link LatestRow}. */
+  | { readonly kind: 'latest' }
   /** Stores the decision that this server is the primary. Replication brings the decision to the standbys. */
   | { readonly kind: 'decide'; readonly decision: KeptDecision }
   /** Like `pg_sleep()`. */
@@ -76,6 +78,13 @@ export interface LogEnd {
   readonly flush: bigint
 }
 
+export interface LatestRow extends PositionRow {
+  /** How far the log is on disk. */
+  readonly flush: bigint
+  /** Changes whenever readers begin to see a commit, like `pg_current_snapshot()`. */
+  readonly snapshot: string
+}
+
 export interface TimelineHistoryRows {
   readonly timeline: number
   /** The older timelines, oldest first. The present one includes each of them up to and including `switchAt`. */
@@ -95,6 +104,7 @@ export interface Answers {
   position: PositionRow
   check: CheckRow
   'log-end': LogEnd
+  latest: LatestRow
   'timeline-history': TimelineHistoryRows
 }
 

@@ -93,7 +93,7 @@ export abstract class ServerProcess implements Host {
   abstract get writable(): boolean
   /** Commits the transaction. Calls `done` when readers can see its changes. */
   abstract commit(transaction: Transaction, done: () => void): void
-  abstract describe(kind: 'position' | 'check' | 'log-end' | 'timeline-history'): Answer
+  abstract describe(kind: 'position' | 'check' | 'log-end' | 'latest' | 'timeline-history'): Answer
   /** Stores the decision that this server is the primary. Returns false on a standby, which cannot store anything. */
   abstract decide(decision: KeptDecision): boolean
   /** Lets a standby apply the records that it has received, unless it is doing so already. */

@@ -29,6 +29,8 @@ export class Server extends ServerProcess {
   #walWriter: Timer | undefined
   /** The virtual time from which the reported replay position includes the last applied record. */
   #positionAt = 0
+  /** How many of its own commits this server has shown to readers. */
+  #shownCommits = 0
 
   constructor(context: ServerContext, spec: SimulatedServerSpec, system: string, wal: Wal, recovering: boolean) {
     super(context, spec)
@@ -62,6 +64,7 @@ export class Server extends ServerProcess {
     if (origin !== undefined) this.origins.set(origin.system, origin.position)
     for (const version of versions) this.context.committed(version)
     const finish = () => {
+      this.#shownCommits++
       for (const version of versions) {
         this.data.set(version.key, version)
         this.context.shown(version)
@@ -192,7 +195,7 @@ export class Server extends ServerProcess {
     this.flush(this.wal.end)
   }
 
-  describe(kind: 'position' | 'check' | 'log-end' | 'timeline-history'): Answer {
+  describe(kind: 'position' | 'check' | 'log-end' | 'latest' | 'timeline-history'): Answer {
     const { wal } = this
     switch (kind) {
       case 'position':
@@ -208,6 +211,8 @@ export class Server extends ServerProcess {
         } satisfies CheckRow
       case 'log-end':
         return { insert: wal.lsn(wal.insertPosition), flush: wal.lsn(this.flushed) }
+      case 'latest':
+        return { ...this.#position(), flush: wal.lsn(this.flushed), snapshot: String(this.#shownCommits) }
       case 'timeline-history':
         return {
           timeline: this.epochOf(wal.timeline),

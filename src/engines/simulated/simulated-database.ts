@@ -115,7 +115,12 @@ export class SimulatedDatabase {
 
   /** Returns a session that continues from the user's tokens. */
   session(tokens?: Tokens, options: SessionOptions = {}): SimulatedSession {
-    return new SimulatedSession(this.#context, tokens, { ...options, guarantee: options.guarantee ?? this.#config.guarantee })
+    return new SimulatedSession(this.#context, tokens, options)
+  }
+
+  /** Reads with the guarantee `latest`, outside any session. */
+  readLatest(keys: readonly string[], options: ReadOptions = {}): Promise<readonly Row[]> {
+    return readKeys(this.#context.executor, 'latest', keys, options)
   }
 
   /** Writes on the primary, outside any session. */

@@ -5,7 +5,7 @@
 
 import type { Cluster } from '../../core/cluster/cluster.js'
 import type { Node } from '../../core/cluster/node.js'
-import type { EngineNode, NodeSpec, OlderEpoch } from '../../core/execution/engine.js'
+import type { EngineNode, LatestAnswer, NodeSpec, OlderEpoch } from '../../core/execution/engine.js'
 import type { Observation } from '../../core/position/lineage.js'
 import type { Clock } from '../../core/support/clock.js'
 import type { Connection } from './connection.js'
@@ -41,6 +41,8 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
   readonly #cluster: Cluster
   readonly #pool: ConnectionPool
   #monitor: Known | undefined
+  /** The connection for the questions of the guarantee `latest`. */
+  #asking: Known | undefined
   #closed = false
 
   constructor(spec: SimulatedNodeSpec, cluster: Cluster, options: SimulatedNodeOptions) {
@@ -91,7 +93,30 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
     })
   }
 
+  latest(timeoutMs: number): Promise<LatestAnswer> {
+    const { clock } = this.#options
+    // The server has restarted, or the address leads to another one.
+    if (this.#asking?.identity.incarnation !== this.node.incarnation) this.#stopAsking()
+    const known = this.#asking
+    const connection = known?.connection ?? this.#open()
+    return this.#within(timeoutMs, connection, async () => {
+      await connection.opened
+      const identity = known?.identity ?? identityOf(await connection.request({ kind: 'check' }))
+      if (this.#closed) throw new Error('closed')
+      this.#asking = { connection, identity }
+      const sentAt = clock.now()
+      const row = await connection.request({ kind: 'latest' })
+      return { seen: observationOf(row, identity, sentAt, clock.now()), ended: row.snapshot }
+    })
+  }
+
+  #stopAsking(): void {
+    this.#asking?.connection.destroy()
+    this.#asking = undefined
+  }
+
   rest(): void {
+    this.#stopAsking()
     this.#monitor?.connection.destroy()
     this.#monitor = undefined
   }
@@ -146,6 +171,7 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
 
   async close(): Promise<void> {
     this.#closed = true
+    this.#stopAsking()
     this.#monitor?.connection.destroy()
     await this.#pool.close(CLOSE_GRACE_MS)
   }
@@ -162,6 +188,7 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
     } catch (error) {
       connection.destroy()
       if (this.#monitor?.connection === connection) this.#monitor = undefined
+      if (this.#asking?.connection === connection) this.#asking = undefined
       throw error
     } finally {
       timer.cancel()

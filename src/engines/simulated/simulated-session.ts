@@ -1,11 +1,12 @@
 /** Sessions on simulated servers, with their reads, writes and transactions. */
+import { isLatest, type ReadScope } from '../../core/execution/execution-context.js'
 import type { Executor } from '../../core/execution/executor.js'
 import type { OwnValue } from '../../core/execution/own-values.js'
 import { readSoonest } from '../../core/regions/read-soonest.js'
 import type { Ladder } from '../../core/routing/ladder.js'
 import type { WritePolicy } from '../../core/routing/write-policy.js'
 import { Session, type SessionContext, type SessionOptions, type Tokens } from '../../core/session/session.js'
-import { FLAG, LADDER, SCOPE, SIGNAL, TEXT, WRITE_POLICY } from '../../core/support/kinds.js'
+import { FLAG, LADDER, oneOf, SCOPE, SIGNAL, TEXT, WRITE_POLICY } from '../../core/support/kinds.js'
 import { checkOptions, type Kinds } from '../../core/support/options.js'
 import { scopeIds } from '../../core/token/scope.js'
 import type { SimulatedLease } from './connection-pool.js'
@@ -20,11 +21,13 @@ export interface ReadOptions {
   readonly cache?: string | undefined
   /** The rungs for this read. Default: those of the session. */
   readonly ladder?: Ladder | undefined
+  /** `latest`: this read sees every commit that was acknowledged before it began. Default: the session's guarantee. */
+  readonly guarantee?: 'latest' | undefined
   /** Ends the statement early. */
   readonly signal?: AbortSignal | undefined
 }
 
-export interface WriteOptions extends Omit<ReadOptions, 'ladder'> {
+export interface WriteOptions extends Omit<ReadOptions, 'ladder' | 'guarantee'> {
   /** Which nodes must have applied this write before it counts as done. Default: the policy of the database. */
   readonly writePolicy?: WritePolicy | undefined
   /** Commits as with `synchronous_commit = off`. Default false. */
@@ -32,7 +35,7 @@ export interface WriteOptions extends Omit<ReadOptions, 'ladder'> {
 }
 
 const COMMON_OPTIONS = { scope: SCOPE, cache: TEXT, signal: SIGNAL }
-const READ_OPTIONS: Kinds<ReadOptions> = { ...COMMON_OPTIONS, ladder: LADDER }
+const READ_OPTIONS: Kinds<ReadOptions> = { ...COMMON_OPTIONS, ladder: LADDER, guarantee: oneOf('latest') }
 const WRITE_OPTIONS: Kinds<WriteOptions> = { ...COMMON_OPTIONS, writePolicy: WRITE_POLICY, asyncCommit: FLAG }
 
 /** The parts of a database that its sessions use. */
@@ -54,7 +57,7 @@ export class SimulatedSession extends Session {
   /** Reads the keys in one snapshot. */
   read(keys: readonly string[], options: ReadOptions = {}): Promise<readonly Row[]> {
     const { executor } = this.#context
-    const elsewhere = executor.context.regions?.elsewhere(this)
+    const elsewhere = isLatest(this, options) ? undefined : executor.context.regions?.elsewhere(this)
     if (elsewhere === undefined || elsewhere.length === 0) return readKeys(executor, this, keys, options)
     return readSoonest({
       session: this,
@@ -90,14 +93,14 @@ export class SimulatedSession extends Session {
 
 export function readKeys(
   executor: Executor<SimulatedLease, SimulatedNode>,
-  scope: Session | 'eventual',
+  scope: ReadScope,
   keys: readonly string[],
   options: ReadOptions,
 ): Promise<readonly Row[]> {
   checkOptions('read()', options, READ_OPTIONS)
-  const { scope: scopes, cache, ladder, signal } = options
+  const { scope: scopes, cache, ladder, signal, guarantee } = options
   const { nodes } = executor.context
-  return executor.read(scope, { ladder, signal, scopes: scopeIds(scopes), own: ownRows(cache) }, (lease, node, form) =>
+  return executor.read(scope, { ladder, signal, guarantee, scopes: scopeIds(scopes), own: ownRows(cache) }, (lease, node, form) =>
     sendRead({ lease, target: nodes.get(node)!, signal }, keys, form),
   )
 }

@@ -6,7 +6,7 @@ import type { AskedGuarantee } from './record.js'
 import type { Version } from './version.js'
 import { byOperation, quote, time } from './words.js'
 
-const STRENGTH: Readonly<Record<AskedGuarantee, number>> = { eventual: 0, 'read-your-writes': 1, 'monotonic-reads': 2 }
+const STRENGTH: Readonly<Record<AskedGuarantee, number>> = { eventual: 0, 'read-your-writes': 1, 'monotonic-reads': 2, latest: 3 }
 
 /** Checks that an answer gave the guarantee that the client asked for, and that it came before the deadline. */
 export function judgePromises(operation: Operation, history: History, findings: Findings): void {

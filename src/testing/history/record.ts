@@ -10,7 +10,7 @@
  */
 
 /** The guarantee of a session or an answer. `eventual` means no guarantee. */
-export type AskedGuarantee = 'eventual' | 'read-your-writes' | 'monotonic-reads'
+export type AskedGuarantee = 'eventual' | 'read-your-writes' | 'monotonic-reads' | 'latest'
 
 /** A key and its value. `null`: never written. */
 export type ReadValue = readonly [key: string, value: string | null]

@@ -1,0 +1,20 @@
+/** Chooses the secret that signs a database's tokens. */
+import { randomBytes } from 'node:crypto'
+import { secretOrRandom } from '../token/codec.js'
+import type { DatabaseConfig } from './database-config.js'
+
+/**
+ * The guarantee `latest` needs no token, so it needs no secret. But one session may still choose another guarantee. Its
+ * tokens would be refused by every other process, and its reads would be stale in silence. `missSecret` tells of that.
+ */
+export function secretOf({ secret, guarantee }: DatabaseConfig, warn: (message: string) => void) {
+  if (guarantee !== 'latest' || (secret !== undefined && secret !== '')) {
+    return { secret: secretOrRandom(secret, warn), missSecret: undefined }
+  }
+  let isTold = false
+  const missSecret = () => {
+    if (!isTold) secretOrRandom(undefined, warn)
+    isTold = true
+  }
+  return { secret: randomBytes(32).toString('base64url'), missSecret }
+}

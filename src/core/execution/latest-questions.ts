@@ -1,0 +1,120 @@
+/**
+ * Asks the primary for a position that includes every commit that it has acknowledged. That position is the fence of
+ * reads with the guarantee `latest`.
+ *
+ * **Reads share a question, but never one that was sent before they arrived.** The primary may have answered that one
+ * already, and acknowledged another commit since. So at most one question is under way, and all reads that arrive
+ * meanwhile share the next one.
+ *
+ * **The position is the end of the log in memory**, not on disk: an asynchronous commit is acknowledged before it is
+ * on disk. But that end also moves by the changes of open transactions, which reach no replica until something flushes
+ * them. So the primary also says which transactions have ended (`LatestAnswer.ended`). While that stays the same,
+ * nothing was acknowledged, and the earlier position is still enough.
+ *
+ * **Only the present primary's answer counts.** A server that was replaced knows nothing of its successor's commits.
+ */
+
+import type { Node } from '../cluster/node.js'
+import { lineageOf } from '../position/lineage.js'
+import type { PositionEntry } from '../position/position.js'
+import type { EngineNode, LatestAnswer, Lease } from './engine.js'
+import type { ExecutionContext } from './execution-context.js'
+
+/** The last answer that counted. */
+interface Known extends PositionEntry {
+  readonly incarnation: string
+  readonly ended: string | undefined
+}
+
+export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
+  readonly #context: ExecutionContext<L, N>
+  #known: Known | undefined
+  /** The question that is under way. */
+  #sent: Promise<PositionEntry | undefined> | undefined
+  /** The question that has not been sent yet. */
+  #next: Promise<PositionEntry | undefined> | undefined
+  #isFailing = false
+
+  constructor(context: ExecutionContext<L, N>) {
+    this.#context = context
+  }
+
+  /** The position of the last answer, if it is in the primary's present history. The next answer will be no earlier. */
+  get known(): PositionEntry | undefined {
+    return this.#known?.lineage === this.#context.cluster.lineage ? this.#known : undefined
+  }
+
+  /**
+   * Resolves to a position that includes every commit that the primary acknowledged before this call. `undefined`: there
+   * is no primary, or it did not answer. Takes at most twice `pollTimeoutMs`. Never rejects.
+   */
+  ask(): Promise<PositionEntry | undefined> {
+    this.#next ??= this.#afterOthers().then(() => {
+      this.#next = undefined
+      this.#sent = this.#send().finally(() => {
+        this.#sent = undefined
+      })
+      return this.#sent
+    })
+    return this.#next
+  }
+
+  /** Waits for the question under way, and for the other reads of this turn of the event loop. */
+  async #afterOthers(): Promise<void> {
+    const { clock } = this.#context
+    await this.#sent
+    if (clock.afterTurn !== undefined) await new Promise<void>(resolve => clock.afterTurn!(resolve))
+  }
+
+  async #send(): Promise<PositionEntry | undefined> {
+    const { cluster, monitor, warn } = this.#context
+    const { primary } = cluster
+    if (primary?.usable !== true) return undefined
+    try {
+      const answer = await this.#answerOf(primary)
+      this.#isFailing = false
+      const position = answer && this.#enter(primary, answer)
+      if (position === undefined) monitor.nudge()
+      return position
+    } catch (error) {
+      monitor.nudge()
+      if (!this.#isFailing && !monitor.isStopped) warn(unanswered(primary, error))
+      this.#isFailing = true
+      return undefined
+    }
+  }
+
+  async #answerOf(primary: Node): Promise<LatestAnswer | undefined> {
+    const { nodes, pollTimeoutMs } = this.#context
+    const target = nodes.get(primary)!
+    return target.latest === undefined ? this.#polled(primary) : target.latest(pollTimeoutMs)
+  }
+
+  /** For an engine without a question of its own: the answer to a poll that is sent after this call. */
+  async #polled(primary: Node): Promise<LatestAnswer | undefined> {
+    const { clock, cluster, monitor } = this.#context
+    const since = clock.now()
+    await monitor.ask(primary)
+    const seen = monitor.lastAnswerOf(primary)
+    return seen !== undefined && seen.sentAt >= since && cluster.writable ? { seen } : undefined
+  }
+
+  #enter(primary: Node, { seen, ended }: LatestAnswer): PositionEntry | undefined {
+    const { cluster } = this.#context
+    const { system, epoch, applied, incarnation, role } = seen
+    if (role !== 'primary' || epoch === undefined || applied === undefined) return undefined
+    const lineage = lineageOf(system, epoch)
+    if (primary !== cluster.primary || lineage !== cluster.lineage) return undefined
+    const known = this.#known
+    const isSameLog = known?.lineage === lineage && known.incarnation === incarnation
+    if (isSameLog && ended !== undefined && ended === known.ended) return known
+    cluster.primaryAt(lineage, applied, seen.sentAt)
+    this.#known = { lineage, offset: applied, incarnation, ended }
+    return this.#known
+  }
+}
+
+function unanswered({ id }: Node, error: unknown): string {
+  const reason = error instanceof Error ? error.message : String(error)
+  return `${id} did not tell its position (${reason}). Until it does, no replica serves a read with the guarantee latest`
+}
