@@ -1,5 +1,6 @@
 import { createRequire } from 'node:module'
 import { constants } from 'node:os'
+import { withoutPassword } from '../core/support/describe-value.js'
 import { nearest } from '../core/support/options.js'
 import { checkCommand } from './check/check-command.js'
 import { type Command, EXIT } from './command.js'
@@ -55,7 +56,7 @@ export async function runCommandLine([name = '', ...args]: readonly string[], te
       COMMANDS.map(each => each.name),
     )
     const advice = near === undefined ? '' : `; did you mean '${near}'?`
-    terminal.fail(name === '' ? 'tidemark: which command?' : `tidemark: there is no command '${name}'${advice}`)
+    terminal.fail(name === '' ? 'tidemark: which command?' : `tidemark: there is no command '${withoutPassword(name)}'${advice}`)
     terminal.warn(HELP)
     return EXIT.USAGE
   }
@@ -67,9 +68,15 @@ export async function runCommandLine([name = '', ...args]: readonly string[], te
     return await command.run(args, terminal)
   } catch (error) {
     if (terminal.signal.aborted) return 128 + constants.signals[terminal.signal.reason as NodeJS.Signals]
-    terminal.fail(`tidemark ${name}: ${describeError(error)}`)
+    terminal.fail(`tidemark ${name}: ${withoutPasswordsOf(args, describeError(error))}`)
     if (!(error instanceof UsageError)) return EXIT.FAILED
     terminal.warn(`Run 'tidemark ${name} --help' to see its options.`)
     return EXIT.USAGE
   }
+}
+
+/** A message may quote an argument, and a URL in the wrong place may hold a password. */
+function withoutPasswordsOf(args: readonly string[], message: string): string {
+  const values = args.map(arg => arg.replace(/^--[\w-]+=/, ''))
+  return values.reduce((text, value) => text.replaceAll(value, () => withoutPassword(value)), message)
 }

@@ -273,9 +273,9 @@ describe('a wrong configuration gives an error with the problem and the fix', ()
       () => ({ primary: cluster.url('primary').replace(/:[^:@]*@/, ':wrong@') }),
       /password authentication failed/,
     ],
-    'a node listed twice': [
-      () => ({ primary: cluster.url('primary'), replicas: [cluster.url('primary')] }),
-      /two nodes are called.*list each server once/,
+    'one name for two nodes': [
+      () => ({ nodes: ['primary', 'replica-1'].map(node => ({ name: 'db', url: cluster.url(node) })) }),
+      /two nodes are called "db"; give them different names/,
     ],
     'a server under two addresses': [
       () => ({ primary: cluster.url('primary'), replicas: [cluster.url('primary').replace('127.0.0.1', 'localhost')] }),

@@ -2,7 +2,6 @@ import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
 import type { Inspection } from './inspect.js'
 
 export interface Server {
-  readonly url: string
   readonly spec: PostgresNodeSpec
   readonly inspection: Inspection
 }

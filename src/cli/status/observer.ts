@@ -34,7 +34,6 @@ const TIMEOUT_MS = 5_000
 
 /** Observes a cluster, or several regions: opens Tidemark on each, and also asks each server about its settings. */
 export class Observer {
-  readonly #urls: readonly string[]
   readonly #config: Omit<TidemarkConfig, 'nodes'>
   readonly #specs: readonly PostgresNodeSpec[]
   readonly #signal: AbortSignal
@@ -48,7 +47,6 @@ export class Observer {
 
   /** Throws `UsageError` for URLs that cannot be used. */
   constructor(urls: readonly string[], signal: AbortSignal, authority?: readonly string[]) {
-    this.#urls = urls
     this.#config = {
       ...(authority && { authority }),
       secret: randomBytes(32).toString('base64url'),
@@ -74,7 +72,7 @@ export class Observer {
   async report(): Promise<StatusReport> {
     const driver = await loadDriver()
     const inspections = await Promise.all(this.#specs.map(spec => inspect(spec, driver)))
-    const servers = this.#specs.map((spec, i) => ({ url: this.#urls[i]!, spec, inspection: inspections[i]! }))
+    const servers = this.#specs.map((spec, i) => ({ spec, inspection: inspections[i]! }))
     const groups = groupByRegion(servers, this.#systems)
     if (groups.length > 1 && this.#config.authority !== undefined) {
       throw new UsageError('These are the servers of several regions. With --authority, give the URLs of one region')
@@ -102,7 +100,7 @@ export class Observer {
     const isUnknown = region === undefined && groups.length > 1
     const statuses = isUnknown ? servers.map(({ spec }) => unheard(spec.id, 'no answer')) : await this.#statuses(servers)
     const reports = servers.map(({ spec, inspection }) => ({
-      status: statuses.find(({ node }) => node === spec.id)!,
+      status: statuses.find(({ node }) => node === spec.id) ?? unheard(spec.id, 'is another address of a server in this list'),
       inspection,
     }))
     const others = groups.filter(group => group.region !== undefined && group.region !== region).length
@@ -122,7 +120,7 @@ export class Observer {
     const key = servers.map(({ spec }) => spec.id).join()
     let db = this.#opened.get(key)
     try {
-      db ??= await tidemark({ ...this.#config, nodes: servers.map(({ url }) => url) })
+      db ??= await tidemark({ ...this.#config, nodes: servers.map(({ spec }) => ({ name: spec.id, config: spec.clientConfig })) })
       this.#opened.set(key, db)
     } catch (error) {
       if (!(error instanceof ConfigurationError)) throw error

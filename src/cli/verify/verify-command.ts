@@ -1,4 +1,4 @@
-import { nodeSpecs } from '../../engines/postgres/config.js'
+import { nodeSpecs, type PostgresNodeSpec } from '../../engines/postgres/config.js'
 import { loadDriver } from '../../engines/postgres/driver.js'
 import { withCleanUp } from '../../verify/clean-up.js'
 import { embeddedTarget } from '../../verify/embedded-target.js'
@@ -127,14 +127,11 @@ function targetOf(values: Values): (signal: AbortSignal) => Promise<Target> {
   }
   try {
     // Checks the URLs as `tidemark()` would, and gives the nodes the names that outcomes will have.
-    const specs = nodeSpecs({
-      primary,
-      replicas: replica,
-      ...(balanced !== undefined && { nodes: [{ url: balanced, name: 'balanced' }] }),
-    })
-    const urls = [primary, ...replica]
-    const nodes = urls.map((url, index) => ({ name: specs[index]!.id, url }))
-    return async () => givenTarget({ nodes, balancedUrl: balanced, inject }, await loadDriver())
+    const urlOf = ({ clientConfig }: PostgresNodeSpec) => clientConfig.connectionString ?? ''
+    const nodes = nodeSpecs({ primary, replicas: replica }).map(spec => ({ name: spec.id, url: urlOf(spec) }))
+    if (nodes.length < 2) throw new UsageError('Expected --replica URL with another server than the primary')
+    const balancedUrl = balanced === undefined ? undefined : urlOf(nodeSpecs({ nodes: balanced })[0]!)
+    return async () => givenTarget({ nodes, balancedUrl, inject }, await loadDriver())
   } catch (error) {
     throw usageErrorOf(error)
   }

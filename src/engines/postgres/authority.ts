@@ -7,12 +7,16 @@ import type { Authority, ChosenServer } from '../../core/cluster/authority.js'
 import type { Clock } from '../../core/support/clock.js'
 import { describeValue } from '../../core/support/describe-value.js'
 import { ConfigurationError } from '../../core/support/errors.js'
-import { type AuthorityFunction, clientConfigOf, DEFAULTS, nameOf, type TidemarkConfig } from './config.js'
+import { destinationOf } from './client-config.js'
+import { type AuthorityFunction, clientConfigOf, DEFAULTS, type TidemarkConfig } from './config.js'
 import type { Driver } from './driver.js'
 import { onOwnConnection } from './own-connection.js'
 import { patroniAuthority } from './patroni-authority.js'
 import { type CheckRow, isSameStart, startOf } from './position-query.js'
 import { CHECK_QUERY } from './questions.js'
+import { splitList, splitUrls } from './split-urls.js'
+
+const HTTP = /^https?:/i
 
 const EXPECTED =
   "expected 'postgres://…' (an address that always leads to the primary), ['http://…'] (Patroni's REST API), a client configuration or a function"
@@ -27,8 +31,8 @@ export function authorityOf(config: TidemarkConfig, driver: Driver, clock: Clock
   if (typeof authority === 'function') return functionAuthority(authority)
   if (typeof authority === 'string' || Array.isArray(authority)) {
     const urls = authorityUrls(authority)
-    if (urls[0]!.protocol.startsWith('http')) return patroniAuthority(urls)
-    return addressAuthority({ connectionString: urls[0]!.href }, config, driver, clock)
+    if (HTTP.test(urls[0]!)) return patroniAuthority(urls.map(url => new URL(url)))
+    return addressAuthority({ connectionString: urls[0]! }, config, driver, clock)
   }
   // Without a host the driver would connect to the local server.
   const own = authority as pg.ClientConfig | null
@@ -42,10 +46,13 @@ export function authorityOf(config: TidemarkConfig, driver: Driver, clock: Clock
  * Parses the URLs in the option `authority`: one `postgres://` URL, or one or more `http://` URLs. Throws
  * {@link ConfigurationError} for anything else.
  */
-export function authorityUrls(authority: string | readonly string[]): readonly URL[] {
-  const urls = [authority].flat().map(checkedUrl)
+export function authorityUrls(authority: string | readonly string[]): readonly string[] {
+  const urls = [authority]
+    .flat()
+    .flatMap(each => (typeof each === 'string' ? splitList(each) : [each]))
+    .flatMap(checkedUrls)
   if (urls.length === 0) throw new ConfigurationError(`authority is an empty list; ${EXPECTED}`)
-  if (urls.length > 1 && !urls.every(({ protocol }) => protocol.startsWith('http'))) {
+  if (urls.length > 1 && !urls.every(url => HTTP.test(url))) {
     throw new ConfigurationError(
       "authority lists several URLs, and not all are http://; only Patroni's REST API may have several",
     )
@@ -53,15 +60,18 @@ export function authorityUrls(authority: string | readonly string[]): readonly U
   return urls
 }
 
-/** Parses a URL and checks its protocol. The error messages never quote the URL, since it may hold a password. */
-function checkedUrl(url: unknown): URL {
-  if (typeof url !== 'string' || !URL.canParse(url))
-    throw new ConfigurationError(`a URL of authority cannot be parsed; ${EXPECTED}`)
-  const parsed = new URL(url)
-  if (!/^(https?|postgres(ql)?):$/.test(parsed.protocol)) {
-    throw new ConfigurationError(`a URL of authority begins with ${parsed.protocol}//; ${EXPECTED}`)
+/** Checks a URL, and splits its list of hosts. The error messages never quote the URL, since it may hold a password. */
+function checkedUrls(url: unknown): readonly string[] {
+  const unreadable = new ConfigurationError(`a URL of authority cannot be parsed; ${EXPECTED}`)
+  if (typeof url !== 'string') throw unreadable
+  if (HTTP.test(url) && URL.canParse(url)) return [url]
+  try {
+    return splitUrls(url)
+  } catch {
+    throw URL.canParse(url)
+      ? new ConfigurationError(`a URL of authority begins with ${new URL(url).protocol}//; ${EXPECTED}`)
+      : unreadable
   }
-  return parsed
 }
 
 /**
@@ -73,7 +83,7 @@ function checkedUrl(url: unknown): URL {
  */
 function addressAuthority(own: pg.ClientConfig, config: TidemarkConfig, driver: Driver, clock: Clock): Authority {
   const clientConfig = clientConfigOf(own, config)
-  const name = nameOf({ config: clientConfig })
+  const name = destinationOf(clientConfig, driver).address
   const timeoutMs = config.pollTimeoutMs ?? DEFAULTS.pollTimeoutMs
   return {
     name,

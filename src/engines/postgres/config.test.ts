@@ -35,7 +35,6 @@ describe('a configuration of the wrong shape', () => {
   test.each<[config: unknown, expected: RegExp]>([
     [undefined, /tidemark\(\) takes an object of options, not undefined/],
     [{ replicas: 5 }, /replicas must be a list of nodes, not 5/],
-    [{ nodes: 'postgres://a' }, /nodes must be a list of nodes, not "postgres:\/\/a"/],
     [{ nodes: [null] }, /a node must be a URL, a pg.Pool or an object of options/],
     [{ nodes: [7] }, /a node must be a URL/],
     [{ nodes: [{ url: 5 }] }, /a node: url must be a URL .*not of type number/],

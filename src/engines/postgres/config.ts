@@ -3,16 +3,21 @@ import type pg from 'pg'
 import { DATABASE_DEFAULTS, DATABASE_OPTIONS, type DatabaseConfig } from '../../core/database/database-config.js'
 import type { NodeSpec } from '../../core/execution/engine.js'
 import type { TokenStore } from '../../core/session/token-store.js'
-import { isObject } from '../../core/support/describe-value.js'
 import { ConfigurationError } from '../../core/support/errors.js'
-import { ANYTHING, FLAG, having, NAME, number, object, oneOf, TEXT, text } from '../../core/support/kinds.js'
+import { ANYTHING, having, NAME, object, oneOf } from '../../core/support/kinds.js'
 import { checkOptions, type Kind, type Kinds } from '../../core/support/options.js'
+import { copyOf, destinationOf } from './client-config.js'
+import { type Driver, requireDriver } from './driver.js'
+import { POOL_CONFIG, serversIn, specsOf, toOptions } from './node-specs.js'
 import type { PostgresTokenStoreFactory } from './postgres-token-store.js'
 
 /** One server, or one address that leads to several. */
 export interface NodeOptions {
-  /** A connection string. Give exactly one of `url`, `config` and `pool`. */
-  readonly url?: string
+  /**
+   * A connection string, as `pg` takes it. Give exactly one of `url`, `config` and `pool`. Several URLs in one string,
+   * or several hosts in one URL (`host1,host2`), give one node each.
+   */
+  readonly url?: string | undefined
   /** The options of `new pg.Pool()`. Tidemark makes the pool and closes it. */
   readonly config?: pg.PoolConfig
   /**
@@ -33,29 +38,23 @@ export interface NodeOptions {
   readonly balanced?: boolean
 }
 
-const POOL_CONFIG = object('an object of options for pg.Pool')
-
 /** For options that may hold a password. An error message then gives the type of a wrong value, never the value. */
 const unquoted = (kind: Kind): Kind => ({ ...kind, found: value => `of type ${typeof value}` })
 
-const NODE_OPTIONS: Kinds<NodeOptions> = {
-  url: unquoted(text('a URL such as postgres://user:password@host:5432/database')),
-  config: POOL_CONFIG,
-  pool: having('a pg.Pool', 'connect'),
-  name: NAME,
-  region: NAME,
-  weight: number({ above: 0 }),
-  balanced: FLAG,
-}
-
 export type NodeAddress = string | pg.Pool | NodeOptions
+
+/**
+ * A list of nodes, or one string with their URLs, separated by commas, spaces or line breaks. An empty string and
+ * `undefined` stand for no node, so an environment variable can be passed as it is.
+ */
+export type NodeAddresses = readonly (NodeAddress | undefined)[] | string | undefined
 
 /** The database user that asks the servers for their positions: see {@link TidemarkConfig.monitor}. */
 export interface MonitorOptions {
   /** The name of the database user. */
   readonly user: string
-  /** Default: the driver looks it up (`PGPASSWORD`, `.pgpass`). */
-  readonly password?: string | undefined
+  /** A function is called for each new connection. Default: the driver looks it up (`PGPASSWORD`, `.pgpass`). */
+  readonly password?: string | (() => string | Promise<string>) | undefined
 }
 
 /** The system that chooses the primary: see {@link TidemarkConfig.authority}. */
@@ -72,9 +71,9 @@ export interface RegionOptions {
   /** The region's primary, if you know it. */
   readonly primary?: NodeAddress
   /** The servers that follow the region's primary. Default none. */
-  readonly replicas?: readonly NodeAddress[]
+  readonly replicas?: NodeAddresses
   /** Nodes of unknown role. */
-  readonly nodes?: readonly NodeAddress[]
+  readonly nodes?: NodeAddresses
   /** The system that chooses the primary of this region: see {@link TidemarkConfig.authority}. Default: Tidemark chooses. */
   readonly authority?: AuthorityOption
   /** The database user that asks this region's servers for their positions. Default: {@link TidemarkConfig.monitor}. */
@@ -82,12 +81,15 @@ export interface RegionOptions {
 }
 
 export interface TidemarkConfig extends DatabaseConfig {
-  /** The primary's address, if you know it. Tidemark finds out each server's role in any case, and follows failovers. */
+  /**
+   * The primary's address, if you know it. It says which cluster this is: servers of other clusters are not used.
+   * Tidemark finds out each server's role in any case, and follows failovers.
+   */
   readonly primary?: NodeAddress
   /** The servers that follow the primary. Default none. */
-  readonly replicas?: readonly NodeAddress[]
+  readonly replicas?: NodeAddresses
   /** Nodes of unknown role. */
-  readonly nodes?: readonly NodeAddress[]
+  readonly nodes?: NodeAddresses
   /**
    * For several regions that all take writes: the servers of each region, by the name of the region. Takes the place
    * of `primary`, `replicas` and `nodes`. The option `region` says in which region this process is. Default: one
@@ -129,10 +131,13 @@ export interface TidemarkConfig extends DatabaseConfig {
   readonly connectTimeoutMs?: number
 }
 
-const MONITOR_OPTIONS: Kinds<MonitorOptions> = { user: NAME, password: unquoted(TEXT) }
+const MONITOR_OPTIONS: Kinds<MonitorOptions> = {
+  user: NAME,
+  password: unquoted({ expected: 'a string or a function', fits: value => ['string', 'function'].includes(typeof value) }),
+}
 
 const TOKEN_STORE = having('a token store', 'raise', 'get')
-const NODES: Kind = { expected: 'a list of nodes', fits: value => Array.isArray(value) }
+const NODES: Kind = { expected: 'a list of nodes', fits: value => Array.isArray(value) || typeof value === 'string' }
 
 const OPTIONS: Kinds<TidemarkConfig> = {
   primary: ANYTHING,
@@ -158,13 +163,17 @@ export interface PostgresNodeSpec extends NodeSpec {
   readonly weight: number
   readonly balanced: boolean
   readonly declaredPrimary: boolean
+  /** Whether the option `primary` names this node, alone or in a list of hosts. */
+  readonly definesCluster: boolean
   /** The driver's options for connections to this node. */
   readonly clientConfig: pg.PoolConfig
   /**
-   * The driver's options for asking a server for its position, as the user of the option `monitor`. `undefined`: the
-   * option is not set.
+   * The driver's options for one connection as the user of the option `monitor`. `undefined`: the option is not set.
+   * Each use reads the certificates that the URL names, as the driver does for each connection.
    */
   readonly monitorConfig: pg.PoolConfig | undefined
+  /** Whether the option `monitor` is set. */
+  readonly hasMonitorUser: boolean
   /** The application's own pool, if it gave one. */
   readonly pool: pg.Pool | undefined
 }
@@ -172,32 +181,19 @@ export interface PostgresNodeSpec extends NodeSpec {
 export const DEFAULTS = Object.freeze({ ...DATABASE_DEFAULTS, connectTimeoutMs: 5_000 })
 
 /** Checks a configuration and lists its nodes, the declared primary first. Throws {@link ConfigurationError}. */
-export function nodeSpecs(config: TidemarkConfig): PostgresNodeSpec[] {
+export function nodeSpecs(config: TidemarkConfig, driver: Driver = requireDriver()): PostgresNodeSpec[] {
   checkOptions('tidemark()', config, OPTIONS)
   if (config.monitor !== undefined) checkOptions('monitor', config.monitor, MONITOR_OPTIONS, 'user')
   if (config.regions !== undefined) {
-    const own = nodeSpecs(configOfRegion(config, config.region))
-    refuseSharedServers(config)
+    const own = nodeSpecs(configOfRegion(config, config.region), driver)
+    refuseSharedServers(config, driver)
     return own
   }
-  const addresses = [
-    ...(config.primary === undefined ? [] : [{ address: config.primary, declaredPrimary: true }]),
-    ...[...(config.replicas ?? []), ...(config.nodes ?? [])].map(address => ({ address, declaredPrimary: false })),
-  ]
-  if (addresses.length === 0) {
+  const specs = specsOf(config, clientConfigOf({}, config), driver)
+  if (specs.length === 0) {
     throw new ConfigurationError(
       "no node is configured; give { primary: 'postgres://…', replicas: ['postgres://…'] }, or { nodes: […] } and Tidemark finds out the roles",
     )
-  }
-  const specs: PostgresNodeSpec[] = []
-  for (const { address, declaredPrimary } of addresses) {
-    const spec = nodeSpec(address, declaredPrimary, config)
-    if (specs.some(other => other.id === spec.id)) {
-      throw new ConfigurationError(
-        `two nodes are called "${spec.id}"; list each server once, or give them different names with { name: '…' }`,
-      )
-    }
-    specs.push(spec)
   }
   return specs
 }
@@ -223,15 +219,15 @@ export function configOfRegion({ regions = {}, ...config }: TidemarkConfig, regi
     authority: ANYTHING,
     monitor: ANYTHING,
   })
-  const inRegion = (address: NodeAddress): NodeAddress => ({ ...toOptions(address), region })
-  const { primary, replicas = [], nodes = [] } = own
+  const inRegion = (options: NodeOptions): NodeOptions => ({ ...options, region })
+  const { primary, replicas, nodes } = own
   return {
     ...config,
     ...own,
     region,
-    ...(primary !== undefined && { primary: inRegion(primary) }),
-    replicas: replicas.map(inRegion),
-    nodes: nodes.map(inRegion),
+    ...(primary !== undefined && { primary: inRegion(toOptions(primary)) }),
+    replicas: serversIn(replicas).map(inRegion),
+    nodes: serversIn(nodes).map(inRegion),
   }
 }
 
@@ -239,12 +235,12 @@ export function configOfRegion({ regions = {}, ...config }: TidemarkConfig, regi
  * Throws {@link ConfigurationError} when two regions list the same server. Such a configuration, made by copying a
  * region with its addresses, would make reads miss writes.
  */
-function refuseSharedServers(config: TidemarkConfig): void {
+function refuseSharedServers(config: TidemarkConfig, driver: Driver): void {
   const regionOf = new Map<string, string>()
   for (const region of Object.keys(config.regions ?? {})) {
-    for (const { clientConfig } of nodeSpecs(configOfRegion(config, region))) {
-      const database = databaseOf(clientConfig)
-      const address = `${nameOf({ config: clientConfig })}${database === undefined ? '' : `/${database}`}`
+    for (const { clientConfig } of nodeSpecs(configOfRegion(config, region), driver)) {
+      const destination = destinationOf(clientConfig, driver)
+      const address = `${destination.address}/${destination.database}`
       const other = regionOf.get(address)
       if (other !== undefined && other !== region) {
         throw new ConfigurationError(
@@ -260,91 +256,21 @@ function refuseSharedServers(config: TidemarkConfig): void {
  * Checks the address of a node that the application adds while it runs, and returns the settings for it. Throws
  * {@link ConfigurationError}.
  */
-export function joiningSpec(address: NodeAddress, config: TidemarkConfig): PostgresNodeSpec {
-  return nodeSpec(address, false, config)
+export function joiningSpec(address: NodeAddress, config: TidemarkConfig, driver: Driver = requireDriver()): PostgresNodeSpec {
+  const { monitor } = config
+  const specs = specsOf({ nodes: [address], ...(monitor && { monitor }) }, clientConfigOf({}, config), driver)
+  if (specs.length !== 1) throw new ConfigurationError(`addNode() takes the address of one server, not of ${specs.length}`)
+  return specs[0]!
 }
 
-function nodeSpec(address: NodeAddress, declaredPrimary: boolean, config: TidemarkConfig): PostgresNodeSpec {
-  const options = toOptions(address)
-  if (!isObject(options))
-    throw new ConfigurationError(`a node must be a URL, a pg.Pool or an object of options, not ${typeof options}`)
-  checkOptions('a node', options, NODE_OPTIONS)
-  const given = [options.url, options.config, options.pool].filter(x => x !== undefined).length
-  if (given !== 1) {
-    throw new ConfigurationError(
-      `a node needs exactly one of url, config and pool, not ${given}: ${JSON.stringify(options.name ?? '(unnamed)')}`,
-    )
-  }
-  if (declaredPrimary && options.balanced) {
-    throw new ConfigurationError('the primary cannot be balanced: several servers behind one address cannot all be the primary')
-  }
-  const own: pg.PoolConfig = options.url === undefined ? (options.config ?? {}) : { connectionString: checkedUrl(options.url) }
-  const clientConfig = options.pool?.options ?? clientConfigOf(own, config)
-  return {
-    id: options.name ?? nameOf(options),
-    region: options.region,
-    weight: options.weight ?? 1,
-    balanced: options.balanced ?? false,
-    declaredPrimary,
-    clientConfig,
-    monitorConfig: config.monitor && withUser(config.monitor, clientConfig),
-    pool: options.pool,
-  }
-}
-
+/** The driver's options for a connection that Tidemark opens: its defaults, then the option `pool`, then `own`. */
 export function clientConfigOf(own: pg.PoolConfig, config: TidemarkConfig): pg.PoolConfig {
   return {
     connectionTimeoutMillis: config.connectTimeoutMs ?? DEFAULTS.connectTimeoutMs,
-    application_name: 'tidemark',
+    // Only a fallback, so that `PGAPPNAME` counts.
+    fallback_application_name: 'tidemark',
     keepAlive: true,
-    ...config.pool,
-    ...own,
+    ...copyOf(config.pool),
+    ...copyOf(own),
   }
-}
-
-/**
- * Returns the driver's options with another database user. If they have a connection string, the user goes into that:
- * the driver prefers it to a separate `user`.
- */
-function withUser({ user, password }: MonitorOptions, config: pg.PoolConfig): pg.PoolConfig {
-  const { connectionString } = config
-  if (connectionString === undefined || !URL.canParse(connectionString)) return { ...config, user, password }
-  const url = new URL(connectionString)
-  url.username = encodeURIComponent(user)
-  url.password = encodeURIComponent(password ?? '')
-  return { ...config, connectionString: url.href }
-}
-
-function toOptions(address: NodeAddress): NodeOptions {
-  if (typeof address === 'string') return { url: address }
-  // No `instanceof`: the application may use another copy of the driver.
-  if (isObject(address) && 'totalCount' in address && typeof address.connect === 'function') return { pool: address }
-  return address as NodeOptions
-}
-
-function checkedUrl(url: string): string {
-  const advice = 'expected something like postgres://user:password@host:5432/database'
-  // Never quote the URL itself: it may hold a password.
-  if (!URL.canParse(url)) throw new ConfigurationError(`a node's URL cannot be parsed; ${advice}`)
-  const { protocol, host } = new URL(url)
-  if (protocol !== 'postgres:' && protocol !== 'postgresql:') {
-    throw new ConfigurationError(`the URL of ${host || 'a node'} begins with ${protocol}//; ${advice}`)
-  }
-  return url
-}
-
-/** Returns `host:port`. */
-export function nameOf(options: Pick<NodeOptions, 'url' | 'config' | 'pool'>): string {
-  const settings = options.pool?.options ?? options.config ?? {}
-  const url = options.url ?? settings.connectionString
-  if (url !== undefined && URL.canParse(url)) {
-    const { hostname, port, searchParams } = new URL(url)
-    return `${hostname || searchParams.get('host') || 'localhost'}:${port || searchParams.get('port') || 5432}`
-  }
-  return `${settings.host ?? process.env.PGHOST ?? 'localhost'}:${settings.port ?? process.env.PGPORT ?? 5432}`
-}
-
-function databaseOf({ connectionString, database }: pg.PoolConfig): string | undefined {
-  if (connectionString === undefined || !URL.canParse(connectionString)) return database
-  return new URL(connectionString).pathname.slice(1) || database
 }

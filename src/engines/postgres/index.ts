@@ -8,6 +8,7 @@ export type {
   AuthorityOption,
   MonitorOptions,
   NodeAddress,
+  NodeAddresses,
   NodeOptions,
   RegionOptions,
   TidemarkConfig,

@@ -1,0 +1,141 @@
+import { createRequire } from 'node:module'
+import pg from 'pg'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { joiningSpec, nodeSpecs, type TidemarkConfig } from './config.js'
+
+// No test here opens a connection.
+
+const PRIMARY = 'postgres://app:s3cret@db-0/shop'
+const [ONE, TWO] = ['postgres://app:s3cret@db-1/shop', 'postgres://app:s3cret@db-2:5433/shop']
+
+const namesOf = (config: TidemarkConfig) => nodeSpecs(config).map(({ id }) => id)
+
+/** What the driver makes of these options. */
+function reading(config: pg.ClientConfig | undefined) {
+  const { host, port, user, password, database, ssl } = new pg.Client(config)
+  return { host, port, user, password, database, ssl }
+}
+
+function setVariable(name: string, value: string) {
+  vi.stubEnv(name, value)
+  onTestFinished(() => void vi.unstubAllEnvs())
+}
+
+describe('a connection string means what it means to the driver', () => {
+  test.each([
+    ['postgres://app:s3cret@/shop?host=/run/a:b', '/run/a:b:5432'],
+    ['postgres://app:s3cret@localhost/shop?host=/run/pg', '/run/pg:5432'],
+    ['postgres:///shop?host=/run/pg&user=app&password=s3cret,', '/run/pg:5432'],
+    ['postgres://app:s3cret@%2Frun%2Fpg/shop', '/run/pg:5432'],
+    ['socket://app:s3cret@/run/pg?db=shop', '/run/pg:5432'],
+    ['/run/pg shop', '/run/pg:5432'],
+    ['postgis://app:s3,c r;e@t@db:6432/shop?sslmode=no-verify', 'db:6432'],
+    ['postgres://app:s3cret@[::1]:5433/shop?application_name=me@host:1', '[::1]:5433'],
+  ])('%s', (url, name) => {
+    const password = async () => 'fresh'
+    const [spec] = nodeSpecs({ primary: ` ${url}\r\n`, monitor: { user: 'watcher', password } })
+    const expected = reading({ connectionString: url })
+    expect(spec!.id).toBe(name)
+    expect(reading(spec!.clientConfig)).toEqual(expected)
+    expect(reading(spec!.monitorConfig)).toEqual({ ...expected, user: 'watcher', password })
+  })
+
+  test('an empty primary is the server of PGHOST, and an error without one', () => {
+    setVariable('PGHOST', '')
+    expect(() => nodeSpecs({ primary: '' })).toThrow(/primary's URL is empty/)
+    setVariable('PGHOST', 'db-9')
+    expect(namesOf({ primary: '' })).toEqual(['db-9:5432'])
+  })
+
+  test('PGAPPNAME names the connections', () => {
+    setVariable('PGAPPNAME', 'shop')
+    expect(new pg.Client(nodeSpecs({ primary: PRIMARY })[0]!.clientConfig)).toMatchObject({
+      connectionParameters: { application_name: 'shop' },
+    })
+  })
+
+  test("a pool's hidden password is used, also after it has changed", () => {
+    const pool = new pg.Pool({ host: 'db-0', password: 'first' })
+    const [own, copied] = nodeSpecs({ primary: pool, replicas: [{ config: pool.options }] })
+    expect(reading({ ...copied!.clientConfig }).password).toBe('first')
+    pool.options.password = 'second'
+    expect(reading({ ...own!.clientConfig }).password).toBe('second')
+  })
+})
+
+describe('one variable may name several servers, or none', () => {
+  test.each<TidemarkConfig['replicas']>([
+    `${ONE},${TWO}`,
+    `\n${ONE} , ${TWO},\n`,
+    `${ONE}\n${TWO}`,
+    `${ONE};${TWO}`,
+    `${PRIMARY} ${ONE} ${TWO} ${ONE}`,
+    'postgres://app:s3cret@db-1,db-2:5433/shop',
+    'postgres://app:s3cret@/shop?host=db-1,db-2&port=5432,5433',
+  ])('%j', text => {
+    for (const replicas of [text, [text as string], [{ config: { connectionString: text as string } }]]) {
+      const specs = nodeSpecs({ primary: PRIMARY, replicas }).filter(({ id }) => !id.startsWith('db-0'))
+      const readings = specs.map(({ clientConfig }) => reading(clientConfig))
+      expect(readings.slice(0, 2)).toEqual([ONE, TWO].map(connectionString => reading({ connectionString })))
+    }
+    expect(namesOf({ primary: PRIMARY, replicas: text })).toEqual(['db-0:5432', 'db-1:5432', 'db-2:5433'])
+  })
+
+  test('none', () => {
+    for (const replicas of [undefined, '', ' \n', [''], [undefined], [{ url: undefined, name: 'reader' }], [PRIMARY]]) {
+      expect(namesOf({ primary: PRIMARY, replicas })).toEqual(['db-0:5432'])
+      expect(namesOf({ region: 'eu', regions: { eu: { primary: PRIMARY, replicas } } })).toEqual(['db-0:5432'])
+    }
+  })
+
+  test('no host of a list is taken for the primary before it has answered', () => {
+    expect(nodeSpecs({ primary: 'postgres://db-1,db-2/shop?target_session_attrs=read-write' })).toMatchObject([
+      { id: 'db-1:5432', declaredPrimary: false, definesCluster: true },
+      { id: 'db-2:5432', declaredPrimary: false, definesCluster: true },
+    ])
+  })
+
+  test('each gets a name of its own', () => {
+    expect(namesOf({ nodes: [{ url: `${ONE},${TWO}`, name: 'r' }] })).toEqual(['r-1', 'r-2'])
+    expect(namesOf({ primary: PRIMARY, replicas: `${PRIMARY}_ro` })).toEqual(['db-0:5432', 'db-0:5432/shop_ro'])
+    expect(() => joiningSpec(`${ONE},${TWO}`, {})).toThrow(/one server, not of 2/)
+  })
+})
+
+test.each<unknown>([
+  PRIMARY,
+  { primary: PRIMARY, pool: PRIMARY },
+  { primary: PRIMARY, store: 'redis://:s3cret@cache' },
+  { primary: PRIMARY, scopes: `postgres://app:s3cret${'x'.repeat(200)}@db` },
+  { primary: 'host=db password=s3cret' },
+  { primary: `"${PRIMARY}"` },
+  { primary: '//app:s3cret@db/shop' },
+  { primary: 'postgres://app:s3cret/x@db/shop' },
+  { primary: 'postgres://app:x@s3cret/x@db/shop' },
+  { primary: 'postgres://app:x@s3cret#x@db' },
+  { primary: `${PRIMARY},mysql://app:s3cret@db` },
+  { primary: 'postgres://app:s3cret@/shop?host=a,b&port=1,2,3' },
+])('%j is refused without its password', config => {
+  const attempt = () => nodeSpecs(config as never)
+  expect(attempt).toThrow(expect.objectContaining({ code: 'TIDEMARK_CONFIGURATION' }))
+  expect(attempt).toThrow(expect.objectContaining({ message: expect.not.stringContaining('s3cret') }))
+})
+
+describe('a driver that lacks what Tidemark relies on is refused by name', () => {
+  class Old extends pg.Client {}
+  Object.assign(Old.prototype, { getTransactionStatus: undefined })
+  // The native client cannot be loaded without libpq, but its class for queries can.
+  class Native extends pg.Client {
+    static Query = createRequire(import.meta.url)('pg/lib/native/query.js')
+  }
+
+  test.each([
+    [Old, /uses a pg that is too old.*npm install pg@latest/],
+    [Native, /uses pg-native/],
+  ])('%o', (Client, message) => {
+    expect(() => nodeSpecs({ primary: new pg.Pool({ Client }) })).toThrow(message)
+    expect(() => nodeSpecs({ primary: PRIMARY, pool: { Client } })).toThrow(message)
+    expect(() => nodeSpecs({ primary: PRIMARY }, { ...pg, Client })).toThrow(message)
+    expect(() => joiningSpec(new pg.Pool({ Client }), {})).toThrow(message)
+  })
+})
