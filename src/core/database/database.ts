@@ -27,6 +27,7 @@ import { StoredPositions } from '../session/stored-positions.js'
 import type { TokenStore } from '../session/token-store.js'
 import { type Clock, systemClock } from '../support/clock.js'
 import { ConfigurationError } from '../support/errors.js'
+import { inBackground } from '../support/in-background.js'
 import { TokenCodec } from '../token/codec.js'
 import { DATABASE_DEFAULTS, type DatabaseConfig, strategyOf } from './database-config.js'
 import { Decisions } from './decisions.js'
@@ -90,13 +91,13 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#waitingRoom = new WaitingRoom(this.cluster, clock, { maxWaiting: config.maxWaiting ?? DATABASE_DEFAULTS.maxWaiting })
     this.#byNode = new Map(specs.map(spec => [this.cluster.node(spec.id), engine.connect(spec, this.cluster)]))
     this.#decisions = new Decisions(this.cluster, this.#byNode, clock, message => this.warn(message))
-    const probe = (id: string, timeoutMs: number) => this.#byNode.get(this.cluster.node(id))!.probe(timeoutMs)
+    const probe = (id: string, timeoutMs: number) => inBackground(() => this.#byNode.get(this.cluster.node(id))!.probe(timeoutMs))
     const { pollIntervalMs = DATABASE_DEFAULTS.pollIntervalMs, pollTimeoutMs = DATABASE_DEFAULTS.pollTimeoutMs } = config
     this.#watch = new Watch({
       clock,
       idleAfterMs: config.idleAfterMs ?? DATABASE_DEFAULTS.idleAfterMs,
       askedEveryMs: pollIntervalMs + pollTimeoutMs,
-      look: () => this.#resume(),
+      look: () => inBackground(() => this.#resume()),
       isNeeded: () => this.#needsWatch,
     })
     this.#monitor = new Monitor(this.cluster, this.#waitingRoom, probe, clock, {

@@ -4,6 +4,7 @@
  */
 import type { PositionEntry } from '../position/position.js'
 import type { Clock, Timer } from '../support/clock.js'
+import { inBackground } from '../support/in-background.js'
 import { settleWithin } from '../support/settle-within.js'
 import type { RegionRows } from './region-rows.js'
 
@@ -61,7 +62,7 @@ export class OwnLog {
     if (!isOlder) this.#newest = entry
     if (this.#timer !== undefined) return
     const waitMs = Math.max(0, this.#markedAt + MARK_EVERY_MS - this.#clock.now())
-    this.#timer = this.#clock.setTimer(() => void this.#mark(entry), waitMs, { keepAlive: true })
+    this.#timer = this.#clock.setTimer(() => void inBackground(() => this.#mark(entry)), waitMs, { keepAlive: true })
   }
 
   /** Makes sure that a row with the position `entry`, or a later one, will be written soon. Returns at once. */

@@ -50,12 +50,19 @@ export class CausalHistory {
   lacksAbroad = false
   /** @internal The session's last write went ahead although earlier writes may not have arrived from other regions. */
   lacksEarlier = false
+  /** @internal How many transactions of the session are open on the primary, and may write. */
+  openTransactions = 0
   /** A server of this region at the position `here` has the other regions' writes up to their position `abroad`. */
   #arrived: { readonly abroad: Position; readonly here: Position } | undefined
   #here: { readonly of: History; readonly history: History } | undefined
 
   get history(): History {
     return this.#history
+  }
+
+  /** @internal What a token must say. The commit of an open transaction has no position yet, so it counts as unknown. */
+  get forToken(): History {
+    return this.openTransactions === 0 ? this.#history : joinHistories(this.#history, UNCERTAIN_HISTORY)
   }
 
   /**

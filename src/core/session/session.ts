@@ -225,10 +225,14 @@ export class Session extends CausalHistory {
     return !sameHistory(this.history, this.#received) || (this.history.uncertain && this.doubts > 0)
   }
 
-  /** The token that carries this session's positions to the user's next request or device, or to a process or job. */
+  /**
+   * The token that carries this session's positions to the user's next request or device, or to a process or job. A
+   * token that is taken inside a transaction covers that transaction, for sessions that first read after its commit.
+   */
   token(): ConsistencyToken {
-    if (this.#token?.of !== this.history) {
-      this.#token = { of: this.history, text: this.#context.codec.encode(this.history, { boundTo: this.user }) }
+    const history = this.forToken
+    if (this.#token?.of !== history) {
+      this.#token = { of: history, text: this.#context.codec.encode(history, { boundTo: this.user }) }
       publish('tidemark:token', () => ({ db: this.db, issued: 1, accepted: 0, merged: 0 }))
     }
     return this.#token.text

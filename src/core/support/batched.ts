@@ -1,4 +1,6 @@
 /** Collects many callers' requests into one call, for example one SQL statement for the positions of all users. */
+import { inBackground } from './in-background.js'
+
 /** The most items that one call of `work` gets. Further items wait for the next call. */
 const MAX_TOGETHER = 1_000
 
@@ -28,7 +30,7 @@ export function batched<T, R>(work: (items: readonly T[]) => Promise<R>): (item:
       if (next?.items === items) next = undefined
       return work(items)
     }
-    const result = start()
+    const result = inBackground(start)
     last = result.catch(() => {})
     return { items, result }
   }

@@ -3,6 +3,7 @@
 import { performance } from 'node:perf_hooks'
 // Not the global one: the fake timers of an application's tests would never call back.
 import { setImmediate } from 'node:timers'
+import { inBackground } from './in-background.js'
 
 /**
  * The only source of time, timers and randomness in the core. The simulator replaces this one object and runs
@@ -16,7 +17,10 @@ export interface Clock {
   now(): number
   /** Milliseconds since 1970 by this host's clock, which may be wrong. Never used to judge how fresh data are. */
   wallNow(): number
-  /** Like the global `setTimeout`. The process may exit before the timer fires, unless `keepAlive` is true. */
+  /**
+   * Like the global `setTimeout`. `keepAlive` says that a caller waits for the timer. Without it, the process may exit
+   * before the timer fires, and the callback runs in no caller's session or trace.
+   */
   setTimer(callback: () => void, delayMs: number, options?: { readonly keepAlive?: boolean }): Timer
   /** Like `setImmediate`. Without this method, sessions never wait for a turn of the event loop. */
   afterTurn?(callback: () => void): void
@@ -35,8 +39,8 @@ export const systemClock: Clock = {
   now: () => performance.now(),
   wallNow: () => Date.now(),
   setTimer(callback, delayMs, options) {
-    const handle = setTimeout(callback, delayMs)
-    if (options?.keepAlive !== true) handle.unref()
+    const handle =
+      options?.keepAlive === true ? setTimeout(callback, delayMs) : inBackground(() => setTimeout(callback, delayMs).unref())
     return { cancel: () => clearTimeout(handle) }
   },
   afterTurn: setImmediate,
