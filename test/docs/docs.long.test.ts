@@ -8,7 +8,7 @@ import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { CompiledBlocks, type PlacedBlock, PROJECT } from './compiled-blocks.js'
 import { readDocument } from './document.js'
 
-const paths = ['', 'docs', 'docs/installations', 'examples', 'examples/regions'].flatMap(folder =>
+const paths = ['', 'docs', 'examples', 'examples/regions'].flatMap(folder =>
   readdirSync(join(PROJECT, folder)).flatMap(name => (name.endsWith('.md') ? [join(folder, name)] : [])),
 )
 const documents = new Map(paths.map(path => [path, readDocument(join(PROJECT, path))]))

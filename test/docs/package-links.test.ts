@@ -12,7 +12,9 @@ function isPacked(path: string): boolean {
 }
 
 function documentsIn(folder: string): string[] {
-  return readdirSync(join(PROJECT, folder), { encoding: 'utf8', recursive: true }).map(name => join(folder, name))
+  return readdirSync(join(PROJECT, folder), { withFileTypes: true })
+    .filter(({ name }) => name !== 'node_modules')
+    .flatMap(entry => (entry.isDirectory() ? documentsIn(join(folder, entry.name)) : join(folder, entry.name)))
 }
 
 const folders = files.filter(entry => !entry.includes('.') && entry !== 'dist' && entry !== 'LICENSE')
