@@ -32,7 +32,7 @@ Options:
       --json       Print one JSON object
   -h, --help       Show this
 
-bench/README.md explains each number. Exit codes: 0 measured, 1 failed, 2 the command line was not understood.`
+docs/performance.md explains each number. Exit codes: 0 measured, 1 failed, 2 the command line was not understood.`
 
 function refuse(message) {
   console.error(`bench: ${message}\nRun 'npm run bench -- --help' to see the options.`)

@@ -1,11 +1,9 @@
-// Draws docs/pictures/strategies.svg from the numbers in docs/presets.md ("replicas 100 ms behind"): `node scripts/strategies-picture.mjs`.
+// Draws docs/pictures/strategies.svg from the numbers in docs/data/presets.txt ("replicas 100 ms behind"): `node scripts/strategies-picture.mjs`.
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 
 const root = fileURLToPath(new URL('..', import.meta.url))
-const measured = readFileSync(`${root}docs/presets.md`, 'utf8')
-  .split(/^replicas 100 ms behind.*$/m)[1]
-  .split('```')[0]
+const measured = readFileSync(`${root}docs/data/presets.txt`, 'utf8').split(/^replicas 100 ms behind.*$/m)[1]
 
 /** A row: name, missed/reads, "16 %", then p50 and p99 of reads, of read-backs with a ratio, and of writes with one. */
 const ROW = /^(\S.*?) {2,}(\d+)\/(\d+) +(\d+) % +[\d.]+ +[\d.]+ +([\d.]+) +[\d.]+ +[\d.]+ \(\S+\) +([\d.]+)/gm
@@ -14,7 +12,7 @@ const rows = [...measured.matchAll(ROW)].slice(0, 8).map(([, name, missed, reads
   missedShare: missed / reads,
   values: [Number(readBack), Number(write), Number(byPrimary)],
 }))
-if (rows.length === 0) throw new Error('docs/presets.md has no measured strategies with replicas 100 ms behind')
+if (rows.length === 0) throw new Error('docs/data/presets.txt has no measured strategies with replicas 100 ms behind')
 
 const COLUMNS = [
   { title: 'The user’s next read', unit: 'ms' },
@@ -48,7 +46,7 @@ const heads = COLUMNS.map(({ title }, column) => `<text class="soft" x="${LEFT +
 writeFileSync(
   `${root}docs/pictures/strategies.svg`,
   `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" width="${WIDTH}" height="${height}" role="img" aria-labelledby="title">
-  <title id="title">What each strategy costs while replicas are 100 ms behind: latency of the user’s next read, latency of the write, share of reads on the primary. The numbers are in the table of docs/presets.md.</title>
+  <title id="title">What each strategy costs while replicas are 100 ms behind: latency of the user’s next read, latency of the write, share of reads on the primary. The numbers are in docs/data/presets.txt.</title>
   <style>
     svg { font: 15px system-ui, -apple-system, "Segoe UI", Roboto, sans-serif; --paper: #fff; --ink: #14232b; --soft: #57676f; --line: #b9c5ca; --bar: #0b6e8f; --bad: #b3400a }
     @media (prefers-color-scheme: dark) { svg { --paper: #10191e; --ink: #e8eff2; --soft: #a5b5bd; --line: #45565f; --bar: #5cc4e6; --bad: #ff9d66 } }

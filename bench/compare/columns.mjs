@@ -1,4 +1,4 @@
-// The columns of a result, for the terminal and for docs/comparison.md.
+// The columns of a result, for the terminal and for docs/data/comparison.csv.
 export const percent = share => `${(share * 100).toFixed(1)} %`
 
 export const COLUMNS = [

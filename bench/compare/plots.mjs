@@ -1,14 +1,15 @@
-// Plots of a result for docs/comparison.md: `npm run bench -- compare --json > result.json && node bench/compare/plots.mjs result.json`.
+// Plots and data files for docs/performance.md:
+// `npm run bench -- compare --json > result.json && node bench/compare/plots.mjs result.json`.
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import * as Plot from '@observablehq/plot'
 import { parseHTML } from 'linkedom'
 import { CLIENTS, REPLICAS } from '../compare.mjs'
-import { markdown } from './markdown.mjs'
+import { csv, description } from './data-files.mjs'
 
 const { document } = parseHTML('<html><body></body></html>')
 const directory = fileURLToPath(new URL('../../docs/comparison/', import.meta.url))
-const page = fileURLToPath(new URL('../../docs/comparison.md', import.meta.url))
+const dataDirectory = fileURLToPath(new URL('../../docs/data/', import.meta.url))
 
 /** The options to plot, one for each method. */
 const SHOWN = [
@@ -140,7 +141,5 @@ writeFileSync(
     },
   ),
 )
-const [begin, end] = ['<!-- made by bench/compare/plots.mjs -->', '<!-- until here -->']
-const text = readFileSync(page, 'utf8')
-const [before, rest] = [text.slice(0, text.indexOf(begin) + begin.length), text.slice(text.indexOf(end))]
-writeFileSync(page, `${before}\n\n${markdown(result)}\n\n${rest}`)
+writeFileSync(`${dataDirectory}comparison.csv`, csv(runs.filter(isBase)))
+writeFileSync(`${dataDirectory}comparison.txt`, description(result))

@@ -1,4 +1,4 @@
-/** `npm run chaos`: see docs/chaos.md. */
+/** `npm run chaos`: see docs/proof.md. */
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parse, refusePositionals, wholeNumber } from '../../src/cli/command.js'

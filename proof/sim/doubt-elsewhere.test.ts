@@ -55,7 +55,7 @@ describe('a device in doubt reads from a primary with an older history', () => {
   })
 })
 
-/** Seed 50246, rebuilt by hand: the new primary's answer is lost, and the other router knows only the old primary. */
+/** The new primary's answer is lost, and the other router knows only the old primary. */
 describe('a world with two primaries', () => {
   const USUAL = { newDevice: false, parallel: false, requestMs: 1, responseMs: 1, forged: undefined } as const
   type ActionName = 'read' | 'write' | 'transaction'

@@ -6,7 +6,7 @@ import { expect, test } from 'vitest'
 import { playSchedule } from './play-schedule.js'
 import type { Schedule, Step } from './schedule.js'
 
-/** Seed 3736, rebuilt by hand: no client writes after the crash. */
+/** No client writes after the crash. */
 test('in the end, a replica also serves a session with the position of a lost commit', async () => {
   const write = (at: number): Step => ({
     kind: 'request',

@@ -12,7 +12,7 @@ const LONG_SILENCE_MS = 60_000
 
 const NOTHING_ARRIVES =
   'the writes of another region do not arrive. Users who have written there wait, and may then be told that their writes are lost'
-const GUIDE = 'docs/regions-operations.md'
+const GUIDE = 'docs/regions.md'
 
 /**
  * Returns the problems of one region's replication. `others`: the number of other regions among the command's URLs.

@@ -6,7 +6,6 @@
  * offsets:
  *
  * - PostgreSQL: one timeline of one system (`<system id>/<timeline>`)
- * - MariaDB: one GTID domain
  * - several regions that take writes: at least one lineage for each region
  *
  * Offsets of different lineages are never compared. So the order of positions is partial. This protects users after a
