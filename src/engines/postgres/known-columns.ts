@@ -1,6 +1,5 @@
 /**
- * Remembers the columns that a prepared statement returns, so that the server need not describe them each time. This
- * saves a tenth to a quarter of a small read's time.
+ * Remembers the columns that a prepared statement returns, so that the server need not describe them each time.
  *
  * **Why the columns cannot change.** PostgreSQL fixes them when it prepares the statement. If a migration changes
  * them later, the statement fails from then on ("cached plan must not change result type"), and Tidemark closes the

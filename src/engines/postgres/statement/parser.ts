@@ -2,14 +2,7 @@
  * Calls PostgreSQL's own parser, which is compiled to WebAssembly. Protects the process against two weaknesses of
  * that module: deeply nested SQL crashes it, and after some crashes it does not work any more.
  *
- * The cost of a parse with its analysis (Node 20, one core of a small machine, warm):
- *
- * - 45 µs for `select * from photos where id = $1`
- * - 170 µs for a join of five tables
- * - 1.6 ms for an INSERT of 1,000 parameters
- * - 13 ms for 64 kB of numbers
- *
- * So the results are cached by text.
+ * A parse can cost more than the read itself, and grows with the text. So the results are cached by text.
  */
 import { ConfigurationError } from '../../../core/support/errors.js'
 import { loadModule, parseSync, SqlError, scanSync } from './libpg-query.js'
