@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -64,4 +64,20 @@ test('several files are one history, and what is there twice is named by file an
   const { code, stdout, stderr } = await cli.run(['check', file('good.jsonl'), file('bad.jsonl')])
   expect([code, stdout]).toEqual([2, ''])
   expect(stderr).toContain('bad.jsonl:1: the id 1 is there twice')
+})
+
+test('blank lines are skipped, and count for the numbers of lines', async () => {
+  const [write, read] = readFileSync(file('good.jsonl'), 'utf8').split('\n')
+  writeFileSync(file('blank.jsonl'), `\n${write}\r\n\r\n \t\n${read}\n\n`)
+  expect(await cli.run(['check', file('blank.jsonl')])).toEqual(await cli.run(['check', file('good.jsonl')]))
+  const twice = await cli.run(['check', file('good.jsonl'), file('blank.jsonl')])
+  expect(twice.stderr).toContain('blank.jsonl:2: the id 1 is there twice')
+})
+
+test.each(['', '\n \n'])('the empty history %j is inconclusive: exit code 2', async text => {
+  writeFileSync(file('empty.jsonl'), text)
+  const { code, stdout } = await cli.run(['check', file('empty.jsonl')])
+  expect([code, stdout]).toEqual([2, expect.stringContaining('Inconclusive')])
+  const json = await cli.run(['check', '--json', file('empty.jsonl')])
+  expect([json.code, JSON.parse(json.stdout).inconclusive]).toEqual([2, true])
 })

@@ -1,3 +1,4 @@
+import { readLines } from '../../testing/history/read-history.js'
 import {
   checkHistory,
   describeViolation,
@@ -5,7 +6,6 @@ import {
   type HistoryRecord,
   type HistoryReport,
   RULE_NAMES,
-  readHistory,
 } from '../../testing/index.js'
 import { type Command, EXIT, parse } from '../command.js'
 import { UsageError } from '../errors.js'
@@ -17,13 +17,13 @@ const HELP = `Checks a history of reads and writes: which guarantees hold, and w
 Usage: tidemark check FILE… [options]
 
 Each file has one JSON object a line; docs/checker.md describes the format. Several files count as one history.
-'-' is standard input.
+Blank lines are skipped. '-' is standard input.
 
 Options:
       --json  Print the report as one JSON object
   -h, --help  Show this
 
-Exit codes: 0 no violations, 1 violations, 2 a file cannot be read or is malformed.`
+Exit codes: 0 no violations, 1 violations, 2 a file cannot be read or is malformed, or there is nothing to judge.`
 
 export const checkCommand: Command = {
   name: 'check',
@@ -40,8 +40,15 @@ export const checkCommand: Command = {
       terminal.fail(`tidemark check: ${error.message}`)
       return EXIT.UNUSABLE
     }
-    if (values.json === true) terminal.print(JSON.stringify(report, null, 2))
+    // A recorder that wrote nothing must not pass for a system without violations.
+    const inconclusive = report.ok && RULE_NAMES.every(rule => report.rules[rule].checked === 0)
+    if (values.json === true) terminal.print(JSON.stringify({ ...report, inconclusive }, null, 2))
     else print(report, terminal)
+    if (inconclusive) {
+      const advice = 'Inconclusive: the history has nothing to judge. Check that reads and writes were recorded.'
+      if (values.json !== true) terminal.print('', terminal.paint('yellow', advice))
+      return EXIT.INCONCLUSIVE
+    }
     return report.ok ? EXIT.OK : EXIT.FAILED
   },
 }
@@ -54,9 +61,8 @@ async function checkFiles(files: readonly string[]): Promise<HistoryReport> {
   let place = ''
   const records = async function* (): AsyncGenerator<HistoryRecord> {
     for (const file of files) {
-      let line = 0
-      for await (const record of readHistory(file === '-' ? process.stdin : file)) {
-        place = `${file}:${++line}`
+      for await (const { record, line } of readLines(file === '-' ? process.stdin : file)) {
+        place = `${file}:${line}`
         yield record
       }
     }

@@ -44,7 +44,7 @@ test('readHistory reads what writeHistory wrote, wherever the chunks end', async
 
 test.each([
   ['{', /^stream:2: is not JSON .*expected one object on each line/],
-  ['', /^stream:2: is not JSON/],
+  ['\n{', /^stream:3: is not JSON/],
   ['[]', /^stream:2: expected a JSON object/],
   ['{"type":"read"}', /^stream:2: "type" is "read"; expected one of "op", "version", "final", "gauge"/],
   ['{"type":"op","id":1.5}', /"id" is 1\.5; expected a whole number from 0/],

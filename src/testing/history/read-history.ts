@@ -9,18 +9,27 @@ import { printable } from './words.js'
 export const MAX_LINE_LENGTH = 1_048_576
 
 /**
- * Reads a recorded history with one JSON object on each line, from a file or a stream. Holds only one line in memory.
+ * Reads a recorded history with one JSON object on each line, from a file or a stream. Skips blank lines. Holds only one
+ * line in memory.
  *
  * Throws {@link HistoryError} if the source cannot be read or a line is not a valid record. The error names the file
  * (or `stream`), the line, and what was expected. Always closes the stream.
  */
 export async function* readHistory(source: string | Readable): AsyncGenerator<HistoryRecord, void, undefined> {
+  for await (const { record } of readLines(source)) yield record
+}
+
+/** Like {@link readHistory}, and also gives the number of each record's line. */
+export async function* readLines(
+  source: string | Readable,
+): AsyncGenerator<{ readonly record: HistoryRecord; readonly line: number }> {
   const name = typeof source === 'string' ? source : 'stream'
   let line = 0
   for await (const text of linesOf(source, name)) {
     line++
     const place = `${name}:${line}`
     if (text === undefined) throw new HistoryError(place, line, `a line has at most ${MAX_LINE_LENGTH} characters, this has more`)
+    if (text.trim() === '') continue
     let json: unknown
     try {
       json = JSON.parse(text)
@@ -35,7 +44,7 @@ export async function* readHistory(source: string | Readable): AsyncGenerator<Hi
       )
     }
     try {
-      yield parseRecord(json)
+      yield { record: parseRecord(json), line }
     } catch (cause) {
       throw new HistoryError(place, line, (cause as Error).message)
     }
