@@ -80,7 +80,8 @@ const seconds = (ms: number | undefined) => (ms === undefined ? undefined : ms /
 export const MEASURES: readonly Measure[] = Object.freeze([
   nodeGauge('staleness', 's', 'Upper bound of the age of the data on this node.', node => seconds(node.stalenessMs)),
   nodeGauge('lag', 'By', 'Bytes of log between the primary and this node.', node => node.behindBytes),
-  nodeGauge('usable', '1', '1 if Tidemark may use the node, else 0.', node => Number(node.usable)),
+  // Not the unit `1`: on the way from OpenTelemetry to Prometheus, a gauge of that unit gets the suffix `_ratio`.
+  nodeGauge('usable', '{node}', '1 if Tidemark may use the node, else 0.', node => Number(node.usable)),
   nodeGauge('in_flight', '{statement}', 'Statements of this process that the node has not answered yet.', node => node.inFlight),
   nodeGauge('round_trip', 's', "Moving average of the monitor's round trip.", node => seconds(node.latencyMs)),
   gaugeOfNodes('age', 's', 'How long ago this process became idle and stopped asking the node; 0 while requests run.', node =>

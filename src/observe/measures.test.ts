@@ -1,0 +1,24 @@
+import { readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { ADDED_LATENCY, MEASURES } from './measures.js'
+import { prometheusName } from './prometheus.js'
+
+const ALL = [...MEASURES, { ...ADDED_LATENCY, kind: 'histogram' as const }]
+
+/** The name in Prometheus of a metric that came through OpenTelemetry, by "Prometheus and OpenMetrics Compatibility". */
+function translated({ name, unit, kind }: (typeof ALL)[number]): string {
+  const words: Record<string, string> = { s: 'seconds', By: 'bytes', '1': kind === 'gauge' ? 'ratio' : '' }
+  const suffix = words[unit] ?? unit.replace(/\{.*\}/, '')
+  return [name.replaceAll('.', '_'), suffix, kind === 'counter' ? 'total' : ''].filter(Boolean).join('_')
+}
+
+test('a metric has the same name in Prometheus, whether it came directly or through OpenTelemetry', () => {
+  expect(ALL.map(translated)).toEqual(ALL.map(({ name, unit, kind }) => prometheusName(name, unit, kind)))
+})
+
+test.each(['prometheus/tidemark.rules.yml', 'grafana/tidemark.json'])('monitoring/%s uses only these names', file => {
+  const text = readFileSync(new URL(`../../monitoring/${file}`, import.meta.url), 'utf8')
+  const used = text.match(/\btidemark_\w+/g)!.map(name => name.replace(/_(bucket|count|sum)$/, ''))
+  expect(used).toContain('tidemark_node_usable')
+  expect(used.filter(name => !ALL.map(translated).includes(name))).toEqual([])
+})
