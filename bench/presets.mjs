@@ -1,7 +1,8 @@
 // Compares the presets. They take turns with the same authors, visitors and servers.
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import { PRESET_NAMES } from '../dist/core/routing/presets.js'
 import { tidemark } from '../dist/engines/postgres/index.js'
-import { memoryTokenStore, PRESETS, primary } from '../dist/index.js'
+import { memoryTokenStore, primary } from '../dist/index.js'
 import { startCluster } from '../dist/testing/index.js'
 import { percentile, round, spread } from './measure.mjs'
 import { print } from './presets-table.mjs'
@@ -20,7 +21,7 @@ const REFERENCE = 'always the primary'
 const VARIANTS = {
   'any replica': { config: {}, eventual: true },
   [REFERENCE]: { config: { ladder: [primary({ maxInFlight: 1_000 })] } },
-  ...Object.fromEntries(Object.keys(PRESETS).map(preset => [preset, { config: { preset } }])),
+  ...Object.fromEntries(PRESET_NAMES.map(preset => [preset, { config: { preset } }])),
 }
 /** Only this preset uses keys. The others read rows from a replica or the primary. */
 const USES_KEYS = new Set(['write-through-cache'])

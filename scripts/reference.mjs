@@ -311,7 +311,9 @@ function codeOf(text) {
 }
 
 function commentOf(symbol) {
-  return ts.displayPartsToString(symbol.getDocumentationComment(checker)).trim()
+  const deprecated = symbol.getJsDocTags(checker).find(({ name }) => name === 'deprecated')
+  const note = deprecated ? ` **Deprecated.** ${ts.displayPartsToString(deprecated.text)}` : ''
+  return (ts.displayPartsToString(symbol.getDocumentationComment(checker)) + note).trim()
 }
 
 function proseOf(symbol, page) {

@@ -18,6 +18,7 @@ export { DEFAULT_LADDER, type FastestOptions, fastest } from './core/routing/fas
 export type { Fence } from './core/routing/fence.js'
 export type { Ladder, Refusal, Rung, Situation, Step, Wait } from './core/routing/ladder.js'
 export { NotServedError } from './core/routing/not-served-error.js'
+export { type PinnedOptions, pinned } from './core/routing/pinned.js'
 export { PRESETS, type Preset, type PresetName } from './core/routing/presets.js'
 export { primary } from './core/routing/primary.js'
 export { type Quorum, type QuorumOptions, quorum } from './core/routing/quorum.js'

@@ -80,7 +80,7 @@ const MAY_USE: Record<string, { readonly layers: readonly string[]; readonly pac
   stores: { layers: ['core'], packages: [] },
   observe: { layers: ['core'], packages: ['prom-client', '@opentelemetry/api'] },
   dashboard: { layers: ['core'], packages: [] },
-  testing: { layers: ['core'], packages: ['pg'] },
+  testing: { layers: ['core', 'engines/simulated'], packages: ['pg'] },
   // A run puts all of it to work, as an application and its users would.
   verify: { layers: ['core', 'engines/postgres', 'http', 'testing'], packages: [] },
 }

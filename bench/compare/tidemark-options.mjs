@@ -1,7 +1,8 @@
 // Tidemark with each preset, through its own middleware. Each read and write names its row as the scope.
+
+import { PRESET_NAMES } from '../../dist/core/routing/presets.js'
 import { tidemark } from '../../dist/engines/postgres/index.js'
 import { readYourWrites } from '../../dist/http/node.js'
-import { PRESETS } from '../../dist/index.js'
 import { POOL_SIZE, READ, WRITE } from './statements.mjs'
 
 /** The `node` in the outcome of a read that the session cache served. */
@@ -38,4 +39,4 @@ function preset(name) {
   }
 }
 
-export const tidemarkOptions = Object.keys(PRESETS).map(preset)
+export const tidemarkOptions = PRESET_NAMES.map(preset)

@@ -1,5 +1,5 @@
 /** Draws the fixed part of a schedule: servers, routers, users and devices. */
-import { PRESETS, type PresetName } from '../../src/core/routing/presets.js'
+import { PRESET_NAMES, type PresetName } from '../../src/core/routing/presets.js'
 import type { Random } from './random.js'
 import type { DevicePlan, NodePlan, PolicyPlan, RouterPlan, StorePlan, World } from './schedule.js'
 import { drawLadder } from './strategies.js'
@@ -86,7 +86,7 @@ function drawRouter(random: Random, nodes: readonly NodePlan[], quorums: boolean
 }
 
 function drawPreset(random: Random, quorums: boolean): PresetName {
-  const names = Object.keys(PRESETS) as PresetName[]
+  const names = PRESET_NAMES
   return random.pick(quorums ? names : names.filter(name => name !== 'quorum'))
 }
 

@@ -14,6 +14,7 @@ import { checkOptions } from '../core/support/options.js'
 import { asset } from './assets.js'
 import { eventStream } from './event-stream.js'
 import { Live } from './live.js'
+import { BUDGET, type ShownBudget } from './shown-budget.js'
 
 /** What the dashboard needs of a database. */
 export interface ShownDatabase extends Observed {
@@ -22,6 +23,8 @@ export interface ShownDatabase extends Observed {
 }
 
 export interface DashboardOptions {
+  /** An error budget to show, with its alerts: `errorBudget(db)` of `tidemark/observe`. You close it. Default: none. */
+  readonly budget?: ShownBudget
   /** The greatest number of pages that may be open at the same time. Further pages get status 503. Default 50. */
   readonly maxClients?: number
   /** The source of time and timers; tests give a virtual one. Default: the system clock. */
@@ -51,11 +54,12 @@ const HEADERS = Object.freeze({
  */
 export function dashboard(db: ShownDatabase, options: DashboardOptions = {}): Dashboard {
   checkOptions('dashboard()', options, {
+    budget: BUDGET,
     maxClients: number({ min: 0 }),
     clock: CLOCK,
   })
-  const { maxClients = 50, clock = systemClock } = options
-  const live = new Live(db, clock)
+  const { budget, maxClients = 50, clock = systemClock } = options
+  const live = new Live(db, clock, budget)
   const streams = new Set<() => void>()
   let closed = false
 
@@ -92,8 +96,8 @@ async function explain(db: ShownDatabase, request: Request): Promise<Response> {
   // A form on another site cannot send JSON. This check keeps other sites from sending requests in a visitor's
   // name.
   if (!(request.headers.get('content-type') ?? '').startsWith('application/json')) return json({ error: 'send JSON' }, 415)
-  const text = await request.text()
-  if (text.length > MAX_BODY_BYTES) return json({ error: 'too long' }, 413)
+  const text = await textOf(request)
+  if (text === undefined) return json({ error: 'too long' }, 413)
   let asked: { readonly token?: unknown; readonly user?: unknown }
   try {
     asked = JSON.parse(text)
@@ -104,6 +108,19 @@ async function explain(db: ShownDatabase, request: Request): Promise<Response> {
   const { token = '', user = '' } = asked
   if (typeof token !== 'string' || typeof user !== 'string') return json({ error: 'token and user must be strings' }, 400)
   return json(db.explain(token === '' ? undefined : token, { user: user === '' ? undefined : user }))
+}
+
+/** The request's body. `undefined` if it is longer than `MAX_BODY_BYTES`: then the rest is not read. */
+async function textOf({ body }: Request): Promise<string | undefined> {
+  const chunks: Uint8Array[] = []
+  let bytes = 0
+  // Cancelling the body could close the connection before the client has its answer. The server disposes of the rest.
+  for await (const chunk of body?.values({ preventCancel: true }) ?? []) {
+    bytes += chunk.byteLength
+    if (bytes > MAX_BODY_BYTES) return undefined
+    chunks.push(chunk)
+  }
+  return new TextDecoder().decode(Buffer.concat(chunks))
 }
 
 function notAllowed(allow: string): Response {

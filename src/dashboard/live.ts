@@ -5,6 +5,7 @@ import { type Events, listen } from '../core/events/events.js'
 import { type HistogramSnapshot, quantile, recordedBetween } from '../core/events/histogram.js'
 import type { Counts, Stats } from '../core/events/stats.js'
 import type { Clock, Timer } from '../core/support/clock.js'
+import { type BudgetState, budgetState, type ShownBudget } from './shown-budget.js'
 
 /** The charts' values at one moment. `null`: not known. */
 export interface Point {
@@ -27,7 +28,7 @@ export interface Incident {
 }
 
 /** Everything that the page shows. */
-export interface State {
+export interface State extends BudgetState {
   readonly name: string
   readonly point: Point
   readonly nodes: readonly ObservedNode[]
@@ -60,6 +61,7 @@ interface Tick {
 export class Live {
   readonly #db: Observed
   readonly #clock: Clock
+  readonly #budget: ShownBudget | undefined
   readonly #points: Point[] = []
   readonly #warnings: Incident[] = []
   readonly #lost: Incident[] = []
@@ -70,9 +72,10 @@ export class Live {
   readonly #unlisten: () => void
   #timer: Timer | undefined
 
-  constructor(db: Observed, clock: Clock) {
+  constructor(db: Observed, clock: Clock, budget?: ShownBudget) {
     this.#db = db
     this.#clock = clock
+    this.#budget = budget
     const keep = (list: Incident[], incident: Omit<Incident, 'at'>) => {
       list.unshift({ at: clock.wallNow(), ...incident })
       if (list.length > MAX_INCIDENTS) list.pop()
@@ -125,6 +128,7 @@ export class Live {
       nodes,
       numbers: this.#numbers(stats),
       rungs,
+      ...budgetState(this.#budget),
       warnings: this.#warnings,
       lost: this.#lost,
       rejected: this.#rejected,

@@ -2,7 +2,7 @@ import type { Attributes, BatchObservableCallback, Meter, Observable } from '@op
 import type { Observed } from '../core/database/observed.js'
 import { type Events, listen } from '../core/events/events.js'
 import { BUCKETS_MS } from '../core/events/histogram.js'
-import { having } from '../core/support/kinds.js'
+import { FLAG, having } from '../core/support/kinds.js'
 import { checkOptions } from '../core/support/options.js'
 import { requirePeer } from '../core/support/require-peer.js'
 import { Exported } from './exported.js'
@@ -12,6 +12,8 @@ import type { Exporter } from './prometheus.js'
 export interface OpenTelemetryOptions {
   /** The meter to use. Default: the meter `tidemark` of the global provider. */
   readonly meter?: Meter
+  /** Whether to add attributes to the active span of each read. Default true. */
+  readonly spans?: boolean
 }
 
 const exported = new Exported<Meter>('meter')
@@ -20,17 +22,18 @@ const exported = new Exported<Meter>('meter')
  * Exports all metrics of a database through OpenTelemetry. Also adds attributes to the active span of each read: `tidemark.node`,
  * `tidemark.rung`, `tidemark.guarantee`, `tidemark.waited_ms` and `tidemark.possibly_lost`.
  *
- * Each metric has two attributes: `db.system.name`, from the semantic conventions, and `tidemark.db`, the database's `name`.
+ * Each metric has the attribute `db.system.name`, from the semantic conventions. The database's `name` is in `tidemark.db`, and
+ * in `db`, by which the alert rules and the Grafana dashboard tell databases apart.
  *
  * Several databases may share a meter if their names differ; otherwise this rejects with `ConfigurationError`. Needs the optional
  * peer `@opentelemetry/api`; rejects with `MissingPeerError` without it. Without an SDK the API does nothing, at almost no cost.
  */
 export async function openTelemetry(db: Observed, options: OpenTelemetryOptions = {}): Promise<Exporter> {
-  checkOptions('openTelemetry()', options, { meter: having('a meter of OpenTelemetry', 'createHistogram') })
+  checkOptions('openTelemetry()', options, { meter: having('a meter of OpenTelemetry', 'createHistogram'), spans: FLAG })
   const api = await loadApi()
   const meter = options.meter ?? api.metrics.getMeter('tidemark')
   const leave = exported.add(meter, db)
-  const common: Attributes = { 'db.system.name': db.system, 'tidemark.db': db.name }
+  const common: Attributes = { 'db.system.name': db.system, 'tidemark.db': db.name, db: db.name }
   const stopMetrics = observeMeasures(db, meter, common)
 
   const latency = meter.createHistogram(ADDED_LATENCY.name, {
@@ -41,7 +44,7 @@ export async function openTelemetry(db: Observed, options: OpenTelemetryOptions 
   const unlisten = listen(db.name, {
     'tidemark:read': outcome => {
       latency.record(outcome.waitedMs / 1_000, common)
-      api.trace.getActiveSpan()?.setAttributes(spanAttributes(outcome))
+      if (options.spans !== false) api.trace.getActiveSpan()?.setAttributes(spanAttributes(outcome))
     },
   })
   return {

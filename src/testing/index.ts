@@ -2,13 +2,18 @@
  * The public testing kit:
  *
  * - a real PostgreSQL cluster with faults on command: replicas that lag, servers that stop, a network that fails,
+ * - a simulated cluster in virtual time, which needs no server,
  * - a checker for recorded histories (what clients requested, what they got, and when),
  * - the tests that every engine has to pass. An engine connects Tidemark to one kind of database.
  */
 
+export * from '../engines/simulated/index.js'
+export type { ServerCluster } from '../engines/simulated/server-cluster.js'
 export type { Cluster } from './cluster.js'
 export type { AddReplicaOptions, PromoteOptions, TimeoutOption, UrlOptions } from './cluster-options.js'
 export type { ServerUser } from './copy-tree.js'
+export type { ContractCase } from './engine-contract/contract-case.js'
+export { ENGINE_CONTRACT, missingFor, runCase } from './engine-contract/engine-contract.js'
 export type {
   Capabilities,
   Capability,
@@ -18,7 +23,7 @@ export type {
 } from './engine-contract/engine-under-test.js'
 export { type TestFramework, testEngine } from './engine-contract/test-engine.js'
 export { ClusterStartError, ClusterTimeoutError } from './errors.js'
-export { type CheckOptions, checkHistory } from './history/check-history.js'
+export { CHECK_DEFAULTS, type CheckOptions, checkHistory } from './history/check-history.js'
 export { describeViolation } from './history/describe-violation.js'
 export { HistoryError } from './history/history-error.js'
 export {
@@ -28,7 +33,7 @@ export {
   type HistoryRecorderOptions,
   type Pending,
 } from './history/history-recorder.js'
-export { readHistory } from './history/read-history.js'
+export { MAX_LINE_LENGTH, readHistory } from './history/read-history.js'
 export type {
   AskedGuarantee,
   FinalRecord,
@@ -40,8 +45,8 @@ export type {
   WrittenValue,
 } from './history/record.js'
 export type { HistoryCounts, HistoryReport, LostWrites, RuleReport, Verdict, Violation } from './history/report.js'
-export { RULE_NAMES, type RuleName } from './history/rules.js'
+export { RULE_NAMES, RULES, type RuleName } from './history/rules.js'
 export { formatRecord, writeHistory } from './history/write-history.js'
 export type { RegionAddresses, Regions } from './regions/regions.js'
 export { type StartRegionsOptions, startRegions } from './regions/start-regions.js'
-export { type StartClusterOptions, startCluster } from './start-cluster.js'
+export { CLUSTER_DEFAULTS, type StartClusterOptions, startCluster } from './start-cluster.js'

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { PRESETS, type PresetName } from '../core/routing/presets.js'
+import { PRESET_NAMES, type PresetName } from '../core/routing/presets.js'
 import { type Tidemark, type TidemarkConfig, tidemark } from '../engines/postgres/index.js'
 import { QUERY_TIMEOUT_MS } from './raw-nodes.js'
 import type { Target } from './target.js'
@@ -9,7 +9,7 @@ const MAX_CONNECTIONS = 3
 /** The most connections to one node for the `Tidemark` object that most paths share. */
 const MAX_SHARED_CONNECTIONS = 10
 
-export const PRESET_NAMES = Object.keys(PRESETS) as readonly PresetName[]
+export { PRESET_NAMES }
 
 /**
  * All `Tidemark` objects (routers) of a run. Each preset has one of its own, since a preset may also decide when

@@ -3,6 +3,7 @@ import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { publish } from '../../src/core/events/events.js'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
+import { errorBudget } from '../../src/observe/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { CompiledCli } from '../cli/compiled-cli.js'
 import { openDatabase } from '../support/database.js'
@@ -70,6 +71,26 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     expect(await page.locator('#staleness canvas').count()).toBe(1)
     expect([...asked]).toEqual([new URL(served.url).origin])
     expect(wrong).toEqual([])
+  })
+
+  test('shows an error budget and its alerts, if it is given one', async () => {
+    await open()
+    expect([await page.locator('#budget').isVisible(), await page.locator('#alerts').isVisible()]).toEqual([false, false])
+    const budget = errorBudget(db)
+    const withBudget = await serve(cli, db, { budget })
+    try {
+      publish('tidemark:canary', () => ({ db: db.name, path: 'ladder', violated: true, waitedMs: 0 }))
+      budget.look()
+      await page.goto(withBudget.url)
+      await page.locator('#alerts').waitFor()
+      expect(await text('#alerts')).toContain('page: violations: the error budget burns')
+      expect(await page.locator('#budgets tbody th').allInnerTexts()).toEqual(['violations', 'addedLatency', 'fallbackShare'])
+      expect(await page.title()).toMatch(/^⚠/)
+      expect(wrong).toEqual([])
+    } finally {
+      budget.close()
+      await withBudget.stop()
+    }
   })
 
   test('hostile names are shown as text, and run no script', async () => {

@@ -8,7 +8,7 @@ import express from 'express'
 import fastify from 'fastify'
 import { Hono } from 'hono'
 import Koa from 'koa'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import type { Explanation } from '../../src/core/routing/explain.js'
 import { VirtualClock } from '../../src/core/support/virtual-clock.js'
 import { dashboard, toNodeListener } from '../../src/dashboard/index.js'
@@ -212,6 +212,21 @@ describe('where a read would go', () => {
     const response = await explain(body)
     expect(response.status).toBe(status)
     expect(((await response.json()) as { error: string }).error).toBeTypeOf('string')
+  })
+
+  test('a body that is too long is refused before it is read to its end', async () => {
+    const page = dashboard(db)
+    onTestFinished(() => page.close())
+    const ask = (body: ReadableStream | string) => {
+      const init = { method: 'POST', headers: { 'content-type': 'application/json' }, body, duplex: 'half' as const }
+      return page(new Request('http://localhost/explain', init))
+    }
+    let chunks = 0
+    const body = new ReadableStream({ pull: sink => (chunks++ < 1_000 ? sink.enqueue(new Uint8Array(10_000)) : sink.close()) })
+    expect((await ask(body)).status).toBe(413)
+    expect(chunks).toBeLessThan(10)
+    expect((await ask('{}'.padEnd(16_384))).status).toBe(200)
+    expect((await ask('{}'.padEnd(16_385))).status).toBe(413)
   })
 
   test("another site's form cannot ask", async () => {

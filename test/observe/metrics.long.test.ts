@@ -170,7 +170,7 @@ test("OpenTelemetry's reader collects the same numbers, and the active span is t
     await provider.forceFlush()
     const metrics = exporter.getMetrics().flatMap(({ scopeMetrics }) => scopeMetrics.flatMap(scope => scope.metrics))
     const points = (name: string) => metrics.find(({ descriptor }) => descriptor.name === name)?.dataPoints ?? []
-    const common = { 'db.system.name': 'postgresql', 'tidemark.db': 'otel' }
+    const common = { 'db.system.name': 'postgresql', 'tidemark.db': 'otel', db: 'otel' }
     const total = points('tidemark.reads').reduce((sum, { value }) => sum + (value as number), 0)
     expect(total).toBe(db.stats().reads.total)
     expect(points('tidemark.read.fallbacks')).toContainEqual(
@@ -183,6 +183,26 @@ test("OpenTelemetry's reader collects the same numbers, and the active span is t
     telemetry.close()
     await provider.shutdown()
     await db.close()
+  }
+})
+
+test('with spans: false, OpenTelemetry leaves the active span alone', async () => {
+  const quiet = await openDatabase(cluster, { name: 'no spans' })
+  const attributes: Record<string, unknown> = {}
+  const { AsyncLocalStorageContextManager, span } = await tracing(attributes)
+  context.setGlobalContextManager(AsyncLocalStorageContextManager)
+  const attributesWith = async (spans: boolean) => {
+    const telemetry = await openTelemetry(quiet, { spans })
+    await context.with(trace.setSpan(context.active(), span), () => quiet.session().query('SELECT 1'))
+    telemetry.close()
+    return Object.keys(attributes)
+  }
+  try {
+    expect(await attributesWith(false)).toEqual([])
+    expect(await attributesWith(true)).toContain('tidemark.node')
+  } finally {
+    context.disable()
+    await quiet.close()
   }
 })
 

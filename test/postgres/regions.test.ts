@@ -1,6 +1,6 @@
 /** Routers prefer their own region; a session that roams keeps its guarantee; what is nearer, a short wait or another region. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
+import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openDatabase, until } from '../support/database.js'
 
@@ -18,11 +18,12 @@ afterAll(() => cluster?.close())
 
 /** The primary and replica-1 are in `us`, replica-2 in `eu`. */
 const regions = { primary: 'us', 'replica-1': 'us', 'replica-2': 'eu' } as const
-const openIn = (region: string): Promise<Tidemark> =>
+const openIn = (region: string, config: Partial<TidemarkConfig> = {}): Promise<Tidemark> =>
   openDatabase(cluster, {
     nodes: Object.entries(regions).map(([name, at]) => ({ name, region: at, url: cluster.url(name) })),
     region,
     pollIntervalMs: 50,
+    ...config,
   })
 
 async function servedBy(db: Tidemark, token?: string) {
@@ -30,6 +31,23 @@ async function servedBy(db: Tidemark, token?: string) {
   const { rows } = await session.query<{ n: number }>(LATEST)
   return { n: rows[0]!.n, ...session.lastOutcome! }
 }
+
+test('the preset two-level prefers the own region, and keeps the guarantee', async () => {
+  const db = await openIn('eu', { preset: 'two-level' })
+  try {
+    await until(async () => (await servedBy(db)).node === 'replica-2', 'the replica in eu serves')
+    await cluster.pause('replica-2')
+    const session = db.session()
+    await session.query('CREATE TABLE elsewhere AS SELECT 1 AS n')
+    expect((await session.query('SELECT n FROM elsewhere')).rows).toEqual([{ n: 1 }])
+    await until(async () => (await servedBy(db, session.token())).node === 'replica-1', 'the replica in us serves')
+    await cluster.resume('replica-2')
+    await until(async () => (await servedBy(db, session.token())).node === 'replica-2', 'the replica in eu serves again')
+  } finally {
+    await cluster.resume('replica-2')
+    await db.close()
+  }
+})
 
 test('reads stay in their region, also when another one has less to do', async () => {
   const db = await openIn('eu')

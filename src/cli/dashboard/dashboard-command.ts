@@ -5,6 +5,7 @@ import type { AddressInfo } from 'node:net'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { dashboard, toNodeListener } from '../../dashboard/index.js'
 import { type Tidemark, tidemark } from '../../engines/postgres/index.js'
+import { errorBudget } from '../../observe/index.js'
 import { type Command, EXIT, parse, wholeNumber } from '../command.js'
 import { UsageError, usageErrorOf } from '../errors.js'
 import type { Terminal } from '../terminal.js'
@@ -57,7 +58,8 @@ export const dashboardCommand: Command = {
 }
 
 async function serve(db: Tidemark, { host, port }: { readonly host: string; readonly port: number }, terminal: Terminal) {
-  const page = dashboard(db)
+  const budget = errorBudget(db)
+  const page = dashboard(db, { budget })
   const listener = toNodeListener(page)
   const local = LOOPBACK.includes(host)
   // DNS rebinding: another site can point its own host name at 127.0.0.1, and its scripts could then read this page. So a local
@@ -77,6 +79,7 @@ async function serve(db: Tidemark, { host, port }: { readonly host: string; read
     if (!terminal.signal.aborted) await once(terminal.signal, 'abort')
   } finally {
     page.close()
+    budget.close()
     server.close()
     server.closeAllConnections()
   }

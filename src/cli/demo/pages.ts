@@ -62,7 +62,7 @@ export function demoPage({ policy, lagMs, preset, nodes, primary, down, failover
     <output id="lag-value">${seconds(lagMs)}</output></label>
   <label><input type="checkbox" id="auto-post" checked> Auto-post</label>
   <label><input type="checkbox" id="take-turns" checked> Policies take turns</label>
-  <label>Tidemark’s preset <select name="preset" autocomplete="off">${PRESET_NAMES.map(
+  <label>Tidemark’s preset <select name="preset" autocomplete="off">${[...new Set([...PRESET_NAMES, preset])].map(
     name => html`<option data-about="${ABOUT_PRESET[name]}"${name === preset ? html` selected` : ''}>${name}</option>`,
   )}</select></label>
   <button type="button" id="reset">Start over</button>

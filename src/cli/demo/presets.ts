@@ -1,5 +1,5 @@
 /** Descriptions of Tidemark's presets (ready-made strategies), for the demo's page and for the option `--preset`. */
-import { PRESETS, type PresetName } from '../../core/routing/presets.js'
+import { PRESET_NAMES, PRESETS, type PresetName } from '../../core/routing/presets.js'
 import { UsageError } from '../errors.js'
 
 export const DEFAULT_PRESET: PresetName = 'fastest'
@@ -13,13 +13,14 @@ export const ABOUT_PRESET: Readonly<Record<PresetName, string>> = {
     'After a post, the author’s profile comes from the primary once, then from memory, until a replica has the post.',
   'fence-on-write': 'A post returns when every node has it, or after a second. While a node is down, each post takes a second.',
   fastest: 'Reads go to a replica that has the author’s posts, after a short wait if needed. Otherwise the primary serves.',
+  'two-level': 'Reads wait up to 50 ms for a replica that has the author’s posts; then the primary serves.',
 }
 
-export const PRESET_NAMES = Object.keys(PRESETS) as readonly PresetName[]
+export { PRESET_NAMES }
 
 /** `undefined` if no preset has this name. */
 export function presetNamed(name: string | null | undefined): PresetName | undefined {
-  return PRESET_NAMES.find(known => known === name)
+  return (Object.keys(PRESETS) as PresetName[]).find(known => known === name)
 }
 
 /** The value of `--preset`, or the default preset without this option. Throws {@link UsageError} for an unknown preset. */

@@ -229,6 +229,14 @@ export class Cluster extends NodeList {
     return this.#ancestry?.ancestor(lineage)
   }
 
+  /** Whether all histories before the primary's present one are known, each with its exact branch point. */
+  get ancestryComplete(): boolean {
+    return this.#ancestry?.complete ?? false
+  }
+
+  /** @deprecated Always `undefined`: only a cluster without a primary had several logs. */
+  declare readonly logs: undefined
+
   /**
    * Adds older histories that the primary's history `lineage` descends from, and where it branched off from each one.
    * Changes nothing if the primary writes another history by now.

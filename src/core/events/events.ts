@@ -69,6 +69,13 @@ export interface Events {
   }
   /** The canary, a built-in test, wrote a row and read it back, or failed to do so. */
   'tidemark:canary': About & CanaryResult
+  /** An objective of `errorBudget()` in `tidemark/observe` is missed, or is met again. */
+  'tidemark:alert': About & {
+    readonly name: string
+    readonly state: 'firing' | 'resolved'
+    readonly severity: 'page' | 'ticket'
+    readonly message: string
+  }
   /** A problem that an operator should fix. */
   'tidemark:warning': About & { readonly message: string; readonly cause?: unknown }
 }

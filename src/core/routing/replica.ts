@@ -2,6 +2,7 @@
 import { number } from '../support/kinds.js'
 import { checkOptions, type Kinds } from '../support/options.js'
 import type { Rung } from './ladder.js'
+import { ownReplica, PLACE, type PlaceOptions } from './own-region.js'
 import { pickReplica } from './pick-replica.js'
 
 /** The default of `maxLagMs`, in milliseconds. */
@@ -28,8 +29,9 @@ export const REPLICA_OPTIONS: Kinds<ReplicaOptions> = { maxLagMs: number({ min: 
  *
  * Replicas that are equal in all four take turns.
  */
-export function replica(options: ReplicaOptions = {}): Rung {
-  checkOptions('replica()', options, REPLICA_OPTIONS)
+export function replica(options: ReplicaOptions & PlaceOptions = {}): Rung {
+  checkOptions('replica()', options, { ...REPLICA_OPTIONS, region: PLACE })
   const { maxLagMs = MAX_LAG_MS } = options
+  if (options.region === 'own') return ownReplica(maxLagMs)
   return { name: 'replica', fenced: true, maxLagMs, step: situation => pickReplica(situation, situation.fence, { maxLagMs }) }
 }

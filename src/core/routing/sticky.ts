@@ -1,6 +1,6 @@
 /** The rung `sticky()`: after a write, the session reads from the node that took the write. */
 import { number, oneOf } from '../support/kinds.js'
-import { checkOptions } from '../support/options.js'
+import { checkOptions, type Kinds } from '../support/options.js'
 import { type Fence, opens } from './fence.js'
 import type { Rung, Situation } from './ladder.js'
 import { isReadable, pickReplica } from './pick-replica.js'
@@ -21,6 +21,12 @@ export interface StickyOptions {
   readonly maxInFlight?: number
 }
 
+export const STICKY_OPTIONS: Kinds<StickyOptions> = {
+  to: oneOf('node', 'region'),
+  maxShare: number({ min: 0 }),
+  maxInFlight: number({ min: 1 }),
+}
+
 /**
  * After a write, keeps the session's reads on the node (or region) that took the write. This ends when every
  * replica that could serve the session has applied the write, not after a fixed time.
@@ -32,11 +38,7 @@ export interface StickyOptions {
  * It is not enough that one replica has the write: later reads may go to any other replica.
  */
 export function sticky(options: StickyOptions = {}): Rung {
-  checkOptions('sticky()', options, {
-    to: oneOf('node', 'region'),
-    maxShare: number({ min: 0 }),
-    maxInFlight: number({ min: 1 }),
-  })
+  checkOptions('sticky()', options, STICKY_OPTIONS)
   const { to = 'node', maxShare = 0.5, maxInFlight = 64 } = options
   return {
     name: 'sticky',

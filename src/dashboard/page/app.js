@@ -205,15 +205,42 @@ function showEvents(id, events, text) {
   $(id).replaceChildren(...(items.length > 0 ? items : [element('li', { class: 'none' }, 'none')]))
 }
 
+function showBudgets(budgets) {
+  const rate = value => element('td', { class: 'n' }, value === null ? '–' : `${short.format(value)}×`)
+  $('#budgets tbody').replaceChildren(
+    ...budgets.map(({ objective, burns, left }) =>
+      element(
+        'tr',
+        {},
+        element('th', { scope: 'row' }, objective),
+        ...burns.map(rate),
+        element('td', { class: 'n', 'data-state': left < 0 ? 'bad' : '' }, share(left)),
+      ),
+    ),
+  )
+  $('#budget').hidden = budgets.length === 0
+}
+
+function showAlerts(alerts) {
+  $('#alerts').hidden = alerts.length === 0
+  $('#alerts ul').replaceChildren(
+    ...alerts.map(({ severity, message }) =>
+      element('li', { 'data-severity': severity }, element('strong', {}, `${severity}: `), message),
+    ),
+  )
+}
+
 function show(state) {
   $('#name').textContent = state.name
-  document.title = `Tidemark ${state.name}`
+  document.title = `${state.alerts.length > 0 ? '⚠ ' : ''}Tidemark ${state.name}`
   points.push(state.point)
   if (points.length > KEEP_POINTS) points = points.slice(-KEEP_POINTS)
   showTopology(state.nodes)
   showNumbers(state)
   showCharts(state.nodes)
   showRungs(state.rungs)
+  showBudgets(state.budgets)
+  showAlerts(state.alerts)
   showEvents('#warnings', state.warnings, ({ message }) => message)
   showEvents('#lost', state.lost, ({ position, verdict }) => `${position}, judged ${verdict}`)
   showEvents('#rejected', state.rejected, ({ reason }) => reason)

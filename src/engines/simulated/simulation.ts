@@ -16,7 +16,7 @@ import { ProcessClock, type ProcessClockOptions } from './process-clock.js'
 import { Random } from './random.js'
 
 export interface RunOptions {
-  /** Stops at this virtual time, in ms since the beginning. Events at that very time still happen. */
+  /** Stops at this virtual time, in ms since the beginning. Events at that very time still happen. Default: no limit. */
   readonly until?: number
   /** Called before every event. The run stops when this returns true. */
   readonly isDone?: () => boolean

@@ -13,7 +13,9 @@ import type { Server } from './server.js'
 import type { WalRecord } from './wal.js'
 
 export interface SubscriptionOptions {
+  /** The region whose commits are sent. */
   readonly from: SimulatedCluster
+  /** The region that applies them. */
   readonly to: SimulatedCluster
   /** Whether a value that arrives replaces the present value of its key. */
   readonly replaces: (arriving: string, present: string) => boolean

@@ -1,5 +1,5 @@
 /** One column of the matrix: all presets and patterns at once on one cluster whose replicas lag, before, during, after a promotion. */
-import { PRESETS, type PresetName } from '../../../src/core/routing/presets.js'
+import { PRESET_NAMES, type PresetName } from '../../../src/core/routing/presets.js'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { memoryTokenStore } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
@@ -12,7 +12,7 @@ import { Tally } from './tally.js'
 export type Lag = 0 | 100 | 1_000 | 'paused'
 export type Phase = 'before' | 'during' | 'after'
 export const PHASES: readonly Phase[] = ['before', 'during', 'after']
-export const PRESET_NAMES = Object.keys(PRESETS) as PresetName[]
+export { PRESET_NAMES }
 export const PATTERN_NAMES = Object.keys(PATTERNS) as PatternName[]
 
 export interface Cell {
