@@ -47,7 +47,7 @@ describe('where statements run', () => {
     const session = db.session()
     await withClient(session.pool, async client => {
       expect(await setup.nodeOf(client)).toMatch(/^replica/)
-      expect((client as unknown as { processID: number | null }).processID).toBeNull()
+      expect(db.pool.idleCount).toBe(db.pool.totalCount)
       await client.query('begin')
       expect(await setup.nodeOf(client)).toBe('primary')
       await client.query("insert into notes (text) values ('uncommitted')")

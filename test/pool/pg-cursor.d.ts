@@ -6,6 +6,8 @@ declare module 'pg-cursor' {
     constructor(text: string, values?: readonly unknown[])
     submit: (connection: pg.Connection) => void
     read(rowCount: number): Promise<Row[]>
+    read(rowCount: number, callback: () => void): void
     close(): Promise<void>
+    close(callback: () => void): void
   }
 }

@@ -5,7 +5,7 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import pg from 'pg'
 import Cursor from 'pg-cursor'
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { destroy } from '../../src/engines/postgres/driver.js'
 import { grantsFor } from '../../src/engines/postgres/grants.js'
 import { type PostgresSession, postgresTokenStore, type Tidemark, type TidemarkConfig } from '../../src/engines/postgres/index.js'
@@ -14,6 +14,7 @@ import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openDatabase, until } from '../support/database.js'
 import { failure } from '../support/failover.js'
 import { type PgBouncer, pgBouncerMissing, type Settings, startPgBouncer } from '../support/pgbouncer.js'
+import { tlsMissing, tlsOnly } from '../support/tls-only.js'
 
 if (pgBouncerMissing !== undefined) console.warn(`test/postgres/pgbouncer.long.test.ts: ${pgBouncerMissing}`)
 
@@ -245,6 +246,21 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
     await expect(ended).rejects.toThrow('enough')
     await until(async () => !(await isRunning()), 'it has ended on the server')
     await neighbours
+  })
+
+  test.skipIf(tlsMissing)('a cancel request has TLS if its connection has (needs openssl)', async () => {
+    const front = await tlsOnly(cluster.url('primary'))
+    onTestFinished(front.close)
+    db = await openDatabase(cluster, { nodes: [{ name: 'primary', url: front.url }], pool: { ssl: { ca: front.certificate } } })
+    const running = "SELECT FROM pg_stat_activity WHERE state = 'active' AND query = 'SELECT pg_sleep(3600)'"
+    const isRunning = async () => (await cluster.query('primary', running)).length > 0
+    const abort = new AbortController()
+    const ended = db.session().query('SELECT pg_sleep(3600)', [], { signal: abort.signal })
+    await until(isRunning, 'it runs')
+    abort.abort(new Error('enough'))
+    await expect(ended).rejects.toThrow('enough')
+    expect(front.refused()).toBe(0)
+    await until(async () => !(await isRunning()), 'it has ended on the server')
   })
 
   test.each([

@@ -16,6 +16,7 @@ import { primary } from '../../core/routing/primary.js'
 import { singleReplica } from '../../core/routing/single-replica.js'
 import { NotAppliedError } from '../../core/routing/write-policy.js'
 import type { Clock, Timer } from '../../core/support/clock.js'
+import { inBackground } from '../../core/support/in-background.js'
 import { FLAG, number } from '../../core/support/kinds.js'
 import { checkOptions, type Kinds, withDefaults } from '../../core/support/options.js'
 import { type CanaryTable, canaryTable } from './canary-table.js'
@@ -107,7 +108,7 @@ export class PostgresCanary implements Canary {
     this.#everyMs = everyMs
     this.#timeoutMs = timeoutMs
     this.#create = create
-    this.#begin()
+    inBackground(() => this.#begin())
   }
 
   stop(): Promise<void> {

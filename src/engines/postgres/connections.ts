@@ -21,6 +21,7 @@ import type { Node } from '../../core/cluster/node.js'
 import { StaggeredStart } from '../../core/cluster/staggered-start.js'
 import { lineageOf, type Observation } from '../../core/position/lineage.js'
 import type { Clock } from '../../core/support/clock.js'
+import { inBackground } from '../../core/support/in-background.js'
 import type { PostgresNodeSpec } from './config.js'
 import { ConnectionCheck, type MonitorCheck } from './connection-check.js'
 import { type Connection, type Driver, destroy } from './driver.js'
@@ -207,7 +208,7 @@ export class Connections {
     if (tag.leftState === 'any') tag.cleanAt = this.#clock.now()
     if (tag.leftState === 'any' && !this.#losesState(lease)) {
       if (discard || this.#closing) this.#toPool(lease, true)
-      else this.#reset(lease)
+      else inBackground(() => this.#reset(lease))
       this.onGivenBack?.()
       return
     }
@@ -266,8 +267,10 @@ export class Connections {
   #toPool(lease: PooledLease, discard: boolean): void {
     const { connection, tag } = lease
     this.#leased.delete(lease)
-    if (tag.ending === undefined) connection.release(discard)
-    else void tag.ending.then(() => connection.release(discard))
+    // The pool may open a connection for a waiting caller now.
+    const release = () => inBackground(() => connection.release(discard))
+    if (tag.ending === undefined) release()
+    else void tag.ending.then(release)
   }
 
   /** Keeps the connection open until `ending` resolves. Only then it goes back to the pool, or is closed. */
@@ -289,11 +292,14 @@ export class Connections {
           this.#timeoutMs,
           { keepAlive: true },
         )
-    this.pool.connect((error, connection) => {
-      timer?.cancel()
-      if (expired) connection?.release()
-      else callback(error, connection as Connection | undefined)
-    })
+    // A new socket would keep this caller's context for all its later users.
+    inBackground(() =>
+      this.pool.connect((error, connection) => {
+        timer?.cancel()
+        if (expired) connection?.release()
+        else callback(error, connection as Connection | undefined)
+      }),
+    )
   }
 
   /** Asks which server answers on a connection, and for its position. Rejects when there is no answer in time. */

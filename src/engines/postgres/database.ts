@@ -10,6 +10,7 @@ import type { Explanation } from '../../core/routing/explain.js'
 import type { SessionOptions, Tokens } from '../../core/session/session.js'
 import { systemClock } from '../../core/support/clock.js'
 import { ConfigurationError } from '../../core/support/errors.js'
+import { inBackground } from '../../core/support/in-background.js'
 import { keepAliveFor } from '../../core/support/keep-alive.js'
 import { type Canary, type CanaryOptions, PostgresCanary } from './canary.js'
 import { CatalogClassifier } from './catalog-classifier.js'
@@ -324,7 +325,11 @@ export class Tidemark {
   }
 
   /** @internal */
-  async start(patient = false): Promise<void> {
+  start(patient = false): Promise<void> {
+    return inBackground(() => this.#start(patient))
+  }
+
+  async #start(patient: boolean): Promise<void> {
     await this.#database.start(patient)
     // The application may have closed this database meanwhile.
     if (this.#closed !== undefined) return

@@ -71,6 +71,8 @@ export class PooledLease implements Lease {
   readonly leasedAt: number
   freeSince = 0
   isLent = false
+  /** Whether the connection is closed at its release, whatever its user says. */
+  isSpoiled = false
   readonly #home: Connections
   #pipelined: boolean | undefined
   returnTo: (lease: PooledLease, discard: boolean) => void
@@ -120,7 +122,7 @@ export class PooledLease implements Lease {
     // closes it.
     if (!discard && this.#pipelined !== undefined) this.connection.pipeline = this.#pipelined
     this.#pipelined = undefined
-    this.returnTo(this, discard)
+    this.returnTo(this, discard || this.isSpoiled)
   }
 }
 

@@ -1,6 +1,7 @@
 /** Connections to a server for single queries that Tidemark itself needs, not the application. */
 import type pg from 'pg'
 import type { Clock } from '../../core/support/clock.js'
+import { inBackground } from '../../core/support/in-background.js'
 import { connectClient, type Driver, destroy } from './driver.js'
 
 export interface OwnQueryOptions {
@@ -40,7 +41,7 @@ export async function onOwnConnection<T>(
     return work(client)
   }
   try {
-    const result = await Promise.race([answer(), givenUp])
+    const result = await Promise.race([inBackground(answer), givenUp])
     // An orderly end, so that the server logs no error. The server may fall silent even now, so the deadline still
     // counts.
     await Promise.race([client.end(), givenUp]).catch(() => {})

@@ -222,7 +222,7 @@ export class PostgresNode implements EngineNode<Lease> {
    * settles. The request names a connection, so it could cancel the next user's statement.
    */
   async cancel(lease: Lease): Promise<void> {
-    if (this.#needsProtocolCancel(lease)) await requestCancel(this.#driver, lease.connection)
+    if (this.#needsProtocolCancel(lease)) await requestCancel(this.#driver, lease.connection, this.pool.options)
     else await this.#runWithProcessId(lease, 'SELECT pg_cancel_backend($1)')
   }
 
@@ -242,7 +242,7 @@ export class PostgresNode implements EngineNode<Lease> {
   /** If the commit on this connection waits for standbys, asks the server to stop waiting. The commit stands. */
   async endSyncWait(lease: Lease): Promise<void> {
     // Only the COMMIT can be running here. Cancelling it ends the wait, not the commit.
-    if (lease.pooler !== undefined) await requestCancel(this.#driver, lease.connection)
+    if (lease.pooler !== undefined) await requestCancel(this.#driver, lease.connection, this.pool.options)
     else await this.#runWithProcessId(lease, END_SYNC_WAIT)
   }
 

@@ -21,6 +21,8 @@ import { finishForError, Interrupt } from './interrupt.js'
 import type { Lease } from './lease.js'
 import type { Opening } from './opening.js'
 import { ownRows } from './own-rows.js'
+import { cancelByStandIn } from './pool/stand-in-id.js'
+import { bringsSettings, forClient } from './pool/untied-reads.js'
 import type { PostgresNode } from './postgres-node.js'
 import { PreparedTransactions } from './prepared-transactions.js'
 import type { QueryOptions } from './query-options.js'
@@ -107,6 +109,8 @@ export class Statements {
   ): Promise<pg.QueryResult> {
     const opening = this.readyFor(scope)
     if (opening !== undefined) return opening.then(() => this.run(scope, input, values, options, on))
+    const cancelling = cancelByStandIn(input, values)
+    if (cancelling !== undefined) return cancelling.then(answer => this.run(scope, answer, undefined, options, on))
     const text = statementText(input)
     const classified = this.classify(text, options)
     const statement: PendingStatement = { input, values, text, classified, options, on, firstSentAt: undefined }
@@ -196,7 +200,7 @@ export class Statements {
 
   #read(scope: ReadScope, statement: PendingStatement): Promise<pg.QueryResult> {
     const { text, classified, options } = statement
-    const mayShare = text !== undefined && classified.state === 'none' && !mayBeCut(statement)
+    const mayShare = text !== undefined && classified.state === 'none' && !mayBeCut(statement) && !bringsSettings(options)
     const plain = mayShare && (typeof scope !== 'object' || scope.guarantee !== 'monotonic-reads')
     const read = {
       guarantee: options.guarantee,
@@ -246,7 +250,7 @@ export class Statements {
         if (timed && text !== undefined) this.#times.note(text, lease.tookMs?.() ?? clock.now() - sentAt)
       }
     }
-    return sendOnLease
+    return forClient(options, nodes, sendOnLease)
   }
 
   #onPrimary(scope: Scope, statement: PendingStatement, fallback?: PrimaryNeeded['reason']): Promise<pg.QueryResult> {
@@ -267,7 +271,8 @@ export class Statements {
       own: ownRows(options.cache),
     }
     const mayRepeat = typeof input === 'object' && input.name !== undefined && on === undefined && firstSentAt === undefined
-    const sent = this.executor.write(scope, write, (lease, node, plan) => this.#sendWrite(statement, lease, node, plan))
+    const send = (lease: Lease, node: Node, plan: WritePlan) => this.#sendWrite(statement, lease, node, plan)
+    const sent = this.executor.write(scope, write, forClient(options, this.executor.context.nodes, send))
     // After a migration, the server refuses a prepared statement whose columns have changed. The second time it has no name.
     const repeated = (error: unknown) =>
       isRefusedPlan(error) ? this.#onPrimary(scope, statement, fallback) : Promise.reject(error)

@@ -12,6 +12,9 @@
  * can rule it out (`state-use.ts`). A read without connection state returns the same rows on every connection that
  * has the session's writes.
  *
+ * Settings of the planner are the one kind of state that a client takes from one connection to the next
+ * (`planner-settings.ts`).
+ *
  * **The effect.** Some libraries check out a client for each statement: their reads can go to replicas. Other
  * programs keep a client for longer: like a plain pool, it gives them one connection to the primary.
  */
@@ -26,10 +29,14 @@ import { ServerReplacedError } from '../pooler.js'
 import type { QueryOptions } from '../query-options.js'
 import { withSettings } from '../with-settings.js'
 import { type Callback, callBack } from './callback.js'
+import { bindCursorCallbacks } from './callers-context.js'
 import type { CheckoutOptions } from './checkout-options.js'
+import { isAccepted, noteAccepted, PlannerSettings, setsPlanner } from './planner-settings.js'
+import { dropStandIn, newStandIn } from './stand-in-id.js'
 import { StatementQueue } from './statement-queue.js'
 import { isSubmittable, type Submittable, textOf, watchForClose } from './submittable.js'
 import { type StatementResult, TiedConnection } from './tied-connection.js'
+import { UntiedReads } from './untied-reads.js'
 
 export class Checkout {
   readonly #options: CheckoutOptions
@@ -46,6 +53,8 @@ export class Checkout {
   #types: pg.TypeOverrides | undefined
   /** The server has announced that it ends the connection. */
   #isLost = false
+  #untied: UntiedReads | undefined
+  #standIn: number | undefined
 
   constructor(options: CheckoutOptions) {
     this.#options = options
@@ -57,6 +66,27 @@ export class Checkout {
   get connection(): Connection | undefined {
     return this.#tied?.lease.connection
   }
+
+  get isOnPrimary(): boolean {
+    return this.#tied?.onPrimary === true
+  }
+
+  /**
+   * The id by which `pg_cancel_backend()` finds the client's statement. While the client keeps a connection to the
+   * primary, it is the id of the server process. Otherwise it is a stand-in: see `stand-in-id.ts`.
+   */
+  get processID(): number {
+    if (this.isOnPrimary) return this.connection!.processID!
+    this.#standIn ??= newStandIn(terminate => this.#cancel(terminate))
+    if (this.#released) this.#dropStandIn()
+    return this.#standIn
+  }
+
+  /**
+   * To be called before the application hears of a notification. It tells of a commit that replicas may lack. So the
+   * session's next read needs the primary's position.
+   */
+  readonly notified = (): void => sessionOf(this.#options.scope())?.sawUnbounded(undefined)
 
   get inTransaction(): boolean {
     return this.#tied?.inTransaction === true
@@ -104,6 +134,7 @@ export class Checkout {
 
   /** Runs a cursor or a stream after the previous statements. Resolves at its end, to the error that it got, if any. */
   submit(submittable: Submittable): Promise<unknown> {
+    bindCursorCallbacks(submittable)
     const stopWatching = watchForClose(submittable)
     return this.#enqueue(() => this.#submit(submittable, stopWatching)).catch(error => {
       stopWatching()
@@ -145,6 +176,7 @@ export class Checkout {
       }
       this.#queue.finally(() => this.#untie())
     }
+    this.#dropStandIn()
     this.#options.onRelease?.(error, this.settled)
     if (this.#isLost && !this.#discarded) this.#options.onLoss?.()
   }
@@ -201,10 +233,13 @@ export class Checkout {
     if (opening !== undefined) await opening
     this.#queue.throwIfAborted()
     const classified = statements.classify(statementText(input), options, this.#tied?.searchPath)
-    const wasOnPrimary = this.#tied?.onPrimary === true
+    const wasOnPrimary = this.isOnPrimary
     if (this.#tied === undefined) {
+      this.#untied ??= new UntiedReads()
       if (runsAnywhere(classified))
-        return { result: await this.#queue.untilAborted(statements.run(scope, input, values, options)) }
+        return { result: await this.#queue.untilAborted(statements.run(scope, input, values, this.#untied.mark(options))) }
+      const text = statementText(input)
+      if (!values?.length && setsPlanner(text)) return await this.#carry(text, classified, scope)
       if (isReadOnlyBegin(classified, options)) await this.#tieToReplica(scope, { input, options })
       else await this.#tieToPrimary(scope, options)
     } else if (this.#tied.isReplaceable && !this.#tied.takes(classified)) await this.#moveToPrimary()
@@ -212,7 +247,7 @@ export class Checkout {
     const tied = this.#tied!
     // Sent like any other read on the primary. So it settles the session, and has an outcome.
     if (isSingleRead(classified) && tied.onPrimary && !tied.inTransaction)
-      return { result: await tied.read(scope, input, values, options) }
+      return { result: await tied.read(scope, { input, values }, classified, options) }
     const arriving = wasOnPrimary ? tied.waitForOtherRegions(classified, sessionOf(scope), options) : undefined
     if (arriving !== undefined) await arriving
     const isFirst = tied.isReplaceable
@@ -232,6 +267,34 @@ export class Checkout {
     } finally {
       if (this.#tied?.isNeeded === false) this.#untie()
     }
+  }
+
+  /** Runs a SET for the planner, and takes no connection for good. */
+  async #carry(text: string, classified: Classified, scope: Scope): Promise<StatementResult> {
+    const { statements, driver } = this.#options
+    if (!isAccepted(statements, text)) {
+      await this.#tieToPrimary(scope, {})
+      await this.#tied!.query(text, undefined, classified, undefined, {}).finally(() => this.#untie())
+      noteAccepted(statements, text)
+    }
+    this.#untied!.settings ??= new PlannerSettings()
+    this.#untied!.settings.add(text)
+    return { result: Object.assign(new driver.Result('', driver.types), { command: 'SET' }) }
+  }
+
+  async #cancel(terminate: boolean): Promise<void> {
+    if (this.#tied !== undefined) return this.#tied.cancel(terminate)
+    const { rejectRead } = this.#queue
+    await this.#untied?.cancel()
+    // The read may wait for a replica, or share its connection with others. Then only the wait for it can end.
+    const error = new this.#options.driver.DatabaseError('canceling statement due to user request', 0, 'error')
+    rejectRead?.(Object.assign(error, { severity: 'ERROR', code: '57014' }))
+  }
+
+  /** The stand-in works until the client's last statement has ended. */
+  #dropStandIn(): void {
+    const id = this.#standIn
+    if (id !== undefined) void this.settled.then(() => dropStandIn(id))
   }
 
   /** Runs a cursor or a stream on one connection until it has ended, since a cursor stays open across round trips. */
@@ -288,13 +351,13 @@ export class Checkout {
       return new TiedConnection(lease, nodes.get(node)!, statements)
     })
     this.#begun = begun
-    this.#tie(result)
+    await this.#tie(result)
   }
 
   async #tieToPrimary(scope: Scope, { signal }: QueryOptions): Promise<void> {
     const { statements } = this.#options
     const { lease, node } = await statements.executor.acquirePrimary(signal, sessionOf(scope))
-    this.#tie(new TiedConnection(lease, statements.executor.context.nodes.get(node)!, statements))
+    await this.#tie(new TiedConnection(lease, statements.executor.context.nodes.get(node)!, statements))
   }
 
   /**
@@ -309,10 +372,11 @@ export class Checkout {
     await this.#run(input, undefined, { ...options, on: 'primary' })
   }
 
-  #tie(tied: TiedConnection): void {
+  #tie(tied: TiedConnection): Promise<void> | undefined {
     this.#tied = tied
     this.#options.onTie?.(tied.lease.connection)
     if (this.#discarded) tied.cut()
+    return this.#untied?.settings?.applyTo(tied.lease)
   }
 
   #untie(): void {

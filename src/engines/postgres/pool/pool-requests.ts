@@ -7,6 +7,7 @@ import { lendClient } from '../lent-client.js'
 import type { PostgresNode } from '../postgres-node.js'
 import type { Statements } from '../statements.js'
 import { type Callback, callBack } from './callback.js'
+import { inThisContext } from './callers-context.js'
 import { Checkout } from './checkout.js'
 import type { CheckoutOptions } from './checkout-options.js'
 import { OneAtATime } from './one-at-a-time.js'
@@ -183,7 +184,10 @@ export class PoolRequests {
 
   /** Makes a client that gets a connection of its own only when a statement needs that (see `Checkout`). */
   #routedClient(leave: Leave | undefined): RoutedClient {
-    const client: RoutedClient = new RoutedClient(this.#checkoutOptions(() => client, leave))
+    const client: RoutedClient = new RoutedClient(
+      this.#checkoutOptions(() => client, leave),
+      this.primary.pool,
+    )
     this.#pool.emit('acquire', client as never)
     return client
   }
@@ -215,10 +219,10 @@ export class PoolRequests {
     const end = (callback: () => void) => {
       // Tidemark pipelines its question behind a write. Then the driver would wait for the write, and not fail it.
       if (connection.pipeline === true) connection.pipeline = pipeline
-      return (connection as unknown as pg.Client).end(callback)
+      return (connection as unknown as pg.Client).end(inThisContext(callback))
     }
     const { query, release, setTypeParser, getTypeParser } = checkout
-    const client = lendClient(connection, { query, release, end, setTypeParser, getTypeParser })
+    const client = lendClient(connection, { query, release, end, setTypeParser, getTypeParser }, checkout.notified)
     this.#pool.emit('acquire', client)
     return client
   }

@@ -1,17 +1,22 @@
 /** The client object that `connect()` gives to an application inside a session. */
 import { EventEmitter } from 'node:events'
+import type pg from 'pg'
+import { ClientEvents, type Listener } from '../client-events.js'
 import type { Connection, Driver } from '../driver.js'
 import { Checkout } from './checkout.js'
 import type { CheckoutOptions } from './checkout-options.js'
+import { showFields, unconnectedClient, withoutPrepared } from './client-fields.js'
 
-type Listener = readonly [event: string, listener: (message: unknown) => void]
+const FORWARDED = ['notification', 'notice', 'end', 'error']
 
 /** A checked-out client. It gets a connection of its own only when a statement needs that: see {@link Checkout}. */
 export class RoutedClient extends EventEmitter {
   readonly #checkout: Checkout
-  /** Listeners on the connection that the client keeps. They emit the connection's events on the client, too. */
-  #forwarders: readonly Listener[] | undefined
-  #heard: Connection | undefined
+  readonly #events = new ClientEvents(this, FORWARDED)
+  readonly #driver: Driver
+  readonly #primary: pg.Pool
+  /** What `connection` shows while the client keeps none. */
+  #unconnected: object | undefined
   #isEnded = false
   readonly query: Checkout['query']
   readonly release: Checkout['release']
@@ -20,10 +25,20 @@ export class RoutedClient extends EventEmitter {
   readonly escapeIdentifier: Driver['escapeIdentifier']
   readonly escapeLiteral: Driver['escapeLiteral']
 
-  constructor(options: CheckoutOptions) {
+  static {
+    showFields(RoutedClient.prototype, client => {
+      return client.#checkout.connection ?? unconnectedClient(client.#driver, client.#primary.options)
+    })
+  }
+
+  /** `primary`: the pool of the primary. While the client keeps no connection, its fields are those of that pool's clients. */
+  constructor(options: CheckoutOptions, primary: pg.Pool) {
     super()
-    const onTie = (connection: Connection | undefined) => this.#listenTo(connection)
-    this.#checkout = new Checkout({ ...options, onTie, onDrain: () => this.emit('drain') })
+    this.#driver = options.driver
+    this.#primary = primary
+    const onTie = (connection: Connection | undefined) => this.#events.listenTo(this.#isEnded ? undefined : connection)
+    this.#checkout = new Checkout({ ...options, onTie, onDrain: () => this.#events.emit('drain') })
+    this.#events.checkedOut(this.#checkout.notified)
     const { query, release, setTypeParser, getTypeParser } = this.#checkout
     this.query = query
     const releaseUnlessEnded: typeof release = error => (this.#isEnded ? undefined : release(error))
@@ -47,6 +62,7 @@ export class RoutedClient extends EventEmitter {
     // A connection that has ended before has emitted the event itself.
     const emitsEnd = !this.#isEnded && (isOpen || connection === undefined)
     this.#isEnded = true
+    this.#events.listenTo(undefined)
     if (!checkout.isReleased) checkout.release(checkout.isBusy || connection !== undefined || undefined)
     await Promise.all([checkout.settled, closed])
     if (emitsEnd) this.emit('end')
@@ -61,29 +77,41 @@ export class RoutedClient extends EventEmitter {
   ref(): void {}
   unref(): void {}
 
-  /** The id of the server process behind the connection that the client keeps. `null` if it keeps none. */
-  get processID(): number | null {
-    return this.#checkout.connection?.processID ?? null
+  /** See {@link Checkout.processID}. */
+  get processID(): number {
+    return this.#checkout.processID
+  }
+
+  /** The key of the protocol's own cancel request. Such a request works only while the client keeps a connection to the primary. */
+  get secretKey(): unknown {
+    return this.#checkout.isOnPrimary ? Reflect.get(this.#checkout.connection!, 'secretKey') : 0
+  }
+
+  get readyForQuery(): boolean {
+    return !this.#checkout.isBusy
+  }
+
+  get connection(): object {
+    const wire = this.#checkout.connection?.connection
+    if (wire === undefined) this.#unconnected ??= new (Reflect.get(this.#driver, 'Connection') as new () => object)()
+    return withoutPrepared(wire ?? this.#unconnected!)
   }
 
   getTransactionStatus(): 'I' | 'T' | 'E' | null {
     return this.#checkout.connection?.getTransactionStatus?.() ?? 'I'
   }
 
-  #listenTo(connection: Connection | undefined): void {
-    this.#forwarders ??= this.#makeForwarders()
-    const heard: EventEmitter | undefined = this.#heard
-    this.#heard = connection
-    for (const [event, listener] of this.#forwarders) {
-      heard?.removeListener(event, listener)
-      ;(connection as EventEmitter | undefined)?.on(event, listener)
-    }
+  override on(event: string | symbol, listener: Listener): this {
+    this.#events.add('on', event, listener)
+    return this
   }
 
-  #makeForwarders(): readonly Listener[] {
-    const forward = (event: string): Listener => [event, message => this.#isEnded || this.emit(event, message)]
-    // An "error" event without a listener throws. The statements on a broken connection fail in any case.
-    const error: Listener = ['error', message => !this.#isEnded && this.listenerCount('error') > 0 && this.emit('error', message)]
-    return [forward('notification'), forward('notice'), forward('end'), error]
+  override addListener(event: string | symbol, listener: Listener): this {
+    return this.on(event, listener)
+  }
+
+  override prependListener(event: string | symbol, listener: Listener): this {
+    this.#events.add('prependListener', event, listener)
+    return this
   }
 }

@@ -39,6 +39,11 @@ export class StatementQueue {
     this.#rejectRead?.(terminated())
   }
 
+  /** Fails the read that {@link untilAborted} waits for now, and no later one. */
+  get rejectRead(): ((error: Error) => void) | undefined {
+    return this.#rejectRead
+  }
+
   throwIfAborted(): void {
     if (this.#isAborted) throw terminated()
   }

@@ -1,6 +1,7 @@
 /** Cursors, streams and other objects that send themselves: the driver calls them submittables. */
 import type { Connection } from '../driver.js'
 import { isServerError } from '../driver-errors.js'
+import { hearInThisContext } from './callers-context.js'
 
 /** The common methods of `pg-cursor`, `pg-query-stream`, `pg-copy-streams` and the driver's own `Query`. */
 export interface Submittable {
@@ -55,10 +56,12 @@ export async function sendSubmittable(connection: Connection, submittable: Submi
   })
   // On a connection that pipelines, the driver refuses cursors.
   if (wasPipelined) connection.pipeline = false
+  const stopHearing = hearInThisContext(connection)
   try {
     const stopTimeout = handToDriver(connection, submittable)
     return await ending.finally(stopTimeout)
   } finally {
+    stopHearing()
     if (wasPipelined) connection.pipeline = true
   }
 }

@@ -15,20 +15,22 @@ import type { Session } from '../../../core/session/session.js'
 import { capturedPosition } from '../capture.js'
 import type { Classified } from '../classified.js'
 import { type QueryInput, send } from '../driver.js'
-import { breaksConnection, isDriverTimeout } from '../driver-errors.js'
+import { breaksConnection, isDriverTimeout, isServerError } from '../driver-errors.js'
 import type { Lease } from '../lease.js'
 import type { PostgresNode } from '../postgres-node.js'
 import type { QueryOptions } from '../query-options.js'
 import { endLongCommit, REMOTE_APPLY_LOCAL } from '../remote-apply.js'
 import type { SearchPath, Statement } from '../statement/index.js'
 import type { Statements } from '../statements.js'
-import { askPosition, type PositionAnswer, sendAndAsk, sendCheckedBegin, shownUpTo } from './ask-position.js'
+import { askPosition, type Input, type PositionAnswer, sendAndAsk, sendCheckedBegin, shownUpTo } from './ask-position.js'
 import { settleOnFailure } from './cursor-failure.js'
 import { KeptLease } from './kept-lease.js'
+import { takesLock, warnOfLeftLock } from './left-locks.js'
 import { NeedsPrimaryError } from './needs-primary-error.js'
 import { type Submittable, sendSubmittable } from './submittable.js'
 import { timed } from './timed-statement.js'
 import { TransactionRecord } from './transaction-record.js'
+import { cancelOn } from './untied-reads.js'
 
 /** One statement, its session, and the state of the connection before it. */
 interface Turn {
@@ -74,6 +76,7 @@ export class TiedConnection {
   readonly #record: TransactionRecord
   /** Whether nothing but a BEGIN has run on this connection yet. */
   #isFresh = true
+  #mayHoldLock = false
 
   constructor(lease: Lease, target: PostgresNode, statements: Statements) {
     this.lease = lease
@@ -109,7 +112,8 @@ export class TiedConnection {
   }
 
   /** Runs a single read outside a transaction, like any read on the primary, but on this connection. */
-  read(scope: Scope, input: QueryInput, values: readonly unknown[] | undefined, options: QueryOptions): Promise<pg.QueryResult> {
+  read(scope: Scope, { input, values }: Input, { statement }: Classified, options: QueryOptions): Promise<pg.QueryResult> {
+    this.#mayHoldLock ||= takesLock(statement)
     const on = { lease: this.#kept, node: this.#target.node }
     const own = timed(on.lease.connection, input, options.signal)
     if (own.input === input) return this.#statements.run(scope, input, values, options, on)
@@ -191,7 +195,7 @@ export class TiedConnection {
     const onReady = () => {
       // The application may hear of the end before the position has come. Until then its session must read from the
       // primary.
-      if (!this.inTransaction && this.#needsCommitPosition(classified.statement)) this.#record.doubt(this.lease)
+      if (!this.inTransaction && this.#needsEndPosition) this.#record.doubt(this.lease)
     }
     settleOnFailure(submittable, !this.inTransaction && !classified.standby)
     const { error, tell } = await sendSubmittable(this.lease.connection, submittable, onReady).catch(problem => {
@@ -211,8 +215,18 @@ export class TiedConnection {
   release(discard: boolean): void {
     this.#target.node.inFlight--
     this.#statements.executor.inFlight.leave(this.#use)
+    this.#record.end()
+    const isClosed = discard || this.#kept.isSpoiled
     if (this.inTransaction) this.lease.uses('any')
-    this.lease.release(discard || this.#kept.isSpoiled)
+    // Through a pooler the question may reach another database session.
+    else if (this.#mayHoldLock && !isClosed && this.lease.pooler === undefined)
+      warnOfLeftLock(this.lease.connection, this.#statements.executor.context.warn)
+    this.lease.release(isClosed)
+  }
+
+  /** Asks the server to end the running statement. `terminate`: and the connection. */
+  cancel(terminate: boolean): Promise<void> {
+    return cancelOn(this.lease, this.#target, terminate)
   }
 
   /** Closes the connection. A running statement fails at once. */
@@ -234,8 +248,10 @@ export class TiedConnection {
     if (!this.takes(classified)) throw new NeedsPrimaryError(whyPrimary(statement))
     this.#isFresh = this.#isFresh && !this.inTransaction && statement.kind === 'begin'
     this.lease.uses(state)
+    this.#mayHoldLock ||= takesLock(statement)
     if (statement.changesReading || (state === 'any' && statement.kind !== 'session')) this.#kept.searchPath = null
     this.#record.add(classified, session, options)
+    if (this.onPrimary && (this.inTransaction || statement.transactionAfter === 'open')) this.#record.holdOpen(statement)
     const { clock, cluster } = this.#statements.executor.context
     if (session !== undefined && showsData(statement.kind)) {
       // The age of a transaction's snapshot is not known.
@@ -268,7 +284,8 @@ export class TiedConnection {
     if (lost) this.#kept.isSpoiled = true
     // Without an answer only the text can tell whether a transaction is open. A lost COMMIT may have been done.
     const isOpen = lost ? !expectsEnd(turn) : this.inTransaction
-    const commits = !isOpen && this.#needsCommitPosition(statement)
+    const isLostRollback = lost && statement.kind === 'end' && !statement.commits
+    const commits = !isOpen && !isLostRollback && this.#needsEndPosition
     const needsBound = error === undefined && this.#needsBound(turn, hasRows)
     const answer = commits || needsBound ? (asked ?? (await askPosition(this.lease))) : {}
     const position = commits ? capturedPosition(answer.captured, this.lease) : undefined
@@ -283,6 +300,8 @@ export class TiedConnection {
     // COMMIT AND CHAIN has committed and begun the next transaction. A question for the position would take that
     // one's snapshot.
     if (isOpen && !isUndone && mayHaveCommitted(statement) && record.mayHaveWritten) record.doubt(this.lease)
+    // An error tells of rows, too: a duplicate key, for example. The caller may look for them before he rolls back.
+    if (isOpen && !lost && isServerError(error) && this.onPrimary && record.mayHaveWritten) turn.session?.sawUnbounded(undefined)
     if (needsBound) this.#enterBound(turn.session!, answer)
     if (!isUndone && !isOpen) this.#statements.preparedTransactions.note(statement, record.sessions)
     if (!isOpen) record.clear()
@@ -295,8 +314,8 @@ export class TiedConnection {
     else session.saw(bound)
   }
 
-  #needsCommitPosition(statement: Statement): boolean {
-    return this.onPrimary && this.#record.needsPosition(statement)
+  get #needsEndPosition(): boolean {
+    return this.onPrimary && this.#record.needsPosition
   }
 
   /** Whether to ask how new the data is that this statement has shown. Only sessions with monotonic reads need to know. */
@@ -309,7 +328,7 @@ export class TiedConnection {
    * answer, so that the question can travel with the statement.
    */
   #expectsToAsk(turn: Turn): boolean {
-    return (expectsEnd(turn) && this.#needsCommitPosition(turn.classified.statement)) || this.#needsBound(turn, false)
+    return (expectsEnd(turn) && this.#needsEndPosition) || this.#needsBound(turn, false)
   }
 
   /**

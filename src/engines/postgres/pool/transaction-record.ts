@@ -34,6 +34,9 @@ interface Commit {
 export class TransactionRecord {
   readonly #statements: Statements
   readonly #sessions = new Set<Session>()
+  /** The sessions that count this transaction as open. */
+  readonly #held = new Set<Session>()
+  #isReadOnly = false
   #mayHaveWritten = false
   #mayHaveChangedCatalog = false
   #mayHaveChangedCode = false
@@ -81,10 +84,33 @@ export class TransactionRecord {
     else for (const scope of scopes) this.#scopes?.add(scope)
   }
 
-  /** Whether the position of the commit matters to a session or to a write policy, if `statement` ends the transaction. */
-  needsPosition({ kind, commits }: Statement): boolean {
-    const matters = this.#sessions.size > 0 || this.#policy !== undefined
-    return this.#mayHaveWritten && matters && (kind !== 'end' || commits)
+  /**
+   * To be called after {@link add}, for a statement of a transaction on the primary. Until the transaction ends, the
+   * tokens of its sessions say that they have a write of unknown position. Such a token may be committed with the
+   * transaction, in a queue's table for example. It may also be taken before the transaction's first write.
+   */
+  holdOpen({ kind, readOnly }: Statement): void {
+    if (kind === 'begin') this.#isReadOnly = readOnly
+    if (this.#isReadOnly && !this.#mayHaveWritten) return
+    for (const session of this.#sessions) {
+      if (!this.#held.has(session)) session.openTransactions++
+      this.#held.add(session)
+    }
+  }
+
+  /** To be called when the transaction has ended, or its connection is given back. */
+  end(): void {
+    for (const session of this.#held) session.openTransactions--
+    this.#held.clear()
+    this.#isReadOnly = false
+  }
+
+  /**
+   * Whether the position at the transaction's end matters to a session or to a write policy. It does after a ROLLBACK,
+   * too. The writes have met other users' rows, and the caller may have given up because of these rows.
+   */
+  get needsPosition(): boolean {
+    return this.#mayHaveWritten && (this.#sessions.size > 0 || this.#policy !== undefined)
   }
 
   /**
@@ -128,6 +154,7 @@ export class TransactionRecord {
   /** Empties the record when no transaction is open any more. The next statement begins a new record. */
   clear(): void {
     if (this.#mayHaveChangedCatalog) this.#statements.classifier.invalidate(this.#mayHaveChangedCode)
+    this.end()
     this.#sessions.clear()
     this.#scopes = new Set()
     this.#policy = undefined

@@ -1,0 +1,70 @@
+/**
+ * Emits the events of a connection on the client object that the application holds.
+ *
+ * The driver emits events in the asynchronous context of its socket, which belongs to no caller (`in-background.ts`).
+ * Here a listener runs in the context of the present user of the client:
+ *
+ * - If he has added the listener, it runs where he added it.
+ * - If the listener is older, it runs where he checked the client out. It never runs in an earlier user's session.
+ */
+import { AsyncResource } from 'node:async_hooks'
+import { EventEmitter } from 'node:events'
+
+export type Listener = (...args: unknown[]) => void
+
+export class ClientEvents {
+  readonly #client: EventEmitter
+  readonly #forwarders: readonly (readonly [event: string, listener: Listener])[]
+  #heard: EventEmitter | undefined
+  /** Where the client was checked out. `undefined` while it has no user. */
+  #ofUser: AsyncResource | undefined
+  #ofListeners: WeakMap<Listener, AsyncResource> | undefined
+  /** Called before the listeners of a notification, in the context of each. */
+  #onNotification: (() => void) | undefined
+
+  /** `forwarded`: the events that the client passes on from its connection. */
+  constructor(client: EventEmitter, forwarded: readonly string[]) {
+    this.#client = client
+    this.#forwarders = forwarded.map(event => [event, (...args) => this.emit(event, args)])
+  }
+
+  /** To be called in the context of the caller who gets the client. */
+  checkedOut(onNotification: () => void): void {
+    this.#ofUser = new AsyncResource('tidemark:client')
+    this.#onNotification = onNotification
+  }
+
+  released(): void {
+    this.#ofUser = this.#ofListeners = this.#onNotification = undefined
+  }
+
+  /** Passes on the events of `connection`, and no longer those of the previous one. */
+  listenTo(connection: EventEmitter | undefined): void {
+    for (const [event, listener] of this.#forwarders) {
+      this.#heard?.removeListener(event, listener)
+      connection?.on(event, listener)
+    }
+    this.#heard = connection
+  }
+
+  /** Does the work of the client's `on` and `prependListener`. The client's `once` calls `on`. */
+  add(method: 'on' | 'prependListener', event: string | symbol, listener: Listener): void {
+    EventEmitter.prototype[method].call(this.#client, event, listener)
+    if (this.#ofUser === undefined) return
+    this.#ofListeners ??= new WeakMap()
+    this.#ofListeners.set(listener, new AsyncResource('tidemark:listener'))
+  }
+
+  /** An `error` without a listener throws nothing. The statements on a broken connection fail in any case. */
+  emit(event: string, args: readonly unknown[] = []): void {
+    for (const listener of EventEmitter.prototype.rawListeners.call(this.#client, event) as Listener[]) {
+      const call = () => {
+        if (event === 'notification') this.#onNotification?.()
+        listener.call(this.#client, ...args)
+      }
+      const context = this.#ofListeners?.get(listener) ?? this.#ofUser
+      if (context === undefined) call()
+      else context.runInAsyncScope(call)
+    }
+  }
+}
