@@ -106,6 +106,11 @@ export class TokenCookies {
     return tokens
   }
 
+  /** A token as a browser sends it, in a `Cookie` header. */
+  pair(token: string): string {
+    return `${this.#prefix}${tokenName(token)}=${token}`
+  }
+
   /** The `Set-Cookie` value that adds a token to the tokens in the browser. */
   add(token: string, overTls: boolean): string {
     return this.#line(token, token, this.#maxAge, overTls)

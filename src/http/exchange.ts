@@ -3,13 +3,12 @@
  * why a client holds several tokens.
  */
 
-import { publish } from '../core/events/events.js'
 import type { Session, SessionOptions, Tokens } from '../core/session/session.js'
 import { describeValue } from '../core/support/describe-value.js'
 import { ConfigurationError } from '../core/support/errors.js'
-import { ANYTHING, FLAG, GUARANTEE, HEADER, LADDER, oneOf } from '../core/support/kinds.js'
+import { ANYTHING, FLAG, GUARANTEE, HEADER, LADDER, number, oneOf, TEXT } from '../core/support/kinds.js'
 import { checkOptions, type Kind, type Kinds } from '../core/support/options.js'
-import { EMPTY_HISTORY, type History, includesHistory, sameHistory } from '../core/token/history.js'
+import { EMPTY_HISTORY, sameHistory } from '../core/token/history.js'
 import { tokensInBaggage } from './baggage.js'
 import { keepFromSharedCaches } from './cache-control.js'
 import {
@@ -24,7 +23,9 @@ import {
   tokenName,
 } from './carrier.js'
 import { type CookieOptions, TokenCookies } from './cookies.js'
-import { combinedToken, tokensReplacedBy } from './replaced-tokens.js'
+import { isStreamed, withMutableHeaders } from './fetch-response.js'
+import { LateWrites, mayWrite } from './late-writes.js'
+import { combinedToken, isOfAnotherKey, tokensReplacedBy } from './replaced-tokens.js'
 
 /** A session whose method `run` makes it the current session (`db.currentSession`) while a function runs. */
 export interface HttpSession extends Session {
@@ -48,7 +49,19 @@ export interface ExchangeOptions extends Pick<SessionOptions, 'guarantee' | 'lad
   readonly header?: string
   /** The cookies that carry tokens. */
   readonly cookie?: CookieOptions
+  /**
+   * How long a handler may go on writing after the headers of its response have left. It holds for streamed responses to
+   * methods other than GET, HEAD and OPTIONS. For this time, and 5 seconds more, that client's reads are `latest`. A
+   * later write is a line in the log. With 0, every late write is. Milliseconds, default 30 000.
+   */
+  readonly lateWritesMs?: number
+  /** As `lateWritesMs`, for a response that switches to a WebSocket (status 101). Milliseconds, default 86 400 000 (a day). */
+  readonly socketWritesMs?: number
 }
+
+const DEFAULTS = Object.freeze({ lateWritesMs: 30_000, socketWritesMs: 86_400_000 })
+/** No longer than browsers keep a cookie. */
+const WINDOW = number({ min: 0, max: 400 * 86_400_000 })
 
 /** What the server knows about the client, apart from the request's headers. */
 export interface Client {
@@ -58,6 +71,16 @@ export interface Client {
   readonly overTls?: boolean
   /** The client's address. See `SessionOptions`. */
   readonly address?: SessionOptions['address']
+  /** The request's method. A streamed response to GET, HEAD or OPTIONS is not expected to write. Default: one that may write. */
+  readonly method?: string | undefined
+  /** The request's URL or path, for lines in the log. Default: none. */
+  readonly url?: string | undefined
+}
+
+/** What the caller of {@link Exchange.apply} knows about the response. */
+export interface ApplyOptions {
+  /** The handler goes on after the headers have left, and may still write: see `lateWritesMs`. Default false. */
+  readonly streams?: boolean | undefined
 }
 
 /** The id of a user, as an application may have it. */
@@ -72,13 +95,15 @@ export interface HeaderWriter extends HeaderReader {
   append(name: string, value: string): void
 }
 
-const CLIENT: Kinds<Client> = { user: ANYTHING, overTls: FLAG, address: ANYTHING }
+const CLIENT: Kinds<Client> = { user: ANYTHING, overTls: FLAG, address: ANYTHING, method: TEXT, url: TEXT }
 const OPTIONS: Kinds<ExchangeOptions> = {
   carrier: oneOf('auto', 'cookie', 'header', 'both'),
   header: HEADER,
   cookie: ANYTHING,
   guarantee: GUARANTEE,
   ladder: LADDER,
+  lateWritesMs: WINDOW,
+  socketWritesMs: WINDOW,
 }
 
 /** The session of one request, and the means to send its token to the client. */
@@ -86,12 +111,24 @@ export interface Exchange<S extends HttpSession = HttpSession> {
   readonly session: S
   /**
    * Call this when the response's headers are about to be sent. It adds headers if the client needs a new token, and
-   * then also keeps the response out of shared caches. If the session writes after this call, the client gets no
-   * token for that write.
+   * then also keeps the response out of shared caches. The token covers later writes only with `streams`, or with the
+   * status 101. Other later writes are a line in the log.
+   *
+   * Never throws, because the session may have committed. Headers that cannot be changed are a line in the log: use
+   * {@link respond} for them.
    */
-  apply(headers: HeaderWriter, status?: number): void
+  apply(headers: HeaderWriter, status?: number, options?: ApplyOptions): void
   /**
-   * Call this when the response has ended or the client has disconnected. It publishes a warning if the client
+   * As {@link apply}, for a `Response` of the Fetch API. Returns the response to send, which is a copy if the headers are
+   * immutable, as those of `Response.redirect()`. Finds out by itself whether the body is streamed.
+   */
+  respond(response: Response): Response
+  /** @internal Adds the headers as they would be now. {@link apply} follows before they leave. */
+  draft(headers: HeaderWriter, status: number): void
+  /** @internal The names of the cookies and of the header. */
+  readonly carriers: readonly string[]
+  /**
+   * Call this when the response has ended or the client has disconnected. It logs a warning if the client
    * has no token for a write.
    */
   finish(): void
@@ -106,9 +143,8 @@ export interface Exchange<S extends HttpSession = HttpSession> {
  *
  * ```ts
  * const open = tokenExchange(db)
- * const exchange = open(request.headers, { user })
- * const response = await exchange.session.run(() => handle(request))
- * exchange.apply(response.headers, response.status)
+ * const exchange = open(request.headers, { user, method: request.method })
+ * return exchange.respond(await exchange.session.run(() => handle(request)))
  * ```
  */
 export function tokenExchange<S extends HttpSession>(
@@ -118,7 +154,9 @@ export function tokenExchange<S extends HttpSession>(
 ): (request: HeaderReader, client?: Client) => Exchange<S> {
   checkOptions<ExchangeOptions>('the middleware', options, { ...OPTIONS, ...own })
   const { carrier = 'auto', header = TOKEN_HEADER, guarantee, ladder } = options
+  const { lateWritesMs = DEFAULTS.lateWritesMs, socketWritesMs = DEFAULTS.socketWritesMs } = options
   const cookies = new TokenCookies(options.cookie)
+  const carriers = [`cookie ${options.cookie?.name ?? 'tidemark'}`, header.toLowerCase()]
 
   return (request, client = {}) => {
     checkOptions('the client of a request', client, CLIENT)
@@ -132,25 +170,40 @@ export function tokenExchange<S extends HttpSession>(
     if (lacksTokens) session.doubt()
     const { doubts } = session
     const reply: Reply = { session, received, lacksTokens, header, cookies, overTls: client.overTls ?? false }
-    /** The writes that the client's tokens cover, noted when the response's headers are sent. `undefined` before that. */
-    let toldHistory: History | undefined
+    const late = new LateWrites(session, client)
 
     function tokenLines(status: number): readonly Line[] {
       // A new reason to be uncertain, such as a write of unknown position, needs a new token even if the session was
       // uncertain before. A concurrent request may make the session certain without knowing of that write.
       const changed = session.changed || session.doubts !== doubts
       const token = changed ? session.token() : combinedToken(session, received.tokens)
-      toldHistory = session.history
       return token === undefined ? [] : linesFor(token, carriersOf(carrier, received, status), reply)
     }
 
-    function apply(response: HeaderWriter, status = 200): void {
+    function draft(response: HeaderWriter, status: number): void {
       const lines = session.ended ? logoutLines(reply) : tokenLines(status)
       if (lines.length > 0) keepFromSharedCaches(response)
       for (const [name, value] of lines) response.append(name, value)
     }
 
-    return { session, apply, finish: () => warnOfUntoldWrite(session, toldHistory) }
+    function apply(response: HeaderWriter, status = 200, options?: ApplyOptions): void {
+      try {
+        const expected = status === 101 ? socketWritesMs : options?.streams && mayWrite(client.method) ? lateWritesMs : 0
+        if (expected > 0) late.expect(expected, status === 101 ? 'socketWritesMs' : 'lateWritesMs')
+        draft(response, status)
+        late.sent()
+      } catch (error) {
+        late.refused(error)
+      }
+    }
+
+    function respond(response: Response): Response {
+      const sent = withMutableHeaders(response)
+      apply(sent.headers, sent.status, { streams: mayWrite(client.method) && isStreamed(sent) })
+      return sent
+    }
+
+    return { session, apply, respond, draft, carriers, finish: () => late.closed() }
   }
 }
 
@@ -184,10 +237,10 @@ function linesFor(token: string, by: ReturnType<typeof carriersOf>, reply: Reply
 function logoutLines({ session, received, header, cookies, overTls }: Reply): readonly Line[] {
   const own = readToken(session.token())
   // A token must go if it could include a write of the user who logs out. So only tokens that are bound to
-  // another user stay.
+  // another user, and those of another database, stay.
   const mustGo = (text: string) => {
     const old = readToken(text)
-    return old === undefined || own === undefined || !isOfAnotherUser(old, own)
+    return old === undefined || own === undefined || !(isOfAnotherUser(old, own) || isOfAnotherKey(session, old))
   }
   const removed = received.cookies.filter(mustGo).map((old): Line => ['Set-Cookie', cookies.remove(old, overTls)])
   return [...removed, ...replaces(header, received.header.filter(mustGo))]
@@ -195,22 +248,6 @@ function logoutLines({ session, received, header, cookies, overTls }: Reply): re
 
 function replaces(header: string, tokens: readonly string[]): readonly Line[] {
   return tokens.length === 0 ? [] : [[header + REPLACES_SUFFIX, tokens.map(tokenName).join(', ')]]
-}
-
-/** Warns if the client has no token for a write. `toldHistory`: what its tokens cover, if the headers were sent. */
-function warnOfUntoldWrite(session: Session, toldHistory: History | undefined): void {
-  const { history } = session
-  const isClientInformed =
-    toldHistory === undefined
-      ? !session.changed
-      : includesHistory(toldHistory, history) && (toldHistory.uncertain || !history.uncertain)
-  // With a token store, the next request finds the user's writes there. The client needs no token for them.
-  if (isClientInformed || session.ended || session.isStored) return
-  publish('tidemark:warning', () => ({
-    db: session.db,
-    message:
-      'a session wrote after the headers of its response had been sent, or after its client had disconnected. So the client has no token for that write. Write before the response begins, or configure a token store',
-  }))
 }
 
 /** One header of a response. */

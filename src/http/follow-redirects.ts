@@ -15,14 +15,14 @@ const OF_THE_BODY = ['Content-Encoding', 'Content-Language', 'Content-Location',
 
 /**
  * Follows redirects, beginning with the given response to the request `from`. Rejects with a `TypeError` in the
- * same cases as `fetch`.
+ * same cases as `fetch`. `spare`: an unsent copy of the request, if `init` does not have its body.
  */
 export async function followRedirects(
   response: Response,
-  from: { readonly url: URL; readonly method: string; readonly init: RequestInit },
+  from: { readonly url: URL; readonly method: string; readonly init: RequestInit; readonly spare?: Request | undefined },
   send: Step,
 ): Promise<Response> {
-  let { url, method, init } = from
+  let { url, method, init, spare } = from
   let answer = response
   for (let redirects = 0; ; redirects++) {
     const location = [301, 302, 303, 307, 308].includes(answer.status) ? answer.headers.get('Location') : null
@@ -40,7 +40,8 @@ export async function followRedirects(
       throw new TypeError(`cannot follow a redirect to ${next}: the request's body is a stream and cannot be sent again`)
     if (next.origin !== url.origin) for (const name of CREDENTIALS) headers.delete(name)
     url = next
-    init = { ...init, method, headers, body: becomesGet ? null : (init.body ?? null) }
+    init = { ...init, method, headers, body: becomesGet ? null : (init.body ?? (await spare?.blob()) ?? null) }
+    spare = undefined
     answer = await send(url, method, init)
   }
   // `fetch` sets this property on a response that it was redirected to.

@@ -3,6 +3,8 @@ import type { Context, MiddlewareHandler } from 'hono'
 import { NotReadyError } from '../core/routing/degrade.js'
 import { CALLBACK } from '../core/support/kinds.js'
 import { type ExchangeOptions, type HttpDatabase, type HttpSession, tokenExchange } from './exchange.js'
+import { isStreamed } from './fetch-response.js'
+import { mayWrite } from './late-writes.js'
 import { findSession, identify, keepSession, requireSession, type UserOf } from './request-session.js'
 import { retryAfter } from './retry-later.js'
 
@@ -21,8 +23,8 @@ export interface HonoOptions extends ExchangeOptions {
  * option `user`, put it after authentication.
  *
  * A `NotReadyError` is answered with status 503 and `Retry-After`, unless your own error handler has answered it with
- * another status than 500. The token is sent when the handlers have returned. So it does not cover writes that happen
- * while a body is being streamed.
+ * another status than 500. The token is sent when the handlers have returned. For writes behind a streamed body, see
+ * the option `lateWritesMs`.
  *
  * ```ts
  * app.use(readYourWrites(db, { user: c => c.get('user')?.id }))
@@ -36,8 +38,15 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
     const known = findSession(db, c)
     if (known !== undefined) return identify(known, user).run(next)
     const request = { get: (name: string) => c.req.header(name) ?? null }
-    const exchange = open(request, { user, overTls: new URL(c.req.url).protocol === 'https:', address: () => address(c) })
-    keepSession(db, c, exchange.session)
+    const { method, path: url } = c.req
+    const exchange = open(request, {
+      user,
+      overTls: new URL(c.req.url).protocol === 'https:',
+      address: () => address(c),
+      method,
+      url,
+    })
+    keepSession(db, c, exchange)
     onEnd(c, exchange.finish)
 
     await exchange.session.run(next)
@@ -47,13 +56,13 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
       c.res = new Response(c.res.body, { status: 503, headers })
     }
     // Setting a header may copy the response, and a response that switches protocols cannot be copied.
-    if (c.res.status === 101) return
+    if (c.res.status === 101) return exchange.apply(c.res.headers, 101)
     const response = {
       get: (name: string) => c.res.headers.get(name),
       set: (name: string, value: string) => c.header(name, value),
       append: (name: string, value: string) => c.header(name, value, { append: true }),
     }
-    exchange.apply(response, c.res.status)
+    exchange.apply(response, c.res.status, { streams: mayWrite(method) && isStreamed(c.res) })
   }
 }
 

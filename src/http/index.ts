@@ -3,6 +3,7 @@ export { type BaggageOptions, type TokenBaggage, tokenBaggage } from './baggage.
 export { REPLACES_SUFFIX, TOKEN_HEADER } from './carrier.js'
 export type { CookieOptions } from './cookies.js'
 export {
+  type ApplyOptions,
   type Client,
   type Exchange,
   type ExchangeOptions,

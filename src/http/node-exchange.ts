@@ -1,16 +1,10 @@
 /** The common part of the middleware for all frameworks on Node's `http` module. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import onHeaders from 'on-headers'
 import { CALLBACK } from '../core/support/kinds.js'
 import type { Kind } from '../core/support/options.js'
-import {
-  type ExchangeOptions,
-  type HeaderWriter,
-  type HttpDatabase,
-  type HttpSession,
-  tokenExchange,
-  type UserId,
-} from './exchange.js'
+import { type ExchangeOptions, type HttpDatabase, type HttpSession, tokenExchange, type UserId } from './exchange.js'
+import { mayWrite } from './late-writes.js'
+import { applyBeforeHeaders, applyWhenHeadersLeave, lowerCase, textOf } from './node-headers.js'
 import { findSession, identify, keepSession, type UserOf } from './request-session.js'
 
 export interface NodeOptions<R> extends ExchangeOptions {
@@ -45,12 +39,13 @@ export function nodeExchange<S extends HttpSession, R>(
     if (known !== undefined) return identify(known, user)
     const exchange = open(
       { get: name => textOf(req.headers[lowerCase(name)]) },
-      { user, overTls, address: () => addressOf(request, req) },
+      { user, overTls, address: () => addressOf(request, req), method: req.method, url: req.url },
     )
     const { session } = exchange
-    keepSession(db, req, session)
+    keepSession(db, req, exchange)
     emitInSession(session, req)
-    beforeHeaders(res, () => exchange.apply(headersOf(res), res.statusCode))
+    if (mayWrite(req.method)) applyWhenHeadersLeave(exchange, res)
+    else applyBeforeHeaders(exchange, res)
     res.on('close', exchange.finish)
     return session
   }
@@ -85,50 +80,14 @@ export async function openThenContinue<S extends HttpSession>(
   session.run(() => next())
 }
 
-/** Access to the headers of a response that has not been sent yet. */
-export function headersOf(res: ServerResponse): HeaderWriter {
-  return {
-    get: name => textOf(res.getHeader(lowerCase(name))),
-    set: (name, value) => res.setHeader(name, value),
-    append: (name, value) => res.appendHeader(name, value),
-  }
-}
-
-/** The few headers that Tidemark reads. V8 finds a property much faster by a string that it has used before. */
-const lowerCaseNames = new Map<string, string>()
-
-function lowerCase(name: string): string {
-  return lowerCaseNames.get(name) ?? lowerCaseNames.set(name, name.toLowerCase()).get(name)!
-}
-
-function textOf(value: number | string | readonly string[] | undefined): string | null {
-  return value === undefined ? null : String(value)
-}
-
 /**
  * Makes the session the current one in listeners of the request's events, such as `data`. Node's parser emits
  * these events outside of any session.
  */
 function emitInSession(session: HttpSession, req: IncomingMessage): void {
   const emit: (event: string | symbol, ...args: unknown[]) => boolean = req.emit.bind(req)
-  // A named function, for the reason given in `beforeHeaders`.
+  // A named function, for the reason given in `beforeHeaders` (`node-headers.ts`).
   const emitInScope: typeof emit = (event, ...args) =>
     req.listenerCount(event) === 0 ? emit(event, ...args) : session.run(() => emit(event, ...args))
   req.emit = emitInScope
-}
-
-type WriteHead = (status: number, ...rest: unknown[]) => ServerResponse
-
-/** Calls `listener` just before the response's headers are sent. */
-function beforeHeaders(res: ServerResponse, listener: () => void): void {
-  onHeaders(res, listener)
-  // Given a list of name-value pairs, on-headers keeps only the last of several headers with the same name.
-  // Given a flat list, it keeps all.
-  const writeHead = res.writeHead.bind(res) as WriteHead
-  const writeFlat: WriteHead = (status, ...rest) =>
-    writeHead(status, ...rest.map(part => (Array.isArray(part) && Array.isArray(part[0]) ? part.flat() : part)))
-  // The function has a name, and is not written directly as `res.writeHead = () => …`, to save memory. V8 takes
-  // a function in such an assignment for a permanent method and allocates it in the old generation. There it
-  // keeps the whole request in memory for longer. Measured: 1.6 KB for each request, and pauses twice as long.
-  res.writeHead = writeFlat
 }

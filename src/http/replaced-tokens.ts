@@ -6,7 +6,7 @@ import type { TokenContent } from '../core/token/layout.js'
 import { isIncluded, isOfAnotherUser, readToken, sameAudience } from './carrier.js'
 
 /**
- * How many tokens of other users may stay in a client. They take about a kilobyte. Servers refuse requests with
+ * How many tokens of other users and other databases may stay in a client. They take about a kilobyte. Servers refuse requests with
  * more than 8 to 16 KB of headers (status 431), and then the browser could not use the site any more.
  */
 const MAX_OF_OTHERS = 8
@@ -47,8 +47,8 @@ export function combinedToken(session: Session, received: readonly string[]): st
  * accepted, and the refused ones, which the client would otherwise send for ever.
  *
  * Tokens of other users stay, up to {@link MAX_OF_OTHERS}, for when those users come back. They stay even if
- * `issued` includes their positions, because `issued` is refused for those users. A token with an unknown key
- * can go: all servers must accept a key for as long as its tokens matter.
+ * `issued` includes their positions, because `issued` is refused for those users. Tokens with an unknown key
+ * stay within the same bound: they may belong to another database that uses the same cookie name.
  */
 export function tokensReplacedBy(session: Session, issued: string, received: readonly string[]): readonly string[] {
   const replaced = received.filter(text => text !== issued)
@@ -59,7 +59,9 @@ export function tokensReplacedBy(session: Session, issued: string, received: rea
   const ofOthers = new Map<string, TokenContent>()
   for (const text of replaced) {
     const content = readToken(text)
-    if (content === undefined || own === undefined || !isOfAnotherUser(content, own)) continue
+    if (content === undefined || own === undefined) continue
+    if (isOfAnotherKey(session, content)) ofOthers.set(text, content)
+    if (!isOfAnotherUser(content, own)) continue
     // A session without a user has also accepted the tokens of users. They stay if `issued` includes their positions,
     // even if they are uncertain. Otherwise this session has reported a lost write of theirs, and they must not cause
     // that again.
@@ -68,6 +70,11 @@ export function tokensReplacedBy(session: Session, issued: string, received: rea
   }
   const staying = newestUsers(ofOthers)
   return replaced.filter(text => !staying.has(text))
+}
+
+/** Whether a token is signed with a secret that the session's database does not have. */
+export function isOfAnotherKey(session: Session, { keyId }: TokenContent): boolean {
+  return !session.codec.hasKey(keyId)
 }
 
 /**
@@ -80,8 +87,8 @@ export function tokensReplacedBy(session: Session, issued: string, received: rea
 function newestUsers(tokens: ReadonlyMap<string, TokenContent>): ReadonlySet<string> {
   const users = new Map<string, string[]>()
   const newestFirst = [...tokens].sort(([, a], [, b]) => b.issuedAt - a.issuedAt)
-  for (const [text, { binding }] of newestFirst) {
-    const user = String(binding)
+  for (const [text, { keyId, binding }] of newestFirst) {
+    const user = `${keyId} ${binding}`
     users.set(user, [...(users.get(user) ?? []), text])
   }
   const staying = new Set<string>()

@@ -1,6 +1,6 @@
 /** Remembers which session belongs to a request. */
 import { ConfigurationError } from '../core/support/errors.js'
-import { type HttpDatabase, type HttpSession, type UserId, userOf } from './exchange.js'
+import { type Exchange, type HttpDatabase, type HttpSession, type UserId, userOf } from './exchange.js'
 
 /** Returns the user of a request. The request is the framework's own object. */
 export type UserOf<R> = (request: R) => UserId | Promise<UserId>
@@ -14,7 +14,7 @@ const SESSIONS = Symbol('tidemark')
 
 interface Kept {
   readonly db: HttpDatabase
-  readonly session: HttpSession
+  readonly exchange: Exchange
   readonly next: Kept | undefined
 }
 
@@ -22,12 +22,22 @@ interface Kept {
 export function findSession<S extends HttpSession>(db: HttpDatabase<S>, request: object): S | undefined {
   let kept = (request as { [SESSIONS]?: Kept })[SESSIONS]
   while (kept !== undefined && kept.db !== db) kept = kept.next
-  return kept?.session as S | undefined
+  return kept?.exchange.session as S | undefined
 }
 
-export function keepSession<S extends HttpSession>(db: HttpDatabase<S>, request: object, session: S): void {
+export function keepSession<S extends HttpSession>(db: HttpDatabase<S>, request: object, exchange: Exchange<S>): void {
   const keeper = request as { [SESSIONS]?: Kept | undefined }
-  keeper[SESSIONS] = { db, session, next: keeper[SESSIONS] }
+  for (let other = keeper[SESSIONS]; other !== undefined; other = other.next) {
+    if (sharesTokens(exchange, other.exchange)) exchange.session.warn(SHARED_TOKENS)
+  }
+  keeper[SESSIONS] = { db, exchange, next: keeper[SESSIONS] }
+}
+
+const SHARED_TOKENS =
+  "two databases have the same secret and the same cookie.name or header, so each takes the other's tokens for its own. Give each database its own secret"
+
+function sharesTokens(a: Exchange, b: Exchange): boolean {
+  return a.carriers.some(name => b.carriers.includes(name)) && a.session.codec.hasKey(b.session.codec.keyId)
 }
 
 /** The request's session for this database. Throws `ConfigurationError` when the middleware has not run for this request. */

@@ -13,6 +13,7 @@
 import type { NextFunction, Request, Response } from 'express'
 import { publish } from '../core/events/events.js'
 import type { HttpDatabase, HttpSession } from './exchange.js'
+import { noteEnd } from './node-headers.js'
 
 type Done = (error?: unknown) => void
 
@@ -160,6 +161,7 @@ class LoginSaver {
   }
 
   #end(args: unknown[]): Response {
+    noteEnd(this.#call.res)
     const request = this.#request
     const isSaved = request.session && this.#lastSave?.text === textOf(request.session)
     request.sessionStore = isSaved ? withSet(this.#store, (_id, _login, done) => done()) : this.#store

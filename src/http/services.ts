@@ -4,6 +4,7 @@ import type { Session } from '../core/session/session.js'
 import { EMPTY_HISTORY, sameHistory } from '../core/token/history.js'
 import { listItems, TOKEN_HEADER } from './carrier.js'
 import { followRedirects, type Step } from './follow-redirects.js'
+import { mayWrite } from './late-writes.js'
 import { checkHeader, checkOrigins } from './origins.js'
 
 export interface ServicesOptions {
@@ -63,14 +64,13 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
     if (session.arriving !== undefined) await session.arriving
     // Sent even when empty, because the header asks the service to answer by header.
     const token = sameHistory(session.history, EMPTY_HISTORY) ? '' : session.token()
-    const mayWrite = !/^(GET|HEAD|OPTIONS)$/i.test(method)
     try {
       const answer = await send({ [header]: token })
-      acceptAnswer(session, answer, header, mayWrite)
+      acceptAnswer(session, answer, header, mayWrite(method))
       return answer
     } catch (error) {
       // Some clients reject when the status is an error, and put the answer into the error.
-      acceptAnswer(session, (error as { readonly response?: unknown } | undefined)?.response, header, mayWrite)
+      acceptAnswer(session, (error as { readonly response?: unknown } | undefined)?.response, header, mayWrite(method))
       throw error
     }
   }
@@ -87,11 +87,13 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
       return globalThis.fetch(target, { ...own, headers: all, redirect: redirect === 'follow' ? 'manual' : redirect })
     }
     const sent: RequestInit = { ...init, headers: init.headers ?? request?.headers ?? {} }
+    // Sending uses up the body of a `Request`. A redirect may need it again.
+    const spare = redirect === 'follow' && init.body == null && request?.body != null ? request.clone() : undefined
     const first = await call(method, url, send(input, sent))
     if (redirect !== 'follow') return first
     const step: Step = (next, by, own) => call(by, next, send(next, own))
-    const again = { ...sent, body: init.body ?? request?.body ?? null, signal: init.signal ?? request?.signal ?? null }
-    return followRedirects(first, { url, method, init: again }, step)
+    const again = { ...sent, body: init.body ?? null, signal: init.signal ?? request?.signal ?? null }
+    return followRedirects(first, { url, method, init: again, spare }, step)
   }
 
   return { fetch, call }
@@ -100,12 +102,13 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
 /** Status codes by which a gateway reports that it lost the answer of the service behind it. */
 const ANSWER_LOST = [502, 504]
 
-function acceptAnswer(session: Session, answer: unknown, header: string, mayWrite: boolean): void {
+function acceptAnswer(session: Session, answer: unknown, header: string, isWrite: boolean): void {
   const { headers, status, statusCode } = (answer ?? {}) as Partial<Record<'headers' | 'status' | 'statusCode', unknown>>
   const tokens = listItems(headerValue(headers, header))
   const isLost = headers === undefined || ANSWER_LOST.includes(Number(status ?? statusCode))
   if (tokens.length > 0) session.merge(...tokens)
-  else if (mayWrite && isLost) session.doubt()
+  else if (isWrite && isLost) session.doubt()
+  if (isWrite && (tokens.length > 0 || isLost)) session.onWrite?.()
 }
 
 function headerValue(headers: unknown, name: string): string | null {

@@ -2,7 +2,9 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.js'
+import { systemClock } from '../../src/core/support/clock.js'
 import { ConfigurationError } from '../../src/core/support/errors.js'
+import { TokenCodec } from '../../src/core/token/codec.js'
 import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '../../src/core/token/history.js'
 import { MAX_TOKENS } from '../../src/http/carrier.js'
 import { type Client, type ExchangeOptions, tokenExchange } from '../../src/http/exchange.js'
@@ -140,14 +142,25 @@ describe('several tokens', () => {
   })
 
   test('refused ones go when another is issued, and are no reason to answer', () => {
-    const { answer } = begin()
-    const forger = begin({}, new TestDatabase({ secret: 'another secret, just as long' }))
-    const refused = [forger.token(at(9)), forger.token(at(8), 'bob')]
+    const { answer, token } = begin()
+    const refused = [token(at(9)), token(at(8))].map(
+      text => `${text.slice(0, -6)}${text.at(-6) === 'A' ? 'B' : 'A'}${text.slice(-5)}`,
+    )
     const cookie = refused.map(cookieOf).join('; ')
     expect(names(answer({ cookie }, nothing))).toEqual([])
     const [set, ...removed] = names(answer({ cookie }, session => void session.wrote(at(1))))
     expect(set).not.toMatch(/=$/)
     expect(removed).toEqual(refused.map(removal))
+  })
+
+  test('of the tokens with an unknown key, the newest eight stay', () => {
+    const { answer } = begin()
+    const foreign = Array.from({ length: 10 }, (_, i) => {
+      const codec = new TokenCodec({ secret: `the secret of database ${i}`, clock: { ...systemClock, wallNow: () => i } })
+      return codec.encode(written(at(9)))
+    })
+    const [, ...removed] = names(answer({ cookie: foreign.map(cookieOf).join('; ') }, session => void session.wrote(at(1))))
+    expect(removed).toEqual(foreign.slice(0, 2).map(removal))
   })
 
   test('a refused copy never takes the place of the accepted one, whichever of the two sorts first', () => {

@@ -84,7 +84,19 @@ describe.each(APPS)('%s', (name, start) => {
     tokenIn(answer)
   })
 
-  test('a write after the headers were sent is warned about, once the response has ended', async () => {
+  test('the token of a streamed response to a POST covers later writes, and that of a whole one does not', async () => {
+    const { db, origin } = await begin()
+    const warnings = await warningsDuring(async () => {
+      const streamed = await send(origin, 'POST', '/late')
+      expect(streamed.body).toBe('one,two')
+      expect(db.codec.decode(tokenIn(streamed))).toMatchObject({ uncertain: true, lateUntil: expect.any(Number) })
+      const whole = await send(origin, 'POST', '/write', { 'content-type': 'application/json' }, '{}')
+      expect(db.codec.decode(tokenIn(whole)).uncertain).toBe(false)
+    })
+    expect(warnings).toEqual([])
+  })
+
+  test('a write after the headers of a response to a GET is warned about', async () => {
     const { origin } = await begin()
     const warnings = await warningsDuring(async heard => {
       const answer = await send(origin, 'GET', '/late')

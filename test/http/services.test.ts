@@ -129,6 +129,7 @@ describe('redirects', () => {
     await here.session().run(async () => {
       for (const fetch of [globalThis.fetch, services.fetch]) {
         expect(await (await fetch(`${origin}/echo-there`, init)).json()).toEqual(['PUT', 'a body', 'mine'])
+        expect(await (await fetch(new Request(`${origin}/echo-there`, init))).json()).toEqual(['PUT', 'a body', 'mine'])
         expect((await fetch(`${origin}/echo-there`, { redirect: 'manual' })).status).toBe(307)
         await expect(fetch(`${origin}/echo-there`, { redirect: 'error' })).rejects.toThrow(TypeError)
         await expect(fetch(`${origin}/loop`)).rejects.toThrow(TypeError)

@@ -38,6 +38,7 @@ import { Membership } from './membership.js'
 import { type NodeStatus, statusOf } from './node-status.js'
 import { Notices } from './notices.js'
 import { OperatorLog } from './operator-log.js'
+import { recurringWarnings } from './recurring-warnings.js'
 import { secretOf } from './secret-of.js'
 import { askAgainIfSilent, refuseTwins } from './start-checks.js'
 import { Watch } from './watch.js'
@@ -59,6 +60,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   readonly #authority: AuthorityFollower | undefined
   readonly #ladder: Ladder
   readonly #log: OperatorLog
+  readonly #warnOfRequest: (message: string) => void
   readonly #monitor: Monitor
   readonly #notices: Notices
   readonly #waitingRoom: WaitingRoom
@@ -86,6 +88,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#codec = new TokenCodec({ secret, clock })
     this.#missSecret = missSecret
     this.cluster = new Cluster(specs, { region: config.region, name: config.name })
+    this.#warnOfRequest = recurringWarnings(this.cluster.name, this.#log, clock)
     this.#notices = new Notices(this.cluster, clock, this.#log, isAbroad)
     this.#stats = new StatsCollector(this.cluster.name)
     this.#waitingRoom = new WaitingRoom(this.cluster, clock, { maxWaiting: config.maxWaiting ?? DATABASE_DEFAULTS.maxWaiting })
@@ -191,6 +194,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       stored: this.#stored,
       latestPosition: () => this.executor.latestPosition(),
       isCertain: session => this.executor.isCertain(session),
+      warn: this.#warnOfRequest,
       keptOf: position => this.executor.keptOf(position),
     }
   }

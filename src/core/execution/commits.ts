@@ -63,8 +63,9 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     }
     if (session === undefined) return undefined
     caches.wrote(session.author, position)
-    if (position !== undefined) return session.wrote(position, scopes)
+    if (position !== undefined) return session.wrote(position, scopes, acknowledged)
     session.doubt(lineage, acknowledged)
+    session.onWrite?.()
     return acknowledged && lineage !== undefined && session.isStored ? this.#askAgain(session, node, lineage) : undefined
   }
 

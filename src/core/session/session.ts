@@ -7,8 +7,16 @@ import type { Ladder } from '../routing/ladder.js'
 import type { Author } from '../routing/session-cache.js'
 import type { Caller } from '../routing/turns.js'
 import { checkOptions } from '../support/options.js'
-import type { ConsistencyToken } from '../token/codec.js'
-import { EMPTY_HISTORY, type Guarantee, type History, joinHistories, sameHistory, UNCERTAIN_HISTORY } from '../token/history.js'
+import type { ConsistencyToken, TokenCodec } from '../token/codec.js'
+import {
+  EMPTY_HISTORY,
+  type Guarantee,
+  type History,
+  joinHistories,
+  sameHistory,
+  UNCERTAIN_HISTORY,
+  withoutPastLateWrites,
+} from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
 import { type AcceptedTokens, acceptTokens, openToken } from './accept-tokens.js'
 import { CausalHistory, SOMEWHERE } from './causal-history.js'
@@ -16,6 +24,9 @@ import type { LastWrite } from './last-write.js'
 import { SESSION_OPTIONS, type SessionOptions } from './session-options.js'
 import type { SharedBySessions } from './shared-by-sessions.js'
 import type { StoredPositions } from './stored-positions.js'
+
+/** How far the clock of the host that reads a token may be ahead, without ending its late writes too early. */
+const CLOCKS_MAY_DIFFER_MS = 5_000
 
 export type { SessionOptions }
 export type SessionContext = SharedBySessions<Session>
@@ -38,6 +49,10 @@ export class Session extends CausalHistory {
   lastWrite: LastWrite | undefined
   /** @internal Whether this session may send statements yet: see `Admission`. */
   admitted: true | Promise<void> | undefined
+  /** @internal Called after each statement that may have written, also in a fork or in another service. */
+  onWrite: (() => void) | undefined
+  /** @internal Whether the present work is not this session's, although it runs within `run`. Default: it always is. */
+  isSuspended: (() => boolean) | undefined
   readonly #context: SessionContext
   #user: string | undefined
   #author: Author
@@ -57,7 +72,6 @@ export class Session extends CausalHistory {
   /** Whether this session has fetched the primary's position. That position includes all earlier writes of the user. */
   #settled = false
   #ended = false
-  #latestUntil: number
   #lastOutcome: Outcome | undefined
   #gaveLess = false
   /** Every read of this session has seen at least the state at this position. `null`: not known for some read. */
@@ -75,7 +89,6 @@ export class Session extends CausalHistory {
     this.guarantee = options.guarantee ?? inherited ?? 'read-your-writes'
     this.ladder = options.ladder
     this.quiet = options.quiet ?? false
-    this.#latestUntil = origin === undefined ? 0 : origin.#latestUntil
     if (this.#needsTokens && !this.quiet) context.missSecret?.()
     this.#client = origin === undefined ? { address: options.address, device: options.device } : origin.#client
     this.#author = origin?.author ?? authorOf(this.#user)
@@ -87,6 +100,7 @@ export class Session extends CausalHistory {
       this.#received = this.#withDoubt(brought.history, brought.ofUser)
     } else {
       this.admitted = true
+      this.onWrite = () => origin.onWrite?.()
       this.#brought = origin.#brought
       this.#received = origin.history
       // The origin may still wait for the token store. Its answer is for the fork as well.
@@ -164,22 +178,30 @@ export class Session extends CausalHistory {
     this.#noteUnsure(left.history, this.#isOnNewDevice)
   }
 
-  /**
-   * @internal Gives this session's reads the guarantee `latest` until `wallMs`, a time by `Clock.wallNow`. An earlier time
-   * than that of an earlier call changes nothing. Later forks inherit it.
-   */
-  readLatestUntil(wallMs: number): void {
-    this.#latestUntil = Math.max(this.#latestUntil, wallMs)
+  /** @internal Makes this session's tokens cover what it writes in the next `ms` milliseconds: see `History.lateUntil`. */
+  expectLateWrites(ms: number): void {
+    this.join({ ...EMPTY_HISTORY, lateUntil: Math.ceil(this.#context.clock.wallNow() + ms + CLOCKS_MAY_DIFFER_MS) })
   }
 
-  /** @internal The latest time that {@link readLatestUntil} was given. 0: none. */
-  get latestUntil(): number {
-    return this.#latestUntil
+  /** @internal Whether the user's next request can learn of this session's writes only by a token. */
+  get reliesOnToken(): boolean {
+    return this.#needsTokens && !this.#ended && !this.isStored
+  }
+
+  /** @internal */
+  get codec(): TokenCodec {
+    return this.#context.codec
+  }
+
+  /** @internal Tells the operator of a problem with this session. Never throws. */
+  warn(message: string): void {
+    if (this.#context.warn === undefined) publish('tidemark:warning', () => ({ db: this.db, message }))
+    else this.#context.warn(message)
   }
 
   /** @internal Whether a read that begins now has the guarantee `latest`. */
   get isLatest(): boolean {
-    return this.guarantee === 'latest' || (this.#latestUntil > 0 && this.#context.clock.wallNow() < this.#latestUntil)
+    return this.guarantee === 'latest' || this.history.lateUntil !== undefined
   }
 
   /** @internal A position that includes every commit that was acknowledged before this call. `undefined`: not known. */
@@ -274,10 +296,11 @@ export class Session extends CausalHistory {
   /**
    * @internal Remembers a write, and sends its position to the token store. If this returns a promise, the caller must
    * wait for it before it acknowledges the write. Only then can the user's other devices know of the write. The promise
-   * never rejects.
+   * never rejects. `isWrite: false`: the statement has only read on the primary, or has failed.
    */
-  override wrote(position: Position, scopes?: readonly ScopeId[]): Promise<void> | undefined {
+  override wrote(position: Position, scopes?: readonly ScopeId[], isWrite = true): Promise<void> | undefined {
     super.wrote(position, scopes)
+    if (isWrite) this.onWrite?.()
     return this.#store(position)
   }
 
@@ -375,8 +398,9 @@ export class Session extends CausalHistory {
    * store for the user's position. Without a store, the session becomes uncertain. Exception (`isCertain`): a token of
    * this user, or an answer of the primary, proves that no write is missing.
    */
-  #withDoubt(history: History, isCertain: boolean): History {
-    const { stored } = this.#context
+  #withDoubt(brought: History, isCertain: boolean): History {
+    const { stored, clock } = this.#context
+    const history = withoutPastLateWrites(brought, clock)
     if (this.#user === undefined) return history
     if (stored !== undefined) {
       this.#arriving = this.#lookUp(stored, this.#user)

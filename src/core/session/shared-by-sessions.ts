@@ -30,6 +30,8 @@ export interface SharedBySessions<S> {
    * tokens after all. Warns, or throws `ConfigurationError`, as the start without a secret does otherwise.
    */
   readonly missSecret?: (() => void) | undefined
+  /** Tells the operator of a problem that any request may have again. Default: only the event `tidemark:warning`. */
+  warn?(message: string): void
   /** Whether other regions take writes, too. Default false. */
   readonly hasRegions?: boolean | undefined
 }

@@ -264,7 +264,7 @@ describe('tokens of other versions', () => {
   const body = bodyOf(codec.encode(wrote(7n)))
 
   test('an unknown section makes the session uncertain, and earlier sections are kept', () => {
-    const back = codec.decode(signed(Buffer.concat([body, Uint8Array.of(4, 1, 2, 3)])))
+    const back = codec.decode(signed(Buffer.concat([body, Uint8Array.of(5, 1, 2, 3)])))
     expect(sameHistory(back, { ...wrote(7n), uncertain: true })).toBe(true)
   })
 

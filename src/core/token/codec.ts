@@ -154,6 +154,20 @@ export class TokenCodec {
     return this.open(token, options).history
   }
 
+  /** @internal The id of the secret that signs new tokens. */
+  get keyId(): Uint8Array {
+    return this.#keys[0]!.id
+  }
+
+  /** @internal Whether tokens that are signed with the secret of this id are accepted. */
+  hasKey(keyId: Uint8Array): boolean {
+    return this.#keyOf(keyId) !== undefined
+  }
+
+  #keyOf(keyId: Uint8Array): Key | undefined {
+    return this.#keys.find(candidate => candidate.id.every((byte, i) => byte === keyId[i]))
+  }
+
   /** @internal Like `decode`, but returns the token's whole content. */
   open(token: ConsistencyToken, options: TokenOptions = {}): TokenContent {
     // JavaScript callers may pass what a parser of query strings or JSON made of the client's text: an array,
@@ -174,7 +188,7 @@ export class TokenCodec {
     // the same token.
     if (bytes.toString('base64url') !== token) throw new TokenRejectedError('malformed', 'not valid base64url')
     const content = readLayout(bytes)
-    const key = this.#keys.find(candidate => candidate.id.every((byte, i) => byte === content.keyId[i]))
+    const key = this.#keyOf(content.keyId)
     if (key === undefined) throw new TokenRejectedError('unknown-key', 'signed with a secret that this server does not accept')
     if (!timingSafeEqual(Buffer.from(key.signer.signed(bytes)), Buffer.from(token))) {
       throw new TokenRejectedError('bad-signature', 'the signature does not match: the token was altered')

@@ -4,6 +4,7 @@
  * computed from it.
  */
 import { MAX_OFFSET, Position } from '../position/position.js'
+import type { Clock } from '../support/clock.js'
 import type { Marks, ScopeId } from './scope.js'
 import { boundMarks, joinMarks, sameMarks } from './scope.js'
 
@@ -40,6 +41,11 @@ export interface History {
    * again.
    */
   readonly uncertain: boolean
+  /**
+   * A response to this client may go on writing until this time, in milliseconds since 1970. No answer of the primary
+   * settles that, so a token with this time is always uncertain. `http/late-writes.ts` has the argument.
+   */
+  readonly lateUntil?: number | undefined
 }
 
 /** A session that has neither written nor read: any replica may serve it. */
@@ -60,15 +66,23 @@ export function joinHistories(a: History, b: History): History {
   const writes = a.writes.join(b.writes)
   const reads = a.reads.join(b.reads)
   const uncertain = a.uncertain || b.uncertain
-  return withMarks({ writes, reads, uncertain }, (a.marks ?? b.marks) && joinMarks(a.marks, b.marks))
+  const lateUntil = (a.lateUntil ?? 0) > (b.lateUntil ?? 0) ? a.lateUntil : b.lateUntil
+  return withMarks({ writes, reads, uncertain, lateUntil }, (a.marks ?? b.marks) && joinMarks(a.marks, b.marks))
 }
 
 /** A causal history with these marks in place of its own, but at most `max` of them: see {@link boundMarks}. */
-export function withMarks({ writes, reads, uncertain }: History, marks: Marks | undefined, max?: number): History {
-  if (marks === undefined) return { writes, reads, uncertain }
-  const bound = boundMarks(writes, marks, max)
-  if (bound.marks === undefined) return { writes: bound.writes, reads, uncertain }
-  return { writes: bound.writes, reads, uncertain, marks: bound.marks }
+export function withMarks({ writes, reads, uncertain, lateUntil }: History, marks: Marks | undefined, max?: number): History {
+  const bound = marks && boundMarks(writes, marks, max)
+  const plain = { writes: bound?.writes ?? writes, reads, uncertain }
+  const marked = bound?.marks === undefined ? plain : { ...plain, marks: bound.marks }
+  return lateUntil === undefined ? marked : { ...marked, lateUntil }
+}
+
+/** When the time for late writes is over, one more answer of the primary includes them all. */
+export function withoutPastLateWrites(history: History, clock: Clock): History {
+  if (history.lateUntil === undefined || clock.wallNow() <= history.lateUntil) return history
+  const { lateUntil: _, ...rest } = history
+  return { ...rest, uncertain: true }
 }
 
 /** Whether two causal histories (what sessions have written and read) say exactly the same. */
@@ -76,6 +90,7 @@ export function sameHistory(a: History, b: History): boolean {
   return (
     a === b ||
     (a.uncertain === b.uncertain &&
+      a.lateUntil === b.lateUntil &&
       a.writes.compare(b.writes) === 'equal' &&
       a.reads.compare(b.reads) === 'equal' &&
       sameMarks(a.marks, b.marks))
@@ -140,8 +155,8 @@ export function neededBy(history: History, guarantee: Guarantee, scopes: readonl
 export function mapHistory(history: History, change: (position: Position) => Position): History {
   const writes = change(history.writes)
   const reads = change(history.reads)
-  const { uncertain, marks } = history
-  return withMarks({ writes, reads, uncertain }, marks && new Map([...marks].map(([scope, mark]) => [scope, change(mark)])))
+  const { marks } = history
+  return withMarks({ ...history, writes, reads }, marks && new Map([...marks].map(([scope, mark]) => [scope, change(mark)])))
 }
 
 /**

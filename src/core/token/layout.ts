@@ -10,7 +10,8 @@
  *   sections     each: type (1 byte), number of entries (1 byte), entries
  *                type 1 writes, type 2 reads: entry = lineage index (1 byte) + offset (8 bytes, big endian)
  *                type 3 marks of scopes: entry = lineage index (1 byte) + scope (4 bytes) + offset (8 bytes)
- *                types 4-127 are reserved for later versions
+ *                type 4 late writes: one entry = the time until which they may happen, as the issue time; always last
+ *                types 5-127 are reserved for later versions
  *   last 16      signature: HMAC-SHA-256 over all bytes before it, first 128 bits
  *
  * A lineage is one history of a log: each failover begins a new one. A mark is a position that includes the session's
@@ -65,6 +66,7 @@ const FLAG_BOUND = 2
 const SECTION_WRITES = 1
 const SECTION_READS = 2
 const SECTION_MARKS = 3
+const SECTION_LATE = 4
 const MARK_BYTES = 13
 
 /** Why a token was refused. */
@@ -123,18 +125,16 @@ export function encodeLayout(content: TokenContent): Uint8Array {
   }
   // The session's positions do not fit. The token says "uncertain", which sends the next read to the primary. Dropping
   // a position instead would let a read miss the write.
-  return encode(content, { writes: Position.zero, reads: Position.zero, uncertain: true }, [], [])
+  return encode(content, { writes: Position.zero, reads: Position.zero, uncertain: true, lateUntil: history.lateUntil }, [], [])
 }
 
 function encode(content: TokenContent, history: History, lineages: readonly string[], names: readonly Uint8Array[]): Uint8Array {
   const bytes = scratch
   const view = scratchView
   bytes[0] = TOKEN_VERSION
-  bytes[1] = (history.uncertain ? FLAG_UNCERTAIN : 0) | (content.binding ? FLAG_BOUND : 0)
+  bytes[1] = (history.uncertain || history.lateUntil !== undefined ? FLAG_UNCERTAIN : 0) | (content.binding ? FLAG_BOUND : 0)
   bytes.set(content.keyId, 2)
-  view.setUint16(6, Math.floor(content.issuedAt / 2 ** 32))
-  view.setUint32(8, content.issuedAt % 2 ** 32)
-  let at = 12
+  let at = writeTime(view, 6, content.issuedAt)
   if (content.binding) {
     bytes.set(content.binding, at)
     at += BINDING_BYTES
@@ -147,8 +147,19 @@ function encode(content: TokenContent, history: History, lineages: readonly stri
   at = writeSection(bytes, view, at, SECTION_WRITES, history.writes, lineages)
   at = writeSection(bytes, view, at, SECTION_READS, history.reads, lineages)
   if (history.marks !== undefined) at = writeMarks(bytes, view, at, history.marks, lineages)
+  // Last, because a reader that does not know a section stops there.
+  if (history.lateUntil !== undefined) {
+    bytes.set([SECTION_LATE, 1], at)
+    at = writeTime(view, at + 2, history.lateUntil)
+  }
   const end = at + SIGNATURE_BYTES
   return bytes.fill(0, at, end).slice(0, end)
+}
+
+function writeTime(view: DataView, at: number, time: number): number {
+  view.setUint16(at, Math.floor(time / 2 ** 32))
+  view.setUint32(at + 2, time % 2 ** 32)
+  return at + 6
 }
 
 /** The lineages of these positions, each once. */
@@ -247,7 +258,7 @@ export function readLayout(bytes: Uint8Array): TokenContent {
   reader.byte()
   const flags = reader.byte()
   const keyId = reader.take(KEY_ID_BYTES)
-  const issuedAt = reader.uint16() * 2 ** 32 + reader.uint32()
+  const issuedAt = reader.time()
   const binding = flags & FLAG_BOUND ? reader.take(BINDING_BYTES) : undefined
   const lineages: string[] = []
   for (let left = reader.byte(); left > 0; left--) lineages.push(readLineage(reader))
@@ -257,6 +268,7 @@ export function readLayout(bytes: Uint8Array): TokenContent {
   let writes = Position.zero
   let reads = Position.zero
   let marks: Marks | undefined
+  let lateUntil: number | undefined
   while (!reader.atEnd) {
     const type = reader.byte()
     if (type === SECTION_WRITES) writes = writes.join(readSection(reader, lineages))
@@ -264,10 +276,11 @@ export function readLayout(bytes: Uint8Array): TokenContent {
     else if (type === SECTION_MARKS) marks = joinMarks(marks, readMarks(reader, lineages))
     else {
       uncertain = true
-      break
+      if (type !== SECTION_LATE) break
+      for (let left = reader.byte(); left > 0; left--) lateUntil = Math.max(lateUntil ?? 0, reader.time())
     }
   }
-  return { history: withMarks({ writes, reads, uncertain }, marks), issuedAt, keyId, binding }
+  return { history: withMarks({ writes, reads, uncertain, lateUntil }, marks), issuedAt, keyId, binding }
 }
 
 function readLineage(reader: Reader): string {
@@ -326,8 +339,8 @@ class Reader {
   byte(): number {
     return scratchView.getUint8(this.#advance(1))
   }
-  uint16(): number {
-    return scratchView.getUint16(this.#advance(2))
+  time(): number {
+    return scratchView.getUint16(this.#advance(2)) * 2 ** 32 + this.uint32()
   }
   uint32(): number {
     return scratchView.getUint32(this.#advance(4))

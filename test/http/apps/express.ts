@@ -46,7 +46,7 @@ export const startExpress: StartApp = async (db, options) => {
     await pause()
     res.end('two')
   })
-  app.get('/late', async (_req, res) => {
+  app.all('/late', async (_req, res) => {
     res.write('one,')
     await db.write()
     res.end('two')

@@ -42,7 +42,7 @@ export const startFastify: StartApp = async (db, options) => {
     setImmediate(() => body.end('two'))
     return reply.send(body)
   })
-  app.get('/late', (_request, reply) => {
+  app.all('/late', (_request, reply) => {
     const body = new PassThrough()
     body.write('one,')
     void reply.send(body)

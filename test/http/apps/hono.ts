@@ -51,7 +51,7 @@ export const startHono: StartApp = async (db, options) => {
       await out.write('two')
     })
   })
-  app.get('/late', c =>
+  app.all('/late', c =>
     stream(c, async out => {
       await out.write('one,')
       await untilSent((c.env as { outgoing: ServerResponse }).outgoing)

@@ -1,0 +1,98 @@
+/**
+ * Covers writes that happen after a response's headers have left, and reports those that no token covers.
+ *
+ * **The race.** A streamed response or a WebSocket sends its headers first, and writes later. The client learns of the
+ * write from the body, and sends its next request. The token in the headers is older than the write.
+ *
+ * **Why an uncertain token is not enough.** Another request may come between the headers and the write. It asks the
+ * primary, and replaces the token by a certain one that lacks the write.
+ *
+ * **What is sound.** The token names a time, `History.lateUntil`, and every token that replaces it inherits that time.
+ * The reads of a session that begins before that time are `latest`, so they see every write that the client has heard of.
+ * Such a token is also uncertain. So the first request after that time asks the primary once more, and gets an ordinary
+ * token. Time only ends the *writing* that is covered. It never stands for a replica's progress.
+ *
+ * An older release sees only the uncertainty. It asks the primary once, and forgets the time.
+ */
+import type { Session } from '../core/session/session.js'
+
+/** The request, as a log line names it. */
+export interface RequestLine {
+  readonly method?: string | undefined
+  readonly url?: string | undefined
+}
+
+/** Whether a request with this method may write. An unknown method may. */
+export function mayWrite(method: string | undefined): boolean {
+  return method === undefined || !/^(GET|HEAD|OPTIONS)$/i.test(method)
+}
+
+const MAX_PATH_LENGTH = 100
+const TOO_LATE = 'after the headers of its response had been sent'
+const ADVICE = 'Write before the response begins, configure a token store, or use db.background for work that nobody reads back'
+
+/** Watches the writes of one request's session. Warns at most once. */
+export class LateWrites {
+  readonly #session: Session
+  readonly #request: RequestLine
+  #hasWritten = false
+  #hasWarned = false
+  /** The client's token covers writes up to this `performance.now()`. `undefined`: the token is still to be sent. */
+  #coveredUntil: number | undefined
+  #problem = TOO_LATE
+  #advice = ADVICE
+
+  constructor(session: Session, request: RequestLine) {
+    this.#session = session
+    this.#request = request
+    session.onWrite = this.#wrote.bind(this)
+  }
+
+  /** Makes the session's token cover the writes of the next `ms` milliseconds. `option` is the setting that `ms` comes from. */
+  expect(ms: number, option: string): void {
+    if (this.#session.reliesOnToken) this.#session.expectLateWrites(ms)
+    this.#coveredUntil = performance.now() + ms
+    this.#problem = `more than ${ms} ms ${TOO_LATE}`
+    this.#advice = `Raise the middleware's option ${option}, or configure a token store`
+  }
+
+  /** The token has left. */
+  sent(): void {
+    this.#coveredUntil ??= Number.NEGATIVE_INFINITY
+  }
+
+  /** The response has ended, or the client has disconnected. */
+  closed(): void {
+    if (this.#coveredUntil !== undefined) return
+    this.#lost('for a client that disconnected before the headers', 'Only a token store covers such writes')
+  }
+
+  /** The response's headers did not take the token. */
+  refused(error: unknown): void {
+    this.#lost(`and its response took no headers (${error})`, 'For a Response with immutable headers, use exchange.respond()')
+  }
+
+  /** The response brings no token. `problem` ends the sentence "… wrote". */
+  #lost(problem: string, advice: string): void {
+    this.#coveredUntil = Number.NEGATIVE_INFINITY
+    this.#problem = problem
+    this.#advice = advice
+    if (this.#hasWritten) this.#warn()
+  }
+
+  #wrote(): void {
+    this.#hasWritten = true
+    if (this.#coveredUntil !== undefined && performance.now() > this.#coveredUntil) this.#warn()
+  }
+
+  #warn(): void {
+    if (this.#hasWarned || !this.#session.reliesOnToken) return
+    this.#hasWarned = true
+    const { method = 'a request', url } = this.#request
+    // The query may hold secrets.
+    const path = url === undefined ? '' : ` ${url.split('?')[0]!.slice(0, MAX_PATH_LENGTH)}`
+    this.#session.warn(
+      `${method}${path} wrote ${this.#problem}. The client has no token for that write, and its next read may miss it. ${this.#advice}`,
+    )
+  }
+}

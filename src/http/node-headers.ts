@@ -1,0 +1,126 @@
+/** Adds the token to a response of Node's HTTP servers, at the last moment, and finds out whether the handler goes on. */
+import type { ServerResponse } from 'node:http'
+import onHeaders from 'on-headers'
+import { keepFromSharedCaches } from './cache-control.js'
+import type { Exchange, HeaderWriter } from './exchange.js'
+
+/** What Node's HTTP/1 server keeps between `writeHead` and the first byte. Not documented, so it is checked before use. */
+interface UnsentHead {
+  _header?: unknown
+  _headerSent?: unknown
+}
+
+const ENDS = Symbol('tidemark: the handler has called end')
+
+/** Says that the handler has called `res.end`, although other middleware may still send the body in pieces. */
+export function noteEnd(res: ServerResponse): void {
+  Object.assign(res, { [ENDS]: true })
+}
+
+/** For a request that is not expected to write late. */
+export function applyBeforeHeaders(exchange: Exchange, res: ServerResponse): void {
+  beforeHeaders(res, () => exchange.apply(headersOf(res), res.statusCode))
+}
+
+/**
+ * For a request that may write. The handler goes on if the headers leave by `write` or `flushHeaders`, and not by `end`.
+ *
+ * `writeHead` does not tell which of them follows, and most `writeHead` are followed by `end`. On HTTP/1 it only
+ * prepares the headers. So it gets a draft of the token, which is corrected if needed when the headers leave. Where that
+ * cannot be done, as on HTTP/2, the handler goes on unless the body's length is known.
+ */
+export function applyWhenHeadersLeave(exchange: Exchange, res: ServerResponse): void {
+  const head = res as UnsentHead
+  let streams: boolean | undefined
+  let draft: readonly string[] | undefined
+
+  beforeHeaders(res, () => {
+    const headers = headersOf(res)
+    if (streams === undefined && head._headerSent === false) draft = recorded(headers, own => exchange.draft(own, res.statusCode))
+    else exchange.apply(headers, res.statusCode, { streams: streams ?? !hasKnownLength(res) })
+  })
+
+  const leave = (goesOn: boolean) => {
+    if (streams !== undefined) return
+    streams = goesOn && !(ENDS in res)
+    if (draft === undefined || typeof head._header !== 'string' || head._headerSent !== false) return
+    head._header = corrected(head._header, draft, own => exchange.apply(own, res.statusCode, { streams }))
+  }
+  for (const name of ['write', 'flushHeaders', 'end'] as const) {
+    const original = res[name] as (...args: unknown[]) => never
+    const noticing = (...args: unknown[]) => {
+      leave(name !== 'end')
+      return original.apply(res, args)
+    }
+    res[name] = noticing
+  }
+}
+
+function hasKnownLength(res: ServerResponse): boolean {
+  return res.hasHeader('content-length') || res.statusCode === 204 || (res.statusCode >= 300 && res.statusCode < 400)
+}
+
+/** Lets `apply` change the headers, and returns the lines that it has appended. */
+function recorded(headers: HeaderWriter, apply: (headers: HeaderWriter) => void): readonly string[] {
+  const lines: string[] = []
+  const append = (name: string, value: string) => {
+    lines.push(`${name}: ${value}`)
+    headers.append(name, value)
+  }
+  apply({ ...headers, append })
+  return lines
+}
+
+/** The text of a response's head, with the lines that `apply` appends in place of those of the draft. */
+function corrected(head: string, draft: readonly string[], apply: (headers: HeaderWriter) => void): string {
+  const final = recorded({ get: () => null, set() {}, append() {} }, apply)
+  if (final.length === draft.length && final.every((line, i) => line === draft[i])) return head
+  const drafted = draft.map(line => line.toLowerCase())
+  let lines = head.split('\r\n').filter(line => line !== '' && !drafted.includes(line.toLowerCase()))
+  const isOf = (name: string) => (line: string) => line.toLowerCase().startsWith(`${name.toLowerCase()}: `)
+  const headers: HeaderWriter = {
+    get: name => textOf(lines.filter(isOf(name)).map(line => line.slice(name.length + 2))) || null,
+    set(name, value) {
+      lines = [...lines.filter(line => !isOf(name)(line)), `${name}: ${value}`]
+    },
+    append() {},
+  }
+  keepFromSharedCaches(headers)
+  return [...lines, ...final, '', ''].join('\r\n')
+}
+
+/** Access to the headers of a response that has not been sent yet. */
+export function headersOf(res: ServerResponse): HeaderWriter {
+  return {
+    get: name => textOf(res.getHeader(lowerCase(name))),
+    set: (name, value) => res.setHeader(name, value),
+    append: (name, value) => res.appendHeader(name, value),
+  }
+}
+
+/** The few headers that Tidemark reads. V8 finds a property much faster by a string that it has used before. */
+const lowerCaseNames = new Map<string, string>()
+
+export function lowerCase(name: string): string {
+  return lowerCaseNames.get(name) ?? lowerCaseNames.set(name, name.toLowerCase()).get(name)!
+}
+
+export function textOf(value: number | string | readonly string[] | undefined): string | null {
+  return value === undefined ? null : String(value)
+}
+
+type WriteHead = (status: number, ...rest: unknown[]) => ServerResponse
+
+/** Calls `listener` just before the response's headers are sent. */
+function beforeHeaders(res: ServerResponse, listener: () => void): void {
+  onHeaders(res, listener)
+  // Given a list of name-value pairs, on-headers keeps only the last of several headers with the same name.
+  // Given a flat list, it keeps all.
+  const writeHead = res.writeHead.bind(res) as WriteHead
+  const writeFlat: WriteHead = (status, ...rest) =>
+    writeHead(status, ...rest.map(part => (Array.isArray(part) && Array.isArray(part[0]) ? part.flat() : part)))
+  // The function has a name, and is not written directly as `res.writeHead = () => …`, to save memory. V8 takes
+  // a function in such an assignment for a permanent method and allocates it in the old generation. There it
+  // keeps the whole request in memory for longer. Measured: 1.6 KB for each request, and pauses twice as long.
+  res.writeHead = writeFlat
+}
