@@ -1,10 +1,12 @@
 import { Redis } from 'ioredis'
-import { createClient } from 'redis'
+import { createClient, createCluster, createSentinel } from 'redis'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.js'
+import { userKey } from '../../src/core/session/user-key.js'
 import { ConfigurationError } from '../../src/core/support/errors.js'
 import { type RedisClient, redisCacheStore, redisTokenStore } from '../../src/stores/redis/index.js'
-import { type RedisServer, redisMissing, startRedis } from '../support/redis-server.js'
+import { until } from '../support/database.js'
+import { type RedisServer, redisMissing, startRedis, startSentinel } from '../support/redis-server.js'
 import { describeCacheStore } from './cache-store-contract.js'
 import { describeTokenStore } from './token-store-contract.js'
 
@@ -52,7 +54,7 @@ describe.skipIf(redisMissing !== undefined)(`on a real server${redisMissing === 
 
   beforeAll(async () => {
     server = keep(await startRedis())
-    clusterServer = keep(await startRedis('--cluster-enabled', 'yes'))
+    clusterServer = keep(await startRedis('--cluster-enabled', 'yes', '--cluster-announce-ip', '127.0.0.1'))
     admin = new Redis(server.url)
     keep({ close: () => admin.disconnect() })
     const clusterAdmin = new Redis(clusterServer.url)
@@ -116,6 +118,89 @@ describe.skipIf(redisMissing !== undefined)(`on a real server${redisMissing === 
       expect(await again.get('ann')).toEqual(Position.at('a', 10n))
     })
   }
+
+  test('redis: createSentinel() and createCluster() work as they are', async () => {
+    const sentinel = keep(await startSentinel('main', server))
+    const clients = [
+      createSentinel({ name: 'main', sentinelRootNodes: [{ host: '127.0.0.1', port: sentinel.port }] }),
+      createCluster({ rootNodes: [{ url: clusterServer.url }] }),
+    ]
+    for (const client of clients) {
+      client.on('error', () => {})
+      await client.connect()
+      keep({ close: () => client.destroy() })
+      const store = redisTokenStore({ client, prefix: newPrefix() })
+      await store.raise('ann', A9)
+      expect(await store.get('ann')).toEqual(A9)
+    }
+  })
+
+  const connectTo = ({ url }: RedisServer, username?: string) => {
+    const client = new Redis(url, { enableReadyCheck: false, ...(username && { username, password: 'secret' }) })
+    client.on('error', () => {})
+    keep({ close: () => client.disconnect() })
+    return client
+  }
+  /** A server with a store whose user has these rights. */
+  const startWith = async (rights: string) => {
+    const user = ['--user', 'app', 'on', '>secret', '~*', ...rights.split(' ')]
+    const own = keep(await startRedis('--repl-diskless-sync-delay', '0', ...user))
+    const admin = connectTo(own)
+    const follow = async ({ port }: RedisServer) => {
+      await admin.replicaof('127.0.0.1', port)
+      await until(async () => (await admin.info('replication')).includes('master_link_status:up'), 'the replica follows')
+    }
+    const promote = () => admin.replicaof('NO', 'ONE')
+    return { ...own, admin, follow, promote, store: redisTokenStore({ client: connectTo(own, 'app'), timeoutMs: 10_000 }) }
+  }
+  const ANN = `{tidemark:}user:${userKey('ann')}`
+
+  describe.each(['+@all', '+@all -@dangerous'])('for a user with the rights %s', rights => {
+    test.each(['the first', 'the second'])('a failback does not hide that %s server lost a position', async loser => {
+      const [a, b] = [await startWith(rights), await startWith(rights)]
+      await b.follow(a)
+      await a.store.raise('ann', A1)
+      await until(async () => (await b.admin.exists(ANN)) === 1, 'the replica has the position')
+      expect(await a.store.get('ann')).toEqual(A1)
+      await b.promote()
+      if (loser === 'the first') await a.store.raise('ann', A9)
+      expect(await b.store.get('ann')).toBeUndefined()
+      await a.follow(b)
+      await a.promote()
+      if (loser === 'the second') await b.store.raise('ann', A9)
+      // Control: the older position is there.
+      expect(await a.admin.hget(ANN, '=a')).toMatch(/^0+1$/)
+      expect(await a.store.get('ann')).toBeUndefined()
+      await a.store.raise('ann', A9)
+      expect(await a.store.get('ann')).toEqual(A9)
+    })
+
+    test('a snapshot brings no older position back, not even when settled entries are removed', async () => {
+      const { admin, store, stop, restart } = await startWith(rights)
+      await store.raise('ann', A1)
+      await admin.save()
+      await store.raise('ann', A9)
+      await stop()
+      await restart()
+      expect(await admin.exists(ANN)).toBe(1)
+      expect(await store.get('ann')).toBeUndefined()
+      await store.raise('ann', Position.zero, Position.at('b', 1n))
+      expect(await store.get('ann')).toBeUndefined()
+    })
+  })
+
+  test('a hash that names only the run id counts, unless the server has been a replica', async () => {
+    const [a, b] = [await startWith('+@all'), await startWith('+@all')]
+    const runId = /run_id:(\w+)/.exec(await a.admin.info('server'))![1]!
+    await a.admin.hset(ANN, '=a', '0000000000000009', '@', runId)
+    await b.follow(a)
+    expect(await a.store.get('ann')).toEqual(A9)
+    await b.promote()
+    await a.follow(b)
+    await a.promote()
+    expect(await a.admin.exists(ANN)).toBe(1)
+    expect(await a.store.get('ann')).toBeUndefined()
+  })
 
   test.each([
     ['min-replicas-to-write', '1'],

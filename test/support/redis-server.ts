@@ -1,6 +1,6 @@
 /** A Redis server of a test's own: a real process on a free port, that keeps its data in memory only. */
 import { type ChildProcess, spawn } from 'node:child_process'
-import { existsSync, mkdtempSync, rmSync } from 'node:fs'
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { freePort } from '../../src/testing/free-port.js'
@@ -31,8 +31,18 @@ export interface RedisServer {
 }
 
 /** Starts a server with the given settings. If the server does not start, throws an error with its output. */
-export async function startRedis(...settings: readonly string[]): Promise<RedisServer> {
+export function startRedis(...settings: readonly string[]): Promise<RedisServer> {
+  return start(['--save', '', '--appendonly', 'no', ...settings])
+}
+
+/** Starts a Sentinel that knows `primary` by this name. */
+export function startSentinel(name: string, primary: RedisServer): Promise<RedisServer> {
+  return start(['--sentinel'], `sentinel monitor ${name} 127.0.0.1 ${primary.port} 1\n`)
+}
+
+async function start(settings: readonly string[], configuration = ''): Promise<RedisServer> {
   const directory = mkdtempSync(join(tmpdir(), 'tidemark-redis-'))
+  writeFileSync(join(directory, 'redis.conf'), configuration)
   let port = 0
   let child: ChildProcess | undefined
   const launch = async () => {
@@ -59,7 +69,7 @@ export async function startRedis(...settings: readonly string[]): Promise<RedisS
 }
 
 function launchRedis(directory: string, port: number, settings: readonly string[]): Promise<ChildProcess> {
-  const own = ['--port', String(port), '--bind', '127.0.0.1', '--dir', directory, '--save', '', '--appendonly', 'no']
+  const own = [join(directory, 'redis.conf'), '--port', String(port), '--bind', '127.0.0.1', '--dir', directory]
   const child = spawn(binary!, [...own, ...settings], { stdio: ['ignore', 'pipe', 'pipe'] })
   return new Promise((resolve, reject) => {
     let output = ''
@@ -71,7 +81,7 @@ function launchRedis(directory: string, port: number, settings: readonly string[
     }
     const read = (chunk: Buffer) => {
       output += chunk
-      if (!output.includes('Ready to accept connections')) return
+      if (!/Ready to accept connections|\+monitor master/.test(output)) return
       clearTimeout(timer)
       resolve(child)
     }

@@ -1,4 +1,11 @@
 /** The entry point `tidemark/redis-stores`: keeps users' positions and cached values in Redis. */
 export { type RedisCacheStoreOptions, redisCacheStore } from './redis-cache-store.js'
-export type { IoredisClient, NodeRedisClient, RedisClient, RedisClientOptions } from './redis-client.js'
+export type {
+  IoredisClient,
+  NodeRedisClient,
+  NodeRedisCluster,
+  NodeRedisSentinel,
+  RedisClient,
+  RedisClientOptions,
+} from './redis-client.js'
 export { type RedisTokenStoreOptions, redisTokenStore } from './redis-token-store.js'

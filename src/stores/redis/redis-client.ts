@@ -13,18 +13,25 @@ export interface NodeRedisClient {
   sendCommand(args: string[]): Promise<unknown>
 }
 
+/** A `createSentinel()` of the package `redis`. */
+export interface NodeRedisSentinel {
+  sendCommand(isReadonly: boolean, args: string[]): Promise<unknown>
+  getMasterNode(): unknown
+}
+
+/** A `createCluster()` of the package `redis`. */
+export interface NodeRedisCluster {
+  sendCommand(firstKey: string | undefined, isReadonly: boolean, args: string[]): Promise<unknown>
+  getSlotMaster(slot: number): unknown
+}
+
 /** A client of the package `ioredis`: a `Redis` or a `Cluster`. */
 export interface IoredisClient {
   call(command: string, ...args: string[]): Promise<unknown>
 }
 
-/**
- * A connected client. It must talk to the Redis primary, not to read replicas.
- *
- * A `createCluster` of node-redis needs the key to choose a node. Wrap it: `{ sendCommand: args =>
- * cluster.sendCommand(args[3], false, args) }`.
- */
-export type RedisClient = NodeRedisClient | IoredisClient
+/** A connected client. It must talk to the Redis primary, not to read replicas. */
+export type RedisClient = NodeRedisClient | NodeRedisSentinel | NodeRedisCluster | IoredisClient
 
 export interface RedisClientOptions {
   /** A connected client of `redis` or `ioredis`. */
@@ -83,6 +90,9 @@ export function scriptRunner(client: RedisClient, timeoutMs: number): RunScript 
 function sender(client: RedisClient): (command: string[]) => Promise<unknown> {
   // ioredis comes first: it also has a method `sendCommand`, but with other arguments.
   if ('call' in client) return ([name, ...args]) => client.call(name!, ...args)
+  if ('getMasterNode' in client) return command => client.sendCommand(false, command)
+  // The first key chooses the node. It follows the command's name, the script and the number of keys.
+  if ('getSlotMaster' in client) return command => client.sendCommand(command[3], false, command)
   return command => client.sendCommand(command)
 }
 

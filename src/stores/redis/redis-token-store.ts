@@ -45,8 +45,9 @@ const BATCH = 1_000
  * safe: the next read asks the primary.
  *
  * **After a restart or failover of Redis** the last acknowledged writes may be missing. An older position would
- * then pass for the newest. So a user's position counts as unknown unless the present Redis process has written
- * it. The scripts recognise the process by its `run_id`, from `INFO server`.
+ * then pass for the newest. So a user's position counts as unknown unless this server has written it, and has
+ * neither restarted nor been a replica since. The scripts ask `INFO` for that. If the user may not run `INFO`, they
+ * keep one more key.
  *
  * One case cannot be recognised: a Redis primary that was replaced but still accepts writes. Set
  * `min-replicas-to-write` in Redis, which stops that within seconds.
@@ -60,6 +61,7 @@ export function redisTokenStore(options: RedisTokenStoreOptions): TokenStore {
   const { timeoutMs = DEFAULT_TIMEOUT_MS } = options
   const run = scriptRunner(client, timeoutMs)
   const touched = `{${prefix}}touched`
+  const witness = `{${prefix}}life`
   const keyOf = (member: string) => `{${prefix}}user:${member}`
   /** How many of the oldest users the last calls of `expire` had to keep. The next call begins behind them. */
   let skipped = 0
@@ -86,10 +88,10 @@ export function redisTokenStore(options: RedisTokenStoreOptions): TokenStore {
       if (position.isZero && settled.isZero) return
       const member = userKey(user)
       const args = [member, String(settled.entries.length), ...toFields(settled), ...toFields(position)]
-      await run(RAISE, [keyOf(member), touched], args)
+      await run(RAISE, [keyOf(member), touched, witness], args)
     },
     async get(user) {
-      const fields = await run(GET, [keyOf(userKey(user))], [])
+      const fields = await run(GET, [keyOf(userKey(user)), witness], [])
       return fromFields(fields as readonly string[])
     },
     async expire(applied) {

@@ -3,20 +3,13 @@
  *
  * A user's hash has one field `=<lineage>` for each lineage, which is the name of a history of writes. A
  * failover begins a new one. The field's value is the offset in 16 lower-case hexadecimal digits, which sort
- * correctly as text. The field `@` holds the run id of the Redis process that wrote the hash last.
+ * correctly as text. The field `@` names the life of Redis in which the hash was written last (`life.ts`).
  */
+import { LIFE } from './life.js'
 import { script } from './redis-client.js'
 
-/** The first character of each field that holds a position. The only other field, `@`, holds the run id of a Redis process. */
+/** The first character of each field that holds a position. The only other field, `@`, names a life of Redis. */
 export const FIELD = '='
-
-const RUN_ID = `
-local function run_id()
-  local id = string.match(redis.call('INFO', 'server'), 'run_id:(%x+)')
-  if not id then error('INFO server returned no run_id. Without it, positions from before a failover of Redis cannot be recognised') end
-  return id
-end
-`
 
 /** The Lua function for the time in microseconds. Doubles hold it exactly until the year 2255, as scores of a set. */
 const NOW = `
@@ -30,10 +23,13 @@ end
  * Stores a user's position, unless a later one is stored already. Also removes the settled entries: positions
  * of lost writes of which the user has been told.
  *
- * KEYS: the user's hash, the sorted set of users. ARGV: the user's name in the set, the number of settled
- * entries, the settled entries, the position's entries. Each entry is a field and an offset.
+ * KEYS: the user's hash, the sorted set of users, the witness of `life.ts`. ARGV: the user's name in the set, the
+ * number of settled entries, the settled entries, the position's entries. Each entry is a field and an offset.
+ *
+ * Only a new position makes a hash of an earlier life count again. Removing entries does not replace what Redis lost.
  */
-export const RAISE = script(`${RUN_ID}${NOW}
+export const RAISE = script(`${LIFE}${NOW}
+local life = present_life(KEYS[3])
 local settled = tonumber(ARGV[2])
 for i = 3, 2 + 2 * settled, 2 do
   local kept = redis.call('HGET', KEYS[1], ARGV[i])
@@ -43,7 +39,7 @@ for i = 3 + 2 * settled, #ARGV, 2 do
   local kept = redis.call('HGET', KEYS[1], ARGV[i])
   if not kept or kept < ARGV[i + 1] then redis.call('HSET', KEYS[1], ARGV[i], ARGV[i + 1]) end
 end
-redis.call('HSET', KEYS[1], '@', run_id())
+if #ARGV > 2 + 2 * settled then redis.call('HSET', KEYS[1], '@', life) end
 if redis.call('HLEN', KEYS[1]) > 1 then
   redis.call('ZADD', KEYS[2], now(), ARGV[1])
 else
@@ -54,15 +50,18 @@ return 0
 `)
 
 /**
- * Returns the fields and values of a user's hash. Returns nothing when another Redis process wrote it, because
+ * Returns the fields and values of a user's hash. Returns nothing when it is from another life of Redis, because
  * newer positions may have been lost.
  *
- * KEYS: the user's hash. The script also writes, without changing anything: the field exists already. A Redis
+ * KEYS: the user's hash, the witness of `life.ts`.
+ *
+ * The script also writes, without changing anything: the field exists already. A Redis
  * that refuses writes (no memory, no disk, too few replicas) has not received the newest positions. There the
  * script fails, so nobody trusts an old position.
  */
-export const GET = script(`${RUN_ID}
-if redis.call('HGET', KEYS[1], '@') ~= run_id() then return {} end
+export const GET = script(`${LIFE}
+local written_in = redis.call('HGET', KEYS[1], '@')
+if not written_in or not is_present_life(written_in, KEYS[2]) then return {} end
 redis.call('HSETNX', KEYS[1], '@', '')
 return redis.call('HGETALL', KEYS[1])
 `)
