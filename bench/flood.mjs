@@ -14,7 +14,7 @@ const SCHEMA = `CREATE TABLE photos (id int PRIMARY KEY, version int NOT NULL);
   INSERT INTO photos SELECT i, 0 FROM generate_series(0, 999) i;
   CREATE FUNCTION slow() RETURNS int LANGUAGE plpgsql STABLE AS $$ BEGIN PERFORM pg_sleep(0.05); RETURN 1; END $$`
 /** JSON has no Infinity. */
-const POOLS = { Tidemark: {}, 'turns only': { floodPerSecond: Number.MAX_VALUE }, 'plain pool': { isPlain: true } }
+const POOLS = { Tidemark: {}, 'with limit': { floodPerSecond: 200 }, 'plain pool': { isPlain: true } }
 const MARK = ', uncertain-aaaaaaaa'
 const FLOODS = {
   none: {},

@@ -1,7 +1,6 @@
 /** Rule 7 on a real cluster: limits make reads wait for their turn, and nobody takes everybody's. */
 import { setMaxListeners } from 'node:events'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { SESSIONS_AT_START } from '../../src/core/execution/admission.js'
 import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.js'
 import { tokenExchange } from '../../src/http/index.js'
 import { fastest, primary, replica } from '../../src/index.js'
@@ -58,23 +57,15 @@ test('a client that floods the primary delays only itself', async () => {
   await ended
 })
 
-test('by default one device that floods is slowed down, and the operator is told; a crowd behind a proxy is not', async () => {
+test('with floodPerSecond a client that floods is slowed down, and the operator is told', async () => {
   const warnings: string[] = []
-  await using own = await openDatabase(cluster, { logger: { warn: line => warnings.push(line) } })
+  await using own = await openDatabase(cluster, { floodPerSecond: 200, logger: { warn: line => warnings.push(line) } })
   const open = tokenExchange(own)
   const stop = new AbortController()
-  const keepAsking = async (address: string, headers: Record<string, string>) => {
-    while (!stop.signal.aborted) await open(new Headers(headers), { address }).session.query('SELECT pg_sleep(0.002)')
+  const keepAsking = async (address: string) => {
+    while (!stop.signal.aborted) await open(new Headers(), { address }).session.query('SELECT pg_sleep(0.002)')
   }
-  // A new process slows nobody down.
-  for (let i = 0; i <= SESSIONS_AT_START; i++) await own.session(undefined, { address: `visitor ${i}` }).query('SELECT 1')
-  const on80 = (ask: (i: string) => Promise<void>) => Array.from({ length: 80 }, (_, i) => ask(String(i)))
-  const asking = [
-    ...Array.from({ length: 20 }, (_, i) => keepAsking(`visitor ${i}`, {})),
-    ...on80(i => keepAsking('proxy', { 'x-forwarded-for': `192.0.2.${i}` })),
-    ...on80(i => keepAsking('router', { 'user-agent': `browser ${i}` })),
-    ...on80(() => keepAsking('flood', { 'x-forwarded-for': '192.0.2.7', 'user-agent': 'curl' })),
-  ]
+  const asking = Array.from({ length: 100 }, (_, i) => keepAsking(i < 20 ? `visitor ${i}` : 'flood'))
   try {
     await until(() => warnings.length > 0, 'a caller is slowed down')
   } finally {

@@ -67,7 +67,7 @@ export interface DatabaseConfig {
   readonly maxWaiting?: number
   /**
    * Slows down one client that floods this process to so many requests a second, while others use it, too. The further
-   * requests wait, for half a second at most. With `Infinity` a flood only takes turns with the others. Default 200.
+   * requests wait, for half a second at most. Default `Infinity`: a flood only takes turns with the others.
    */
   readonly floodPerSecond?: number
   /**
@@ -86,7 +86,7 @@ export const DATABASE_DEFAULTS = Object.freeze({
   pollTimeoutMs: 1_000,
   idleAfterMs: 15_000,
   maxWaiting: 100_000,
-  floodPerSecond: 200,
+  floodPerSecond: Number.POSITIVE_INFINITY,
 })
 
 /** Checks an option: a number above 0, and small enough for a timer. */

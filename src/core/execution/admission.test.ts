@@ -1,11 +1,12 @@
 import { expect, test } from 'vitest'
+import { DATABASE_DEFAULTS } from '../database/database-config.js'
 import type { Session } from '../session/session.js'
 import { systemClock } from '../support/clock.js'
-import { Admission, ALONE_AFTER_MS, BURST, SESSIONS_AT_START } from './admission.js'
-import { CATCH_UP_AT_START_MS, FLOOD, LATELY_MS, MAX_WAIT_MS, USUAL_FOR_MS } from './flood-brake.js'
+import { Admission, ALONE_AFTER_MS, BURST, MAX_WAIT_MS } from './admission.js'
+import { FLOOD, LATELY_MS } from './flood-brake.js'
 
 /** An admission whose turns the test ends. Ann has just been there. */
-function setUp(floodPerSecond = 200, earlierSessions = SESSIONS_AT_START) {
+function setUp(floodPerSecond = 200) {
   let now = 0
   const due = new Set<() => void>()
   const afterTurn = (callback: () => void) => {
@@ -25,40 +26,27 @@ function setUp(floodPerSecond = 200, earlierSessions = SESSIONS_AT_START) {
     now += afterMs
     for (const callback of [...due]) if (due.delete(callback)) callback()
   }
-  /** Eve's requests. `perMs` new ones come by themselves. A proxy lets `connections` of them through at once. */
-  const eve = { perMs: 0, connections: Infinity, atProxy: 0, open: 0, answered: 0, device: (): string | undefined => 'phone' }
-  let stall: Promise<void> | undefined
+  const eve = { connections: 0, open: 0, answered: 0 }
   const ask = async () => {
     eve.open++
-    const session = { caller: 'user eve', device: eve.device() } as Session
-    await admission.admit(session, undefined, () => stall ?? new Promise<void>(afterTurn))
+    await admission.admit({ caller: 'user eve' } as Session, undefined, () => new Promise<void>(afterTurn))
     eve.open--
     eve.answered++
   }
   /** Eve follows each answer with a new request. */
-  const flood = (connections: number) => Object.assign(eve, { connections, atProxy: Infinity })
+  const flood = (connections: number) => Object.assign(eve, { connections })
   /** Lets time pass, in four turns each millisecond. Returns Eve's answers per millisecond. */
   const pass = async (ms: number, othersEveryMs: number) => {
     eve.answered = 0
     for (const end = now + ms; now < end; endTurn(0.25)) {
       if (now % othersEveryMs === 0) begin(`user ${now}`, 1)
-      for (eve.atProxy += eve.perMs / 4; eve.atProxy >= 1 && eve.open < eve.connections; eve.atProxy--) void ask()
+      while (eve.open < eve.connections) void ask()
       await new Promise(setImmediate)
     }
     return eve.answered / ms
   }
-  /** The database answers nobody for this long. */
-  const stallFor = async (ms: number) => {
-    let end = () => {}
-    stall = new Promise(resolve => (end = resolve))
-    await pass(ms, 10)
-    stall = undefined
-    end()
-  }
-  for (let i = 0; i < earlierSessions; i++) begin(`visitor ${i}`, 1)
-  endTurn(10_000)
   begin('ann', 1)
-  return { admission, begin, endTurn, due, eve, flood, pass, stallFor, warnings }
+  return { admission, begin, endTurn, due, flood, pass, warnings }
 }
 
 test('in each turn a burst gets as many sessions as all others together, and at least one', () => {
@@ -100,54 +88,17 @@ test('a flood is slowed down once it lasts, and only while others come; the oper
 test.each([
   ['half as much as all others together', { connections: 80, othersEveryMs: 1 }, 0.5],
   ['what floodPerSecond allows', { connections: 80, floodPerSecond: 2_000 }, 2],
-  ['an answer on each connection within the deadline', { connections: 300 }, 0.8],
+  ['an answer on each connection within the deadline', { connections: 300 }, 0.6],
+  ['every turn by default', { connections: 80, floodPerSecond: DATABASE_DEFAULTS.floodPerSecond }, 4],
   ['every turn without a limit', { connections: 80, floodPerSecond: Infinity }, 4],
   ['every turn if hardly anybody else comes', { connections: 80, othersEveryMs: 50 }, 4],
   ['every turn if he has few connections', { connections: FLOOD }, 4],
-  ['every turn if he has several devices', { connections: 80, devices: ['phone', 'phone', 'laptop'] }, 4],
-  ['every turn if he is the application itself', { connections: 80, devices: [undefined] }, 4],
 ] as const)('a busy caller gets %s', async (_, given, perMs) => {
-  const { connections, othersEveryMs, floodPerSecond, devices } = {
-    othersEveryMs: 10,
-    floodPerSecond: 200,
-    devices: ['phone'],
-    ...given,
-  }
-  const { eve, flood, pass } = setUp(floodPerSecond)
-  let sent = 0
-  eve.device = () => devices[sent++ % devices.length]
+  const { connections, othersEveryMs, floodPerSecond } = { othersEveryMs: 10, floodPerSecond: 200, ...given }
+  const { flood, pass } = setUp(floodPerSecond)
   flood(connections)
   await pass(1_500, othersEveryMs)
   expect(await pass(500, othersEveryMs)).toBeCloseTo(perMs, 1)
-})
-
-test.each([400, 3_000])('a crowd behind a proxy with few connections recovers from a stall of %i ms', async ms => {
-  const { eve, pass, stallFor } = setUp()
-  Object.assign(eve, { perMs: 1, connections: 60 })
-  await pass(1_000, 10)
-  await stallFor(ms)
-  expect(eve.atProxy).toBeGreaterThan(300)
-  await pass(ms + 200, 10)
-  expect(eve.atProxy + eve.open).toBeLessThan(BURST)
-})
-
-test('a crowd whose usual rate is not known recovers from a stall', async () => {
-  const { eve, pass, stallFor, warnings } = setUp()
-  eve.perMs = 1
-  await stallFor(400)
-  await pass(3_000, 10)
-  expect(warnings).toHaveLength(1)
-  expect(eve.open).toBeLessThan(BURST)
-})
-
-test('a caller who has a backlog in a new process gets time to catch up', async () => {
-  const { flood, pass, endTurn } = setUp(200, 0)
-  flood(64)
-  await pass(1_000, 10)
-  expect(await pass(500, 10)).toBeGreaterThan(3)
-  endTurn(CATCH_UP_AT_START_MS)
-  await pass(1_000, 10)
-  expect(await pass(500, 10)).toBeCloseTo(0.2, 1)
 })
 
 test("slow statements are no flood: they do not slow down their caller's quick ones", async () => {
@@ -156,19 +107,6 @@ test("slow statements are no flood: they do not slow down their caller's quick o
   flood(4)
   await pass(1_000, 10)
   expect([await pass(500, 10), warnings]).toEqual([expect.closeTo(4, 1), []])
-})
-
-test('a rate that a caller had long ago does not spare his flood', async () => {
-  const { eve, flood, pass, endTurn } = setUp()
-  eve.perMs = 2
-  await pass(1_000, 10)
-  eve.perMs = 0.01
-  await pass(1_000, 10)
-  endTurn(USUAL_FOR_MS)
-  await pass(1_000, 10)
-  flood(80)
-  await pass(500, 10)
-  expect(await pass(500, 10)).toBeCloseTo(0.2, 1)
 })
 
 test('a statement that is aborted in the line is never sent, and its session can go on', async () => {

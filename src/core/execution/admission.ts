@@ -8,8 +8,9 @@
  * sessions wait in a line. In each turn of the event loop, as many of them go on as other callers have begun, and at
  * least one. So the turns stay short, and he loses hardly any time.
  *
- * **A flood is slowed down** (`flood-brake.ts`). Its line moves at `floodPerSecond`, or half as fast as all other
- * callers together if that is more. This lasts only while the others are busy enough to gain from it.
+ * **A flood is slowed down only if `floodPerSecond` is given** (`flood-brake.ts`). Its line then moves at that rate, or
+ * half as fast as all other callers together if that is more. This lasts only while the others are busy enough to gain
+ * from it.
  *
  * A session never waits for another session's answer, so there is no deadlock. One request with a hundred statements
  * is one session, and does not wait. Nor does a caller who has the process to himself.
@@ -18,16 +19,16 @@ import type { Session } from '../session/session.js'
 import type { Clock, Timer } from '../support/clock.js'
 import { RecentMap } from '../support/recent-map.js'
 import { untilAborted } from '../support/until-aborted.js'
-import { type Batch, FloodBrake, LATELY_MS, MAX_WAIT_MS } from './flood-brake.js'
+import { type Batch, FloodBrake, LATELY_MS } from './flood-brake.js'
 
 /** A browser opens six connections to one host. */
 export const BURST = 8
 /** A caller has the process to himself when nobody else has begun a session for this long. */
 export const ALONE_AFTER_MS = 1_000
-/** Tidemark remembers the usual rates of this many callers. */
+/** After this time a session goes on in any case. */
+export const MAX_WAIT_MS = 500
+/** Tidemark remembers the lines of this many callers. */
 const MAX_CALLERS = 2_000
-/** A process is new for this many sessions. */
-export const SESSIONS_AT_START = 1_000
 /** A flood is slowed down while all others together begin at least 50 sessions a second. */
 const BUSY_PER_MS = 0.05
 const WARN_AGAIN_MS = 60_000
@@ -60,7 +61,6 @@ export class Admission {
   readonly #held = new Set<Line>()
   /** Sessions that began without a wait: how many in this turn, how many lately, and when the last one did. */
   readonly #others = { inTurn: 0, perMs: 0, at: Number.NEGATIVE_INFINITY }
-  #sessions = 0
   #isMoveDue = false
   #timer: Timer | undefined
   #lastCaller: string | undefined
@@ -84,7 +84,7 @@ export class Admission {
     if (now >= this.#sharedUntil) return work()
 
     const line = this.#lines.get(caller) ?? this.#newLine(caller)
-    line.brake.count(session, line.waiting.length, ++this.#sessions <= SESSIONS_AT_START, now)
+    line.brake.count(line.waiting.length, now)
     const mustWait = ++line.unanswered > BURST || line.waiting.length > 0
     if (!mustWait) this.#countOther(now)
     return this.#run(line, mustWait ? untilAborted(this.#wait(session, line, now), signal) : undefined, work)
@@ -162,12 +162,12 @@ export class Admission {
   #moveLine(line: Line, now: number): number {
     const { waiting, brake } = line
     const othersPerMs = this.#othersPerMs(now)
-    const isSlowed = othersPerMs >= BUSY_PER_MS && brake.isOn(waiting.length, now)
     const perMs = Math.max(this.#options.floodPerSecond / 1_000, othersPerMs / 2)
+    const isSlowed = Number.isFinite(perMs) && othersPerMs >= BUSY_PER_MS && brake.isOn(waiting.length, now)
     let count = 0
     let pauseMs = 0
     for (const share = Math.max(1, this.#others.inTurn); count < share; count++) {
-      pauseMs = isSlowed ? brake.pass(waiting.length, perMs, now) : 0
+      pauseMs = isSlowed ? brake.pass(perMs, now) : 0
       if (pauseMs > 0) break
     }
     while (count < waiting.length && now - waiting[count]!.since >= MAX_WAIT_MS) count++
