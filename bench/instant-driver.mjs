@@ -58,7 +58,7 @@ export class Connection extends EventEmitter {
       segment_size: '16777216',
       block_size: '8192',
       may_see: true,
-      may_ask: false,
+      function_schema: null,
       search_path: null,
       stored: '{}',
     }

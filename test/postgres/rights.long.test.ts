@@ -1,7 +1,7 @@
 /** With only the rights from `tidemark grants`: what Tidemark can find out, and what its role can do. */
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { grantsFor } from '../../src/engines/postgres/grants.js'
+import { FUNCTION_SCHEMA, grantsFor, quoted } from '../../src/engines/postgres/grants.js'
 import type { TidemarkConfig } from '../../src/engines/postgres/index.js'
 import type { CheckRow } from '../../src/engines/postgres/position-query.js'
 import { identifyServer } from '../../src/engines/postgres/questions.js'
@@ -33,7 +33,7 @@ beforeAll(async () => {
   }
   await cluster.query('primary', 'GRANT pg_monitor TO monitored')
   // More than once, as when a role is added.
-  for (const roles of [['app'], ['app', 'watcher']]) await cluster.query('primary', grantsFor(roles))
+  for (const roles of [['app'], ['watcher']]) await cluster.query('primary', grantsFor(roles))
   await cluster.caughtUp()
 })
 afterAll(() => cluster?.close())
@@ -96,8 +96,85 @@ test('a function with that name that belongs to another user is not called', asy
   await client.query(`CREATE SCHEMA tidemark; GRANT USAGE ON SCHEMA tidemark TO PUBLIC;
     CREATE FUNCTION tidemark.server(boolean) RETURNS int SECURITY DEFINER LANGUAGE sql AS 'SELECT 1'; SET ROLE bare`)
   const { row } = await identifyServer(undefined, async each => (await client.query<CheckRow>({ ...each })).rows[0])
-  expect(row).toMatchObject({ may_see: false, may_ask: false })
+  expect(row).toMatchObject({ may_see: false, function_schema: null })
   await client.end()
+})
+
+describe('the SQL of the grants', () => {
+  let own: Cluster
+  /** Runs statements on one connection. Resolves to the rows of the last. */
+  const run = async (user: string | undefined, database: string, ...texts: string[]) => {
+    const url = Object.assign(new URL(own.url('primary')), user && { username: user, password: 'secret' }, { pathname: database })
+    const client = new pg.Client(url.href)
+    await client.connect()
+    try {
+      let rows: unknown[] = []
+      for (const text of texts) ({ rows } = await client.query(text))
+      return rows
+    } finally {
+      await client.end()
+    }
+  }
+  const asSuperuser = (...texts: string[]) => run(undefined, 'postgres', ...texts)
+  const schemaOf = (role: string) => [`SET ROLE ${quoted(role)}`, `SELECT ${FUNCTION_SCHEMA} AS schema`]
+
+  beforeAll(async () => {
+    own = await startCluster({ replicas: 1 })
+    await asSuperuser(
+      `CREATE ROLE admin LOGIN CREATEROLE PASSWORD 'secret'; GRANT pg_monitor TO admin WITH ADMIN OPTION;
+       ALTER DATABASE postgres OWNER TO admin; CREATE ROLE app LOGIN PASSWORD 'secret'`,
+    )
+  })
+  afterAll(() => own?.close())
+
+  test('stops at the first error, and has changed nothing', async () => {
+    expect(await failure(run('admin', 'postgres', grantsFor(['app', 'nobody'])))).toMatchObject({ code: '42704' })
+    expect(await asSuperuser("SELECT FROM pg_roles WHERE rolname LIKE 'tidemark%'")).toEqual([])
+  })
+
+  test('works for an administrator who is no superuser, twice, and leaves him no rights of the owner', async () => {
+    const isOwner = "SELECT pg_has_role('tidemark_server', 'USAGE') AS owner"
+    expect(await run('admin', 'postgres', grantsFor(['app']), grantsFor(['app']), isOwner)).toEqual([{ owner: false }])
+    expect(await run('app', 'postgres', 'SELECT newest_timeline FROM tidemark.server(true)')).toEqual([
+      { newest_timeline: '00000001' },
+    ])
+  })
+
+  test.each(['a"b', "a'b", 'a$grants$b', 'a\nb', 'a\\b', 'a%Ib', 'Ünï', 'a\u202eb'])(
+    'lets the role %j call the function, and does not keep it from being dropped',
+    async role => {
+      await asSuperuser(`CREATE ROLE ${quoted(role)}`, grantsFor([role]))
+      expect(await asSuperuser(...schemaOf(role))).toEqual([{ schema: 'tidemark' }])
+      await asSuperuser(`DROP ROLE ${quoted(role)}`)
+    },
+  )
+
+  test('works for a role that inherits no rights', async () => {
+    await asSuperuser('CREATE ROLE alone NOINHERIT', grantsFor(['alone']))
+    expect(await asSuperuser(...schemaOf('alone'))).toEqual([{ schema: 'tidemark' }])
+  })
+
+  test("keeps out of an application's schema with the name tidemark", async () => {
+    await asSuperuser('CREATE DATABASE taken')
+    const schema = await run(undefined, 'taken', 'CREATE SCHEMA tidemark', grantsFor(['app']), ...schemaOf('app'))
+    expect(schema).toEqual([{ schema: 'tidemark_server' }])
+    expect(await run('app', 'taken', "SELECT has_schema_privilege('tidemark', 'USAGE') AS may")).toEqual([{ may: false }])
+  })
+
+  test('a role with the name tidemark goes on creating its tables, and reads from replicas', async () => {
+    await asSuperuser("CREATE ROLE tidemark LOGIN PASSWORD 'secret'", 'CREATE DATABASE named OWNER tidemark')
+    await run(undefined, 'named', grantsFor(['tidemark']))
+    await run('tidemark', 'named', 'CREATE TABLE notes (author text)')
+    await own.caughtUp()
+    const as = { username: 'tidemark', password: 'secret', pathname: 'named' }
+    const nodes = own.nodes.map(name => ({ name, url: Object.assign(new URL(own.url(name)), as).href }))
+    await using db = await openDatabase(own, { nodes })
+    const session = db.session()
+    await until(async () => {
+      await session.query('SELECT FROM public.notes')
+      return session.lastOutcome!.node === 'replica-1'
+    }, 'the replica serves')
+  })
 })
 
 describe('Tidemark asks as another user than the application', () => {

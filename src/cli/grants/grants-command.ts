@@ -5,11 +5,12 @@ import { UsageError } from '../errors.js'
 const HELP = `Prints the SQL that grants the rights Tidemark needs, and no other rights.
 
 Usage: tidemark grants ROLE…
-       tidemark grants app | psql postgres://postgres@db-1/app
+       tidemark grants app | psql -v ON_ERROR_STOP=1 postgres://postgres@db-1/app
 
 ROLE is the role that Tidemark connects as: the application's role, or the user of the option 'monitor'.
-Run the SQL as a superuser on the primary, in each database that the application uses. You can run it again.
-Standbys get the rights by replication.
+Run the SQL on the primary, in each database that the application uses. Standbys get the rights by replication.
+It takes a superuser, or an administrator who may create roles and schemas, and grant pg_monitor.
+The SQL is one statement: after an error nothing has changed. You can run it again.
 
 Options:
   -h, --help  Show this`

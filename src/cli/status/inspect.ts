@@ -1,7 +1,7 @@
 import type pg from 'pg'
 import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
 import type { Driver } from '../../engines/postgres/driver.js'
-import { MAY_ASK, SERVER } from '../../engines/postgres/grants.js'
+import { FUNCTION_SCHEMA, type FunctionSchema, OWNER, serverFunction } from '../../engines/postgres/grants.js'
 import { describeError } from '../errors.js'
 import { askRegion, type RegionFacts } from './region-facts.js'
 
@@ -44,21 +44,22 @@ const MIN_VERSION = 100_000
  * SQL for the state of the WAL receiver, which gets the log from the primary. It is for users who may call the function that
  * `tidemark grants` creates. That function tells only whether there is a receiver, so every receiver counts as streaming.
  */
-const RECEIVER = `(select 'streaming' from ${SERVER} where received_timeline is not null)`
+const receiver = (schema: FunctionSchema) =>
+  `(select 'streaming' from ${serverFunction(schema)} where received_timeline is not null)`
 
 /**
- * The query for {@link ServerFacts}. `mayAsk`: the user may call the function that `tidemark grants` creates.
+ * The query for {@link ServerFacts}. `schema`: where the user may call the function that `tidemark grants` creates.
  * Otherwise the query must not name the function, because it may not exist.
  */
-const factsQuery = (mayAsk: boolean) => `
+const factsQuery = (schema: FunctionSchema | null) => `
 select current_setting('server_version') as version,
   pg_is_in_recovery() as recovering,
   (select system_identifier::text from pg_control_system()) as system,
   current_user as "user",
-  ${mayAsk} or pg_has_role(current_user, 'pg_read_all_stats', 'USAGE') as may_see,
-  ${mayAsk} or (select rolreplication or rolsuper from pg_roles where rolname = current_user)
-    or has_function_privilege('pg_read_file(text)', 'EXECUTE') as may_read,
-  case when pg_is_in_recovery() then ${mayAsk ? RECEIVER : '(select status from pg_stat_wal_receiver)'} end as receiver,
+  ${schema !== null} or pg_has_role(current_user, 'pg_read_all_stats', 'USAGE') as may_see,
+  (select rolreplication or rolsuper from pg_roles where rolname = current_user)
+    or has_function_privilege(${schema ? `'${OWNER}'` : 'current_user'}, 'pg_read_file(text)', 'EXECUTE') as may_read,
+  case when pg_is_in_recovery() then ${schema ? receiver(schema) : '(select status from pg_stat_wal_receiver)'} end as receiver,
   case when pg_is_in_recovery() then pg_is_wal_replay_paused() else false end as paused,
   (select json_object_agg(name, setting) from pg_settings where name in ('synchronous_commit', 'fsync', 'full_page_writes',
     'hot_standby', 'hot_standby_feedback', 'max_standby_streaming_delay', 'recovery_min_apply_delay', 'restore_command',
@@ -110,8 +111,8 @@ async function ask(client: pg.Client): Promise<ServerFacts> {
   const { rows: versions } = await client.query<{ number: number }>(`select current_setting('server_version_num')::int as number`)
   const versionNumber = versions[0]!.number
   if (versionNumber < MIN_VERSION) throw new Error(`PostgreSQL ${Math.floor(versionNumber / 10_000)} is too old`)
-  const { rows: rights } = await client.query<{ may_ask: boolean }>(`select ${MAY_ASK} as may_ask`)
-  const row = (await client.query<FactsRow>(factsQuery(rights[0]!.may_ask))).rows[0]!
+  const { rows: rights } = await client.query<{ schema: FunctionSchema | null }>(`select ${FUNCTION_SCHEMA} as schema`)
+  const row = (await client.query<FactsRow>(factsQuery(rights[0]!.schema))).rows[0]!
   return {
     version: row.version.split(' ', 1)[0]!,
     versionNumber,

@@ -12,7 +12,7 @@ const row: CheckRow = {
   system: '7',
   pid: 1,
   incarnation: '7/1700000000.000001/1700000000.000002',
-  may_ask: false,
+  function_schema: null,
   version: 180_004,
   segment_size: '16777216',
   block_size: '8192',

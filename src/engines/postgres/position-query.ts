@@ -2,6 +2,7 @@
 import type { Observation } from '../../core/position/lineage.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { epochOf, learnEpochs, newestDecision } from './decisions.js'
+import type { FunctionSchema } from './grants.js'
 import { endOfLastRecord, parseLsn, type WalGeometry } from './lsn.js'
 import { type Answerer, isSameLife, ServerReplacedError } from './pooler.js'
 import type { SearchPath } from './statement/index.js'
@@ -27,8 +28,8 @@ export interface CheckRow extends PositionRow {
   readonly block_size: string
   /** Whether the role may see which history a standby follows. */
   readonly may_see: boolean
-  /** Whether the role may call Tidemark's own function (`grants.ts`), which also tells the history that a standby follows. */
-  readonly may_ask: boolean
+  /** Where the role may call Tidemark's own function (`grants.ts`), which also tells the history that a standby follows. */
+  readonly function_schema: FunctionSchema | null
   readonly search_path: SearchPath
 }
 
@@ -101,11 +102,21 @@ export function identityOf(row: CheckRow): ServerIdentity {
   }
 }
 
+export interface PostgresObservation extends Observation {
+  /** See {@link PositionRow.stored}. */
+  readonly stored?: string | undefined
+}
+
 /**
  * Converts a server's answer into an observation: its role, its history and its position. Throws when a value cannot
  * be parsed, or when another server than the expected one has answered.
  */
-export function observationOf(row: PositionRow, identity: ServerIdentity, sentAt: number, receivedAt: number): Observation {
+export function observationOf(
+  row: PositionRow,
+  identity: ServerIdentity,
+  sentAt: number,
+  receivedAt: number,
+): PostgresObservation {
   if (row.incarnation !== undefined && !isSameLife(row.incarnation, identity.incarnation)) throw new ServerReplacedError()
   const applied = row.applied === null ? undefined : parseLsn(row.applied)
   return {
@@ -118,6 +129,7 @@ export function observationOf(row: PositionRow, identity: ServerIdentity, sentAt
       row.timeline === null ? undefined : epochOf(identity.incarnation, parseTimeline(row.timeline, row.recovering ? 10 : 16)),
     applied: applied !== undefined && !row.recovering ? endOfLastRecord(applied, identity) : applied,
     decided: row.stored === undefined ? undefined : newestDecision(row.stored),
+    stored: row.stored,
   }
 }
 

@@ -18,7 +18,7 @@
  */
 import { STORED } from './decisions.js'
 import { OWN_TYPES } from './driver.js'
-import { MAY_ASK, SERVER, SERVER_WITH_HISTORY } from './grants.js'
+import { FUNCTION_SCHEMA, type FunctionSchema, serverFunction } from './grants.js'
 import type { CheckRow } from './position-query.js'
 import { searchPath } from './statement/index.js'
 
@@ -78,12 +78,12 @@ const BY_ROLE: RestrictedFacts = {
   maySee: "pg_catalog.pg_has_role(current_user, 'pg_read_all_stats', 'USAGE')",
 }
 /** The SQL for roles that may call the function that `tidemark grants` makes. */
-const BY_FUNCTION: RestrictedFacts = {
-  received: `SELECT received_timeline FROM ${SERVER}`,
-  checkpointer: `SELECT checkpointer_started FROM ${SERVER}`,
-  record: `SELECT newest_timeline FROM ${SERVER_WITH_HISTORY}`,
+const byFunction = (schema: FunctionSchema): RestrictedFacts => ({
+  received: `SELECT received_timeline FROM ${serverFunction(schema)}`,
+  checkpointer: `SELECT checkpointer_started FROM ${serverFunction(schema)}`,
+  record: `SELECT newest_timeline FROM ${serverFunction(schema, true)}`,
   maySee: 'true',
-}
+})
 
 const POSITION = `(SELECT pg_catalog.pg_is_in_recovery() AS recovering,
          CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_receive_lsn() END AS received,
@@ -115,7 +115,7 @@ function questionsOf({ received, checkpointer, record, maySee }: RestrictedFacts
        pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_segment_size'))::text AS segment_size,
        pg_catalog.current_setting('wal_block_size') AS block_size,
        ${maySee} AS may_see,
-       ${MAY_ASK} AS may_ask,
+       ${FUNCTION_SCHEMA} AS function_schema,
        ${searchPath("pg_catalog.current_setting('search_path')")} AS search_path,
        ${STORED}
 FROM ${POSITION}`),
@@ -134,9 +134,14 @@ FROM ${POSITION}`),
  * pooler. They also differ by how the role may see the facts that not every role may see: by its own rights, or by the
  * function of `tidemark grants`.
  */
-const QUESTIONS = {
-  direct: { byRole: questionsOf(BY_ROLE, false), byFunction: questionsOf(BY_FUNCTION, false) },
-  pooled: { byRole: questionsOf(BY_ROLE, true), byFunction: questionsOf(BY_FUNCTION, true) },
+const QUESTIONS = { direct: questionsByRights(false), pooled: questionsByRights(true) }
+
+function questionsByRights(isPooled: boolean): Record<'byRole' | FunctionSchema, Questions> {
+  return {
+    byRole: questionsOf(BY_ROLE, isPooled),
+    tidemark: questionsOf(byFunction('tidemark'), isPooled),
+    tidemark_server: questionsOf(byFunction('tidemark_server'), isPooled),
+  }
 }
 
 /** The first question on every new connection: which server is this, and at which position? Every role may ask it. */
@@ -162,7 +167,8 @@ export async function identifyServer(
   const row = await ask(CHECK_QUERY)
   if (row?.incarnation === undefined) throw new Error('this server does not answer like PostgreSQL')
   const isPooled = processID !== undefined && processID !== row.pid
-  const { byRole, byFunction } = isPooled ? QUESTIONS.pooled : QUESTIONS.direct
-  if (row.may_see || !row.may_ask) return { row, questions: byRole, isPooled }
-  return { row: (await ask(byFunction.check)) ?? row, questions: byFunction, isPooled }
+  const all = isPooled ? QUESTIONS.pooled : QUESTIONS.direct
+  if (row.may_see || !row.function_schema) return { row, questions: all.byRole, isPooled }
+  const questions = all[row.function_schema]
+  return { row: (await ask(questions.check)) ?? row, questions, isPooled }
 }

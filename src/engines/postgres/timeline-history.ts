@@ -11,7 +11,7 @@
 import type pg from 'pg'
 import type { Clock } from '../../core/support/clock.js'
 import type { Driver } from './driver.js'
-import { MAY_ASK, SERVER_WITH_HISTORY } from './grants.js'
+import { FUNCTION_SCHEMA, type FunctionSchema, serverFunction } from './grants.js'
 import { parseLsn } from './lsn.js'
 import { onOwnConnection } from './own-connection.js'
 import { ancestorFromWalDirectory } from './wal-directory.js'
@@ -133,9 +133,10 @@ async function askProtocol(client: pg.Client, timeline: number): Promise<readonl
 
 /** Reads the history file by SQL. From a primary only: a standby has no function that tells which timeline it replays. */
 async function askFile(client: pg.Client, timeline: number): Promise<readonly Ancestor[] | undefined> {
-  const [may] = await rowsOf(client, `SELECT (${MAY_ASK})::text AS ask`)
-  const file =
-    may?.ask === 'true' ? `(SELECT history FROM ${SERVER_WITH_HISTORY})` : `pg_read_file('pg_wal/${historyFileName(timeline)}')`
+  const schema = (await rowsOf(client, `SELECT ${FUNCTION_SCHEMA} AS schema`))[0]?.schema as FunctionSchema | null
+  const file = schema
+    ? `(SELECT history FROM ${serverFunction(schema, true)})`
+    : `pg_read_file('pg_wal/${historyFileName(timeline)}')`
   const [row] = await rowsOf(
     client,
     `SELECT CASE WHEN NOT pg_is_in_recovery() AND left(pg_walfile_name(pg_current_wal_lsn()), 8) = '${timelineHex(timeline)}'
