@@ -10,6 +10,16 @@ import { ClusterStartError } from './errors.js'
 import { type ServerEnvironment, serverEnvironment, writeAs } from './postgres-server.js'
 
 const MAX_OUTPUT_BYTES = 1_000_000
+/**
+ * `initdb` records these settings in the control file, and a standby does not start with a lower value than its copy of
+ * that file has. So `initdb` must know them.
+ */
+const RECORDED = /^max_(connections|worker_processes|wal_senders|prepared_transactions|locks_per_transaction)$/i
+
+/** The arguments that give `initdb` these settings. */
+export function limitArguments({ settings }: ServerEnvironment): string[] {
+  return Object.entries(settings).flatMap(([name, value]) => (RECORDED.test(name) ? ['-c', `${name}=${value}`] : []))
+}
 
 /** Creates the data directory of a new primary. Does not start the server. */
 export async function initialize(dataDirectory: string, password: string, environment: ServerEnvironment, signal: AbortSignal) {
@@ -22,7 +32,7 @@ export async function initialize(dataDirectory: string, password: string, enviro
   const locale = ['--encoding=UTF8', '--locale=C', '--locale-provider=builtin', '--builtin-locale=C.UTF-8']
   // One iteration instead of 4096 makes logins fast. A password that lives for minutes needs no protection against slow guessing.
   const access = ['--username=postgres', '--auth=scram-sha-256', `--pwfile=${passwordFile}`, '-c', 'scram_iterations=1']
-  const args = ['-D', dataDirectory, '--no-sync', '--no-instructions', ...locale, ...access]
+  const args = ['-D', dataDirectory, '--no-sync', '--no-instructions', ...locale, ...access, ...limitArguments(environment)]
   try {
     await promisify(execFile)(binaries.initdb, args, {
       ...user,

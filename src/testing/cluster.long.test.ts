@@ -275,3 +275,13 @@ describe('promote', () => {
     await expect(cluster.caughtUp('replica-3', { timeoutMs: 100 })).rejects.toMatchObject({ code: 'TIDEMARK_CLUSTER_TIMEOUT' })
   })
 })
+
+test("replicas start with limits below PostgreSQL's defaults", async () => {
+  const settings = { max_connections: '25', max_worker_processes: '4', max_wal_senders: '5', max_locks_per_transaction: '32' }
+  const small = await startCluster({ replicas: 1, settings })
+  try {
+    expect(await small.query('replica-1', 'show max_connections')).toEqual([{ max_connections: '25' }])
+  } finally {
+    await small.close()
+  }
+})

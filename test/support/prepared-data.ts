@@ -3,7 +3,7 @@
  * after that gets a copy, with a system identifier and a password of its own.
  */
 import { execFile } from 'node:child_process'
-import { randomInt } from 'node:crypto'
+import { createHash, randomInt } from 'node:crypto'
 import {
   closeSync,
   existsSync,
@@ -33,10 +33,11 @@ const IDENTIFIER_IN_LOG = 24
 type Initialize = typeof ClusterFiles.initialize
 
 /** Does what `initialize` does, which must be the real one: it runs when there is no result to copy yet. */
-export function initializeByCopy(initialize: Initialize): Initialize {
+export function initializeByCopy({ initialize, limitArguments }: typeof ClusterFiles): Initialize {
   return async (dataDirectory, password, environment, signal) => {
     const { mtimeMs, size } = statSync(environment.binaries.postgres)
-    const prepared = join(TEMPORARY, `data-${size}-${Math.round(mtimeMs)}`)
+    const limits = createHash('sha256').update(limitArguments(environment).join(' ')).digest('hex').slice(0, 8)
+    const prepared = join(TEMPORARY, `data-${size}-${Math.round(mtimeMs)}-${limits}`)
     if (existsSync(prepared)) {
       await copyTree(prepared, dataDirectory, { owner: environment.user })
       changeIdentifier(dataDirectory)

@@ -6,5 +6,5 @@ import { initializeByCopy } from './prepared-data.js'
 
 vi.mock('../../src/testing/cluster-files.js', async importOriginal => {
   const original = await importOriginal<typeof ClusterFiles>()
-  return { ...original, initialize: initializeByCopy(original.initialize) }
+  return { ...original, initialize: initializeByCopy(original) }
 })
