@@ -65,7 +65,7 @@ function contents() {
     '# Reference',
     'Every function and class of the package, with every option and its default. Made from the types by `npm run docs:reference`.',
     ['| page | import from | functions and classes |', '|---|---|---|', ...rows].join('\n'),
-    'Times are in milliseconds. The [guides](../README.md) say when to use which.',
+    'Times are in milliseconds. The [guides](../../README.md#pages) say when to use which.',
   ].join('\n\n')}\n`
 }
 

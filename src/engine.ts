@@ -20,6 +20,14 @@ export type { ReadAnswer, ReadForm } from './core/execution/read-form.js'
 export type { ReadAttempt, ReadOptions, RouteOptions, SendRead } from './core/execution/reads.js'
 export type { Sent } from './core/execution/sent.js'
 export type { SendWrite, WriteOptions, WritePlan } from './core/execution/writes.js'
+export {
+  ClockDriftError,
+  CounterOverflowError,
+  type HlcOptions,
+  HybridLogicalClock,
+  packStamp,
+  unpackStamp,
+} from './core/position/hybrid-logical-clock.js'
 export { lineageOf, type Observation, type Role } from './core/position/lineage.js'
 export { Position } from './core/position/position.js'
 export { Reroute } from './core/routing/reroute.js'

@@ -20,6 +20,8 @@ export interface PrimaryRead {
   readonly doubts: number
   /** Why the replica that was tried first did not serve. */
   readonly fallback: FallbackReason | undefined
+  /** See `WriteOptions.reroutes`. */
+  readonly reroutes?: number | undefined
   /** Whether the read has asked for the guarantee `latest`. Default false. */
   readonly isLatest?: boolean
 }
@@ -37,7 +39,7 @@ export function needsPosition({ guarantee }: Session, fence: Fence): boolean {
  * takes over the primary's `position`, which includes them.
  */
 export function noteRead(read: PrimaryRead, position: Position | undefined, cluster: Cluster): void {
-  const { session, node, fence, doubts, fallback } = read
+  const { session, node, fence, doubts, reroutes, fallback = reroutes ? 'needs-primary' : undefined } = read
   const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
   if ((possiblyLost || fence.kind === 'primary') && position !== undefined)
     session?.settle(position, doubts, fence.kind === 'possibly-lost' ? fence.position : undefined)
@@ -52,7 +54,7 @@ export function noteRead(read: PrimaryRead, position: Position | undefined, clus
     possiblyLost,
     stalenessMs: 0,
     tooOld: false,
-    reroutes: fallback === undefined ? 0 : 1,
+    reroutes: reroutes ?? (fallback === undefined ? 0 : 1),
   }
   if (session !== undefined) session.lastOutcome = outcome
   if (session?.quiet !== true) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))

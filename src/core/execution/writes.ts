@@ -52,6 +52,12 @@ export interface WriteOptions<R, L extends Lease = Lease> {
   readonly mayWrite?: boolean
   /** Why the replica that was tried first did not serve. Default: no replica was tried. */
   readonly fallback?: FallbackReason | undefined
+  /**
+   * How often replicas have refused the read because it needs the primary. Default 0.
+   *
+   * @deprecated Use `fallback: 'needs-primary'`.
+   */
+  readonly reroutes?: number
   /** Puts the rows that the write returns into the session cache, for the same user's next reads. For sessions only. */
   readonly own?: OwnValue<R> | undefined
 }
@@ -114,7 +120,15 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     if (error !== undefined) noteError(error, node, false, this.#context)
     else if (isRead) {
       noteRead(
-        { session, node, fence, doubts, fallback: options.fallback, isLatest: isLatest(scope, options) },
+        {
+          session,
+          node,
+          fence,
+          doubts,
+          fallback: options.fallback,
+          reroutes: options.reroutes,
+          isLatest: isLatest(scope, options),
+        },
         captured,
         cluster,
       )

@@ -119,6 +119,9 @@ export type ServerErrorCode =
   | 'lock-timeout'
   /** 25001, 25P01: BEGIN inside a transaction, or COMMIT outside one. */
   | 'no-such-transaction'
+  /** Deprecated: no simulated server answers with these two. */
+  | 'no-stamp'
+  | 'not-supported'
 
 /** The server has answered a statement with an error. So it has certainly not carried out the statement. */
 export class ServerError extends Error {

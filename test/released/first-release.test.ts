@@ -1,0 +1,54 @@
+/** What programs of the first release use, through the package's entry points. */
+import { expect, onTestFinished, test } from 'vitest'
+import { HybridLogicalClock, unpackStamp } from '../../src/engine.js'
+import { sendWrite } from '../../src/engines/simulated/statements.js'
+import { pinned, primary, replica } from '../../src/index.js'
+import { SimulatedCluster, type SimulatedDatabaseConfig, Simulation, simulatedDatabase } from '../../src/testing/index.js'
+import { SECRET } from '../core/kit.js'
+import { passTime } from '../engines/simulated-kit.js'
+
+async function open(config: Partial<SimulatedDatabaseConfig> = {}) {
+  const simulation = new Simulation(1)
+  const cluster = new SimulatedCluster(simulation, { servers: [{ id: 'p' }, { id: 'r' }] })
+  const { during } = passTime(simulation)
+  const db = await during(() =>
+    simulatedDatabase(cluster, { from: 'app', clock: simulation.clock('app'), secret: SECRET, ...config }),
+  )
+  onTestFinished(() => during(() => db.close()))
+  return { cluster, db, during }
+}
+
+test.each([
+  [{ ladder: [pinned(), replica(), primary()] }, 'pinned'],
+  [{ preset: 'two-level' as const }, 'primary'],
+])('on the simulated cluster, an author reads a write that the replica lacks: %#', async (config, rung) => {
+  const { cluster, db, during } = await open(config)
+  cluster.pauseReplay('r')
+  const session = db.session()
+  await during(() => session.write([['photo', 'sunset']]))
+  expect(await during(() => session.read(['photo']))).toMatchObject([{ value: 'sunset' }])
+  expect(session.lastOutcome).toMatchObject({ node: 'p', rung })
+  // Control: the replica lacks it.
+  expect(await during(() => db.eventual.read(['photo']))).toMatchObject([{ value: null }])
+})
+
+test("an engine's reroutes count in the outcome of a read on the primary", async () => {
+  const { db, during } = await open()
+  const { executor, cluster } = db.core
+  const session = db.session()
+  await during(() =>
+    executor.write(session, { isRead: true, reroutes: 2 }, (lease, node, plan) =>
+      sendWrite({ lease, target: executor.context.nodes.get(node)!, signal: undefined }, [['k', 'v']], false, plan),
+    ),
+  )
+  expect(session.lastOutcome).toMatchObject({ fallback: 'needs-primary', reroutes: 2 })
+  cluster.learnAncestry(cluster.lineage!, [], true)
+  expect([cluster.ancestryComplete, cluster.logs]).toEqual([true, undefined])
+})
+
+test('the hybrid logical clock gives growing stamps at the wall clock', () => {
+  const clock = new Simulation(1).clock('app')
+  const stamps = new HybridLogicalClock({ clock, persist: () => {} })
+  const ms = Math.floor(clock.wallNow())
+  expect([stamps.now(), stamps.now()].map(unpackStamp)).toEqual([0, 1].map(counter => ({ ms, counter })))
+})
