@@ -161,8 +161,7 @@ export function tokenExchange<S extends HttpSession>(
   return (request, client = {}) => {
     checkOptions('the client of a request', client, CLIENT)
     const received = readTokens(request, header, cookies)
-    const device = () => `${request.get('x-forwarded-for')} ${request.get('user-agent')}`
-    const session = db.session(received.tokens, { user: userOf(client.user), address: client.address, device, guarantee, ladder })
+    const session = db.session(received.tokens, { user: userOf(client.user), address: client.address, guarantee, ladder })
     // Some of the client's tokens were not read, so the session may have a write that is not known. It becomes
     // uncertain, but only if at least one token was valid. Otherwise anybody could direct reads to the primary
     // by sending garbage.

@@ -22,7 +22,7 @@ export interface SessionOptions {
    * Default: without a user, each session takes turns for itself.
    */
   readonly address?: string | (() => string | undefined) | undefined
-  /** @internal Describes the device that sent the request, as far as its headers tell: see `FloodBrake`. */
+  /** @internal @deprecated Has no effect. */
   readonly device?: (() => string) | undefined
   /** Default: the database's, which is `read-your-writes` unless it is configured. */
   readonly guarantee?: Guarantee | undefined

@@ -56,7 +56,7 @@ export class Session extends CausalHistory {
   readonly #context: SessionContext
   #user: string | undefined
   #author: Author
-  readonly #client: Pick<SessionOptions, 'address' | 'device'>
+  readonly #client: Pick<SessionOptions, 'address'>
   /** The caller while the user is not known. A framework may take long to find the address. */
   #visitor: Caller | undefined
   #brought: Pick<AcceptedTokens, 'accepted' | 'ofSomebody' | 'ofUser'>
@@ -90,7 +90,7 @@ export class Session extends CausalHistory {
     this.ladder = options.ladder
     this.quiet = options.quiet ?? false
     if (this.#needsTokens && !this.quiet) context.missSecret?.()
-    this.#client = origin === undefined ? { address: options.address, device: options.device } : origin.#client
+    this.#client = origin === undefined ? { address: options.address } : origin.#client
     this.#author = origin?.author ?? authorOf(this.#user)
     if (origin === undefined) {
       const brought = acceptTokens(tokens, this.#user, context.codec, this.db)
@@ -131,12 +131,6 @@ export class Session extends CausalHistory {
     const address = this.#address
     this.#visitor = address === undefined ? this.#author : `address ${address}`
     return this.#visitor
-  }
-
-  /** @internal Tells the devices of one caller apart. `undefined`: the session is the application's own, not a request's. */
-  get device(): string | undefined {
-    const parts = [this.#address, this.#client.device?.()]
-    return parts.every(part => part === undefined) ? undefined : parts.join(' ')
   }
 
   get #address(): string | undefined {
