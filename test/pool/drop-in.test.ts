@@ -4,6 +4,7 @@ import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { ConfigurationError } from '../../src/core/support/errors.js'
 import { type PostgresSession, Tidemark, tidemark } from '../../src/engines/postgres/index.js'
+import { quorum } from '../../src/index.js'
 import { freePort } from '../../src/testing/free-port.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { until } from '../../src/testing/until.js'
@@ -230,10 +231,14 @@ describe('Tidemark.open: a pool at once', () => {
   test('what cannot work is told at once, or by every statement', async () => {
     expect(() => Tidemark.open({ secret })).toThrow(ConfigurationError)
     const [one] = cluster.urls
-    const own = Tidemark.open({ nodes: [one!, one!.replace('127.0.0.1', 'localhost')], secret })
+    const own = Tidemark.open({
+      nodes: [one!, one!.replace('127.0.0.1', 'localhost')],
+      secret,
+      ladder: [quorum(2)],
+      logger: { warn() {} },
+    })
     try {
-      for (let times = 0; times < 2; times++)
-        await expect(own.pool.query('select 1')).rejects.toThrow(/two addresses of the same server/)
+      for (let times = 0; times < 2; times++) await expect(own.pool.query('select 1')).rejects.toThrow(/quorum/)
       await expect(own.pool.connect()).rejects.toThrow(ConfigurationError)
       await expect(own.ready).rejects.toThrow(ConfigurationError)
     } finally {

@@ -277,10 +277,6 @@ describe('a wrong configuration gives an error with the problem and the fix', ()
       () => ({ nodes: ['primary', 'replica-1'].map(node => ({ name: 'db', url: cluster.url(node) })) }),
       /two nodes are called "db"; give them different names/,
     ],
-    'a server under two addresses': [
-      () => ({ primary: cluster.url('primary'), replicas: [cluster.url('primary').replace('127.0.0.1', 'localhost')] }),
-      /two addresses of the same server; list it once/,
-    ],
     'no secret in production': [
       () => {
         return { primary: cluster.url('primary'), secret: '' }

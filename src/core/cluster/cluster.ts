@@ -10,10 +10,12 @@ import { type Ancestor, Ancestry, type Verdict } from '../position/failover-verd
 import { lineageOf, type Observation, parseLineage } from '../position/lineage.js'
 import { Position } from '../position/position.js'
 import { PrimaryLog } from '../position/primary-log.js'
+import { Belonging } from './belonging.js'
 import { type Claim, FIRST_EPOCH, isFromBeforePromotion, type KnownBefore } from './claim.js'
 import { leftBehind } from './left-behind.js'
 import type { Node, NodeConfig, NodeProblem } from './node.js'
 import { NodeList } from './node-list.js'
+import { differenceOf, type NodeView, type NodeViews } from './node-view.js'
 import { learnLag, replayMs } from './replay-lag.js'
 import { Succession } from './succession.js'
 import { whyRefused } from './why-refused.js'
@@ -44,11 +46,7 @@ export class Cluster extends NodeList {
   readonly region: string | undefined
   /** Where the primary's log ended, and when. */
   readonly log = new PrimaryLog()
-  /**
-   * The id of the database system that this cluster replicates. The first node that answers sets it. Nodes of other
-   * systems are not used.
-   */
-  system: string | undefined
+  readonly #belonging = new Belonging(this)
 
   /** The primary, even while it cannot be reached: its `usable` is then false. `undefined`: not known. */
   primary: Node | undefined
@@ -61,7 +59,7 @@ export class Cluster extends NodeList {
   /** Why none of the servers that take writes is used as the primary. `undefined`: one is used, or none takes writes. */
   dispute: string | undefined
   #ancestry: Ancestry | undefined
-  readonly #succession = new Succession()
+  #succession = new Succession()
   /** Whether {@link resume} is recording the answers of all nodes. The primary is chosen after the last one. */
   #isEntering = false
 
@@ -70,12 +68,18 @@ export class Cluster extends NodeList {
     this.region = options.region
   }
 
+  /** The id of the database system that this cluster replicates. Nodes of other systems are not used. */
+  get system(): string | undefined {
+    return this.#belonging.system
+  }
+
   /** Removes a node from the cluster. It gets no more statements, and its position does not count any more. */
   override remove(node: Node): void {
     super.remove(node)
     if (this.primary === node) this.primary = undefined
     this.#succession.leave(node)
     this.setProblem(node, { reason: 'was removed' })
+    if (this.dispute !== undefined) this.#choose()
     this.changed(node)
   }
 
@@ -87,21 +91,26 @@ export class Cluster extends NodeList {
     const { observedAt: at, applied, lineage: previous, incarnation, role } = node
     const before: KnownBefore = { at, applied, lineage: previous, incarnation, role }
     node.observedAt = seen.sentAt
+    if (seen.applied !== undefined) node.locatedAt = seen.sentAt
     node.reachable = true
+    node.refusal = seen.refusal
     if (seen.decided !== undefined) node.toldAt = seen.sentAt
     node.decided = seen.decided ?? (before.incarnation === seen.incarnation ? node.decided : 0)
     node.noteLatency(seen.receivedAt - seen.sentAt)
 
-    this.system ??= seen.system
+    if (this.#belonging.learn(node, seen)) this.#leaveAssumedSystem(node)
     // If another system answers at this address, the cluster's own server is silent.
     node.unanswered = seen.system === this.system ? 0 : node.unanswered + 1
+    // Decisions in another system say nothing about this one.
+    if (seen.system !== this.system) node.decided = 0
     const lineage = seen.epoch === undefined ? undefined : lineageOf(seen.system, seen.epoch)
     const sameLife = before.incarnation === seen.incarnation && node.role === seen.role
     node.role = seen.role
     node.record = Math.max((sameLife ? node.record : undefined) ?? 0, seen.record ?? 0, seen.epoch ?? 0)
     node.incarnation = seen.incarnation
     node.notePosition(lineage, seen.applied, sameLife)
-    const problem = this.#misplaced(seen)
+    if (seen.refusal !== undefined) node.lineage = lineage
+    const problem = this.#belonging.problemOf(node, seen) ?? this.differenceOf(node)
     this.setProblem(node, problem ?? leftBehind(node, this, this.#lineageSince, seen.sentAt))
     if (problem === undefined) this.#enterRole(node, seen, before)
     else this.#succession.withdraw(node)
@@ -109,6 +118,19 @@ export class Cluster extends NodeList {
     const isSameLog = before.lineage === node.lineage && node.lineage === this.lineage
     if (node.role === 'replica' && sameLife && isSameLog) learnLag(node, this.log, before, seen.sentAt)
     this.changed(node)
+  }
+
+  /** Records where a new connection of this kind looks for tables. Call it before the connection's first use. */
+  noteView(node: Node, kind: keyof NodeViews, view: NodeView): void {
+    node.views[kind] = view
+    for (const each of this.#refuseDiffering()) this.changed(each)
+  }
+
+  /** Why statements would mean something else on `node` than on the primary. `undefined`: no difference is known. */
+  differenceOf(node: Node): NodeProblem | undefined {
+    const primary = this.#lastPrimary
+    const reason = primary && differenceOf(node.views, primary.views, node.role === 'primary' && !node.balanced)
+    return reason === undefined ? undefined : { reason }
   }
 
   /**
@@ -283,12 +305,25 @@ export class Cluster extends NodeList {
     return node.role === 'replica' && newest !== undefined && (node.applied === undefined || node.applied < newest)
   }
 
-  /** Why the node does not belong to this cluster; `undefined` when it does. */
-  #misplaced(seen: Observation): NodeProblem | undefined {
-    if (seen.system === this.system) return undefined
-    return {
-      reason: `belongs to another system (${seen.system}) than the rest of the cluster (${this.system}): it is not a replica of this primary. Check its address. After a major upgrade, restart this process`,
+  /** Forgets the primary and its history, because the answer of `node` has shown that this is another system. */
+  #leaveAssumedSystem(node: Node): void {
+    const { appointed } = this.#succession
+    this.#succession = new Succession()
+    this.#succession.appoint(appointed, false)
+    this.primary = this.#lastPrimary = this.lineage = this.#ancestry = undefined
+    this.log.clear()
+    for (const other of this.nodes) {
+      if (other === node) continue
+      other.decided = 0
+      if (other.usable) this.setProblem(other, { reason: `seems to belong to another system than ${node.id}` })
     }
+  }
+
+  /** Takes the replicas out of use on which statements would mean something else than on the primary, and returns them. */
+  #refuseDiffering(): Node[] {
+    const differing = this.nodes.filter(node => node.usable && node !== this.primary && this.differenceOf(node) !== undefined)
+    for (const node of differing) this.setProblem(node, this.differenceOf(node))
+    return differing
   }
 
   /** Tells {@link Succession}, which chooses the primary, whether the node takes writes. */
@@ -299,7 +334,8 @@ export class Cluster extends NodeList {
       return
     }
     // Without a position in this very answer, an older one must not be recorded as the primary's present position.
-    if (seen.epoch === undefined || seen.applied === undefined || node.lineage === undefined) return
+    if (seen.applied === undefined && seen.refusal === undefined) return
+    if (seen.epoch === undefined || node.lineage === undefined) return
     this.#succession.claim(node, seen.epoch, node.lineage, seen, before)
     if (node === this.#succession.held?.node) this.#succession.answered(seen.sentAt, this.nodes)
   }
@@ -336,7 +372,8 @@ export class Cluster extends NodeList {
     this.#lastPrimary = node
     this.primary = node
     this.lineage = lineage
-    this.log.record(seen.sentAt, node.applied!)
+    if (node.applied !== undefined) this.log.record(seen.sentAt, node.applied)
+    if (node !== previous) this.#refuseDiffering()
     if (isNew) publish('tidemark:primary', () => ({ db: this.name, node: node.id, previous: previous?.id, lineage }))
   }
 

@@ -100,15 +100,15 @@ export class Monitor {
    * Asks every node for its position, and begins to poll. To be called at the start, and after a time in which no node
    * was asked. Resolves when each node has answered or failed. Never rejects.
    *
-   * The answers of primaries are recorded first, and the others in the order of configuration. The first answer that is
-   * recorded decides which database system this cluster replicates. A node of another system, configured by mistake,
-   * may answer first, and must not decide that.
+   * The answer of the configured primary is recorded first, then those of other primaries, then the rest. The first one
+   * says which database system this cluster replicates (`belonging.ts`).
    */
   async start(): Promise<void> {
     this.#isStarted = true
     const asked = this.#pollers.map(async poller => ({ poller, answer: await poller.askAnew() }))
     const answered = await Promise.all(asked)
-    const rank = ({ answer }: { answer: Answer }) => (answer.seen?.role === 'primary' ? 0 : 1)
+    const rank = ({ poller, answer }: (typeof answered)[number]) =>
+      (poller.node.definesCluster ? 0 : 2) + (answer.seen?.role === 'primary' ? 0 : 1)
     const inOrder = answered.sort((a, b) => rank(a) - rank(b))
     try {
       this.#context.cluster.resume(() => {

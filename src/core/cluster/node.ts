@@ -1,6 +1,7 @@
 /** What this process knows of one node: its role, its position, its health and its load. */
 
 import type { Role } from '../position/lineage.js'
+import type { NodeViews } from './node-view.js'
 
 /** The configuration of a node. */
 export interface NodeConfig {
@@ -15,6 +16,8 @@ export interface NodeConfig {
    * of one server proves nothing about the next. Default false.
    */
   readonly balanced?: boolean | undefined
+  /** Whether the node is configured as the primary. Then its first answer says which system the cluster is. Default false. */
+  readonly definesCluster?: boolean | undefined
 }
 
 /** Why a node is not used, in words for an operator. */
@@ -42,6 +45,7 @@ export class Node {
   readonly region: string | undefined
   readonly weight: number
   readonly balanced: boolean
+  readonly definesCluster: boolean
 
   role: Role | undefined
   /** Whether the node answered the last question for its position. */
@@ -51,6 +55,11 @@ export class Node {
   /** Whether the node may serve: it has answered the last poll, belongs to the cluster, and is no outdated primary. */
   usable = false
   problem: NodeProblem | undefined = { reason: 'not heard of yet' }
+  /** The server's reason, if it refuses the questions for its position. */
+  refusal: string | undefined
+  /** A line for the operator: the node is used, but something of Tidemark's own fails there. An engine may set it. */
+  limitation: string | undefined
+  readonly views: NodeViews = {}
   incarnation: string | undefined
   /** The history that `applied` belongs to. `undefined`: not known, so the node counts as behind. */
   lineage: string | undefined
@@ -66,6 +75,8 @@ export class Node {
    * this process.
    */
   observedAt = Number.NEGATIVE_INFINITY
+  /** As `observedAt`, counting only answers with a position. */
+  locatedAt = Number.NEGATIVE_INFINITY
   /** When the node was last seen to have applied more than before. This is the time when it was asked. */
   advancedAt = Number.NEGATIVE_INFINITY
 
@@ -109,6 +120,7 @@ export class Node {
     this.region = config.region
     this.weight = config.weight ?? 1
     this.balanced = config.balanced ?? false
+    this.definesCluster = config.definesCluster ?? false
   }
 
   /**

@@ -40,7 +40,7 @@ import { Notices } from './notices.js'
 import { OperatorLog } from './operator-log.js'
 import { recurringWarnings } from './recurring-warnings.js'
 import { secretOf } from './secret-of.js'
-import { askAgainIfSilent, refuseTwins } from './start-checks.js'
+import { askAgainIfSilent } from './start-checks.js'
 import { Watch } from './watch.js'
 
 /** The time limit for reading a server's record of failovers. Milliseconds. After it, the record counts as unknown. */
@@ -282,8 +282,8 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
 
   /**
    * Starts the database: asks every node once, and warns of each that cannot be used. Such a node is used as soon as it
-   * can be. Rejects with {@link ConfigurationError} when a quorum read could miss a write, when two nodes are the same
-   * server, or when no node can be used. `patient`: without a usable node, it only warns.
+   * can be. Rejects with {@link ConfigurationError} when a quorum read could miss a write, or when no node can be
+   * used. `patient`: without a usable node, it only warns.
    */
   async start(patient = false): Promise<void> {
     this.beginCounting()
@@ -292,7 +292,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     await (patient ? this.#askAll() : askAgainIfSilent(() => this.#askAll(), this.cluster, this.clock, pollTimeoutMs))
     // Closed while the servers were asked, as in a short program. Their silence means nothing then.
     if (this.#closed !== undefined) return
-    refuseTwins(this.cluster)
+    await this.#membership.mergeTwins()
     await this.#authority?.start()
     this.#notices.tellProblems(patient)
     this.#expiry?.start()

@@ -7,8 +7,9 @@ import type { Engine, EngineNode, NodeSpec } from '../execution/engine.js'
 import type { Ladder } from '../routing/ladder.js'
 import { checkQuorums } from '../routing/quorum.js'
 import type { WritePolicy } from '../routing/write-policy.js'
+import { describeValue } from '../support/describe-value.js'
 import { ConfigurationError } from '../support/errors.js'
-import { refuseTwins } from './start-checks.js'
+import { findTwins } from './start-checks.js'
 
 export interface MembershipContext<S extends NodeSpec, N extends EngineNode> {
   readonly engine: Pick<Engine<S, N>, 'connect' | 'authority'>
@@ -39,7 +40,7 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
     const { nodes } = this.#context.cluster
     const found = nodes.find(({ id }) => id === name)
     if (found === undefined)
-      throw new ConfigurationError(`no node "${name}"; the nodes are ${nodes.map(({ id }) => id).join(', ')}`)
+      throw new ConfigurationError(`no node ${describeValue(name)}; the nodes are ${nodes.map(({ id }) => id).join(', ')}`)
     return found
   }
 
@@ -58,17 +59,34 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
       throw error
     }
     await monitor.add(node)
-    try {
-      refuseTwins(cluster)
-    } catch (error) {
+    const twins = findTwins(cluster)
+    if (twins !== undefined) {
       await this.remove(spec.id)
-      throw error
+      throw new ConfigurationError(`${twins[0].id} and ${twins[1].id} are two addresses of the same server; list it once`)
     }
     if (!node.usable) warn(`a node is not used until it can be: ${node.id}: ${node.problem?.reason}`)
   }
 
+  /**
+   * Keeps one node for each server that the configuration lists under several addresses. In development, the replica's
+   * URL often leads to the primary. Counted twice, one server would pass for a quorum. Call it at the start. Rejects
+   * with {@link ConfigurationError} when too few nodes remain for a quorum.
+   */
+  async mergeTwins(): Promise<void> {
+    const { cluster, ladder, writePolicy, warn } = this.#context
+    const closing: Promise<void>[] = []
+    for (let twins = findTwins(cluster); twins !== undefined; twins = findTwins(cluster)) {
+      const [kept, dropped] = twins[1] === cluster.primary ? [twins[1], twins[0]] : twins
+      warn(`${kept.id} and ${dropped.id} are two addresses of the same server: this process uses only ${kept.id}`)
+      closing.push(this.#drop(dropped))
+    }
+    if (closing.length === 0) return
+    await Promise.all(closing)
+    checkQuorums(ladder, writePolicy, cluster)
+  }
+
   async remove(name: string): Promise<void> {
-    const { engine, cluster, monitor, byNode, ladder, writePolicy, warn } = this.#context
+    const { engine, cluster, byNode, ladder, writePolicy, warn } = this.#context
     const node = this.find(name)
     if (node === cluster.primary && node.usable) {
       throw new ConfigurationError(`${name} is the primary; promote another node before it leaves`)
@@ -80,11 +98,16 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
     const rest = cluster.nodes.filter(each => each !== node)
     // One copy of each write may leave with the node.
     checkQuorums(ladder, writePolicy, { nodes: rest }, Math.max(0, this.acknowledgedBy - 1))
+    const { declaredPrimary } = byNode.get(node)!.spec
+    await this.#drop(node)
+    if (declaredPrimary) warn(`${name}, which was declared the primary, has left; the roles are discovered anyway`)
+  }
+
+  async #drop(node: Node): Promise<void> {
+    const { cluster, monitor, byNode } = this.#context
     cluster.remove(node)
     monitor.remove(node)
-    const leaving = byNode.get(node)!
-    await leaving.close()
+    await byNode.get(node)!.close()
     byNode.delete(node)
-    if (leaving.spec.declaredPrimary) warn(`${name}, which was declared the primary, has left; the roles are discovered anyway`)
   }
 }

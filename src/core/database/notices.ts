@@ -4,6 +4,7 @@
  */
 
 import type { Cluster } from '../cluster/cluster.js'
+import type { Node } from '../cluster/node.js'
 import type { Unsubscribe } from '../cluster/node-list.js'
 import { listen } from '../events/events.js'
 import type { Clock } from '../support/clock.js'
@@ -26,6 +27,8 @@ export class Notices {
   readonly #clock: Clock
   readonly #log: OperatorLog
   readonly #isAbroad: boolean
+  /** The last limitation that was logged for each node. One that comes and goes gets one line. */
+  readonly #limitations = new WeakMap<Node, string>()
   #outages: Outages | undefined
   #stop: Unsubscribe | undefined
   #clocksToldAt = Number.NEGATIVE_INFINITY
@@ -46,6 +49,7 @@ export class Notices {
 
   /** Logs the problems that exist at the start. Throws `ConfigurationError` when no node can be used, unless `patient`. */
   tellProblems(patient: boolean): void {
+    for (const node of this.#cluster.nodes) this.#tellLimitation(node)
     tellProblems(this.#cluster, message => this.#log.warn(message), { patient, isAbroad: this.#isAbroad })
   }
 
@@ -59,6 +63,7 @@ export class Notices {
     const stopLooking = this.#cluster.onChange(node => {
       if (this.#cluster.isIncomplete) return
       const now = this.#clock.now()
+      this.#tellLimitation(node)
       primaries.look(node)
       outages.look(node, now)
       this.lostWrites.look(now)
@@ -72,6 +77,16 @@ export class Notices {
       stopLooking()
       stopListening()
     }
+  }
+
+  #tellLimitation(node: Node): void {
+    const line =
+      node.refusal === undefined
+        ? node.limitation
+        : `refuses the questions for its position, so it is used like a plain pool: it serves every read, and no replica does. Reason: ${node.refusal}`
+    if (line === undefined || !node.usable || this.#limitations.get(node) === line) return
+    this.#limitations.set(node, line)
+    this.#log.warn(`${node.id} ${line}`)
   }
 
   #tellOfClocks(): void {

@@ -1,6 +1,7 @@
 /** Checks the nodes when a database starts, and tells the operator what is wrong with them. */
 
 import type { Cluster } from '../cluster/cluster.js'
+import type { Node } from '../cluster/node.js'
 import type { Clock } from '../support/clock.js'
 import { ConfigurationError } from '../support/errors.js'
 
@@ -18,15 +19,16 @@ export async function askAgainIfSilent(ask: () => Promise<void>, cluster: Cluste
   }
 }
 
-/** Throws {@link ConfigurationError} when two nodes are the same server. */
-export function refuseTwins({ nodes }: Cluster): void {
-  const seen = new Map<string, string>()
-  for (const { id, incarnation, balanced } of nodes) {
-    if (incarnation === undefined || balanced) continue
-    const twin = seen.get(incarnation)
-    if (twin !== undefined) throw new ConfigurationError(`${twin} and ${id} are two addresses of the same server; list it once`)
-    seen.set(incarnation, id)
+/** Finds two nodes that are the same server, in the order of the configuration. */
+export function findTwins({ nodes }: Cluster): readonly [Node, Node] | undefined {
+  const seen = new Map<string, Node>()
+  for (const node of nodes) {
+    if (node.incarnation === undefined || node.balanced) continue
+    const twin = seen.get(node.incarnation)
+    if (twin !== undefined) return [twin, node]
+    seen.set(node.incarnation, node)
   }
+  return undefined
 }
 
 /** For the log: what happens without a primary. `isAbroad`: in another region, where this process never writes. */
@@ -42,6 +44,8 @@ interface TellOptions {
 /** Warns of each problem with the nodes. Throws {@link ConfigurationError} when no node can be used, unless `patient`. */
 export function tellProblems(cluster: Cluster, warn: (message: string) => void, { patient, isAbroad }: TellOptions): void {
   const { dispute, nodes, primary } = cluster
+  // One line has said that the primary serves everything.
+  if (primary?.refusal !== undefined) return
   const unusable = nodes.filter(node => !node.usable)
   const reasons = unusable.map(node => `${node.id}: ${node.problem?.reason}`)
   // In a dispute the servers work, and the operator has to choose one of them. That is no reason to fail.

@@ -66,6 +66,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     if (position !== undefined) return session.wrote(position, scopes, acknowledged)
     session.doubt(lineage, acknowledged)
     session.onWrite?.()
+    if (node.refusal !== undefined) return undefined
     return acknowledged && lineage !== undefined && session.isStored ? this.#askAgain(session, node, lineage) : undefined
   }
 

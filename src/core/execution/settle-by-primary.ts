@@ -29,12 +29,12 @@ export interface SettlingContext {
  */
 export function settleByPrimary(session: Session, { cluster, monitor, clock }: SettlingContext): Promise<void> | undefined {
   const { primary } = cluster
-  if (primary?.usable !== true) return undefined
+  if (primary?.usable !== true || primary.refusal !== undefined) return undefined
   const { doubts } = session
   const since = clock.now()
   return monitor.ask(primary).then(() => {
     const { lineage } = cluster
-    const isAnswered = primary === cluster.primary && primary.usable && primary.observedAt >= since
+    const isAnswered = primary === cluster.primary && primary.usable && primary.locatedAt >= since
     if (!isAnswered || lineage === undefined || primary.lineage !== lineage || primary.applied === undefined) return
     session.settle(Position.at(lineage, primary.applied), doubts)
   })

@@ -41,6 +41,11 @@ export interface Observation {
   readonly incarnation: string
   /** In the history `epoch` of `system`: the offset up to which readers of this node see all writes. `undefined`: not known. */
   readonly applied: bigint | undefined
+  /**
+   * The server's reason, if it refuses the questions for its position for good. Then `applied` is never known. Such a
+   * primary serves everything, and such a replica nothing. Default: it answers them.
+   */
+  readonly refusal?: string | undefined
 }
 
 /**

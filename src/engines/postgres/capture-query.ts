@@ -15,6 +15,15 @@ const PREPARED = [
   { name: COMMIT, text: 'COMMIT' },
 ]
 
+/** The connections to servers that refuse the question. There it is replaced by one whose answer is "not known". */
+const refusing = new WeakSet<object>()
+const textFor = (wire: object | undefined) => (wire !== undefined && refusing.has(wire) ? 'SELECT NULL' : TEXT)
+
+/** To be called before the first write on a connection whose server tells no positions. */
+export function captureNothingOn({ connection: wire }: Connection): void {
+  if (wire !== undefined) refusing.add(wire)
+}
+
 /** The log position that the server gave for a commit, as text: `16/B374D848`. `undefined` if the server gave no answer. */
 export type Captured = string | undefined
 
@@ -43,7 +52,7 @@ export function forgetCapture(wire: Wire): void {
 export function sendCapture(connection: Connection, callback: (captured: Captured) => void): void {
   const Query = (connection.constructor as unknown as { readonly Query?: QueryClass }).Query
   if (connection.connection?.submittedNamedStatements === undefined || Query === undefined) {
-    const config = { name: NAME, text: TEXT, rowMode: 'array' as const }
+    const config = { name: NAME, text: textFor(connection.connection), rowMode: 'array' as const }
     connection.query(config, (error: Error | null, result: pg.QueryArrayResult) =>
       callback(error ? undefined : textIn(result?.rows[0]?.[0])),
     )
@@ -98,7 +107,7 @@ const leanQueryOf = extendedOnce(Query => {
         for (const statement of PREPARED) {
           // Some of them may still exist. Closing one that does not is no error.
           connection.close({ type: 'S', name: statement.name })
-          connection.parse(statement)
+          connection.parse(statement.name === NAME ? { name: NAME, text: textFor(connection) } : statement)
         }
         connection.submittedNamedStatements[NAME] = TEXT
       }

@@ -4,20 +4,15 @@
  */
 import { lineageOf, type Observation } from '../../core/position/lineage.js'
 import type { Clock } from '../../core/support/clock.js'
+import { captureNothingOn } from './capture-query.js'
 import { type Connection, destroy, sendAndWait } from './driver.js'
+import type { Identify } from './identifier.js'
 import { rememberColumns } from './known-columns.js'
 import type { Tag } from './lease.js'
 import { Pooler } from './pooler.js'
 import { type CheckRow, identityOf, observationOf, type ServerIdentity } from './position-query.js'
-import { identifyServer, type Question } from './questions.js'
+import type { Question } from './questions.js'
 import type { StateUse } from './statement/index.js'
-
-/**
- * Asks again which server a connection leads to, and for its position. Asks as the database user of the option
- * `monitor`, if the application's user may not see all answers. Takes the row of answers for the application's user.
- * Resolves to the row that the monitor's user gets from the same server.
- */
-export type MonitorCheck = (row: CheckRow) => Promise<CheckRow>
 
 export class ConnectionCheck {
   /** The pooler in front of the server, such as PgBouncer. `undefined` until a connection has revealed one. */
@@ -25,7 +20,7 @@ export class ConnectionCheck {
   readonly #tags = new WeakMap<Connection, Tag>()
   readonly #clock: Clock
   readonly #timeoutMs: number
-  readonly #askAsMonitor: MonitorCheck | undefined
+  readonly #identify: Identify
   readonly #onAnswer: (seen: Observation, identity: ServerIdentity) => void
 
   /**
@@ -35,12 +30,12 @@ export class ConnectionCheck {
   constructor(
     clock: Clock,
     timeoutMs: number,
-    askAsMonitor: MonitorCheck | undefined,
+    identify: Identify,
     onAnswer: (seen: Observation, identity: ServerIdentity) => void,
   ) {
     this.#clock = clock
     this.#timeoutMs = timeoutMs
-    this.#askAsMonitor = askAsMonitor
+    this.#identify = identify
     this.#onAnswer = onAnswer
   }
 
@@ -55,13 +50,11 @@ export class ConnectionCheck {
     const timer = this.#clock.setTimer(() => destroy(connection), this.#timeoutMs, { keepAlive: true })
     try {
       const ask = async (question: Question) => (await sendAndWait(connection, question)).rows[0] as CheckRow | undefined
-      const { row: own, questions, isPooled } = await identifyServer(connection.processID, ask)
-      // Not for a standby behind a pooler: when the monitor's user asks, the standby may have restarted unnoticed.
-      const mayAskAsMonitor = !own.may_see && !(isPooled && own.recovering)
-      const row = (mayAskAsMonitor && (await this.#askAsMonitor?.(own))) || own
+      const { row, questions, isPooled } = await this.#identify(connection.processID, ask, !this.#tags.has(connection))
       const identity = identityOf(row)
       const seen = observationOf(row, identity, sentAt, this.#clock.now())
       const writes = seen.role === 'primary' && seen.epoch !== undefined ? lineageOf(seen.system, seen.epoch) : undefined
+      if (identity.refusal !== undefined) captureNothingOn(connection)
       if (isPooled) this.pooler ??= new Pooler(this.#clock)
       const pooler = isPooled ? this.pooler : undefined
       const found = { identity, role: seen.role, writes, questions, pooler, broken: false }

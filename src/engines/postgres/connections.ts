@@ -23,8 +23,9 @@ import { lineageOf, type Observation } from '../../core/position/lineage.js'
 import type { Clock } from '../../core/support/clock.js'
 import { inBackground } from '../../core/support/in-background.js'
 import type { PostgresNodeSpec } from './config.js'
-import { ConnectionCheck, type MonitorCheck } from './connection-check.js'
+import { ConnectionCheck } from './connection-check.js'
 import { type Connection, type Driver, destroy } from './driver.js'
+import type { Identify } from './identifier.js'
 import { type LeaseCallback, PooledLease, type Tag } from './lease.js'
 import { Pooler } from './pooler.js'
 import type { ServerIdentity } from './position-query.js'
@@ -75,7 +76,7 @@ export class Connections {
     driver: Driver,
     clock: Clock,
     timeoutMs: number,
-    askAsMonitor?: MonitorCheck,
+    identify: Identify,
   ) {
     this.#node = node
     this.#clock = clock
@@ -85,7 +86,7 @@ export class Connections {
     this.hasTimeout = Boolean(this.pool.options.query_timeout)
     this.#setUps = new SetUps(this.pool)
     this.#resets = new Resets(this.#setUps, clock, timeoutMs)
-    this.#check = new ConnectionCheck(clock, timeoutMs, askAsMonitor, (seen, identity) => {
+    this.#check = new ConnectionCheck(clock, timeoutMs, identify, (seen, identity) => {
       this.keepThroughRestart(seen, identity)
       cluster.observe(node, seen)
     })

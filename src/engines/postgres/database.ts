@@ -72,7 +72,7 @@ export class Tidemark {
    * statements, or when `ready`, `wake()` or `status()` is used.
    *
    * Throws {@link ConfigurationError} when the configuration cannot work. Some errors show only when the servers
-   * answer: two addresses that lead to one server, for example. Then `ready` and all statements reject.
+   * answer: too few different servers for a quorum, for example. Then `ready` and all statements reject.
    */
   static open(config: TidemarkConfig): Tidemark {
     const db = new Tidemark(config, requireDriver())
@@ -106,7 +106,7 @@ export class Tidemark {
 
   /** @internal Use {@link tidemark}. `isAbroad`: the servers are in another region than this process. */
   constructor(config: TidemarkConfig, driver: Driver, isAbroad = false) {
-    const specs = nodeSpecs(config)
+    const specs = nodeSpecs(config, driver)
     const own = config.regions === undefined ? config : configOfRegion(config, config.region)
     const clock = config.clock ?? systemClock
     this.#isAbroad = isAbroad
@@ -204,7 +204,7 @@ export class Tidemark {
    * Add the node in every process before you add or remove the next one.
    */
   async addNode(address: NodeAddress): Promise<void> {
-    const spec = joiningSpec(address, this.#config)
+    const spec = joiningSpec(address, this.#config, this.#driver)
     await this.ready
     await this.#database.addNode(spec)
   }

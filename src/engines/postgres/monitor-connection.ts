@@ -10,10 +10,11 @@ import type { Clock } from '../../core/support/clock.js'
 import type { PostgresNodeSpec } from './config.js'
 import { type Connections, PIPELINED } from './connections.js'
 import { learnEpochs } from './decisions.js'
-import { type Connection, connectClient, type Driver, destroy } from './driver.js'
-import { breaksConnection } from './driver-errors.js'
+import { byDeadline, Dialer, LateError } from './dialer.js'
+import { type Connection, type Driver, destroy } from './driver.js'
+import type { Identifier } from './identifier.js'
 import { type CheckRow, identityOf, observationOf, type PositionRow, type ServerIdentity } from './position-query.js'
-import { identifyServer, type Question, type Questions } from './questions.js'
+import type { Question, Questions } from './questions.js'
 
 /** How often the monitor connects anew to a primary that another server seems to have replaced at the same address. */
 const RECONNECT_MS = 5_000
@@ -26,24 +27,41 @@ export interface Monitoring {
   readonly since: number
 }
 
+/** The function that gives the monitor's password has failed. The server itself may be well. */
+export class MonitorPasswordError extends Error {
+  constructor(cause: unknown) {
+    super(`the function for the password failed: ${cause instanceof Error ? cause.message : String(cause)}`, { cause })
+  }
+}
+
+export interface MonitorConnectionContext {
+  readonly node: Node
+  readonly cluster: Cluster
+  readonly clock: Clock
+  readonly connections: Connections
+  readonly identifier: Identifier
+  /** How long the pool may take to connect. */
+  readonly connectTimeoutMs: number
+}
+
 export class MonitorConnection {
-  readonly #spec: PostgresNodeSpec
   readonly #node: Node
   readonly #cluster: Cluster
   readonly #connections: Connections
-  readonly #driver: Driver
+  readonly #identifier: Identifier
+  readonly #dialer: Dialer
   readonly #clock: Clock
   #open: Monitoring | undefined
   #mustRenew = false
   #isClosed = false
 
-  constructor(spec: PostgresNodeSpec, node: Node, cluster: Cluster, connections: Connections, driver: Driver, clock: Clock) {
-    this.#spec = spec
-    this.#node = node
-    this.#cluster = cluster
-    this.#connections = connections
-    this.#driver = driver
-    this.#clock = clock
+  constructor(spec: PostgresNodeSpec, driver: Driver, context: MonitorConnectionContext) {
+    this.#node = context.node
+    this.#cluster = context.cluster
+    this.#connections = context.connections
+    this.#identifier = context.identifier
+    this.#clock = context.clock
+    this.#dialer = new Dialer(() => newClient(spec, driver), context.clock, context.connectTimeoutMs)
   }
 
   /** The open connection. `undefined` while there is none. */
@@ -53,19 +71,11 @@ export class MonitorConnection {
 
   /**
    * Asks the server for its role, its history and its position. Opens a connection if none is open. Rejects when
-   * there is no answer within `timeoutMs`.
+   * there is no connection by `connectBy`, or no answer by the deadline.
    */
-  async probe(timeoutMs: number): Promise<Observation> {
-    const startedAt = this.#clock.now()
-    const deadline = startedAt + timeoutMs
-    if (this.#mayLeadElsewhere()) this.rest()
-    try {
-      return await (this.#open === undefined ? this.#connect(deadline) : this.#ask(this.#open, deadline))
-    } catch (error) {
-      const answered = this.#answeredSince(startedAt)
-      if (answered === undefined) throw error
-      return answered
-    }
+  probe(deadline: number, connectBy: number): Promise<Observation> {
+    if (this.#mayLeadElsewhere()) this.#close()
+    return this.#open === undefined ? this.#connect(deadline, connectBy) : this.#ask(this.#open, deadline)
   }
 
   /** Has the next `probe` open a new connection. */
@@ -76,12 +86,14 @@ export class MonitorConnection {
 
   /** Closes the connection until the next `probe`. */
   rest(): void {
+    this.#dialer.rest()
     this.#close()
   }
 
   /** Closes the connection for good. */
   close(): void {
     this.#isClosed = true
+    this.#dialer.close()
     this.#close()
   }
 
@@ -96,29 +108,28 @@ export class MonitorConnection {
       this.#close()
       // The old connection may have broken although the server is well. Behind a pooler, it may lead to another
       // server now. So a new connection decides whether the server answers.
-      if (this.#clock.now() >= deadline || !breaksConnection(error)) throw error
-      return this.#connect(deadline)
+      if (this.#clock.now() >= deadline) throw error
+      return this.#connect(deadline, deadline)
     }
   }
 
-  async #connect(deadline: number): Promise<Observation> {
+  async #connect(deadline: number, connectBy: number): Promise<Observation> {
     this.#mustRenew = false
-    // Pipelined, because cancel requests for many statements may come while the server is being asked for its position.
-    const client = new this.#driver.Client({ ...(this.#spec.monitorConfig ?? this.#spec.clientConfig), ...PIPELINED })
+    if (this.#isClosed) throw new Error('closed')
+    const client = await this.#dialer.connect(connectBy)
     client.on('error', () => this.#close(client))
     client.on('end', () => this.#close(client))
     try {
-      await this.#within(deadline, connectClient(client), client)
       const sentAt = this.#clock.now()
       const ask = async (question: Question) =>
         (await this.#within(deadline, client.query<CheckRow>({ ...question }), client)).rows[0]
       const connection = client as unknown as Connection
-      const { row, questions, isPooled } = await identifyServer(connection.processID, ask)
+      const { row, questions, isPooled } = await this.#identifier.ofMonitor(connection.processID, ask)
       // `send-as-one.ts` says why nothing may be pipelined through a pooler.
       if (isPooled && connection.pipeline === true) connection.pipeline = false
       const identity = identityOf(row)
       const record =
-        row.recovering && row.timeline === null
+        row.recovering && row.timeline === null && row.refusal === undefined
           ? await this.#within(deadline, newestRecord(client, questions.record), client)
           : undefined
       if (this.#isClosed) throw new Error('closed')
@@ -133,22 +144,6 @@ export class MonitorConnection {
       end(client)
       throw error
     }
-  }
-
-  /**
-   * Looks for proof that the server is well, after the monitor itself got no answer. The proof is an answer to the
-   * application since `sentAt`. Only behind a pooler: there the monitor has to wait while all sessions of the pooler
-   * are in use.
-   *
-   * Returns an observation without a position, or `undefined` without a proof.
-   */
-  #answeredSince(sentAt: number): Observation | undefined {
-    const answered = this.#connections.pooler?.lastAnswer
-    if (answered === undefined || answered.at < sentAt) return undefined
-    // The application may have asked long before `sentAt`, when this primary was still a standby.
-    if (answered.row.recovering && this.#node.role === 'primary') return undefined
-    const seen = observationOf(answered.row, answered.identity, sentAt, this.#clock.now())
-    return { ...seen, epoch: undefined, applied: undefined }
   }
 
   /**
@@ -179,21 +174,30 @@ export class MonitorConnection {
 
   /** Waits for `work`. If that is not done at the deadline, closes the connection and rejects. */
   async #within<T>(deadline: number, work: Promise<T>, client: pg.Client): Promise<T> {
-    const leftMs = Math.max(1, deadline - this.#clock.now())
-    let isLate = false
-    const giveUp = () => {
-      isLate = true
-      destroy(client)
-    }
-    const timer = this.#clock.setTimer(giveUp, leftMs, { keepAlive: true })
     try {
-      return await work
+      return await byDeadline(work, deadline, this.#clock)
     } catch (error) {
-      throw isLate ? new Error('did not answer in time', { cause: error }) : error
-    } finally {
-      timer.cancel()
+      if (error instanceof LateError) destroy(client)
+      throw error
     }
   }
+}
+
+function newClient(spec: PostgresNodeSpec, driver: Driver): pg.Client {
+  const config = spec.monitorConfig ?? spec.clientConfig
+  const { password } = config
+  const told = typeof password === 'function' && {
+    // The driver passes the connection's parameters, although its types do not say so.
+    password: async (...parameters: []) => {
+      try {
+        return await password(...parameters)
+      } catch (cause) {
+        throw new MonitorPasswordError(cause)
+      }
+    },
+  }
+  // Pipelined, because cancel requests for many statements may come while the server is being asked for its position.
+  return new driver.Client({ ...config, ...told, ...PIPELINED })
 }
 
 /** The newest timeline among the names of the server's log files. `undefined` when the role may not see them. */

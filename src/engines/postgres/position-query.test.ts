@@ -18,6 +18,10 @@ const row: CheckRow = {
   block_size: '8192',
   may_see: true,
   search_path: 'app, public',
+  database: 'shop',
+  path_setting: 'public',
+  user_name: 'app',
+  has_own_schema: false,
 }
 const identity = identityOf(row)
 const seen = (changes: Partial<CheckRow>) => observationOf({ ...row, ...changes }, identity, 1, 2)

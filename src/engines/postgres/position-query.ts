@@ -1,6 +1,7 @@
 /** Reads a PostgreSQL server's answers about its identity and its position. `questions.ts` has the questions. */
 import type { Observation } from '../../core/position/lineage.js'
 import { ConfigurationError } from '../../core/support/errors.js'
+import type { ViewRow } from './connection-view.js'
 import { epochOf, learnEpochs, newestDecision } from './decisions.js'
 import type { FunctionSchema } from './grants.js'
 import { endOfLastRecord, parseLsn, type WalGeometry } from './lsn.js'
@@ -19,7 +20,7 @@ export interface PositionRow extends Partial<Answerer> {
   readonly stored?: string
 }
 
-export interface CheckRow extends PositionRow {
+export interface CheckRow extends PositionRow, ViewRow {
   readonly pid: number
   readonly incarnation: string
   readonly system: string
@@ -31,6 +32,8 @@ export interface CheckRow extends PositionRow {
   /** Where the role may call Tidemark's own function (`grants.ts`), which also tells the history that a standby follows. */
   readonly function_schema: FunctionSchema | null
   readonly search_path: SearchPath
+  /** No column: why the server has refused the usual questions, if this row answers those of `plain-questions.ts`. */
+  readonly refusal?: string
 }
 
 /** The facts about a server that stay the same as long as a connection to it is open. */
@@ -48,6 +51,8 @@ export interface ServerIdentity extends WalGeometry, Answerer {
   readonly version: number
   /** The connection's search path when it was checked. */
   readonly searchPath: SearchPath
+  /** The server's reason, if it refuses the questions for its position. */
+  readonly refusal?: string | undefined
 }
 
 /**
@@ -97,6 +102,7 @@ export function identityOf(row: CheckRow): ServerIdentity {
     pid,
     version: row.version,
     searchPath: row.search_path,
+    refusal: row.refusal,
     segmentSize: BigInt(row.segment_size),
     blockSize: BigInt(row.block_size),
   }
@@ -125,6 +131,7 @@ export function observationOf(
     role: row.recovering ? 'replica' : 'primary',
     system: identity.system,
     incarnation: identity.incarnation,
+    refusal: identity.refusal,
     epoch:
       row.timeline === null ? undefined : epochOf(identity.incarnation, parseTimeline(row.timeline, row.recovering ? 10 : 16)),
     applied: applied !== undefined && !row.recovering ? endOfLastRecord(applied, identity) : applied,

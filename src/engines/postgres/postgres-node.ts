@@ -8,17 +8,17 @@ import type { Caller } from '../../core/routing/turns.js'
 import type { Clock } from '../../core/support/clock.js'
 import { CallerQueues } from './caller-queues.js'
 import type { PostgresNodeSpec } from './config.js'
-import type { MonitorCheck } from './connection-check.js'
 import { Connections } from './connections.js'
 import { leaveDecision } from './decisions.js'
 import { type Driver, destroy, OWN_TYPES, send } from './driver.js'
+import { type AsMonitor, Identifier } from './identifier.js'
 import { askLatest } from './latest-question.js'
 import type { Lease, LeaseCallback } from './lease.js'
 import { MonitorConnection } from './monitor-connection.js'
 import { type OwnQueryOptions, onOwnConnection } from './own-connection.js'
-import { requestCancel, ServerReplacedError } from './pooler.js'
-import { type CheckRow, isSameStart, observationOf, type PositionRow, startOf } from './position-query.js'
-import { identifyServer } from './questions.js'
+import { requestCancel } from './pooler.js'
+import { observationOf, type PositionRow } from './position-query.js'
+import { Prober } from './prober.js'
 import { ReadLanes } from './read-lanes.js'
 
 /**
@@ -45,7 +45,7 @@ export class PostgresNode implements EngineNode<Lease> {
   /** Tidemark's own connections, by their purpose. Each kind is opened when it is first needed. */
   readonly #own = new Map<'store' | 'latest', Connections>()
   readonly #connectTimeoutMs: number
-  readonly #askAsMonitor: MonitorCheck | undefined
+  readonly #identifier: Identifier
   /**
    * The connections that quick reads share. `undefined` for the application's own pool, and for an address that leads
    * to several servers.
@@ -53,6 +53,7 @@ export class PostgresNode implements EngineNode<Lease> {
   readonly #lanes: ReadLanes | undefined
   #closed: Promise<void> | undefined
   readonly #monitor: MonitorConnection
+  readonly #prober: Prober
 
   constructor(spec: PostgresNodeSpec, cluster: Cluster, driver: Driver, clock: Clock, connectTimeoutMs: number) {
     this.spec = spec
@@ -61,10 +62,16 @@ export class PostgresNode implements EngineNode<Lease> {
     this.#clock = clock
     this.#cluster = cluster
     this.#connectTimeoutMs = connectTimeoutMs
-    this.#askAsMonitor = spec.monitorConfig && (row => this.#checkAsMonitor(row, connectTimeoutMs))
-    this.#connections = new Connections(spec, this.node, cluster, driver, clock, connectTimeoutMs, this.#askAsMonitor)
+    const { node } = this
+    const { hasMonitorUser } = spec
+    const asMonitor: AsMonitor = async work => onOwnConnection(driver, spec.monitorConfig!, connectTimeoutMs, clock, work)
+    const identifier = new Identifier(node, cluster, hasMonitorUser ? asMonitor : undefined)
+    this.#identifier = identifier
+    this.#connections = new Connections(spec, node, cluster, driver, clock, connectTimeoutMs, identifier.ofApplication)
     this.#callers = new CallerQueues(this.#connections, clock, this.connectTimeoutMs)
-    this.#monitor = new MonitorConnection(spec, this.node, cluster, this.#connections, driver, clock)
+    const context = { node, cluster, clock, connections: this.#connections, identifier, connectTimeoutMs: this.connectTimeoutMs }
+    this.#monitor = new MonitorConnection(spec, driver, context)
+    this.#prober = new Prober({ ...context, monitor: this.#monitor, hasMonitorUser })
     if (this.owned && !spec.balanced) this.#lanes = new ReadLanes(this.node, cluster, this.#connections, clock, connectTimeoutMs)
     this.node.connectionsFor = quick => (this.#lanesFor(quick) === undefined ? this.pool.options.max : undefined)
   }
@@ -143,15 +150,18 @@ export class PostgresNode implements EngineNode<Lease> {
 
   #acquiredFor(purpose: 'store' | 'latest', max: number): Promise<Lease> {
     if (this.#closed !== undefined) return Promise.reject(new Error('closed'))
-    const clientConfig = { ...this.spec.clientConfig, min: 0, max, allowExitOnIdle: true }
-    const spec = { ...this.spec, pool: undefined, clientConfig }
-    const connections =
-      this.#own.get(purpose) ??
-      new Connections(spec, this.node, this.#cluster, this.#driver, this.#clock, this.#connectTimeoutMs, this.#askAsMonitor)
+    const connections = this.#own.get(purpose) ?? this.#ownPool(max)
     this.#own.set(purpose, connections)
     return new Promise((resolve, reject) => {
       connections.acquire((error, lease) => (lease === undefined ? reject(error) : resolve(lease)))
     })
+  }
+
+  #ownPool(max: number): Connections {
+    const clientConfig = { ...this.spec.clientConfig, min: 0, max, allowExitOnIdle: true }
+    const spec = { ...this.spec, pool: undefined, clientConfig }
+    const { ofOwnPool } = this.#identifier
+    return new Connections(spec, this.node, this.#cluster, this.#driver, this.#clock, this.#connectTimeoutMs, ofOwnPool)
   }
 
   /**
@@ -164,7 +174,7 @@ export class PostgresNode implements EngineNode<Lease> {
   }
 
   probe(timeoutMs: number): Promise<Observation> {
-    return this.#monitor.probe(timeoutMs)
+    return this.#prober.probe(timeoutMs)
   }
 
   renewProbe(): void {
@@ -172,7 +182,7 @@ export class PostgresNode implements EngineNode<Lease> {
   }
 
   rest(): void {
-    this.#monitor.rest()
+    this.#prober.rest()
   }
 
   async decide(decision: Omit<Decision, 'node'>, timeoutMs: number): Promise<boolean> {
@@ -248,10 +258,11 @@ export class PostgresNode implements EngineNode<Lease> {
 
   /**
    * Whether a statement must be cancelled by the protocol's own request, not by SQL. Through a pooler the process id
-   * of the session is not known. And the monitor's user may not end another user's statement.
+   * of the session is not known. And the monitor's user may not end another user's statement. And a full server
+   * may leave the monitor without a connection.
    */
   #needsProtocolCancel({ pooler }: Lease): boolean {
-    return pooler !== undefined || this.spec.monitorConfig !== undefined
+    return pooler !== undefined || this.spec.hasMonitorUser || (this.node.usable && this.#monitor.current === undefined)
   }
 
   /**
@@ -265,7 +276,7 @@ export class PostgresNode implements EngineNode<Lease> {
       throw new Error('the monitor has no connection to this server')
     }
     const ask = (client: pg.Client) => client.query(text, [processID])
-    if (this.spec.monitorConfig === undefined) await ask(monitor.client)
+    if (!this.spec.hasMonitorUser) await ask(monitor.client)
     else await onOwnConnection(this.#driver, this.spec.clientConfig, SYNC_WAIT_TIMEOUT_MS, this.#clock, ask)
   }
 
@@ -278,20 +289,5 @@ export class PostgresNode implements EngineNode<Lease> {
     this.#monitor.close()
     this.#closed ??= Promise.all([this.#connections, ...this.#own.values()].map(each => each.close())).then(() => {})
     return this.#closed
-  }
-
-  /**
-   * Asks again which server a connection leads to, and for its position. Asks as the monitor's user, who may see more
-   * than the application's user. `own`: the row that the application's user got.
-   *
-   * The server cannot have restarted between the two answers: the application's connection was open before this
-   * question, and a restart would have closed it.
-   */
-  async #checkAsMonitor(own: CheckRow, timeoutMs: number): Promise<CheckRow> {
-    const question = async (client: pg.Client) =>
-      identifyServer(undefined, async each => (await client.query<CheckRow>({ ...each })).rows[0])
-    const { row } = await onOwnConnection(this.#driver, this.spec.monitorConfig!, timeoutMs, this.#clock, question)
-    if (!isSameStart(startOf(own.incarnation), startOf(row.incarnation))) throw new ServerReplacedError()
-    return { ...row, pid: own.pid, search_path: own.search_path }
   }
 }

@@ -16,6 +16,7 @@
  *
  * Every name and operator is written with its schema. The application's search path could find other objects first.
  */
+import { VIEW } from './connection-view.js'
 import { STORED } from './decisions.js'
 import { OWN_TYPES } from './driver.js'
 import { FUNCTION_SCHEMA, type FunctionSchema, serverFunction } from './grants.js'
@@ -117,6 +118,7 @@ function questionsOf({ received, checkpointer, record, maySee }: RestrictedFacts
        ${maySee} AS may_see,
        ${FUNCTION_SCHEMA} AS function_schema,
        ${searchPath("pg_catalog.current_setting('search_path')")} AS search_path,
+       ${VIEW},
        ${STORED}
 FROM ${POSITION}`),
     position: isPooled

@@ -1,0 +1,72 @@
+import { describe, expect, test } from 'vitest'
+import { answer, fallSilent, SYSTEM, T1 } from '../../../test/core/kit.js'
+import { Cluster } from './cluster.js'
+import type { NodeView } from './node-view.js'
+
+function withConfiguredPrimary() {
+  const cluster = new Cluster([{ id: 'p', definesCluster: true }, { id: 'r' }])
+  return { cluster, p: cluster.node('p'), r: cluster.node('r') }
+}
+
+describe('while the configured primary has not answered', () => {
+  test('a writable server that was never promoted gets nothing', () => {
+    const { cluster, p, r } = withConfiguredPrimary()
+    fallSilent(cluster, 'p')
+    cluster.observe(r, answer('primary', 100, 0, { system: '8' }))
+    expect([cluster.primary, r.usable]).toEqual([undefined, false])
+    expect(r.problem?.reason).toMatch(/never promoted.*configured primary p/)
+    cluster.observe(p, answer('primary', 50, 1))
+    expect(cluster.primary).toBe(p)
+  })
+
+  test('unless the operator has chosen it', () => {
+    const { cluster, r } = withConfiguredPrimary()
+    cluster.appoint(r, true)
+    cluster.observe(r, answer('primary', 100, 0))
+    expect(cluster.primary).toBe(r)
+  })
+
+  test('a promoted server takes over, until the configured one names another system', () => {
+    const { cluster, p, r } = withConfiguredPrimary()
+    cluster.observe(r, answer('primary', 100, 0, { system: '8', epoch: 2, decided: 3 }))
+    expect(cluster.primary).toBe(r)
+    cluster.observe(p, answer('primary', 50, 1))
+    expect(cluster).toMatchObject({ primary: p, system: SYSTEM, lineage: T1 })
+    expect(r.usable).toBe(false)
+    cluster.observe(r, answer('primary', 100, 2, { system: '8', epoch: 2, decided: 3 }))
+    expect([cluster.primary, r.usable]).toEqual([p, false])
+  })
+
+  test('a promoted server of the same system stays the primary when the configured one returns', () => {
+    const { cluster, p, r } = withConfiguredPrimary()
+    cluster.observe(r, answer('primary', 100, 0, { epoch: 2 }))
+    cluster.observe(p, answer('primary', 50, 1))
+    expect([cluster.primary, p.usable]).toEqual([r, false])
+  })
+})
+
+test('a primary that begins to refuse the questions for its position stays the primary, without a position', () => {
+  const { cluster, p, r } = withConfiguredPrimary()
+  cluster.observe(p, answer('primary', 100, 0))
+  cluster.observe(r, answer('replica', 100, 0))
+  cluster.observe(p, answer('primary', undefined, 1, { system: '0', incarnation: 'plain', refusal: 'no' }))
+  expect([cluster.primary, cluster.writable, cluster.reached.isZero, r.usable]).toEqual([p, true, true, false])
+})
+
+test.each([
+  ['shop', true],
+  ['staging', false],
+])('a replica with another search path in the database %s may be promoted: %s', (database, takesOver) => {
+  const { cluster, p, r } = withConfiguredPrimary()
+  const view = (database: string): NodeView => ({ database, differenceFrom: () => 'another search path' })
+  cluster.noteView(p, 'monitor', view('shop'))
+  cluster.noteView(r, 'monitor', view(database))
+  cluster.resume(() => {
+    cluster.observe(p, answer('primary', 100, 0))
+    cluster.observe(r, answer('replica', 100, 0))
+  })
+  expect(r.usable).toBe(false)
+  fallSilent(cluster, 'p')
+  cluster.observe(r, answer('primary', 100, 1, { epoch: 2 }))
+  expect(cluster.primary === r).toBe(takesOver)
+})

@@ -1,0 +1,75 @@
+/**
+ * Decides which database system a cluster replicates, and which servers belong to it.
+ *
+ * **The danger.** A server that is listed by mistake, such as a logical subscriber, takes writes and may answer before
+ * the primary does. If the first answer decided, that server would get all writes.
+ *
+ * **The rule.** The configured primary says which system this is, whenever its first answer comes. But a process must
+ * also start while that server is down. So until then the first other answer counts. One kind of answer does not: that
+ * of a server which takes writes and was never promoted. Such a server cannot be the successor of the configured one.
+ */
+import type { Observation } from '../position/lineage.js'
+import { FIRST_EPOCH } from './claim.js'
+import type { Node, NodeProblem } from './node.js'
+
+/** What {@link Belonging} needs to know of its cluster. */
+export interface Members {
+  readonly nodes: readonly Node[]
+  readonly primary: Node | undefined
+  readonly appointed: Node | undefined
+}
+
+export class Belonging {
+  /** The id of the system. `undefined`: no answer has counted yet. */
+  system: string | undefined
+  readonly #members: Members
+  #hasConfiguredAnswered = false
+
+  constructor(members: Members) {
+    this.#members = members
+  }
+
+  /** Takes in a node's answer. Returns true if the answer replaces the system that was assumed until now. */
+  learn(node: Node, seen: Observation): boolean {
+    const { primary, appointed } = this.#members
+    const assumed = this.system
+    const isDefining = node.definesCluster && !this.#hasConfiguredAnswered
+    this.#hasConfiguredAnswered ||= isDefining
+    if (isMuteReplica(seen) || this.#awaited(node, seen) !== undefined) return false
+    // A primary that stops telling positions does not name its system any more. It is still the primary.
+    const decides = (isDefining && appointed === undefined) || (node === primary && seen.refusal !== undefined)
+    if (assumed === undefined || decides) this.system = seen.system
+    return assumed !== undefined && assumed !== this.system
+  }
+
+  /** Why the server that gave this answer must not be used. `undefined`: it belongs to the cluster. */
+  problemOf(node: Node, seen: Observation): NodeProblem | undefined {
+    if (isMuteReplica(seen)) return { reason: `refuses the questions for its position (${seen.refusal})` }
+    const awaited = this.#awaited(node, seen)
+    if (awaited !== undefined) {
+      return {
+        reason: `takes writes and was never promoted, so it cannot replace the configured primary ${awaited.id}, which has not answered yet. If it is the primary, configure it as the primary`,
+      }
+    }
+    const { system } = seen
+    if (system === this.system) return undefined
+    if (this.#members.primary?.refusal !== undefined)
+      return { reason: 'cannot be compared with a primary that tells no positions' }
+    return {
+      reason: `belongs to another system (${system}) than the rest of the cluster (${this.system}): it is not a replica of this primary. Check its address. After a major upgrade, restart this process`,
+    }
+  }
+
+  /** The configured primary, if this answer counts for nothing until that server has answered. */
+  #awaited(node: Node, { role, epoch, decided = node.decided }: Observation): Node | undefined {
+    const { nodes, appointed } = this.#members
+    const isChosen = node === appointed || decided > 0
+    if (this.#hasConfiguredAnswered || role !== 'primary' || (epoch ?? FIRST_EPOCH) > FIRST_EPOCH || isChosen) return undefined
+    return nodes.find(({ definesCluster }) => definesCluster)
+  }
+}
+
+/** Nothing proves that such a replica has any write, or that it follows this primary at all. */
+function isMuteReplica({ role, refusal }: Observation): boolean {
+  return role === 'replica' && refusal !== undefined
+}
