@@ -8,7 +8,6 @@
  */
 
 export * from '../engines/simulated/index.js'
-export type { ServerCluster } from '../engines/simulated/server-cluster.js'
 export type { Cluster } from './cluster.js'
 export type { AddReplicaOptions, PromoteOptions, TimeoutOption, UrlOptions } from './cluster-options.js'
 export type { ServerUser } from './copy-tree.js'
@@ -49,4 +48,5 @@ export { RULE_NAMES, RULES, type RuleName } from './history/rules.js'
 export { formatRecord, writeHistory } from './history/write-history.js'
 export type { RegionAddresses, Regions } from './regions/regions.js'
 export { type StartRegionsOptions, startRegions } from './regions/start-regions.js'
+export type { ServerCluster } from './server-cluster.js'
 export { CLUSTER_DEFAULTS, type StartClusterOptions, startCluster } from './start-cluster.js'

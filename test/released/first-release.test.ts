@@ -1,6 +1,6 @@
 /** What programs of the first release use, through the package's entry points. */
 import { expect, onTestFinished, test } from 'vitest'
-import { HybridLogicalClock, unpackStamp } from '../../src/engine.js'
+import { checkBounds, HybridLogicalClock, unpackStamp } from '../../src/engine.js'
 import { sendWrite } from '../../src/engines/simulated/statements.js'
 import { pinned, primary, replica } from '../../src/index.js'
 import { SimulatedCluster, type SimulatedDatabaseConfig, Simulation, simulatedDatabase } from '../../src/testing/index.js'
@@ -51,4 +51,11 @@ test('the hybrid logical clock gives growing stamps at the wall clock', () => {
   const stamps = new HybridLogicalClock({ clock, persist: () => {} })
   const ms = Math.floor(clock.wallNow())
   expect([stamps.now(), stamps.now()].map(unpackStamp)).toEqual([0, 1].map(counter => ({ ms, counter })))
+})
+
+test("checkBounds refuses a common limit, or an engine's own, that cannot work", () => {
+  expect(() => checkBounds({ pollIntervalMs: 0 })).toThrow('pollIntervalMs must be a number greater than 0')
+  const config = { name: 'shop', ownMs: -1 }
+  expect(() => checkBounds(config, ['ownMs'])).toThrow('ownMs must be')
+  expect(() => checkBounds(config)).not.toThrow()
 })

@@ -6,7 +6,19 @@ import { PRESETS, type PresetName } from '../routing/presets.js'
 import type { SessionCacheLimits } from '../routing/session-cache.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import type { Clock } from '../support/clock.js'
-import { CLOCK, GUARANTEE, having, LADDER, MAX_TIMER_MS, NAME, number, object, oneOf, WRITE_POLICY } from '../support/kinds.js'
+import {
+  CALLBACK,
+  CLOCK,
+  GUARANTEE,
+  having,
+  LADDER,
+  MAX_TIMER_MS,
+  NAME,
+  number,
+  object,
+  oneOf,
+  WRITE_POLICY,
+} from '../support/kinds.js'
 import type { Kinds } from '../support/options.js'
 import { SECRET } from '../token/codec.js'
 import type { Guarantee } from '../token/history.js'
@@ -76,6 +88,8 @@ export interface DatabaseConfig {
    * ignored.
    */
   readonly logger?: Logger
+  /** @deprecated Use `logger: { warn }`. This function gets each warning, as `logger.warn` does. */
+  readonly onWarning?: (message: string) => void
   /** The source of time and timers; tests give a virtual one. Default: the system's. */
   readonly clock?: Clock
 }
@@ -113,6 +127,7 @@ export const DATABASE_OPTIONS: Kinds<DatabaseConfig> = {
     fits: value => typeof value === 'number' && value >= 100,
   },
   logger: having('an object with a warn method, such as console or pino', 'warn'),
+  onWarning: CALLBACK,
   clock: CLOCK,
 }
 
