@@ -11,6 +11,8 @@ export interface TcpProxy {
   onRequest: ((chunk: Buffer, upstream: net.Socket) => void) | undefined
   /** Swallows what servers say from now on, on all connections. */
   deaf: boolean
+  /** How long a new connection waits before its first bytes are forwarded. */
+  acceptAfterMs: number
   /** Cuts all connections. */
   cut(): void
   close(): Promise<void>
@@ -35,6 +37,10 @@ export async function tcpProxy(target: number, pick?: (connection: number) => nu
       proxy.onRequest?.(chunk, upstream)
       upstream.write(chunk)
     })
+    if (proxy.acceptAfterMs > 0) {
+      client.pause()
+      setTimeout(() => client.resume(), proxy.acceptAfterMs)
+    }
     upstream.on('data', chunk => {
       if (!proxy.deaf) client.write(chunk)
     })
@@ -44,6 +50,7 @@ export async function tcpProxy(target: number, pick?: (connection: number) => nu
     target,
     count: 0,
     deaf: false,
+    acceptAfterMs: 0,
     onRequest: undefined as TcpProxy['onRequest'],
     port: (server.address() as net.AddressInfo).port,
     get connections() {
