@@ -1,0 +1,38 @@
+// Joins the compiled modules into the few files that the package ships. Node loads each module by several system calls, and a
+// process that starts for one request pays for all of them.
+// `node scripts/bundle.mjs [compiled]`: reads what tsc has compiled, by default dist, and writes its folder `bundle`.
+import { chmodSync, readFileSync } from 'node:fs'
+import { basename, isAbsolute, join, resolve } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { build } from 'rolldown'
+
+const root = fileURLToPath(new URL('..', import.meta.url))
+const compiled = resolve(root, process.argv[2] ?? 'dist')
+const { exports, bin } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
+
+/** The name of each bundle, with its module. An entry point's module lies beside its types. */
+const input = { [basename(bin.tidemark, '.js')]: join(compiled, 'cli/main.js') }
+for (const [subpath, { types, default: target }] of Object.entries(exports)) {
+  if (types === undefined) continue
+  const name = subpath === '.' ? 'index' : subpath.slice(2)
+  const expected = `./dist/bundle/${name}.js`
+  if (target !== expected) throw new Error(`package.json: exports["${subpath}"].default must be ${expected}, not ${target}`)
+  input[name] = join(compiled, types.replace('./dist/', '').replace(/\.d\.ts$/, '.js'))
+}
+
+// One build for all entry points: a module that several of them use goes into a shared file. So each class, and each table of a
+// module, exists once, and `instanceof` works across entry points.
+await build({
+  input,
+  platform: 'node',
+  external: id => !id.startsWith('.') && !isAbsolute(id),
+  output: {
+    dir: join(compiled, 'bundle'),
+    format: 'esm',
+    chunkFileNames: 'shared-[name]-[hash].js',
+    minifyInternalExports: false,
+    // The types have the documentation.
+    comments: { legal: true, annotation: true, jsdoc: false },
+  },
+})
+chmodSync(join(compiled, 'bundle', basename(bin.tidemark)), 0o755)

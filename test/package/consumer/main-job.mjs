@@ -1,0 +1,28 @@
+// What the package is for, with nothing but `pg` installed. Arguments: the URLs of a primary, and of a replica that has the empty
+// table `photos` and replays nothing.
+import assert from 'node:assert/strict'
+import { ConfigurationError, Session } from 'tidemark'
+import { tidemark } from 'tidemark/postgres'
+
+const [primary, ...replicas] = process.argv.slice(2)
+const config = { primary, replicas, secret: 'of this check only' }
+const [one, other] = await Promise.all([tidemark(config), tidemark(config)])
+try {
+  const caption = process.cwd()
+  const read = async session => (await session.pool.query('select caption from photos where caption = $1', [caption])).rows
+  const author = one.session()
+  await author.pool.query('insert into photos values ($1)', [caption])
+  assert.deepEqual(await read(other.session(author.token())), [{ caption }], 'the token shows the author her write')
+
+  // The primary serves a statement until Tidemark has understood it.
+  const stranger = other.session()
+  const deadline = Date.now() + 30_000
+  while ((await read(stranger)).length > 0) assert.ok(Date.now() < deadline, 'the replica serves everybody else')
+  assert.deepEqual(await read(other.session(author.token())), [{ caption }], 'the author still sees her write')
+
+  // Entry points share their classes.
+  assert.ok(author instanceof Session)
+  await assert.rejects(tidemark({ ...config, unknown: true }), ConfigurationError)
+} finally {
+  await Promise.all([one.close(), other.close()])
+}
