@@ -2,13 +2,15 @@
 // process that starts for one request pays for all of them.
 // `node scripts/bundle.mjs [compiled]`: reads what tsc has compiled, by default dist, and writes its folder `bundle`.
 import { chmodSync, readFileSync } from 'node:fs'
-import { basename, isAbsolute, join, resolve } from 'node:path'
+import { basename, join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { build } from 'rolldown'
 
 const root = fileURLToPath(new URL('..', import.meta.url))
 const compiled = resolve(root, process.argv[2] ?? 'dist')
-const { exports, bin } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
+const { exports, bin, dependencies, peerDependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
+/** These stay imports. `libpg-query` is imported only by code into which embed-files.mjs has not put the parser. */
+const packages = [...Object.keys({ ...dependencies, ...peerDependencies }), 'libpg-query']
 
 /** The name of each bundle, with its module. An entry point's module lies beside its types. */
 const input = { [basename(bin.tidemark, '.js')]: join(compiled, 'cli/main.js') }
@@ -25,7 +27,7 @@ for (const [subpath, { types, default: target }] of Object.entries(exports)) {
 await build({
   input,
   platform: 'node',
-  external: id => !id.startsWith('.') && !isAbsolute(id),
+  external: id => packages.some(name => id === name || id.startsWith(`${name}/`)),
   output: {
     dir: join(compiled, 'bundle'),
     format: 'esm',
