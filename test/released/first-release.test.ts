@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { checkBounds, HybridLogicalClock, unpackStamp } from '../../src/engine.js'
 import { sendWrite } from '../../src/engines/simulated/statements.js'
-import { pinned, primary, replica } from '../../src/index.js'
+import { pinned, primary, type Rung, replica } from '../../src/index.js'
 import { SimulatedCluster, type SimulatedDatabaseConfig, Simulation, simulatedDatabase } from '../../src/testing/index.js'
 import { SECRET } from '../core/kit.js'
 import { passTime } from '../engines/simulated-kit.js'
@@ -58,4 +58,20 @@ test("checkBounds refuses a common limit, or an engine's own, that cannot work",
   const config = { name: 'shop', ownMs: -1 }
   expect(() => checkBounds(config, ['ownMs'])).toThrow('ownMs must be')
   expect(() => checkBounds(config)).not.toThrow()
+})
+
+test('onWarning gets the warnings, beside a logger', async () => {
+  const heard: string[] = []
+  const logger = { warn: (message: string) => heard.push(`logger: ${message}`) }
+  const { db } = await open({ logger, onWarning: message => heard.push(`onWarning: ${message}`) })
+  db.core.warn('a problem')
+  expect(heard).toEqual(['onWarning: a problem', 'logger: a problem'])
+})
+
+test("an application's rung finds the replicas by node.follows", async () => {
+  const own: Rung = { name: 'own', fenced: false, step: ({ cluster }) => cluster.nodes.find(node => node.follows) }
+  const { db, during } = await open({ ladder: [own] })
+  const session = db.session()
+  await during(() => session.read(['photo']))
+  expect(session.lastOutcome).toMatchObject({ node: 'r', rung: 'own' })
 })

@@ -146,6 +146,11 @@ export class Node {
     return this.lineage === lineage && this.applied !== undefined && this.applied >= offset
   }
 
+  /** @deprecated Use `role === 'replica'`. */
+  get follows(): boolean {
+    return this.role === 'replica'
+  }
+
   noteLatency(sampleMs: number): void {
     this.latencyMs = this.latencyMs === Number.POSITIVE_INFINITY ? sampleMs : smooth(this.latencyMs, sampleMs)
   }

@@ -31,6 +31,7 @@ import { inBackground } from '../support/in-background.js'
 import { TokenCodec } from '../token/codec.js'
 import { DATABASE_DEFAULTS, type DatabaseConfig, strategyOf } from './database-config.js'
 import { Decisions } from './decisions.js'
+import { loggerOf } from './deprecated-config.js'
 import { appliedByAll, Expiry } from './expiry.js'
 import { type ExplainOptions, explainNextRead } from './explain-next-read.js'
 import { followAuthority } from './follow-authority.js'
@@ -83,7 +84,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#ladder = ladder
     this.writePolicy = writePolicy
     this.clock = clock
-    this.#log = new OperatorLog(config.name, config.logger)
+    this.#log = new OperatorLog(config.name, loggerOf(config))
     const { secret, missSecret } = secretOf(config, message => this.warn(message))
     this.#codec = new TokenCodec({ secret, clock })
     this.#missSecret = missSecret
