@@ -21,17 +21,16 @@ async function parser(from) {
   const notices = (await read('scripts/parser-notices.txt')) + (await read(`${from}/LICENSE`))
   // The best quality takes thirty times as long, for an eighth less.
   const params = { [constants.BROTLI_PARAM_QUALITY]: 9 }
-  const wasm = brotliCompressSync(await read(`${from}/wasm/libpg-query.wasm`, null), { params }).toString('base64')
+  const binary = await read(`${from}/wasm/libpg-query.wasm`, null)
+  const wasm = brotliCompressSync(binary, { params }).toString('base64')
   let library = await read(`${from}/wasm/index.js`)
   for (const [part, by] of [
     // It has nothing but types.
     ['export * from "@pgsql/types";', ''],
     ["import PgQueryModule from './libpg-query.js';", ''],
     // `provided` is what `loadModule({ wasm })` sets.
-    [
-      'const module = provided;',
-      `const module = provided ??= new WebAssembly.Module(brotliDecompressSync(Buffer.from('${wasm}', 'base64')));`,
-    ],
+    ['function createModule() {', 'async function createModule() {'],
+    ['const module = provided;', 'const module = provided ??= await compileEmbedded();'],
     // The package loads the parser when it is imported. Tidemark loads it when it needs it.
     ['\ninstantiate();', ''],
   ]) {
@@ -40,7 +39,13 @@ async function parser(from) {
   }
   return `/*!
 ${notices}*/
-import { brotliDecompressSync } from 'node:zlib'
+import { promisify } from 'node:util'
+import { brotliDecompress } from 'node:zlib'
+// Both steps run off the main thread. With one chunk for the whole result, the first takes one turn of the event loop.
+async function compileEmbedded() {
+  const packed = Buffer.from('${wasm}', 'base64')
+  return WebAssembly.compile(await promisify(brotliDecompress)(packed, { chunkSize: ${binary.length + 1} }))
+}
 const PgQueryModule = loaderOf()
 // With these, which a bundle may have, the loader would look for its file.
 function loaderOf(__dirname, __filename, require, exports, module, define) {

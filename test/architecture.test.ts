@@ -104,8 +104,7 @@ const ROOMS = [
 ]
 
 const PACKAGE = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as {
-  readonly exports: Record<string, string | { readonly default: string }>
-  readonly bin: Record<string, string>
+  readonly exports: Record<string, string | { readonly types: string }>
   readonly dependencies: Record<string, string>
 }
 
@@ -213,13 +212,8 @@ test('in the core, not even types go in a circle', () => {
 })
 
 test('no entry point loads a package that may not be installed', () => {
-  const targets = [
-    ...Object.values(PACKAGE.exports).map(each => (typeof each === 'string' ? each : each.default)),
-    ...Object.values(PACKAGE.bin),
-  ]
-  const entries = targets
-    .filter(target => target.startsWith('./dist/'))
-    .map(target => target.replace('./dist/', '').replace(/\.js$/, '.ts'))
+  const types = Object.values(PACKAGE.exports).flatMap(each => (typeof each === 'string' ? [] : each.types))
+  const entries = [...types.map(target => target.replace('./dist/', '').replace(/\.d\.ts$/, '.ts')), 'cli/main.ts']
   expect(entries.length).toBeGreaterThan(5)
   expect(entries.filter(entry => !existsSync(join(SRC, entry)))).toEqual([])
   const loaded = new Set<string>()

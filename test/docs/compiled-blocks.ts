@@ -31,6 +31,7 @@ export class CompiledBlocks {
     writeJson(join(directory, 'package.json'), { name, type, exports })
     // What is wrong with the library's own types is another check's business.
     await tsc('-p', join(PROJECT, 'tsconfig.build.json'), '--outDir', join(directory, 'dist'))
+    await promisify(execFile)(process.execPath, [join(PROJECT, 'scripts', 'bundle.mjs'), join(directory, 'dist')])
 
     for (const part of ['programs', 'fragments']) {
       mkdirSync(join(directory, part))

@@ -87,6 +87,7 @@ async function buildTidemark(target: string): Promise<void> {
   const compiler = join(PROJECT, 'node_modules', 'typescript', 'bin', 'tsc')
   await run(process.execPath, [compiler, '-p', 'tsconfig.build.json', '--outDir', dist], PROJECT)
   await run(process.execPath, [join('scripts', 'embed-files.mjs'), dist], PROJECT)
+  await run(process.execPath, [join('scripts', 'bundle.mjs'), dist], PROJECT)
   await cp(join(PROJECT, 'package.json'), join(target, 'package.json'))
   const { dependencies } = JSON.parse(readFileSync(join(PROJECT, 'package.json'), 'utf8'))
   for (const name of Object.keys(dependencies)) {

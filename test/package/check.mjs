@@ -1,12 +1,13 @@
 /**
- * Checks the package as users get it: packed, installed into projects of their own, imported, compiled against, run.
+ * Checks the package as users get it: from a tarball and from git, installed into projects of their own, imported, compiled against, run.
  * `npm run check:package` builds it first. What an earlier `npm ci` has left in npm's cache is used; the rest is fetched.
  */
+import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { fileURLToPath } from 'node:url'
+import { fileURLToPath, pathToFileURL } from 'node:url'
 import { promisify } from 'node:util'
 import { startCluster } from '../../dist/testing/index.js'
 
@@ -19,6 +20,7 @@ const TOOLS = ['@types/node', 'typescript', '@hono/node-server']
 const OLD_TOOLS = ['typescript@5.9.3', '@hono/node-server@1.8.0']
 /** What bundles `bundled.mjs`. */
 const BUNDLERS = ['esbuild@0.28.2', 'webpack@5.113.0']
+const QUIETLY = ['--no-audit', '--no-fund', '--prefer-offline']
 
 const { version, exports, bin, peerDependencies } = readJson(join(PROJECT, 'package.json'))
 const peers = Object.keys(peerDependencies)
@@ -41,6 +43,7 @@ try {
   const postgres = await createProject('pg only', [...installed('pg', '@types/pg', '@types/node', 'typescript'), ...BUNDLERS])
   await checkTypes(postgres, 'postgres-only.ts')
   await checkBundles(postgres)
+  await checkMainJob({ 'the tarball': postgres, ...(await installFromGit(postgres)) })
 
   const newest = await createProject('all peers, newest', installed(...peers, ...TOOLS))
   await checkTypes(newest, 'everything.ts')
@@ -96,14 +99,58 @@ async function checkFetchIsPortable() {
 
 /** A project with the packed package and what else is listed. npm refuses peers that are out of the package's ranges. */
 async function createProject(title, packages) {
+  const path = emptyProject(title)
+  await check(`installs with ${title}`, () => npm(path, 'install', '--ignore-scripts', ...QUIETLY, tarball, ...packages))
+  return path
+}
+
+function emptyProject(title) {
   const path = join(directory, title.replaceAll(/\W+/g, '-'))
   mkdirSync(path)
   cpSync(CONSUMER, path, { recursive: true })
   writeFileSync(join(path, 'package.json'), JSON.stringify({ name: 'consumer', private: true, type: 'module' }))
-  await check(`installs with ${title}`, () =>
-    npm(path, 'install', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline', tarball, ...packages),
-  )
   return path
+}
+
+/** Installs what a commit of the working tree would hold, as `npm install git+… pg` does. It must equal `fromTarball`'s package. */
+async function installFromGit(fromTarball) {
+  if (!existsSync(join(PROJECT, '.git'))) {
+    console.log('skipped installs from git: this is no git checkout')
+    return {}
+  }
+  const repository = join(directory, 'repository')
+  const path = emptyProject('from git')
+  await check('installs from git', async () => {
+    const { stdout } = await run('git', ['ls-files', '-z', '--cached', '--others', '--exclude-standard'], PROJECT)
+    const files = stdout.split('\0').filter(file => file !== '' && existsSync(join(PROJECT, file)))
+    for (const file of files) cpSync(join(PROJECT, file), join(repository, file))
+    const settings = ['user.name=check', 'user.email=check@localhost', 'commit.gpgsign=false'].flatMap(each => ['-c', each])
+    for (const args of [['init'], ['add', '.'], ['commit', '-m', 'check']]) await run('git', [...settings, ...args], repository)
+    await npm(path, 'install', ...QUIETLY, `git+${pathToFileURL(repository)}`, ...installed('pg'))
+  })
+  await check('git gives the same dist as the tarball', async () => {
+    const filesOf = project => readdirSync(join(project, 'node_modules/tidemark/dist'), { recursive: true }).sort()
+    assert.deepEqual(filesOf(path), filesOf(fromTarball))
+  })
+  return { git: path }
+}
+
+/** `projects`: the path of each project, by where its package came from. */
+async function checkMainJob(projects) {
+  const cluster = await startCluster({ replicas: 1 })
+  try {
+    await cluster.query('primary', 'create table photos (caption text)')
+    await cluster.caughtUp()
+    await cluster.pause('replica-1')
+    for (const [source, path] of Object.entries(projects)) {
+      await check(`from ${source}: only the author sees a write at once`, () => node(path, 'main-job.mjs', ...cluster.urls))
+      await check(`from ${source}: npx tidemark --version`, async () => {
+        assert.equal((await npm(path, 'exec', '--offline', '--', 'tidemark', '--version')).stdout.trim(), version)
+      })
+    }
+  } finally {
+    await cluster.close()
+  }
 }
 
 /** With the types of all libraries checked, so that nothing is `any` unnoticed; what is wrong in others' is not our business. */
@@ -171,7 +218,7 @@ function node(cwd, ...args) {
 }
 
 function run(program, args, cwd) {
-  return promisify(execFile)(program, args, { cwd, timeout: 180_000, maxBuffer: 16 * 1024 * 1024 })
+  return promisify(execFile)(program, args, { cwd, timeout: 600_000, maxBuffer: 16 * 1024 * 1024 })
 }
 
 function readJson(path) {
