@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
-import { leaveDecision } from '../../src/engines/postgres/decisions.js'
+import { storeDecision } from '../../src/engines/postgres/store-decision.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { until } from '../support/database.js'
 import { CompiledCli } from './compiled-cli.js'
@@ -54,7 +54,7 @@ test('a stray becomes the primary, and the processes of an application follow', 
   await cluster.caughtUp()
   await promoteByMistake()
   await cluster.query('replica-1', 'DELETE FROM notes')
-  const decided = 'SELECT FROM pg_largeobject_metadata'
+  const decided = 'SELECT FROM pg_db_role_setting'
   await until(async () => (await cluster.query('primary', decided)).length > 0, 'the processes have decided for the primary')
   await cluster.query('primary', 'DELETE FROM notes')
   await until(async () => (await authors('primary')).length === 2, 'both go on writing there')
@@ -95,19 +95,28 @@ test('a standby, or a server that does not answer, cannot be chosen', async () =
   expect(silent.stderr).toMatch(/does not answer: .*ECONNREFUSED.*Nothing has changed\./)
 })
 
-test('without the right to leave a decision, it says which one is missing', async () => {
+test('without the right to leave a decision for older releases, it says which one is missing', async () => {
   await cluster.query('primary', 'REVOKE EXECUTE ON FUNCTION lo_create(oid) FROM PUBLIC')
   await cluster.query('primary', `CREATE ROLE "the app" LOGIN PASSWORD 'sesame'`)
   const url = new URL(cluster.url('primary'))
   url.username = 'the app'
   url.password = 'sesame'
-  const choose = () => cli.run(['use-primary', url.host, url.href])
+  const choose = () => cli.run(['use-primary', url.host, url.href, '--older-releases'])
   const { code, stdout, stderr } = await choose()
   expect([code, stdout]).toEqual([1, ''])
   expect(stderr).not.toContain('sesame')
   const advice = /As a superuser, run: (.*)\. Nothing has changed/.exec(stderr)?.[1]
   await cluster.query('primary', advice!)
   expect(await choose()).toMatchObject({ code: 0, stderr: '' })
+})
+
+test('a decision is a large object, too, only if an older release has left one', async () => {
+  const objects = () => cluster.query('primary', 'SELECT oid FROM pg_largeobject_metadata ORDER BY oid')
+  expect((await usePrimary('primary')).stdout).toContain('--older-releases')
+  expect(await objects()).toEqual([])
+  await cluster.query('primary', 'SELECT lo_create(1953064001)')
+  expect((await usePrimary('primary')).stdout).not.toContain('--older-releases')
+  expect(await objects()).toEqual([{ oid: 1953064001 }, { oid: 1953066000 }])
 })
 
 test('URLs of another system or another database are refused', async () => {
@@ -126,7 +135,7 @@ test('a decision leaves no setting behind on its connection, which a pooler give
   await client.connect()
   const setting = async () => (await client.query('SHOW synchronous_commit')).rows
   const before = await setting()
-  await client.query(leaveDecision({ number: 1 }))
+  await storeDecision(client, { number: 1 })
   expect(await setting()).toEqual(before)
   await client.end()
 })

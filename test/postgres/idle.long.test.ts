@@ -100,7 +100,7 @@ describe('while the process was idle', () => {
     await cluster.freeze('primary')
     await cluster.query('replica-1', 'SELECT pg_promote()')
     await until(() => other.status()[1]!.role === 'primary' && other.status()[1]!.usable, 'it is known there')
-    const decisions = 'SELECT FROM pg_largeobject_metadata'
+    const decisions = 'SELECT FROM pg_db_role_setting'
     await until(async () => (await cluster.query('replica-1', decisions)).length === 1, 'others can know of it')
     await other.close()
     await cluster.thaw('primary')

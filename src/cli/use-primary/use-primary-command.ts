@@ -7,17 +7,18 @@ import { nextOperatorDecision } from '../../core/cluster/claim.js'
 import { systemClock } from '../../core/support/clock.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { nodeSpecs, type PostgresNodeSpec } from '../../engines/postgres/config.js'
-import { leaveDecision, newestDecision, STORED } from '../../engines/postgres/decisions.js'
+import { newestDecision, parseStored, STORED } from '../../engines/postgres/decisions.js'
 import { type Driver, loadDriver } from '../../engines/postgres/driver.js'
 import { quoted } from '../../engines/postgres/grants.js'
 import { onOwnConnection } from '../../engines/postgres/own-connection.js'
+import { storeDecision, type ToStore } from '../../engines/postgres/store-decision.js'
 import { type Command, EXIT, parse } from '../command.js'
 import { describeError, UsageError, usageErrorOf } from '../errors.js'
 import { printable } from '../terminal.js'
 
 const HELP = `Tells all running processes of the application which server is the primary.
 
-Usage: tidemark use-primary NAME URL… [--json]
+Usage: tidemark use-primary NAME URL… [--older-releases] [--json]
        tidemark use-primary db-2 postgres://app@db-1/app postgres://app@db-2/app
 
 NAME is the host of one of the URLs, or its host:port. Give the URLs of all servers, with the application's database.
@@ -27,11 +28,14 @@ The decision is stored on that server. Running processes follow it within second
 Processes with the option 'authority' ignore it: change the primary at the authority.
 
 Options:
-      --json  Print one JSON object
-  -h, --help  Show this
+      --older-releases  Also store the decision as a large object, for processes of older releases, which read nothing else.
+                        This happens by itself if a server has such an object
+      --json            Print one JSON object
+  -h, --help            Show this
 
 Exit codes: 0 the decision is stored, 1 it is not.`
 
+const OLDER_RELEASES = 'If processes of an older release of Tidemark still run, repeat this command with --older-releases.'
 const TIMEOUT_MS = 5_000
 /**
  * Each decision about the primary has a number, and the greatest number counts. A server that does not answer may
@@ -57,7 +61,7 @@ export const usePrimaryCommand: Command = {
   summary: 'Tell all running processes which server is the primary',
   help: HELP,
   async run(args, terminal) {
-    const { values, positionals } = parse(args, { json: { type: 'boolean' } })
+    const { values, positionals } = parse(args, { json: { type: 'boolean' }, 'older-releases': { type: 'boolean' } })
     const [name, ...urls] = positionals
     if (name === undefined || urls.length === 0 || URL.canParse(name)) {
       throw new UsageError('Expected the name of a server, such as db-2, and then the URLs of all servers')
@@ -67,10 +71,12 @@ export const usePrimaryCommand: Command = {
     const driver = await loadDriver()
     const servers = await Promise.all(specs.map(spec => ask(spec, driver)))
     const { database, user } = checked(chosen.id, servers)
-    await leave(chosen, user, decisionAfter(servers), driver)
+    const hasObjects = servers.some(server => 'answer' in server && parseStored(server.answer.stored).objects.length > 0)
+    const asObject = hasObjects || values['older-releases'] === true
+    await leave(chosen, user, { number: decisionAfter(servers), asObject }, driver)
     const others = servers.filter(server => server.name !== chosen.id).map(stateOf)
     if (values.json === true) terminal.print(JSON.stringify({ primary: chosen.id, database, others }, null, 2))
-    else terminal.print(...describe(chosen.id, database, others))
+    else terminal.print(...describe(chosen.id, database, others), ...(asObject ? [] : [OLDER_RELEASES]))
     return EXIT.OK
   },
 }
@@ -142,15 +148,18 @@ function decisionAfter(servers: readonly Server[]): number {
   return decision
 }
 
-async function leave({ id, clientConfig }: PostgresNodeSpec, user: string, number: number, driver: Driver): Promise<void> {
+async function leave({ id, clientConfig }: PostgresNodeSpec, user: string, decision: ToStore, driver: Driver): Promise<void> {
   try {
-    await onOwnConnection(driver, clientConfig, TIMEOUT_MS, systemClock, client => client.query(leaveDecision({ number })))
+    await onOwnConnection(driver, clientConfig, TIMEOUT_MS, systemClock, client => storeDecision(client, decision))
   } catch (error) {
     const { code, severity } = error as { code?: string; severity?: string }
     // The connection broke before the server answered. So the server may or may not have stored that it is the primary.
     if (severity === undefined)
       throw new Error(`${id} has not answered (${describeError(error)}). Run this again`, { cause: error })
-    const advice = code === '42501' ? `. As a superuser, run: GRANT EXECUTE ON FUNCTION lo_create(oid) TO ${quoted(user)}` : ''
+    const advice =
+      code === '42501' && decision.asObject
+        ? `. As a superuser, run: GRANT EXECUTE ON FUNCTION lo_create(oid) TO ${quoted(user)}`
+        : ''
     throw refusal(`${id} does not take the decision: ${describeError(error)}${advice}`, error)
   }
 }

@@ -1,60 +1,73 @@
 /**
- * Stores Tidemark's decisions on which server is the primary (`core/cluster/succession.ts`). Each decision is an
- * empty large object on the chosen server, where other processes find it. The object's number says which decision it
- * is: decision 3 has the number {@link DECISIONS} + 3.
+ * Reads Tidemark's decisions on which server is the primary (`core/cluster/succession.ts`). `store-decision.ts` writes
+ * them.
  *
- * Any role may create such an object, and every role can see it. Physical replication copies it to the replicas.
- * Logical replication does not send it, so subscribers to the application's tables never notice. They would notice a
- * new table.
+ * A decision is a *note*: a setting of the deciding role for the database `template0`, which takes no connections. So
+ * the setting never takes effect. `tidemark-decision 3 2.001` says that the newest decision is 3, and that timeline 2
+ * has the new number 2.001 (`core/cluster/claims.ts`).
+ *
+ * **Why there.** Every role may write its own settings, and may read those of all roles. Physical replication copies
+ * them, and logical replication does not. No dump includes `template0`, and `DROP ROLE` removes a role's settings. A
+ * table or a large object would need rights, would be dumped, and would keep its owner from being dropped.
+ *
+ * Only notes of roles that may connect to this database count. So strangers on a shared server decide nothing.
  */
-import type { Decision } from '../../core/cluster/cluster.js'
 import { RecentMap } from '../../core/support/recent-map.js'
+import { type DecisionObject, decisionObjects, OBJECTS } from './decision-objects.js'
 
-const DECISIONS = 1_953_064_000
-const MAX_DECISION = 999_999
-/**
- * Two replicas that are promoted one after the other may give their new timelines the same number. Tidemark then
- * renumbers the later timeline, for example from 2 to 2.001. It stores that as the large object with the number
- * `EPOCHS + 2 * MAX_FRACTION + 1`.
- */
-const EPOCHS = 1_954_100_000
-const MAX_FRACTION = 10
-const MAX_TIMELINE = 10_000_000
+export const NOTE = 'tidemark-decision'
+/** A note in the column `stored`, behind `t` if it is that of the connection's user. */
+const NOTES = /([tf])tidemark-decision (\d{1,9})((?: \d{1,10}\.\d{3})*);/g
 
-/**
- * SQL for the column `stored`: the numbers of the large objects that Tidemark has stored on a server, as `{1,2}`. Every
- * new connection runs this, and each further function costs it a search in the catalog. So the arithmetic is done here.
- * BETWEEN would look up its operators by the search path, where a user could have put operators of his own.
- */
-export const STORED = `ARRAY(SELECT oid FROM pg_catalog.pg_largeobject_metadata
-         WHERE oid OPERATOR(pg_catalog.>) '${DECISIONS}'
-           AND oid OPERATOR(pg_catalog.<=) '${EPOCHS + MAX_TIMELINE * MAX_FRACTION}')::text AS stored`
+/** SQL for the column `stored`: a text with the large objects of older releases, and the notes. Every new connection runs this. */
+export const STORED = `pg_catalog.concat(${OBJECTS},
+       ARRAY(SELECT pg_catalog.concat(pg_catalog.nameeq(pg_catalog.pg_get_userbyid(setrole), SESSION_USER),
+           pg_catalog.substring(setconfig::text, '${NOTE} [ .0-9]*'), ';')
+         FROM pg_catalog.pg_db_role_setting WHERE pg_catalog.textlike(setconfig::text, '%=${NOTE} %')
+           AND pg_catalog.has_database_privilege(setrole, pg_catalog.current_database(), 'CONNECT'))) AS stored`
+
+/** The number of the newest decision (0: none), and the new numbers of timelines. */
+export interface Decided {
+  readonly number: number
+  readonly epochs: readonly number[]
+}
+
+export interface Stored {
+  /** What all notes and objects say together. */
+  readonly all: Decided
+  /** The note of the connection's user. */
+  readonly own: Decided
+  readonly objects: readonly DecisionObject[]
+}
+
+/** Reads the column `stored`. */
+export function parseStored(stored: string): Stored {
+  const objects = decisionObjects((stored.slice(0, stored.indexOf('}')).match(/\d+/g) ?? []).map(Number))
+  const notes = [...stored.matchAll(NOTES)].map(([, isOwn, number, epochs]) => ({
+    isOwn: isOwn === 't',
+    number: Number(number),
+    epochs: epochs!.split(' ').slice(1).map(Number),
+  }))
+  return { all: joined([...notes, ...objects.map(decidedBy)]), own: joined(notes.filter(({ isOwn }) => isOwn)), objects }
+}
+
+export function decidedBy({ number = 0, epoch }: { readonly number?: number; readonly epoch?: number | undefined }): Decided {
+  return { number, epochs: epoch === undefined ? [] : [epoch] }
+}
+
+export function joined(all: readonly Decided[]): Decided {
+  const epochs = [...new Set(all.flatMap(each => each.epochs))].sort((a, b) => a - b)
+  return { number: Math.max(0, ...all.map(({ number }) => number)), epochs }
+}
+
+/** Whether `one` says all that `other` says. */
+export function includes(one: Decided, other: Decided): boolean {
+  return one.number >= other.number && other.epochs.every(epoch => one.epochs.includes(epoch))
+}
 
 /** The number of the newest decision in the column `stored`. 0: there is none. */
 export function newestDecision(stored: string): number {
-  return numbersFrom(DECISIONS, stored).reduce((newest, each) => (each > MAX_DECISION ? newest : Math.max(newest, each)), 0)
-}
-
-/** The objects in the column `stored` from `first` on, counted from there. */
-function numbersFrom(first: number, stored: string): number[] {
-  return (stored.match(/\d+/g) ?? []).map(each => Number(each) - first).filter(each => each >= 0)
-}
-
-/**
- * Returns the SQL that stores a decision (which server is the primary) as one or two large objects. It skips objects
- * that exist. If another process stores the same decision at this moment, the SQL fails with a unique violation. Then
- * send it again.
- */
-export function leaveDecision({ number, epoch }: Omit<Decision, 'node'>): string {
-  const objects = [DECISIONS + number]
-  if (epoch !== undefined) objects.push(EPOCHS + Math.floor(epoch) * MAX_FRACTION + fractionOf(epoch))
-  if (number > MAX_DECISION || (epoch !== undefined && (epoch > MAX_TIMELINE || fractionOf(epoch) >= MAX_FRACTION))) {
-    throw new RangeError(`a decision with these numbers cannot be stored: ${number}, ${epoch}`)
-  }
-  // `SET LOCAL`: after a failover there may be no standby to wait for. Both statements are one request. So both
-  // objects are stored or none, and the setting does not reach the next client of a pooler.
-  return `SET LOCAL synchronous_commit = local; SELECT lo_create(id::oid) FROM unnest(ARRAY[${objects.join()}]) AS id
-          WHERE NOT EXISTS (SELECT FROM pg_largeobject_metadata WHERE oid = id::oid)`
+  return parseStored(stored).all.number
 }
 
 /**
@@ -66,10 +79,8 @@ const epochs = new RecentMap<string, number>(1_000)
 
 /** Remembers the new numbers of timelines in the column `stored`. */
 export function learnEpochs(incarnation: string, stored = ''): void {
-  for (const each of numbersFrom(EPOCHS, stored)) {
-    const timeline = Math.floor(each / MAX_FRACTION)
-    const key = `${incarnation}/${timeline}`
-    const epoch = Number((timeline + (each % MAX_FRACTION) / 1_000).toFixed(3))
+  for (const epoch of parseStored(stored).all.epochs) {
+    const key = `${incarnation}/${Math.floor(epoch)}`
     epochs.set(key, Math.max(epoch, epochs.get(key) ?? 0))
   }
 }
@@ -77,8 +88,4 @@ export function learnEpochs(incarnation: string, stored = ''): void {
 /** Returns the number of a timeline: the new one if Tidemark has renumbered it (2.001 in place of 2). */
 export function epochOf(incarnation: string, timeline: number): number {
   return epochs.get(`${incarnation}/${timeline}`) ?? timeline
-}
-
-function fractionOf(epoch: number): number {
-  return Math.round((epoch % 1) * 1_000)
 }

@@ -9,7 +9,7 @@ import type { Clock } from '../../core/support/clock.js'
 import { CallerQueues } from './caller-queues.js'
 import type { PostgresNodeSpec } from './config.js'
 import { Connections } from './connections.js'
-import { leaveDecision } from './decisions.js'
+import { DecisionKeeper } from './decision-keeper.js'
 import { type Driver, destroy, OWN_TYPES, send } from './driver.js'
 import { type AsMonitor, Identifier } from './identifier.js'
 import { askLatest } from './latest-question.js'
@@ -21,11 +21,6 @@ import { observationOf, type PositionRow } from './position-query.js'
 import { Prober } from './prober.js'
 import { ReadLanes } from './read-lanes.js'
 
-/**
- * The error codes of a server that refuses to store a decision on who is the primary. The role has no right to do so,
- * or all transactions are read-only.
- */
-const REFUSED = new Set(['42501', '25006'])
 const SYNC_WAIT_TIMEOUT_MS = 1_000
 const END_SYNC_WAIT = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = $1 AND wait_event = 'SyncRep'"
 /**
@@ -53,6 +48,7 @@ export class PostgresNode implements EngineNode<Lease> {
   readonly #lanes: ReadLanes | undefined
   #closed: Promise<void> | undefined
   readonly #monitor: MonitorConnection
+  readonly #decisions: DecisionKeeper
   readonly #prober: Prober
 
   constructor(spec: PostgresNodeSpec, cluster: Cluster, driver: Driver, clock: Clock, connectTimeoutMs: number) {
@@ -70,6 +66,7 @@ export class PostgresNode implements EngineNode<Lease> {
     this.#connections = new Connections(spec, node, cluster, driver, clock, connectTimeoutMs, identifier.ofApplication)
     this.#callers = new CallerQueues(this.#connections, clock, this.connectTimeoutMs)
     const context = { node, cluster, clock, connections: this.#connections, identifier, connectTimeoutMs: this.connectTimeoutMs }
+    this.#decisions = new DecisionKeeper(this.node, cluster, driver, spec.clientConfig, clock)
     this.#monitor = new MonitorConnection(spec, driver, context)
     this.#prober = new Prober({ ...context, monitor: this.#monitor, hasMonitorUser })
     if (this.owned && !spec.balanced) this.#lanes = new ReadLanes(this.node, cluster, this.#connections, clock, connectTimeoutMs)
@@ -173,8 +170,10 @@ export class PostgresNode implements EngineNode<Lease> {
     return quick === undefined || pooler !== undefined || hasTimeout ? undefined : this.#lanes
   }
 
-  probe(timeoutMs: number): Promise<Observation> {
-    return this.#prober.probe(timeoutMs)
+  async probe(timeoutMs: number): Promise<Observation> {
+    const seen = await this.#prober.probe(timeoutMs)
+    this.#decisions.notice(seen)
+    return seen
   }
 
   renewProbe(): void {
@@ -185,15 +184,8 @@ export class PostgresNode implements EngineNode<Lease> {
     this.#prober.rest()
   }
 
-  async decide(decision: Omit<Decision, 'node'>, timeoutMs: number): Promise<boolean> {
-    const write = (client: pg.Client) => client.query(leaveDecision(decision))
-    try {
-      await onOwnConnection(this.#driver, this.spec.clientConfig, timeoutMs, this.#clock, write)
-      return true
-    } catch (error) {
-      if (!REFUSED.has((error as pg.DatabaseError).code ?? '')) throw error
-      return false
-    }
+  decide(decision: Omit<Decision, 'node'>, timeoutMs: number): Promise<boolean> {
+    return this.#decisions.decide(decision, timeoutMs)
   }
 
   /**
@@ -287,6 +279,7 @@ export class PostgresNode implements EngineNode<Lease> {
 
   close(): Promise<void> {
     this.#monitor.close()
+    this.#decisions.close()
     this.#closed ??= Promise.all([this.#connections, ...this.#own.values()].map(each => each.close())).then(() => {})
     return this.#closed
   }

@@ -40,7 +40,7 @@ describe('a standby is promoted by mistake while the primary works', () => {
     // The kit's own `promote` would take it for the primary from then on.
     await cluster.query('replica-1', 'SELECT pg_promote()')
     await until(() => /stray/.test(statusOf('replica-1').problem ?? ''), 'it is known for a stray')
-    const decisions = 'SELECT FROM pg_largeobject_metadata'
+    const decisions = 'SELECT FROM pg_db_role_setting'
     await until(async () => (await cluster.query('replica-2', decisions)).length === 1, 'others can know of it, too')
   })
 
@@ -121,7 +121,7 @@ test('nor does the old primary get any if it comes back after a failover, and a 
     for (const name of ['primary', 'replica-1']) await cluster.cut(name)
     await cluster.kill('primary')
     await cluster.promote('replica-1', { repoint: false })
-    const isChosen = async () => (await cluster.query('replica-1', 'SELECT FROM pg_largeobject_metadata')).length === 1
+    const isChosen = async () => (await cluster.query('replica-1', 'SELECT FROM pg_db_role_setting')).length === 1
     await until(isChosen, 'the other process has decided')
     await cluster.start('primary')
     await cluster.heal('primary')
