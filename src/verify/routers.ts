@@ -54,6 +54,7 @@ export class Routers {
   /** Opens one more `Tidemark` object, on the same nodes unless `config` names others. */
   async add(config: Partial<TidemarkConfig>): Promise<Tidemark> {
     const db = await tidemark({
+      waitForCatalog: true,
       nodes: this.#target.nodes,
       secret: this.#secret,
       // The run causes lag, pauses and a failover on purpose. Warnings about them would only confuse.

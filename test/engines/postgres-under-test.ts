@@ -107,31 +107,29 @@ class PostgresContractCluster implements ContractCluster<Lease, PostgresNodeSpec
   client(executor: Executor<Lease, PostgresNode>): ContractClient {
     const { context } = executor
     const classifier = new CatalogClassifier({
-      nodes: () => [...context.nodes.values()].filter(({ node }) => node.usable),
+      cluster: context.cluster,
+      nodes: () => [...context.nodes.values()],
       clock: systemClock,
       tableScopes: false,
-      db: 'default',
       warn() {},
     })
     this.#clients.add(classifier)
-    const loaded = classifier.refresh()
     const statements = new Statements({
       executor,
       classifier,
       opening: new Opening(systemClock, context.cluster, () => []),
       tableScopes: false,
+      waitForCatalog: true,
       warn: () => {},
     })
     return {
       async write(session, key, value, { asynchronous = false } = {}) {
-        await loaded
         // A function, so that the setting and the write are one statement with its own commit.
         const commit = asynchronous ? 'off' : 'on'
         const text = `WITH setting AS (SELECT set_config('synchronous_commit', $3, true)) INSERT INTO pairs SELECT $1, $2 FROM setting ON CONFLICT (key) DO UPDATE SET value = excluded.value`
         await statements.run(session, text, [key, value, commit])
       },
       async read(scope, key, options) {
-        await loaded
         const { rows } = await statements.run(scope, 'SELECT value FROM pairs WHERE key = $1', [key], options)
         return rows[0]?.value as string | undefined
       },

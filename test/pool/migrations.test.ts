@@ -4,7 +4,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openDatabase, until } from '../support/database.js'
-import { knowsTable } from './setup.js'
+import { knowsTable, withClient } from './setup.js'
 
 let cluster: Cluster
 let db: Tidemark
@@ -78,44 +78,80 @@ test('a function that has just begun to write does not run its old body on a rep
   }
 })
 
-test('when Tidemark notices that another program has replaced a function, it resets the connections', async () => {
+test.each<[string, () => { query(text: string): Promise<pg.QueryResult> }]>([
+  ['on a replica', () => db.session()],
+  ['on the primary', () => db.pool],
+  [
+    'on a client that keeps its connection',
+    () => ({ query: (text: string) => withClient(db.pool, client => client.query(text)) }),
+  ],
+])('a function that another program has just replaced leaves nothing %s', async (_, user) => {
   await openWithHarmless('pick')
-  await cluster.query('primary', `${define('pick', 'VOLATILE', SETS_TENANT)}; CREATE TABLE later ()`)
+  const leaves = `BEGIN PERFORM pg_advisory_lock(5); ${SETS_TENANT}; END`
+  await cluster.query('primary', define('pick', 'VOLATILE', leaves))
   await cluster.caughtUp()
-  await db.session().query("SELECT pick('ann')")
-  expect(await tenantOn('replica')).toBe('ann')
-  await knowsTable(db, 'later')
-  expect(await tenantOn('replica')).toBe('')
+  expect((await user().query("SELECT pick('ann')")).rows).toEqual([{ pick: 'ann' }])
+  expect([await tenantOn('primary'), await tenantOn('replica')]).toEqual(['', ''])
+  for (const node of cluster.nodes)
+    expect(await cluster.query(node, "SELECT FROM pg_locks WHERE locktype = 'advisory'")).toEqual([])
 })
 
-test('while the catalog cannot be read, only statements with code of the application stay on the primary', async () => {
-  await openWithHarmless('same')
-  await duringLongMigration(async () => {
-    await db.pool.query(define('same', 'STABLE', 'BEGIN RETURN value; END'))
-    expect([await nodeFor("SELECT same('')"), await nodeFor('SELECT count(*) FROM notes')]).toEqual(['primary', 'replica-1'])
-  })
-  await until(async () => (await nodeFor("SELECT same('')")) !== 'primary', 'the function runs on the replica again')
+test("a migration by another program is noticed: a function's old body does not run on a replica", async () => {
+  await openWithHarmless('audit')
+  await cluster.pause('replica-1')
+  try {
+    await cluster.query('primary', define('audit', 'VOLATILE', 'BEGIN RETURN value; END'))
+    await until(async () => (await nodeFor("SELECT audit('')")) === 'primary', 'the function runs on the primary')
+  } finally {
+    await cluster.resume('replica-1')
+  }
 })
 
-test("a migration's lock piles up no connections, and the operator is told", async () => {
+test('a function that reads an unlogged table runs on the primary, also if it swallows the error of a replica', async () => {
+  const swallows = "BEGIN RETURN (SELECT text FROM scratch); EXCEPTION WHEN others THEN RETURN 'nothing'; END"
+  await cluster.query('primary', `CREATE UNLOGGED TABLE scratch AS SELECT 'there' AS text; ${define('peek', 'STABLE', swallows)}`)
+  await cluster.caughtUp()
+  db = await openDatabase(cluster)
+  expect((await db.session().query("SELECT peek('')")).rows).toEqual([{ peek: 'there' }])
+})
+
+test('a lock on one view keeps no other name unknown, piles up no connections, and the operator is told', async () => {
   const warnings: string[] = []
   await duringLongMigration(async () => {
-    db = await openDatabase(cluster, { logger: { warn: message => void warnings.push(String(message)) } })
-    const waiters = new Set<number>()
+    db = await openDatabase(cluster, { waitForCatalog: false, logger: { warn: message => void warnings.push(String(message)) } })
+    const lookAtView = () => db.session().query('TABLE of_big', [], { signal: AbortSignal.timeout(20) })
     await until(
       async () => {
-        await nodeFor('SELECT count(*) FROM notes')
-        const waiting = await cluster.query<{ pid: number }>('primary', 'SELECT pid FROM pg_locks WHERE NOT granted')
-        expect(waiting.length).toBeLessThan(2)
-        for (const { pid } of waiting) waiters.add(pid)
-        return waiters.size >= 2
+        await expect(lookAtView()).rejects.toThrow()
+        expect((await cluster.query('primary', 'SELECT pid FROM pg_locks WHERE NOT granted')).length).toBeLessThan(3)
+        return (await nodeFor('SELECT count(*) FROM notes')) === 'replica-1' && warnings.length > 0
       },
-      'Tidemark has tried twice to read the catalog',
+      'the other table is known, and the operator has been told',
       20_000,
     )
   })
   expect(warnings.filter(message => message.includes('holds a lock'))).toHaveLength(1)
-  await knowsTable(db, 'notes')
+  await knowsTable(db, 'of_big')
+})
+
+test('after DDL, a write has no tables as its scope until the catalog has been checked', async () => {
+  await cluster.query('primary', 'CREATE TABLE posts (id int); CREATE TABLE log (id int)')
+  await cluster.caughtUp()
+  db = await openDatabase(cluster, { scopes: 'tables', waitForCatalog: false })
+  await db.session().query('INSERT INTO posts VALUES (1)')
+  await knowsTable(db, 'log')
+  await cluster.pause('replica-1')
+  try {
+    await db.pool.query(`
+      CREATE FUNCTION log_it() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO log VALUES (1); RETURN NULL; END $$;
+      CREATE TRIGGER log_it AFTER INSERT ON posts EXECUTE FUNCTION log_it()`)
+    const session = db.session()
+    await session.query('INSERT INTO posts VALUES (1)')
+    await knowsTable(db, 'log')
+    expect((await session.query('TABLE log')).rows).toEqual([{ id: 1 }])
+  } finally {
+    await cluster.resume('replica-1')
+  }
 })
 
 test.each([
@@ -124,21 +160,15 @@ test.each([
 ])('a trigger that is added %s', async (_, table) => {
   await cluster.query('primary', `CREATE TABLE ${table}_rows (id int)`)
   db = await openDatabase(cluster, { pool: { max: 1, idleTimeoutMillis: 0 } })
+  await db.session().query(`INSERT INTO ${table}_rows VALUES (1)`)
   const migration = `
     CREATE FUNCTION on_insert() RETURNS trigger LANGUAGE plpgsql AS $$
       BEGIN PERFORM set_config('app.tenant', 'ann', false); RETURN NULL; END $$;
-    CREATE TRIGGER on_insert AFTER INSERT ON ${table}_rows EXECUTE FUNCTION on_insert();
-    CREATE TABLE after_${table} ()`
+    CREATE TRIGGER on_insert AFTER INSERT ON ${table}_rows EXECUTE FUNCTION on_insert()`
   await (table === 'own' ? db.pool.query(migration) : cluster.query('primary', migration))
   try {
     await db.session().query(`INSERT INTO ${table}_rows VALUES (1)`)
-    if (table === 'foreign') {
-      expect(await tenantOn('primary')).toBe('ann')
-      // An unknown name makes Tidemark read the catalog. The option keeps this read off the primary's connection.
-      await cluster.caughtUp()
-      await db.session().query('TABLE after_foreign', [], { on: 'replica' })
-      await until(async () => (await tenantOn('primary')) === '', 'the connection has been reset')
-    }
+    if (table === 'foreign') await until(async () => (await tenantOn('primary')) === '', 'the connection has been reset')
     expect(await tenantOn('primary')).toBe('')
   } finally {
     await cluster.query('primary', 'DROP FUNCTION on_insert CASCADE')

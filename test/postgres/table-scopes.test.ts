@@ -6,17 +6,9 @@
  */
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { systemClock } from '../../src/core/support/clock.js'
-import { CatalogClassifier } from '../../src/engines/postgres/catalog-classifier.js'
-import type { PostgresNode } from '../../src/engines/postgres/postgres-node.js'
+import { catalogFor, readCatalog } from '../../proof/fuzz/sql/read-catalog.js'
 import { analyse } from '../../src/engines/postgres/statement/analyse.js'
-import {
-  buildCatalog,
-  type CatalogRow,
-  loadParser,
-  readCatalog,
-  tableScopes,
-} from '../../src/engines/postgres/statement/index.js'
+import { buildCatalog, type CatalogRow, loadParser, tableScopes } from '../../src/engines/postgres/statement/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 
 // Created by the owner of all objects, who is no superuser. So row security applies.
@@ -489,46 +481,8 @@ describe('a snapshot', () => {
   })
 })
 
-describe('the classifier', () => {
-  const INSERT = "insert into posts (user_id, title) values (3, 'c')"
-
-  test('returns the scopes of reads and writes, and none between a change of the catalog and the next snapshot', async () => {
-    // The real connection; only pooling is left out.
-    const node = { ask: () => readCatalog(client) } as unknown as PostgresNode
-    const classifier = new CatalogClassifier({
-      nodes: () => [node],
-      clock: systemClock,
-      tableScopes: true,
-      db: 'default',
-      warn() {},
-    })
-    try {
-      expect(classifier.classify(INSERT).scopes).toBeUndefined()
-      await classifier.refresh()
-      expect(classifier.classify(INSERT).scopes).toEqual(['table:posts'])
-      expect(classifier.classify('select * from authors').scopes).toEqual(['table:posts', 'table:users'])
-      expect(classifier.classify(undefined).scopes).toBeUndefined()
-      // A name that is not known makes a newer snapshot due, but does not put the rest in doubt.
-      expect(classifier.classify('select * from nowhere').scopes).toBeUndefined()
-      expect(classifier.classify(INSERT).scopes).toEqual(['table:posts'])
-
-      const begun = classifier.refresh()
-      await client.query('create trigger log_it after insert on posts for each row execute function log_it()')
-      classifier.invalidate(false)
-      expect(classifier.classify(INSERT).scopes).toBeUndefined()
-      await begun
-      // This snapshot began before the trigger existed. So it would say that the statement writes only posts.
-      expect(classifier.classify(INSERT).scopes).toBeUndefined()
-      expect(classifier.classify('select * from users').scopes).toBeUndefined()
-      await classifier.refresh()
-      expect(classifier.classify(INSERT).scopes).toBeUndefined()
-      expect(classifier.classify('select * from users').scopes).toEqual(['table:users'])
-      await client.query('drop trigger log_it on posts')
-      classifier.invalidate(false)
-      await classifier.refresh()
-      expect(classifier.classify(INSERT).scopes).toEqual(['table:posts'])
-    } finally {
-      classifier.stop()
-    }
-  })
-})
+test('the names of one text are enough for its scopes', async () => {
+  const scopes = scopesWith(rows)
+  for (const text of [...WRITES, ...READS])
+    expect(tableScopes(analyse(text), await catalogFor(client, text, true)), text).toEqual(scopes(text))
+}, 120_000)

@@ -8,3 +8,9 @@ vi.mock('../../src/testing/cluster-files.js', async importOriginal => {
   const original = await importOriginal<typeof ClusterFiles>()
   return { ...original, initialize: initializeByCopy(original) }
 })
+
+// Most tests assert where a read runs, also its first run. Those of the default behaviour give `waitForCatalog: false`.
+vi.mock('../../src/engines/postgres/catalog-classifier.js', async importOriginal => ({
+  ...(await importOriginal<object>()),
+  CATALOG_DEFAULTS: { waitForCatalog: true },
+}))

@@ -120,7 +120,7 @@ export const REFUSED: readonly (readonly [text: string, reason: RegExp])[] = [
   ['select (1).writes', /function app.writes is volatile/],
   ['select ((select 1)).writes from users', /function app.writes is volatile/],
   ["select app.mixed_up('a'), app.mixed_up(1)", /function app.mixed_up is volatile/],
-  ['select app.defaulted()', /function app.defaulted is volatile/],
+  ['select app.defaulted()', /function app.defaulted: function pg_catalog.nextval is volatile/],
   ['select app.volatile_sum(id) from users', /function app.volatile_sum is volatile/],
   ['select app.volatile_sum(id) over () from users', /function app.volatile_sum is volatile/],
   ['select random()', /function app.random is volatile/],

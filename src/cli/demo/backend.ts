@@ -52,6 +52,7 @@ export class Backend {
       const secret = randomBytes(32).toString('base64url')
       const policy = await TidemarkPolicy.start(preset, each =>
         tidemark({
+          waitForCatalog: true,
           preset: each,
           primary: address(cluster.primary),
           replicas: cluster.nodes.filter(node => node !== cluster.primary).map(address),

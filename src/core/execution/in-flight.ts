@@ -67,6 +67,11 @@ export class InFlight<L extends Lease> {
     return this.#uses.length + this.#arriving.size
   }
 
+  /** The uses of the node's connections by reads that another node can serve as well. */
+  readsOn(node: Node): Use<L>[] {
+    return this.#uses.filter(use => use.movesOn && use.node === node)
+  }
+
   /** Registers a connection that is about to be used. Call it before a statement is sent. */
   enter(node: Node, lease: L, movesOn: boolean): Use<L> {
     const use = { node, lease, movesOn, successor: this.#successors.get(lease), index: this.#uses.length }

@@ -68,8 +68,6 @@ export interface CanaryHost {
    * cannot be sent to one particular server there.
    */
   replicas(): readonly string[]
-  /** Reads the catalog again, so that Tidemark knows a new table. */
-  refreshCatalog(): Promise<void>
   warn(message: string, cause?: unknown): void
   ended(canary: PostgresCanary): void
 }
@@ -221,7 +219,6 @@ export class PostgresCanary implements Canary {
         await session.query(this.#table.create, [], { signal })
         await prune()
       })
-      await this.#host.refreshCatalog()
       this.#ready = true
     } catch (error) {
       if (!this.#warned && !signal.aborted) this.#host.warn(this.#table.advice(error), error)

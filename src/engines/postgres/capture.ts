@@ -16,9 +16,13 @@ import { fitsOneRequest, writeInOneRequest } from './capture-in-request.js'
 import { type Captured, sendCapture, type WriteCallback } from './capture-query.js'
 import type { Classified } from './classified.js'
 import { type Answer, type Connection, pipelined, type QueryCallback, type QueryInput, send } from './driver.js'
+import { sendGuarded } from './guard.js'
 import type { Lease } from './lease.js'
 import { endOfLastRecord, parseLsn } from './lsn.js'
-import { writeThroughPooler } from './pooled-writes.js'
+import { settle, writeThroughPooler } from './pooled-writes.js'
+import type { PositionRow } from './position-query.js'
+import type { OneStatement } from './send-as-one.js'
+import type { Statement } from './statement/index.js'
 
 /**
  * Converts the log position that the server gave for a commit into a `Position`. It includes everything that was
@@ -95,5 +99,24 @@ export function sendStatement<T>(
     const both = (answer: Answer, captured: Captured) => resolve(convert(answer, captured))
     if (capture) writeWithCapture(lease, input, values, classified, both)
     else send(lease.connection, input, values, (error, result) => resolve(convert(error ? { error } : { result }, undefined)))
+  })
+}
+
+/** As {@link sendStatement}, for a read whose effects the server undoes (`guard.ts`). */
+export function sendReadOnly<T>(
+  lease: Lease,
+  read: OneStatement,
+  statement: Statement,
+  capture: boolean,
+  convert: (answer: Answer, captured: Captured) => T,
+): Promise<T> {
+  return new Promise(resolve => {
+    const both = (answer: Answer, captured: Captured) => resolve(convert(answer, captured))
+    sendGuarded(lease, [read], capture ? [[lease.questions.position]] : [], statement, ([answer, said]) => {
+      if (said === undefined) both(answer!, undefined)
+      else if (lease.pooler !== undefined) settle(lease, answer!, said, both)
+      else if (said.error !== undefined) sendCapture(lease.connection, captured => both(answer!, captured))
+      else both(answer!, (said.result.rows[0] as PositionRow).applied ?? undefined)
+    })
   })
 }

@@ -1,72 +1,24 @@
-/**
- * Decides whether a statement may run on a replica. This depends on the functions and tables that the statement uses.
- * So this file keeps a copy of the catalog (the server's lists of functions and tables), and renews it regularly.
- */
-import { publish } from '../../core/events/events.js'
-import type { Clock, Timer } from '../../core/support/clock.js'
-import { settleWithin } from '../../core/support/settle-within.js'
+/** Decides whether a statement may run on a replica, by PostgreSQL's parser and by what is known of the catalog. */
+import { keepAliveFor } from '../../core/support/keep-alive.js'
+import { CatalogWatch, type CatalogWatchOptions } from './catalog-watch.js'
 import type { Classified } from './classified.js'
-import type { PostgresNode } from './postgres-node.js'
 import {
-  buildCatalog,
-  type Catalog,
-  type CatalogRow,
-  catalogQuery,
+  type ClassifiedStatement,
   emptyCatalog,
   isParserLoaded,
+  NameList,
   parserReplacement,
-  plainCatalogQuery,
   type SearchPath,
   StatementCache,
   unknownStatement,
 } from './statement/index.js'
 
-/** How often Tidemark reads the catalog again. So it notices within a minute when another program makes a function volatile. */
-const REFRESH_INTERVAL_MS = 60_000
-/**
- * After a sign that the catalog has changed, Tidemark reads it again with this delay. Signs are DDL that was sent
- * through Tidemark, and an unknown name in a statement.
- */
-const REFRESH_SOON_MS = 250
-/**
- * The share of the time that Tidemark spends on reading the catalog, in the long run. A program may use unknown names
- * again and again, or create a table for each request. Without a limit, Tidemark would then read the catalog all the
- * time.
- */
-const READING_SHARE = 0.1
-/**
- * How much reading may go beyond that share. So one slow reading does not put off the next one. That is common: a
- * process starts on a busy machine, and then runs its migrations.
- */
-const SPARE_READING_MS = 3_000
-/** The time limit for reading the catalog. */
-const REFRESH_TIMEOUT_MS = 10_000
+export const CATALOG_DEFAULTS: { readonly waitForCatalog: boolean } = Object.freeze({ waitForCatalog: false })
 
 /** The shortest time between two warnings that a statement has crashed the SQL parser. An attacker may cause many. */
 const WARN_AGAIN_MS = 60_000
-
-/** If the catalog could not be read, Tidemark tries again after these pauses. The last one repeats. */
-const RETRY_PAUSES_MS = [1_000, 2_000, 4_000]
-const LOCK_NOT_AVAILABLE = '55P03'
-/**
- * After an idle period, statements wait at most this long for a new copy of the catalog. If it takes longer, Tidemark
- * uses the old copy.
- */
-const RENEWAL_TIMEOUT_MS = 1_000
-
-export interface ClassifierOptions {
-  /** Returns the nodes whose catalog can be read, the best one first. */
-  readonly nodes: () => Promise<readonly PostgresNode[]> | readonly PostgresNode[]
-  readonly clock: Clock
-  /** Whether to find out which tables each statement uses. That takes time. */
-  readonly tableScopes: boolean
-  readonly db: string
-  readonly warn: (message: string, cause?: unknown) => void
-  /** While this returns true, the catalog is not read. The next statement then waits until it has been read. */
-  readonly isIdle?: () => boolean
-  /** Called when a new snapshot shows that earlier statements may have left state on their connections unnoticed. */
-  readonly onMisjudged?: () => void
-}
+/** A statement waits for at most this many look-ups and checks. Some may have begun before it came. */
+const MAX_WAITS = 5
 
 const unknown = (reason: string): Classified => ({ statement: unknownStatement(reason), standby: false, state: 'any' })
 const NOTHING = unknown('it has no text')
@@ -74,168 +26,111 @@ const AMBIGUOUS = unknown('it has a backslash, and the meaning of backslashes on
 const NOT_YET = unknown('the parser is not loaded yet')
 
 /**
- * Decides whether a statement may run on a replica, by PostgreSQL's parser and a snapshot (a copy) of the catalog.
- * Before the first snapshot, a statement counts as a read only if it uses no names of tables or functions. All others
- * go to the primary.
+ * Until the names of a statement have been looked up, it counts as a read only if it names no table and no function
+ * of the application. All others go to the primary.
  */
 export class CatalogClassifier {
-  readonly #options: ClassifierOptions
+  readonly #options: CatalogWatchOptions
+  readonly #watch: CatalogWatch
   #warnedOfCrashAt = Number.NEGATIVE_INFINITY
   /** What the parser found out about each recent SQL text. `undefined` until the parser has been loaded. */
   #cache: StatementCache | undefined
-  #snapshot: Catalog = emptyCatalog
-  /** What statements are judged by. It differs from the snapshot after a migration that may have changed code. */
-  #catalog: Catalog = emptyCatalog
-  #timer: Timer | undefined
-  /**
-   * How many statements that change the catalog (DDL) went through Tidemark. `#changesSeen`: how many of them the
-   * snapshot of the catalog certainly includes.
-   */
-  #changes = 0
-  #changesSeen = 0
-  /** The number of the last change that may have changed code. */
-  #lastCodeChange = 0
-  /** How many readings of the catalog are under way. */
-  #readings = 0
-  /** How many readings have failed since the last one that succeeded. */
-  #failures = 0
-  #hasWarnedOfLock = false
-  #dueAt = Number.POSITIVE_INFINITY
-  /** The time at which the readings so far will be within their share again. */
-  #withinShareAt = 0
-  /** Whether the snapshot of the catalog is too old: a new one was due while the process was idle, and was not taken. */
-  #isOutdated = false
-  #renewal: Promise<void> | undefined
-  /** Aborts when the classifier stops. Then a running query of the catalog ends, too: it may wait for a lock. */
-  readonly #stopping = new AbortController()
 
-  constructor(options: ClassifierOptions) {
+  constructor(options: CatalogWatchOptions) {
     this.#options = options
+    this.#watch = new CatalogWatch(options)
   }
 
-  classify(text: string | undefined, path: SearchPath = this.#catalog.path): Classified {
+  classify(text: string | undefined, path: SearchPath | undefined = undefined): Classified {
     if (text === undefined) return NOTHING
-    if (this.#cache === undefined) {
-      if (!isParserLoaded()) return NOT_YET
-      this.#cache = new StatementCache({ onCrash: crashed => this.#warnOfCrash(crashed) })
-    }
-    const known = this.#cache.get(text)
+    const known = this.#parsed(text)
+    if (known === undefined) return NOT_YET
     const { statement } = known
-    if (path === null && statement.hasBackslash) return AMBIGUOUS
-    const anywhere = known.judgedBy(this.#catalog)
-    if (anywhere.verdict.unknown) this.#refreshSoon()
-    // After our own DDL, an older snapshot may lack a trigger. Then a write could touch more tables than it seems to.
-    const isCurrent = this.#changes === this.#changesSeen
-    const scopes = this.#options.tableScopes && isCurrent ? anywhere.scopes : undefined
+    const { catalog } = this.#watch
+    if (statement.hasNames && !known.isCoveredBy(catalog)) return this.#withoutCatalog(known)
+    const expected = path === undefined ? catalog.path : path
+    if (expected === null && statement.hasBackslash) return AMBIGUOUS
+    const anywhere = known.judgedBy(catalog)
+    // A migration may have given any table a policy or a trigger, and any function another body.
+    const isCertain = !statement.hasNames || this.#watch.isCertain()
+    if (!isCertain && (anywhere.reachesCode || statement.kind === 'write')) return pending(known)
+    const scopes = this.#options.tableScopes && isCertain ? anywhere.scopes : undefined
+    const reachesCode = anywhere.reachesCode || (!isCertain && statement.relations.length > 0)
     const { onlyReads } = anywhere
     if (statement.hint !== undefined) {
       const standby = anywhere.verdict.allowed
-      return { statement, standby, onlyReads, forced: standby && !onlyReads, state: anywhere.state, scopes }
+      return { statement, standby, onlyReads, reachesCode, forced: standby && !onlyReads, state: anywhere.state, scopes }
     }
-    // The snapshot found an obstacle, but perhaps in another function of the same name. The search path tells which
+    // The catalog has an obstacle, but perhaps in another function of the same name. The search path tells which
     // function the statement calls.
     const isRefused = statement.kind === 'read' && !anywhere.verdict.allowed
-    const isDoubtful = path !== null && (anywhere.state === 'any' || isRefused)
-    const { verdict, state } = isDoubtful ? known.judgedBy(this.#catalog.onPath(path)) : anywhere
+    const isDoubtful = expected !== null && (anywhere.state === 'any' || isRefused)
+    const { verdict, state } = isDoubtful ? known.judgedBy(catalog.onPath(expected)) : anywhere
     const standby = verdict.allowed && !anywhere.isRefused
-    return { statement, standby, onlyReads, state, scopes, path: isDoubtful || statement.hasBackslash ? path : undefined }
+    const onPath = isDoubtful || statement.hasBackslash ? expected : undefined
+    return { statement, standby, onlyReads, reachesCode, state, scopes, path: onPath }
   }
 
+  /**
+   * Resolves when the catalog has been asked what this statement needs. `undefined`: there is nothing to wait for.
+   * Never rejects.
+   *
+   * With `forAll` false, only a read that may reach the application's code waits, and only for a check of the
+   * fingerprint: after DDL, or after an idle time. The primary could serve it instead, but may have fallen silent.
+   */
+  ready(text: string | undefined, forAll: (known: ClassifiedStatement) => boolean): Promise<void> | undefined {
+    const known = text === undefined ? undefined : this.#parsed(text)
+    if (known === undefined || !known.statement.hasNames) return undefined
+    const isCovered = known.isCoveredBy(this.#watch.catalog)
+    if (isCovered ? this.#watch.isCertain() : !known.judgedBy(emptyCatalog).reachesCode) return undefined
+    if (forAll(known)) return keepAliveFor(this.#options.clock, this.#learn(known))
+    const judged = isCovered ? known.judgedBy(this.#watch.catalog) : undefined
+    if (judged?.reachesCode !== true || !judged.verdict.allowed) return undefined
+    const checked = Promise.resolve(this.#options.wake?.()).then(() => this.#watch.check())
+    return keepAliveFor(this.#options.clock, checked)
+  }
+
+  /** Whether a statement may write on another server. True as long as that is not known. */
   writesElsewhere(text: string | undefined): boolean {
-    return text !== undefined && this.#cache?.get(text).judgedBy(this.#catalog).isRemote === true
-  }
-
-  renewIfOutdated(): Promise<void> | undefined {
-    if (!this.#isOutdated) return undefined
-    this.#renewal ??= settleWithin(this.#options.clock, RENEWAL_TIMEOUT_MS, () => this.refresh()).then(() => {
-      this.#isOutdated = false
-      this.#renewal = undefined
-    })
-    return this.#renewal
+    const known = text === undefined ? undefined : this.#parsed(text)
+    const { catalog } = this.#watch
+    if (known === undefined || !known.statement.hasNames) return false
+    return known.isCoveredBy(catalog) ? known.judgedBy(catalog).isRemote : known.statement.functions.length > 0
   }
 
   rememberPrimary(text: string): void {
-    this.#cache?.get(text).judgedBy(this.#catalog).refuse()
+    const known = this.#parsed(text)
+    if (known?.isCoveredBy(this.#watch.catalog)) known.judgedBy(this.#watch.catalog).refuse()
   }
 
-  /**
-   * To be called after DDL. `changesCode`: see `Statement`. Then the snapshot may take a function for harmless that now
-   * writes, or sets a tenant. So it does not count for the application's code any more.
-   */
-  invalidate(changesCode: boolean): void {
-    this.#changes++
-    if (changesCode) {
-      this.#lastCodeChange = this.#changes
-      if (this.#catalog === this.#snapshot) this.#catalog = this.#snapshot.withUnknownCode()
-    }
-    this.#refreshSoon()
-  }
-
-  /**
-   * Copies the catalog from the first node that answers. If no node answers, the old copy stays in use. Never rejects.
-   * Does not keep the process alive: see `keepAliveFor`.
-   */
-  async refresh(): Promise<void> {
-    const { clock } = this.#options
-    this.#timer?.cancel()
-    this.#dueAt = Number.POSITIVE_INFINITY
-    const begunAt = clock.now()
-    const changes = this.#changes
-    this.#readings++
-    try {
-      this.#use(await this.#read(), changes)
-      this.#withinShareAt = Math.max(this.#withinShareAt, begunAt) + (clock.now() - begunAt) / READING_SHARE
-      this.#failures = 0
-      this.#hasWarnedOfLock = false
-    } catch (cause) {
-      this.#failures++
-      this.#tellOfFailure(cause)
-    }
-    this.#readings--
-    this.#schedule(RETRY_PAUSES_MS[Math.min(this.#failures, RETRY_PAUSES_MS.length) - 1] ?? REFRESH_INTERVAL_MS)
-    if (this.#changes !== changes) this.#refreshSoon()
+  /** To be called after DDL. */
+  invalidate(): void {
+    this.#watch.changed()
   }
 
   stop(): void {
-    this.#stopping.abort()
-    this.#timer?.cancel()
+    this.#watch.stop()
   }
 
-  async #read(): Promise<Catalog> {
-    const text = this.#options.tableScopes ? catalogQuery : plainCatalogQuery
-    const inBackground = { signal: this.#stopping.signal, keepAlive: false }
-    let cause: unknown = new Error('no node can be asked')
-    for (const node of await this.#options.nodes()) {
-      try {
-        return buildCatalog(await node.ask<CatalogRow>(text, REFRESH_TIMEOUT_MS, inBackground))
-      } catch (error) {
-        // A replica has the same lock, or it is behind and has an older catalog.
-        if (isLocked(error)) throw error
-        cause = error
-      }
+  #parsed(text: string): ClassifiedStatement | undefined {
+    if (this.#cache === undefined && isParserLoaded()) this.#cache = new StatementCache({ onCrash: it => this.#warnOfCrash(it) })
+    return this.#cache?.get(text)
+  }
+
+  #withoutCatalog(known: ClassifiedStatement): Classified {
+    const { statement } = known
+    this.#watch.want(NameList.of(statement))
+    const { verdict, onlyReads, state, reachesCode } = known.judgedBy(emptyCatalog)
+    if (statement.hasBackslash) return AMBIGUOUS
+    return reachesCode ? pending(known) : { statement, standby: verdict.allowed, onlyReads, state }
+  }
+
+  async #learn(known: ClassifiedStatement): Promise<void> {
+    for (let waits = 0; waits < MAX_WAITS; waits++) {
+      if (!known.isCoveredBy(this.#watch.catalog)) this.#watch.want(NameList.of(known.statement))
+      else if (this.#watch.isCertain()) return
+      await this.#watch.hurry()
     }
-    throw cause
-  }
-
-  /** Goes over to a new snapshot, which includes the first `changes` changes. */
-  #use(snapshot: Catalog, changes: number): void {
-    const wasMisjudged = this.#snapshot !== emptyCatalog && snapshot.hasMoreEffectsThan(this.#snapshot)
-    this.#snapshot = snapshot
-    this.#changesSeen = changes
-    this.#catalog = changes < this.#lastCodeChange ? snapshot.withUnknownCode() : snapshot
-    if (wasMisjudged) this.#options.onMisjudged?.()
-  }
-
-  #tellOfFailure(cause: unknown): void {
-    const { db, warn } = this.#options
-    if (this.#stopping.signal.aborted) return
-    if (isLocked(cause) && !this.#hasWarnedOfLock) {
-      this.#hasWarnedOfLock = true
-      warn(
-        'the catalog could not be read, because a migration holds a lock on a view or on one of its tables. Until it ends, statements with names that Tidemark does not know run on the primary',
-        cause,
-      )
-    } else publish('tidemark:warning', () => ({ db, message: 'the catalog could not be read', cause }))
   }
 
   #warnOfCrash(text: string): void {
@@ -252,27 +147,6 @@ export class CatalogClassifier {
       )
     })
   }
-
-  #refreshSoon(): void {
-    // One reading at a time, and a failed one has its own pause. Otherwise readings would pile up behind a lock.
-    if (this.#readings > 0 || this.#failures > 0) return
-    const allowedAt = this.#withinShareAt - SPARE_READING_MS / READING_SHARE
-    this.#schedule(Math.max(REFRESH_SOON_MS, allowedAt - this.#options.clock.now()))
-  }
-
-  #schedule(delayMs: number): void {
-    const dueAt = this.#options.clock.now() + delayMs
-    if (this.#stopping.signal.aborted || dueAt >= this.#dueAt) return
-    this.#dueAt = dueAt
-    this.#timer?.cancel()
-    this.#timer = this.#options.clock.setTimer(() => {
-      this.#isOutdated = this.#options.isIdle?.() === true
-      if (this.#isOutdated) this.#dueAt = Number.POSITIVE_INFINITY
-      else void this.refresh()
-    }, delayMs)
-  }
 }
 
-function isLocked(error: unknown): boolean {
-  return (error as { readonly code?: unknown } | undefined)?.code === LOCK_NOT_AVAILABLE
-}
+const pending = ({ statement }: ClassifiedStatement): Classified => ({ statement, standby: false, state: 'any', isPending: true })

@@ -18,6 +18,13 @@ export interface Classified {
    * the primary, it could write.
    */
   readonly forced?: boolean
+  /**
+   * Whether the statement may run code of the application. Then the server must undo what it leaves, whatever `state`
+   * says. Default false.
+   */
+  readonly reachesCode?: boolean
+  /** Whether the catalog has not told about the statement's names yet, or must be read again. Default false. */
+  readonly isPending?: boolean
   /** The tables that the statement reads or writes. `undefined`: it may use any table. */
   readonly scopes?: readonly string[] | undefined
   /** `standby` and `state` hold only for connections with this search path. Default: for all connections. */

@@ -4,7 +4,7 @@ import { DATABASE_DEFAULTS, DATABASE_OPTIONS, type DatabaseConfig } from '../../
 import type { NodeSpec } from '../../core/execution/engine.js'
 import type { TokenStore } from '../../core/session/token-store.js'
 import { ConfigurationError } from '../../core/support/errors.js'
-import { ANYTHING, having, NAME, object, oneOf } from '../../core/support/kinds.js'
+import { ANYTHING, FLAG, having, NAME, object, oneOf } from '../../core/support/kinds.js'
 import { checkOptions, type Kind, type Kinds } from '../../core/support/options.js'
 import { copyOf, destinationOf } from './client-config.js'
 import { type Driver, requireDriver } from './driver.js'
@@ -121,6 +121,12 @@ export interface TidemarkConfig extends DatabaseConfig {
    */
   readonly scopes?: 'tables'
   /**
+   * Tidemark looks up a table or a function when a statement first names it, and the primary serves meanwhile. With
+   * this option the statement waits, so even its first run can use a replica. For tests that assert where a read runs.
+   * Default false.
+   */
+  readonly waitForCatalog?: boolean
+  /**
    * The token store: it remembers the position of each user, so that the user sees the same writes on all devices.
    * Default: none. Then a session with a `user` but without a token reads from the primary first.
    */
@@ -147,6 +153,7 @@ const OPTIONS: Kinds<TidemarkConfig> = {
   authority: ANYTHING,
   monitor: unquoted(object('an object with a user')),
   scopes: oneOf('tables'),
+  waitForCatalog: FLAG,
   store: {
     expected: 'a token store, or a function that makes one',
     fits: value => typeof value === 'function' || TOKEN_STORE.fits(value),

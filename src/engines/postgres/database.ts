@@ -12,8 +12,9 @@ import { systemClock } from '../../core/support/clock.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { inBackground } from '../../core/support/in-background.js'
 import { keepAliveFor } from '../../core/support/keep-alive.js'
+import { moveBlockedReads } from './blocked-reads.js'
 import { type Canary, type CanaryOptions, PostgresCanary } from './canary.js'
-import { CatalogClassifier } from './catalog-classifier.js'
+import { CATALOG_DEFAULTS, CatalogClassifier } from './catalog-classifier.js'
 import { compareQuorums } from './compare-quorums.js'
 import { configOfRegion, joiningSpec, type NodeAddress, nodeSpecs, type PostgresNodeSpec, type TidemarkConfig } from './config.js'
 import { type Driver, loadDriver, type QueryInput, requireDriver } from './driver.js'
@@ -50,8 +51,7 @@ export interface Eventual {
  * used. If all nodes are silent, it asks them five times before that, each for `pollTimeoutMs`.
  */
 export async function tidemark(config: TidemarkConfig): Promise<Tidemark> {
-  const [driver] = await Promise.all([loadDriver(), loadParser()])
-  const db = new Tidemark(config, driver)
+  const db = new Tidemark(config, await loadDriver())
   try {
     await keepAliveFor(systemClock, db.start())
     return db
@@ -122,19 +122,24 @@ export class Tidemark {
     const warn = (message: string, cause?: unknown) => database.warn(message, cause)
     const tableScopes = config.scopes === 'tables'
     this.#classifier = new CatalogClassifier({
-      nodes: () => this.#nodesForCatalog(),
+      cluster: database.cluster,
+      nodes: () => database.nodes,
       clock,
       tableScopes,
-      db: this.name,
       warn,
-      isIdle: () => database.isIdle,
-      onMisjudged: () => {
-        for (const node of database.nodes) node.resetConnections()
-      },
+      wake: () => database.wake(),
     })
     const opening = new Opening(clock, database.cluster, () => database.nodes)
     this.#opening = opening
-    this.#statements = new Statements({ executor: database.executor, classifier: this.#classifier, opening, tableScopes, warn })
+    this.#statements = new Statements({
+      executor: database.executor,
+      classifier: this.#classifier,
+      opening,
+      tableScopes,
+      waitForCatalog: config.waitForCatalog ?? CATALOG_DEFAULTS.waitForCatalog,
+      warn,
+    })
+    moveBlockedReads(database.executor)
     // What this process needs to know of another region, it asks that region's servers.
     const store = isAbroad ? undefined : config.store
     if (typeof store === 'function') {
@@ -254,7 +259,6 @@ export class Tidemark {
         clock: database.clock,
         session: () => this.session(undefined, { quiet: true }),
         replicas: () => database.cluster.nodes.filter(isSingleReplica).map(({ id }) => id),
-        refreshCatalog: () => keepAliveFor(database.clock, this.#classifier.refresh()),
         warn: (message, cause) => database.warn(message, cause),
         ended: ended => this.#canaries.delete(ended),
       },
@@ -330,10 +334,9 @@ export class Tidemark {
   }
 
   async #start(patient: boolean): Promise<void> {
-    await this.#database.start(patient)
+    await Promise.all([this.#database.start(patient), loadParser()])
     // The application may have closed this database meanwhile.
     if (this.#closed !== undefined) return
-    await this.#classifier.refresh()
     if (this.#others.length > 0) await checkRegions(this.#database, this.#others.length + 1)
     // A region that cannot be reached now is taken in when it answers.
     for (const other of this.#others) other.#openNow()
@@ -345,21 +348,8 @@ export class Tidemark {
     return createRoutedPool({ statements: this.#statements, driver: this.#driver, nodes, ...options })
   }
 
-  /**
-   * Lists the nodes whose catalog can be read. The primary comes first, since its catalog is the newest. Without a
-   * primary, the catalog of a replica is better than none.
-   */
-  async #nodesForCatalog(): Promise<readonly PostgresNode[]> {
-    // Waking counts as a request. If each new try for the catalog did that, the process would never become idle.
-    if (this.#database.isIdle) await this.#database.wake()
-    const { cluster, nodes } = this.#database
-    const usable = nodes.filter(({ node }) => node.usable)
-    return usable.sort((a, b) => Number(b.node === cluster.primary) - Number(a.node === cluster.primary))
-  }
-
   async #shutDown(): Promise<void> {
     await Promise.all(this.#others.map(other => other.close()))
-    // The start may be reading the catalog, which can take seconds. Without the catalog, waiting queries use the primary.
     this.#classifier.stop()
     // Queries may wait for the start. As with a plain pool, they are answered first.
     if (!this.#isAbroad) await this.#opening.close()

@@ -59,6 +59,28 @@ const BUSY = new Set([
   '53400', // configuration_limit_exceeded
 ])
 
+/**
+ * The functions in the server's source that refuse or end a connection. They tell such an error from a statement's with
+ * the same code, where the server's messages are translated, and with them the word FATAL.
+ */
+const ENDING = /^(Init|Process|auth_|ClientAuthentication|CheckMyDatabase|BackendInitialize|quickdie|SyncRepWaitForLSN)/
+
+/** Whether the server has refused or ended the connection. Any other error is a statement's, whatever its code. */
+function endsConnection({ severity, routine }: CodedError): boolean {
+  return severity === 'FATAL' || (severity !== 'ERROR' && ENDING.test(String(routine)))
+}
+
+/** Whether a function of the application has raised the error. It would do so on every server. */
+const isRaised = ({ routine }: CodedError) => routine === 'exec_stmt_raise'
+
+/** Ends a read that waits for a lock on a replica, so that another server can serve it (`blocked-reads.ts`). */
+export class BlockedReadError extends Error {
+  constructor(node: string) {
+    super(`the read waited for a lock on ${node}, which is behind`)
+    this.name = 'BlockedReadError'
+  }
+}
+
 /** Whether the server itself sent this error. Otherwise it comes from the connection or the driver. */
 export function isServerError(error: unknown): boolean {
   return error instanceof Error && typeof (error as CodedError).severity === 'string'
@@ -88,7 +110,7 @@ export function isRefusedByStandby(error: unknown): boolean {
  */
 export function isCatalogError(error: unknown): boolean {
   const { code, routine } = (error ?? {}) as CodedError
-  if (!isServerError(error)) return false
+  if (!isServerError(error) || isRaised(error as CodedError)) return false
   return (/^(42|3F)/.test(String(code)) && code !== '42601') || (code === '22P02' && routine === 'enum_in')
 }
 
@@ -124,12 +146,15 @@ export function isDriverTimeout(error: unknown): boolean {
  */
 export function rerouteReasonOf(error: unknown, onStandby: boolean): RerouteReason | undefined {
   if (error instanceof ServerReplacedError) return 'new-incarnation'
+  if (error instanceof BlockedReadError) return 'recovery-conflict'
   if (!(error instanceof Error)) return undefined
   const code = String((error as CodedError).code ?? '')
   if (isServerError(error)) {
-    if (UNREACHABLE.has(code) || isFromPooler(error as CodedError)) return 'unreachable'
-    if (BUSY.has(code)) return 'busy'
-    if (!onStandby) return undefined
+    const isFatal = endsConnection(error as CodedError)
+    if ((isFatal && UNREACHABLE.has(code)) || isFromPooler(error as CodedError)) return 'unreachable'
+    if (isFatal && BUSY.has(code)) return 'busy'
+    // With 25006, a function may say that it needs the primary.
+    if (!onStandby || (isRaised(error as CodedError) && code !== '25006')) return undefined
     if (NEEDS_PRIMARY.has(code)) return 'needs-primary'
     if (RECOVERY_CONFLICT.has(code)) return 'recovery-conflict'
     return undefined

@@ -1,9 +1,9 @@
 /**
  * The start of a database that the application uses at once (`Tidemark.open`), and which statements wait for it.
  *
- * The start loads the parser, asks the servers and reads the catalog. With one server there is nothing to route, so
+ * The start loads the parser and asks the servers. With one server there is nothing to route, so
  * statements do not wait for the start. It follows the application's first statements, and does not compete with them.
- * The price: until the catalog is known, most statements count as leaving state, and their connection is reset.
+ * The price: until their names have been looked up, most statements count as leaving state, and their connection is reset.
  *
  * Like a plain pool, this one does nothing in the background if it is never used, or if its server never answers.
  */
@@ -12,7 +12,6 @@ import type { Scope } from '../../core/execution/execution-context.js'
 import type { Clock, Timer } from '../../core/support/clock.js'
 import { keepAliveFor } from '../../core/support/keep-alive.js'
 import type { PostgresNode } from './postgres-node.js'
-import { loadParser } from './statement/index.js'
 
 /** With one server, the application's first statements have this much time to themselves. A short program is over by then. */
 const FIRST_USE_MS = 250
@@ -71,7 +70,6 @@ export class Opening {
   }
 
   async #run(start: () => Promise<void>): Promise<void> {
-    await loadParser()
     await start()
     this.isPending = false
   }

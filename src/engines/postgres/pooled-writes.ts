@@ -72,7 +72,7 @@ export function askThroughPooler(lease: Lease, callback: (captured: Captured) =>
  * Calls back with the answer to a write and with its position. The position is that of the server that has answered
  * behind the COMMIT, even if Tidemark expected another server.
  */
-function settle(lease: Lease, answer: Answer, said: Answer, callback: WriteCallback): void {
+export function settle(lease: Lease, answer: Answer, said: Answer, callback: WriteCallback): void {
   const pooler = lease.pooler!
   const row = said.result?.rows[0] as PooledRow | undefined
   // After a statement that fails, the server skips the question for its position, which is in the same request.

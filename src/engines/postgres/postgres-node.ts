@@ -20,6 +20,7 @@ import { requestCancel } from './pooler.js'
 import { observationOf, type PositionRow } from './position-query.js'
 import { Prober } from './prober.js'
 import { ReadLanes } from './read-lanes.js'
+import type { AskCatalog } from './statement/index.js'
 
 const SYNC_WAIT_TIMEOUT_MS = 1_000
 const END_SYNC_WAIT = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = $1 AND wait_event = 'SyncRep'"
@@ -190,13 +191,32 @@ export class PostgresNode implements EngineNode<Lease> {
 
   /**
    * Runs a query of Tidemark's own on a new connection, and returns the rows of the last statement in `text`. Rejects
-   * with the error, at the deadline, or when the signal aborts.
+   * with the error, or at the deadline.
    */
-  async ask<R extends pg.QueryResultRow>(text: string, timeoutMs: number, options?: OwnQueryOptions): Promise<R[]> {
-    const question = (client: pg.Client) => client.query<R>({ text, types: OWN_TYPES })
-    const { clientConfig } = this.spec
-    const results = [await onOwnConnection(this.#driver, clientConfig, timeoutMs, this.#clock, question, options)].flat()
-    return results.at(-1)!.rows
+  ask<R extends pg.QueryResultRow>(text: string, timeoutMs: number): Promise<R[]> {
+    return this.askMany(async ask => [...(await ask<R>(text))], timeoutMs)
+  }
+
+  /** As {@link ask}, for several queries on one connection. */
+  askMany<T>(work: (ask: AskCatalog) => Promise<T>, timeoutMs: number, options?: OwnQueryOptions): Promise<T> {
+    const onClient = (client: pg.Client) => work(text => lastRows(client, text))
+    return onOwnConnection(this.#driver, this.spec.clientConfig, timeoutMs, this.#clock, onClient, options)
+  }
+
+  /**
+   * Runs a quick query of Tidemark's own on the monitor's connection. While the monitor has none, a free connection of
+   * the pool serves. Rejects if there is neither.
+   */
+  async askBehindMonitor<R>(text: string): Promise<readonly R[]> {
+    const monitor = this.#monitor.current
+    if (monitor !== undefined) return lastRows(monitor.client, text)
+    if (this.node.limitation === undefined || this.idleCount === 0) throw new Error('the monitor has no connection')
+    const lease = await this.acquired()
+    const limit = this.#clock.setTimer(() => this.cut(lease), this.#connectTimeoutMs)
+    return lastRows<R>(lease.connection, text).finally(() => {
+      limit.cancel()
+      lease.release()
+    })
   }
 
   /** Resets each of the application's connections before its next user gets it. */
@@ -283,4 +303,8 @@ export class PostgresNode implements EngineNode<Lease> {
     this.#closed ??= Promise.all([this.#connections, ...this.#own.values()].map(each => each.close())).then(() => {})
     return this.#closed
   }
+}
+
+async function lastRows<R>(client: pg.ClientBase, text: string): Promise<readonly R[]> {
+  return [await client.query({ text, types: OWN_TYPES })].flat().at(-1)!.rows
 }

@@ -7,12 +7,14 @@ import type { ReadAnswer, ReadForm } from '../../core/execution/read-form.js'
 import type { Observation } from '../../core/position/lineage.js'
 import { capturedPosition, sendWithCapture } from './capture.js'
 import { type Answer, type QueryInput, send, sendTogether } from './driver.js'
+import { READ_ONLY, sendGuarded } from './guard.js'
 import { finish, type Sending } from './interrupt.js'
 import { type PooledRow, ServerReplacedError } from './pooler.js'
 import { type CheckRow, identityOf, observationOf } from './position-query.js'
 import type { Question } from './questions.js'
 import { boundIn } from './read-bound.js'
-import { sendAsOne } from './send-as-one.js'
+import { type OneStatement, sendAsOne } from './send-as-one.js'
+import type { Statement } from './statement/index.js'
 
 export interface SendingRead extends Sending {
   /**
@@ -21,8 +23,9 @@ export interface SendingRead extends Sending {
    */
   readonly input: () => QueryInput
   readonly values: readonly unknown[] | undefined
-  /** Whether the text holds several statements. */
-  readonly isMulti?: boolean
+  readonly statement: Statement
+  /** Whether the server must undo what the read leaves on the connection: see `guard.ts`. */
+  readonly isGuarded: boolean
   /** Whether the read is known to be quick. Through a pooler, it may then run twice. */
   readonly isQuick?: boolean
   /**
@@ -38,10 +41,25 @@ type Answers = ReadAnswer<pg.QueryResult>
 export function sendRead(form: ReadForm, sending: SendingRead): Promise<Answers> {
   const { lease, input, values, fromAnyServer } = sending
   if (lease.pooler !== undefined && !fromAnyServer && form !== 'checked') return sendPooled(form, sending)
+  if (sending.isGuarded && form !== 'checked') return sendUndone(form, sending)
   if (form !== 'plain') return SENDERS[form](sending)
   return new Promise((resolve, reject) => {
     send(lease.connection, input(), values, (error, result) => {
       finish(sending, error, failure => (failure === undefined ? resolve({ result }) : reject(failure)))
+    })
+  })
+}
+
+/** Sends a guarded read. Unless it is `plain`, the question for the server's position follows in the same request. */
+function sendUndone(form: ReadForm, sending: SendingRead): Promise<Answers> {
+  const { lease, input, values, statement } = sending
+  return new Promise((resolve, reject) => {
+    sendGuarded(lease, [[input(), values]], form === 'plain' ? [] : [[lease.questions.position]], statement, ([read, said]) => {
+      finish(sending, read!.error, failure => {
+        const position = boundIn(said, lease.identity)
+        if (failure !== undefined) reject(failure)
+        else resolve({ result: read!.result!, captured: position, bound: position })
+      })
     })
   })
 }
@@ -87,11 +105,15 @@ function sendBounded(sending: SendingRead): Promise<Answers> {
  * longer question at once, since a second run might take longer than its caller wants to wait.
  */
 function sendPooled(form: ReadForm, sending: SendingRead): Promise<Answers> {
-  const { lease, input, values, isMulti, isQuick } = sending
+  const { lease, input, values, statement, isGuarded, isQuick } = sending
   const { identity, pooler, questions } = lease
   return new Promise((resolve, reject) => {
-    const ask = (question: Question) =>
-      sendAsOne(lease.connection, [[input(), values], [question]], answers => take(answers, question), isMulti)
+    const ask = (question: Question): void => {
+      const read: OneStatement = [input(), values]
+      const answered = (answers: readonly Answer[]) => take(answers, question)
+      if (isGuarded) sendGuarded(lease, [read], [[question]], statement, answered)
+      else sendAsOne(lease.connection, [read, [question]], answered, statement.isMulti)
+    }
     const take = ([read, said]: readonly Answer[], question: Question) => {
       const row = said!.result?.rows[0] as PooledRow | undefined
       if (question === questions.whichServer && row?.incarnation === null) return ask(questions.position)
@@ -114,21 +136,20 @@ function sendPooled(form: ReadForm, sending: SendingRead): Promise<Answers> {
  * Each statement takes its own snapshot. So the read sees at least the position that the first answer gives.
  */
 function sendChecked(sending: SendingRead): Promise<Answers> {
-  const { lease, input, values, isMulti } = sending
+  const { lease, input, values, statement, isGuarded } = sending
   const { check } = lease.questions
   return new Promise((resolve, reject) => {
-    const take = ([, before, read, bound]: readonly Answer[]) => {
+    const take = ([before, read, bound]: readonly Answer[]) => {
       finish(sending, read!.error, failure => {
         if (failure !== undefined) reject(failure)
         else resolve({ result: read!.result!, checked: checkedOf(before), bound: boundIn(bound, lease.identity) })
       })
     }
-    sendAsOne(lease.connection, [[READ_ONLY], [check], [input(), values], [check]], take, isMulti)
+    const read: OneStatement = [input(), values]
+    if (isGuarded) sendGuarded(lease, [[check], read], [[check]], statement, take)
+    else sendAsOne(lease.connection, [[READ_ONLY], [check], read, [check]], all => take(all.slice(1)), statement.isMulti, 2)
   })
 }
-
-/** Makes all statements of the same request read-only: one request is one transaction. */
-const READ_ONLY = "SELECT pg_catalog.set_config('transaction_read_only', 'on', true)"
 
 /** The functions that send a read and also ask the server for its position. {@link ReadForm} explains the keys. */
 const SENDERS = { settling: sendSettling, bounded: sendBounded, checked: sendChecked }

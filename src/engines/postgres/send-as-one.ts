@@ -12,7 +12,7 @@ import { type Answer, type Connection, prepareUnlessPrepared, type QueryInput, s
 import { type DriverQuery, extendedOnce, type QueryClass, type Wire } from './driver-query.js'
 import { withSettings } from './with-settings.js'
 
-type Statement = readonly [QueryInput, (readonly unknown[] | undefined)?]
+export type OneStatement = readonly [QueryInput, (readonly unknown[] | undefined)?]
 type AnswersCallback = (answers: readonly Answer[]) => void
 
 /**
@@ -21,22 +21,25 @@ type AnswersCallback = (answers: readonly Answer[]) => void
  * same error.
  *
  * `isMulti`: one of the texts holds several statements. The protocol does not allow that in one request, so the
- * statements are sent one after the other, in a transaction.
+ * statements are sent one after the other, in a transaction. `main`: the index of the statement whose text tracers
+ * show for the request.
  */
 export function sendAsOne(
   connection: Connection,
-  statements: readonly Statement[],
+  statements: readonly OneStatement[],
   callback: AnswersCallback,
   isMulti = false,
+  main = 0,
 ): void {
   const { Query } = connection.constructor as unknown as { readonly Query?: QueryClass }
   if (isMulti || Query === undefined) {
     sendInTurn(connection, [['BEGIN'], ...statements, ['COMMIT']], answers => callback(answers.slice(1, -1)))
     return
   }
-  const safe = statements.map(([input, values]): Statement => [withSafeName(input), values])
+  const safe = statements.map(([input, values]): OneStatement => [withSafeName(input), values])
   for (const [input] of safe) if (typeof input === 'object' && input.name) prepareUnlessPrepared(connection, input.name, input)
   const group = new StatementGroup(Query, connection, safe, callback)
+  group.next = main
   connection.query(Object.setPrototypeOf(group, prototypeFor(Query)) as pg.Submittable)
 }
 
@@ -54,17 +57,19 @@ class StatementGroup {
   readonly query_timeout: number | undefined
   readonly #queries: readonly DriverQuery[]
   readonly #answers: Answer[] = []
-  /** The index of the query that the server answers next. */
-  #next = 0
+  /** The index of the query that the server answers next. Before the request is sent, that of the query which names it. */
+  next = 0
 
-  constructor(Query: QueryClass, connection: Connection, statements: readonly Statement[], callback: AnswersCallback) {
+  constructor(Query: QueryClass, connection: Connection, statements: readonly OneStatement[], callback: AnswersCallback) {
     const types = {
       getTypeParser: (...args: unknown[]) => (connection.getTypeParser as (...args: unknown[]) => unknown)(...args),
     }
     const { binary } = connection as { readonly binary?: boolean }
     this.#queries = statements.map(([input, values], index) => {
-      const own = input as { readonly types?: unknown; readonly binary?: boolean }
-      const config = withSettings(input, { types: own.types ?? types, binary: own.binary ?? binary, queryMode: 'extended' })
+      const own = input as Partial<pg.QueryConfig> & { readonly binary?: boolean; readonly queryMode?: string }
+      // Alone, a statement without a name and values would get its rows as text.
+      const isBinary = (own.binary ?? binary) && Boolean(own.name || own.queryMode || (values ?? own.values)?.length)
+      const config = withSettings(input, { types: own.types ?? types, binary: isBinary, queryMode: 'extended' })
       return new Query(config, values, (error, result) => {
         this.#answers[index] ??= error ? { error } : { result }
       })
@@ -78,12 +83,13 @@ class StatementGroup {
   }
 
   get name() {
-    return this.#queries[this.#next]?.name
+    return this.#queries[this.next]?.name
   }
   get text() {
-    return this.#queries[this.#next]?.text
+    return this.#queries[this.next]?.text
   }
   submit(connection: Wire): void {
+    this.next = 0
     const withoutSync = Object.create(connection, { sync: { value: () => {} } }) as Wire
     this.#queries.forEach((query, index) => {
       const error = query.submit(withoutSync)
@@ -95,18 +101,18 @@ class StatementGroup {
     this.#skipUnsent()
   }
   handleRowDescription(message: unknown): void {
-    this.#queries[this.#next]!.handleRowDescription(message)
+    this.#queries[this.next]!.handleRowDescription(message)
   }
   handleDataRow(message: unknown): void {
-    this.#queries[this.#next]!.handleDataRow(message)
+    this.#queries[this.next]!.handleDataRow(message)
   }
   handleCommandComplete(message: unknown, connection: Wire): void {
-    this.#queries[this.#next]!.handleCommandComplete(message, connection)
+    this.#queries[this.next]!.handleCommandComplete(message, connection)
     this.handleEmptyQuery(connection)
   }
   handleEmptyQuery(connection: Wire): void {
-    this.#queries[this.#next]!.handleReadyForQuery(connection)
-    this.#next++
+    this.#queries[this.next]!.handleReadyForQuery(connection)
+    this.next++
     this.#skipUnsent()
   }
   handleReadyForQuery(): void {
@@ -120,6 +126,6 @@ class StatementGroup {
    * comes for them.
    */
   #skipUnsent(): void {
-    while (this.#answers[this.#next] !== undefined) this.#next++
+    while (this.#answers[this.next] !== undefined) this.next++
   }
 }

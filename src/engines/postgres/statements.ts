@@ -9,14 +9,16 @@ import type { SendRead } from '../../core/execution/reads.js'
 import type { Sent } from '../../core/execution/sent.js'
 import type { WritePlan } from '../../core/execution/writes.js'
 import { readSoonest } from '../../core/regions/read-soonest.js'
+import type { Rung } from '../../core/routing/ladder.js'
 import type { Session } from '../../core/session/session.js'
+import { untilAborted } from '../../core/support/until-aborted.js'
 import { type ScopeId, scopeIds } from '../../core/token/scope.js'
-import { capturedPosition, sendStatement } from './capture.js'
+import { capturedPosition, sendReadOnly, sendStatement } from './capture.js'
 import type { Captured } from './capture-query.js'
 import type { CatalogClassifier } from './catalog-classifier.js'
 import type { Classified } from './classified.js'
 import { type Answer, batchWrites, inputForRetry, type QueryInput, statementText } from './driver.js'
-import { isCatalogError, isOutdatedPlan, isRefusedPlan, rerouteReasonOf, withCallersStack } from './driver-errors.js'
+import { codeOf, isCatalogError, isOutdatedPlan, isRefusedPlan, rerouteReasonOf, withCallersStack } from './driver-errors.js'
 import { finishForError, Interrupt } from './interrupt.js'
 import type { Lease } from './lease.js'
 import type { Opening } from './opening.js'
@@ -63,6 +65,8 @@ export interface StatementsOptions {
   readonly opening: Opening
   /** Whether only reads of the same tables need a server that has applied a write (`scopes: 'tables'`). */
   readonly tableScopes: boolean
+  /** See the option `waitForCatalog`. Default false. */
+  readonly waitForCatalog?: boolean
   readonly warn: (message: string) => void
 }
 
@@ -70,12 +74,14 @@ export class Statements {
   readonly executor: Executor<Lease, PostgresNode>
   readonly classifier: CatalogClassifier
   readonly #tableScopes: boolean
+  readonly #waitForCatalog: boolean
   readonly #warn: (message: string) => void
   readonly #times = new StatementTimes()
   readonly preparedTransactions = new PreparedTransactions()
   readonly #opening: Opening
 
-  constructor({ executor, classifier, opening, tableScopes, warn }: StatementsOptions) {
+  constructor({ executor, classifier, opening, tableScopes, waitForCatalog = false, warn }: StatementsOptions) {
+    this.#waitForCatalog = waitForCatalog
     this.#opening = opening
     this.executor = executor
     this.classifier = classifier
@@ -83,9 +89,24 @@ export class Statements {
     this.#warn = warn
   }
 
-  /** Resolves when Tidemark knows the servers and the catalog well enough to send a statement. `undefined`: it does now. */
-  readyFor(scope: Scope): Promise<void> | undefined {
-    return this.#opening.isPending ? this.#opening.readyFor(scope) : this.classifier.renewIfOutdated()
+  /**
+   * Resolves when Tidemark knows the servers well enough to send a statement. `undefined`: it does now. A statement
+   * waits for the catalog only if the primary cannot serve it meanwhile. `onReplica`: its client is bound to a replica.
+   */
+  readyFor(scope: Scope, text?: string, options = NO_OPTIONS, onReplica = false): Promise<void> | undefined {
+    if (this.#opening.isPending) return this.#opening.readyFor(scope)?.then(() => this.readyFor(scope, text, options))
+    const { cluster, ladder, nodes } = this.executor.context
+    const { primary } = cluster
+    const hasChoice = scope !== 'primary' && (nodes.size > 1 || primary === undefined)
+    // With one connection in all, statements keep their order.
+    if (!hasChoice && (!this.#waitForCatalog || (primary && nodes.get(primary)?.pool.options.max === 1))) return undefined
+    return this.classifier.ready(text, ({ statement }) => {
+      if (this.#waitForCatalog || onReplica) return true
+      if (statement.kind !== 'read') return false
+      const rungs = options.ladder ?? (typeof scope === 'object' ? scope.ladder : undefined) ?? ladder
+      const isForReplicas = options.on === 'replica' || statement.hint === 'replica' || !rungs.some(mayUsePrimary)
+      return isForReplicas || primary?.reachable !== true
+    })
   }
 
   /**
@@ -107,8 +128,18 @@ export class Statements {
     options: QueryOptions = NO_OPTIONS,
     on?: NodeLease<Lease>,
   ): Promise<pg.QueryResult> {
-    const opening = this.readyFor(scope)
-    if (opening !== undefined) return opening.then(() => this.run(scope, input, values, options, on))
+    const ready = this.readyFor(scope, on === undefined ? statementText(input) : undefined, options)
+    if (ready === undefined) return this.#run(scope, input, values, options, on)
+    return untilAborted(ready, options.signal).then(() => this.#run(scope, input, values, options, on))
+  }
+
+  #run(
+    scope: Scope,
+    input: QueryInput,
+    values: readonly unknown[] | undefined,
+    options: QueryOptions,
+    on: NodeLease<Lease> | undefined,
+  ): Promise<pg.QueryResult> {
     const cancelling = cancelByStandIn(input, values)
     if (cancelling !== undefined) return cancelling.then(answer => this.run(scope, answer, undefined, options, on))
     const text = statementText(input)
@@ -137,7 +168,8 @@ export class Statements {
    */
   async #moveToPrimary(scope: Scope, statement: PendingStatement, { reason, refusal }: PrimaryNeeded): Promise<pg.QueryResult> {
     const { classified, text } = statement
-    const moved = reason === 'behind' ? statement : { ...statement, classified: { ...classified, onlyReads: false } }
+    const moved =
+      reason === 'behind' ? statement : { ...statement, classified: { ...classified, onlyReads: false, scopes: undefined } }
     const result = await this.#onPrimary(scope, moved, refusal && reason).catch(error => {
       // Without a primary, the replica's error is the best answer.
       const isUnanswered = error instanceof NoPrimaryError || rerouteReasonOf(error, false) !== undefined
@@ -200,7 +232,12 @@ export class Statements {
 
   #read(scope: ReadScope, statement: PendingStatement): Promise<pg.QueryResult> {
     const { text, classified, options } = statement
-    const mayShare = text !== undefined && classified.state === 'none' && !mayBeCut(statement) && !bringsSettings(options)
+    const mayShare =
+      text !== undefined &&
+      classified.state === 'none' &&
+      !classified.reachesCode &&
+      !mayBeCut(statement) &&
+      !bringsSettings(options)
     const plain = mayShare && (typeof scope !== 'object' || scope.guarantee !== 'monotonic-reads')
     const read = {
       guarantee: options.guarantee,
@@ -234,7 +271,8 @@ export class Statements {
           interrupt,
           input: () => this.#inputFor(lease, statement),
           values,
-          isMulti: classified.statement.isMulti,
+          statement: classified.statement,
+          isGuarded: classified.reachesCode === true,
           isQuick: timed && lease.pooler !== undefined && this.#times.quick(text!) !== undefined,
           fromAnyServer: node.balanced,
         })
@@ -243,9 +281,8 @@ export class Statements {
         if (node.role === 'replica' && (isCatalogError(error) || isOutdatedPlan(error)))
           throw new PrimaryNeeded('behind', refusal)
         if (isOutdatedPlan(error)) throw new PrimaryNeeded('behind')
-        throw rerouteReasonOf(error, node.role === 'replica') === 'needs-primary'
-          ? new PrimaryNeeded('needs-primary', refusal)
-          : error
+        const isRefused = node.role === 'replica' ? rerouteReasonOf(error, true) === 'needs-primary' : codeOf(error) === READ_ONLY
+        throw isRefused ? new PrimaryNeeded('needs-primary', refusal) : error
       } finally {
         if (timed && text !== undefined) this.#times.note(text, lease.tookMs?.() ?? clock.now() - sentAt)
       }
@@ -276,7 +313,12 @@ export class Statements {
     // After a migration, the server refuses a prepared statement whose columns have changed. The second time it has no name.
     const repeated = (error: unknown) =>
       isRefusedPlan(error) ? this.#onPrimary(scope, statement, fallback) : Promise.reject(error)
-    const result = mayRepeat ? sent.catch(repeated) : sent
+    const asWrite = (error: unknown) =>
+      codeOf(error) === READ_ONLY
+        ? this.#moveToPrimary(scope, statement, new PrimaryNeeded('needs-primary'))
+        : Promise.reject(error)
+    const tried = isGuarded(statement) ? sent.catch(asWrite) : sent
+    const result = mayRepeat ? tried.catch(repeated) : tried
     if (classified.statement.prepared === undefined) return result
     return result.then(done => {
       this.preparedTransactions.note(classified.statement, [])
@@ -294,9 +336,11 @@ export class Statements {
     // Not if it may be cancelled: the cancel request could overtake the statement.
     const mayWait = on === undefined && !mayBeCut(statement) && timeoutOf(lease.connection) === undefined
     if (mayWait && inFlightOn(cluster.nodes) > BUSY_ABOVE) batchWrites(lease.connection)
-    lease.uses(classified.statement.transactionAfter === 'open' ? 'any' : classified.state)
+    const guarded = isGuarded(statement)
+    const mayLeaveAnything = classified.statement.transactionAfter === 'open' || (classified.reachesCode === true && !guarded)
+    lease.uses(mayLeaveAnything ? 'any' : classified.state)
     const sent = (answer: Answer, captured: Captured): Sent<pg.QueryResult> => {
-      if (classified.statement.changesCatalog) this.classifier.invalidate(classified.statement.changesCode)
+      if (classified.statement.changesCatalog) this.classifier.invalidate()
       return {
         result: answer.result,
         error: answer.error,
@@ -310,6 +354,7 @@ export class Statements {
     const { policy } = plan
     // Through a pooler, the question for the position also tells whether a standby has answered the read.
     const capture = plan.capture || (lease.pooler !== undefined && classified.statement.kind === 'read')
+    if (guarded) return sendReadOnly(lease, [input, values], classified.statement, capture, sent)
     // Through a pooler the setting may reach another session than the statement. Tidemark waits for the nodes anyway.
     if (!policy?.remoteApply || lease.pooler) return sendStatement(lease, input, values, classified, capture, sent)
     return sendDurably(lease, target, input, values, policy.timeoutMs, clock).then(({ answer, captured }) =>
@@ -328,6 +373,11 @@ export class Statements {
   }
 }
 
+/** Whether a read on the primary gets the guard (`guard.ts`). A client that keeps its connection also keeps what it leaves. */
+function isGuarded({ on, classified: { onlyReads, reachesCode } }: PendingStatement): boolean {
+  return on === undefined && onlyReads === true && reachesCode === true
+}
+
 /** Whether the statement may be ended while it runs: by a signal, or by the driver's time-out, which closes the connection. */
 function mayBeCut({ input, options }: PendingStatement): boolean {
   return options.signal !== undefined || (typeof input === 'object' && 'query_timeout' in input)
@@ -338,6 +388,11 @@ function mayBeCut({ input, options }: PendingStatement): boolean {
  * together, and can share a flush to disk.
  */
 const BUSY_ABOVE = 4
+
+const mayUsePrimary = ({ fallback, isAnyWay }: Rung) => fallback === true || isAnyWay === true
+
+/** The error code of a write in a read-only transaction. */
+const READ_ONLY = '25006'
 
 const NO_OPTIONS: QueryOptions = Object.freeze({})
 

@@ -36,6 +36,7 @@ export class RegionPolicies {
 
   static async open({ region, addresses, secret, driver, onWarning }: RegionOptions): Promise<RegionPolicies> {
     const db = await tidemark({
+      waitForCatalog: true,
       region,
       regions: Object.fromEntries(REGIONS.map(each => [each, named(each, addresses[each]!)])),
       secret,

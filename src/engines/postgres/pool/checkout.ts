@@ -24,7 +24,15 @@ import { Reroute } from '../../../core/routing/reroute.js'
 import type { Session } from '../../../core/session/session.js'
 import type { Classified } from '../classified.js'
 import { type Connection, type QueryInput, statementText } from '../driver.js'
-import { breaksConnection, isCatalogError, isRefusedByStandby, isServerError, withCallersStack } from '../driver-errors.js'
+import {
+  breaksConnection,
+  codeOf,
+  isCatalogError,
+  isRefusedByStandby,
+  isServerError,
+  rerouteReasonOf,
+  withCallersStack,
+} from '../driver-errors.js'
 import { ServerReplacedError } from '../pooler.js'
 import type { QueryOptions } from '../query-options.js'
 import { withSettings } from '../with-settings.js'
@@ -38,14 +46,20 @@ import { isSubmittable, type Submittable, textOf, watchForClose } from './submit
 import { type StatementResult, TiedConnection } from './tied-connection.js'
 import { UntiedReads } from './untied-reads.js'
 
+interface Begun {
+  readonly input: QueryInput
+  readonly values?: readonly unknown[] | undefined
+  readonly options: QueryOptions
+}
+
 export class Checkout {
   readonly #options: CheckoutOptions
   #tied: TiedConnection | undefined
   /**
-   * The BEGIN of a read-only transaction that runs on a replica. It is sent again if the transaction must move to the
-   * primary.
+   * The BEGIN of a read-only transaction that runs on a replica, and the statements such as SET LOCAL that have
+   * followed. They are sent again if the transaction must move to the primary.
    */
-  #begun: { readonly input: QueryInput; readonly options: QueryOptions } | undefined
+  #begun: Begun[] = []
   #released = false
   /** The client was released with an error: its running statements may fail. */
   #discarded = false
@@ -221,6 +235,11 @@ export class Checkout {
     return this.#queue.run(job)
   }
 
+  #readyFor(scope: Scope, text: string | undefined, options?: QueryOptions): Promise<void> | undefined {
+    const tied = this.#tied
+    return this.#options.statements.readyFor(tied?.onPrimary ? 'primary' : scope, text, options, tied?.onPrimary === false)
+  }
+
   async #run(
     input: QueryInput,
     values: readonly unknown[] | undefined,
@@ -229,7 +248,7 @@ export class Checkout {
   ): Promise<StatementResult> {
     const { statements } = this.#options
     const scope = this.#options.scope()
-    const opening = statements.readyFor(scope)
+    const opening = this.#readyFor(scope, statementText(input), options)
     if (opening !== undefined) await opening
     this.#queue.throwIfAborted()
     const classified = statements.classify(statementText(input), options, this.#tied?.searchPath)
@@ -252,16 +271,17 @@ export class Checkout {
     if (arriving !== undefined) await arriving
     const isFirst = tied.isReplaceable
     try {
-      return await tied.query(input, values, classified, sessionOf(scope), options)
+      const answer = await tied.query(input, values, classified, sessionOf(scope), options)
+      if (tied.isReplaceable && classified.statement.kind === 'session') this.#begun.push({ input, values, options })
+      return answer
     } catch (error) {
       // The transaction has not begun yet. So it can begin on the server that is the primary, or a replica, now.
       if (error instanceof ServerReplacedError && !isLast) {
         this.#untie()
         return await this.#run(input, values, options, true)
       }
-      // The replica may lack a migration. Nothing has been read in this transaction yet, so it can begin on the
-      // primary instead.
-      if (!isFirst || !isCatalogError(error)) throw error
+      // Nothing has been read in this transaction yet, so it can begin on the primary instead.
+      if (!isFirst || !mayWorkOnPrimary(classified, error)) throw error
       await this.#moveToPrimary()
       return await this.#tied!.query(input, values, classified, sessionOf(scope), options)
     } finally {
@@ -301,9 +321,9 @@ export class Checkout {
   async #submit(submittable: Submittable, stopWatching: () => boolean): Promise<unknown> {
     const { statements } = this.#options
     const scope = this.#options.scope()
-    const opening = statements.readyFor(scope)
-    if (opening !== undefined) await opening
     const text = textOf(submittable)
+    const opening = this.#readyFor(scope, text)
+    if (opening !== undefined) await opening
     const classify = () => statements.classify(text, undefined, this.#tied?.searchPath)
     if (this.#tied === undefined) await this.#tieForCursor(scope, classify)
     else if (this.#tied.onPrimary) await this.#tied.waitForOtherRegions(classify(), sessionOf(scope), {})
@@ -337,7 +357,7 @@ export class Checkout {
   }
 
   /** Takes a connection to a node that has the session's writes: a replica or the primary, as the ladder decides. */
-  async #tieToReplica(scope: Scope, begun?: { readonly input: QueryInput; readonly options: QueryOptions }): Promise<void> {
+  async #tieToReplica(scope: Scope, begun?: Begun): Promise<void> {
     if (scope === 'primary') return this.#tieToPrimary(scope, begun?.options ?? {})
     const { statements } = this.#options
     const { nodes } = statements.executor.context
@@ -350,7 +370,7 @@ export class Checkout {
       }
       return new TiedConnection(lease, nodes.get(node)!, statements)
     })
-    this.#begun = begun
+    this.#begun = begun === undefined ? [] : [begun]
     await this.#tie(result)
   }
 
@@ -366,10 +386,10 @@ export class Checkout {
    */
   async #moveToPrimary(): Promise<void> {
     const { statements } = this.#options
-    const { input, options } = this.#begun!
-    await this.#tied!.query('ROLLBACK', undefined, statements.classify('ROLLBACK'), undefined, {})
+    // If this fails, the connection is closed.
+    await this.#tied!.query('ROLLBACK', undefined, statements.classify('ROLLBACK'), undefined, {}).catch(() => {})
     this.#untie()
-    await this.#run(input, undefined, { ...options, on: 'primary' })
+    for (const { input, values, options } of this.#begun) await this.#run(input, values, { ...options, on: 'primary' })
   }
 
   #tie(tied: TiedConnection): Promise<void> | undefined {
@@ -399,6 +419,17 @@ function sessionOf(scope: Scope): Session | undefined {
 function runsAnywhere({ statement, standby, state }: Classified): boolean {
   return statement.kind === 'read' && (state === 'none' || standby)
 }
+
+/**
+ * Whether the error may be the replica's own. It may lack a migration, or have failed. And it refuses some things that
+ * a read-only transaction may do: SERIALIZABLE, the primary's snapshot, an unlogged table.
+ */
+function mayWorkOnPrimary({ statement }: Classified, error: unknown): boolean {
+  if (statement.kind === 'session') return isServerError(error) && codeOf(error) !== QUERY_CANCELED
+  return isCatalogError(error) || (statement.kind === 'read' && rerouteReasonOf(error, true) !== undefined)
+}
+
+const QUERY_CANCELED = '57014'
 
 function isSingleRead({ statement }: Classified): boolean {
   return statement.kind === 'read' && !statement.isMulti

@@ -74,7 +74,7 @@ export class TiedConnection {
   /** Registers the connection until its release. A connection to the primary is cut if another server takes over. */
   readonly #use: Use<Lease>
   readonly #record: TransactionRecord
-  /** Whether nothing but a BEGIN has run on this connection yet. */
+  /** Whether only BEGIN and statements such as SET LOCAL have run on this connection, and the client has seen no rows. */
   #isFresh = true
   #mayHoldLock = false
 
@@ -127,8 +127,10 @@ export class TiedConnection {
    * - statements about the open transaction or its settings;
    * - writes to tables, since every read-only transaction refuses them: the application gets the server's own error.
    */
-  takes({ statement, standby, state }: Classified): boolean {
+  takes({ statement, standby, state, isPending }: Classified): boolean {
     if (this.onPrimary || standby) return true
+    // The catalog cannot be read, and the transaction cannot move any more. The server refuses what would write.
+    if (isPending && !this.#isFresh && !statement.leavesState) return true
     const { kind, transactionAfter, targets, showsSettings } = statement
     if (kind === 'begin' || (kind === 'end' && transactionAfter === 'closed')) return true
     return ((kind === 'session' || showsSettings) && state === 'none') || targets.length > 0
@@ -246,8 +248,8 @@ export class TiedConnection {
   #begin(classified: Classified, session: Session | undefined, options: QueryOptions): Turn {
     const { statement, state } = classified
     if (!this.takes(classified)) throw new NeedsPrimaryError(whyPrimary(statement))
-    this.#isFresh = this.#isFresh && !this.inTransaction && statement.kind === 'begin'
-    this.lease.uses(state)
+    this.#isFresh = this.#isFresh && statement.kind === (this.inTransaction ? 'session' : 'begin')
+    this.lease.uses(classified.reachesCode ? 'any' : state)
     this.#mayHoldLock ||= takesLock(statement)
     if (statement.changesReading || (state === 'any' && statement.kind !== 'session')) this.#kept.searchPath = null
     this.#record.add(classified, session, options)
@@ -282,6 +284,7 @@ export class TiedConnection {
     const { statement } = turn.classified
     const lost = error !== undefined && breaksConnection(error)
     if (lost) this.#kept.isSpoiled = true
+    if (error !== undefined || hasRows) this.#isFresh = false
     // Without an answer only the text can tell whether a transaction is open. A lost COMMIT may have been done.
     const isOpen = lost ? !expectsEnd(turn) : this.inTransaction
     const isLostRollback = lost && statement.kind === 'end' && !statement.commits

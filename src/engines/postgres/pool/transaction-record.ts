@@ -39,7 +39,6 @@ export class TransactionRecord {
   #isReadOnly = false
   #mayHaveWritten = false
   #mayHaveChangedCatalog = false
-  #mayHaveChangedCode = false
   /**
    * The scopes (tables, or keys that the application has given) that the transaction may have written. `undefined`:
    * possibly everything.
@@ -76,7 +75,6 @@ export class TransactionRecord {
       this.#addScopes(this.#statements.scopesOf(classified, options))
     }
     if (statement.changesCatalog) this.#mayHaveChangedCatalog = true
-    if (statement.changesCode) this.#mayHaveChangedCode = true
   }
 
   #addScopes(scopes: readonly ScopeId[] | undefined): void {
@@ -153,11 +151,11 @@ export class TransactionRecord {
 
   /** Empties the record when no transaction is open any more. The next statement begins a new record. */
   clear(): void {
-    if (this.#mayHaveChangedCatalog) this.#statements.classifier.invalidate(this.#mayHaveChangedCode)
+    if (this.#mayHaveChangedCatalog) this.#statements.classifier.invalidate()
     this.end()
     this.#sessions.clear()
     this.#scopes = new Set()
     this.#policy = undefined
-    this.#mayHaveWritten = this.#mayHaveChangedCatalog = this.#mayHaveChangedCode = false
+    this.#mayHaveWritten = this.#mayHaveChangedCatalog = false
   }
 }

@@ -36,10 +36,6 @@ const SESSION_STATEMENTS: Readonly<Record<string, Part>> = {
 /** The parser's node types for writes that do not change PostgreSQL's catalog. */
 const WITHOUT_DDL = /^(Insert|Update|Delete|Merge|Copy|Truncate|Lock|Notify|Vacuum|CheckPoint|Execute)/
 
-/** Words of DDL that changes which code other statements run. The parse tree would not show them inside a DO block. */
-export const CODE_CHANGE =
-  /\b(create|replace|constraint|alter)\s+(function|routine|aggregate|operator|cast|trigger|policy|rule|view|domain|extension)\b|\balter\s+table\b/i
-
 const CURSOR_WITH_HOLD = 0x20
 
 /**
@@ -70,7 +66,6 @@ export function analyse(text: string): Statement {
     readOnly: kind === 'begin' && parts[0]?.readOnly === true,
     commits: kind === 'end' && parts[0]?.commits === true,
     changesCatalog,
-    changesCode: changesCatalog && CODE_CHANGE.test(text),
     copyTo: parts.some(part => part.copyTo),
     hint: hintOf(text),
     hasNames,
@@ -86,7 +81,6 @@ export function unknownStatement(reason: string, hint?: 'primary' | 'replica'): 
     readOnly: false,
     commits: false,
     changesCatalog: false,
-    changesCode: false,
     copyTo: false,
     hasNames: false,
   }

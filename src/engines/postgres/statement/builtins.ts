@@ -23,7 +23,7 @@ export const HARMLESS: ReadonlySet<string> = new Set(
   ].flatMap(words),
 )
 
-/** Functions that certainly only read. Until Tidemark has read PostgreSQL's catalog, it knows only these. */
+/** Functions that certainly only read. Tidemark knows these without PostgreSQL's catalog. */
 export const KNOWN_READS: readonly string[] = words('now version current_database current_schema count pg_sleep')
 
 /**

@@ -1,8 +1,10 @@
-/** A snapshot of PostgreSQL's catalog. Finds the functions, operators, tables and types that a statement names. */
+/** What Tidemark knows of PostgreSQL's catalog. Finds the functions, operators, tables and types that a statement names. */
 import { analyse } from './analyse.js'
 import { HARMLESS, isOfOneServer, isPrimaryOnly, KNOWN_READS } from './builtins.js'
 import type { CatalogRow } from './catalog-query.js'
-import { ONE_SERVER } from './obstacles.js'
+import { Effects } from './effects.js'
+import { NameList } from './name-list.js'
+import { isAboutOneServer, ONE_SERVER, REMOTE } from './obstacles.js'
 import { ScopeFacts } from './scope-facts.js'
 import type { ScopeKind } from './scope-query.js'
 import { Schemas, type SearchPath } from './search-path.js'
@@ -18,6 +20,8 @@ export interface CatalogEntry {
   readonly obstacle: string | undefined
   /** SQL that runs whenever the object is used. */
   readonly uses: readonly string[]
+  /** Whether its use runs code of the application: a function that is not in C, a view or a policy. */
+  readonly isCode: boolean
   readonly least: number
   readonly most: number
   /** See `CatalogRow`. */
@@ -26,50 +30,64 @@ export interface CatalogEntry {
   readonly results: readonly string[]
 }
 
-type Entries = ReadonlyMap<string, ReadonlyMap<string, readonly CatalogEntry[]>>
+/** The part of a `Catalog` that is the same for every search path. */
+class Facts {
+  readonly names = new NameList()
+  /** By kind and name, and then by schema. */
+  readonly entries = new Map<string, Map<string, CatalogEntry[]>>()
+  readonly scopes = new ScopeFacts()
+  readonly effects = new Effects()
+  readonly analysed = new Map<string, Statement>()
+  /** For each name: the facts by which a statement with that name may reach code of the application. */
+  readonly waysToCode = new Map<string, Set<string>>()
+  path: SearchPath = null
+  obstacle: string | undefined
+}
 
 /**
- * One immutable snapshot of a database's catalog: its functions, operators, relations and types, by name. In doubt,
- * an object counts as unfit for a standby:
+ * The functions, operators, relations and types of a database, for the names that have been looked up (`look-up.ts`).
+ * It only grows, and a name comes together with all names that its objects use. So a judgement of a statement that
+ * the catalog {@link Catalog.covers} never changes. After a migration, a new `Catalog` takes this one's place.
+ *
+ * In doubt, an object counts as unfit for a standby:
  *
  * - If one overload of a function is volatile, then all overloads with the same number of arguments count as
  *   volatile.
  * - A name without a schema stands for that name in every schema. So the answer holds for every `search_path`.
  *   {@link Catalog.onPath} gives a more exact answer for one search path.
- *
- * The snapshot does not show changes to the database that were made after it was taken.
  */
 export class Catalog {
-  /** The search path of the connection that read the catalog. Other connections probably have the same. */
-  readonly path: SearchPath
-  /** A reason why no statement may run on a standby, if there is one. */
-  readonly obstacle: string | undefined
-  /**
-   * Names a function that runs with writes (in a trigger, for example) and may leave state on the connection.
-   * `undefined`: there is no such function.
-   */
-  readonly stateLeftByWrites: string | undefined
-  /** Facts for `tableScopes`. */
-  readonly scopes: ScopeFacts
-  readonly #entries: Entries
+  readonly #facts: Facts
   readonly #schemas: Schemas | undefined
-  readonly #analysed: Map<string, Statement>
   readonly #byPath = new Map<string, Catalog>()
 
-  /** @internal Use `buildCatalog`. */
-  constructor(
-    entries: Entries,
-    facts: Pick<Catalog, 'path' | 'obstacle' | 'stateLeftByWrites' | 'scopes'>,
-    schemas?: Schemas,
-    analysed = new Map<string, Statement>(),
-  ) {
-    this.path = facts.path
-    this.obstacle = facts.obstacle
-    this.stateLeftByWrites = facts.stateLeftByWrites
-    this.scopes = facts.scopes
-    this.#entries = entries
+  constructor(facts = new Facts(), schemas?: Schemas) {
+    this.#facts = facts
     this.#schemas = schemas
-    this.#analysed = analysed
+  }
+
+  /** The names that have been looked up, also those that no object has. */
+  get names(): NameList {
+    return this.#facts.names
+  }
+
+  /** The search path of the connection that read the catalog. Other connections probably have the same. */
+  get path(): SearchPath {
+    return this.#facts.path
+  }
+
+  /** A reason why no statement may run on a standby, if there is one. */
+  get obstacle(): string | undefined {
+    return this.#facts.obstacle
+  }
+
+  /** The facts about tables that `tableScopes` and `reachesCode` need. */
+  get scopes(): ScopeFacts {
+    return this.#facts.scopes
+  }
+
+  get effects(): Effects {
+    return this.#facts.effects
   }
 
   /** Whether this catalog answers for one search path only. */
@@ -77,87 +95,86 @@ export class Catalog {
     return this.#schemas !== undefined
   }
 
+  /** Whether all names of the statement have been looked up. */
+  covers(statement: Statement): boolean {
+    return NameList.of(statement).without(this.names).size === 0
+  }
+
   /**
-   * Returns this snapshot as connections with the given search path see it. For them, a name without a schema only
+   * Returns this catalog as connections with the given search path see it. For them, a name without a schema only
    * means objects in the schemas of that path.
    */
   onPath(path: string): Catalog {
-    const known = this.#byPath.get(path)
-    if (known !== undefined) return known
-    const catalog = new Catalog(this.#entries, this, new Schemas(path), this.#analysed)
+    const catalog = this.#byPath.get(path) ?? new Catalog(this.#facts, new Schemas(path))
     this.#byPath.set(path, catalog)
     return catalog
   }
 
   /**
-   * Returns this snapshot for the time after a migration that may have changed code, until there is a new snapshot.
-   * The application's functions, views and policies may do anything then, and so may triggers. Plain tables count as
-   * before, so most reads still use replicas.
+   * Takes in the rows of `catalogQuery` for `names`, which must include all names that these rows use. Yields after
+   * each row, so that the caller can let other work in. The catalog covers the names only after the last step.
    */
-  withUnknownCode(): Catalog {
-    const changed = (kind: string, entry: CatalogEntry): CatalogEntry => {
-      const hasCode = entry.schema !== 'pg_catalog' && (kind === 'function' || kind === 'operator' || entry.uses.length > 0)
-      return hasCode ? { ...entry, obstacle: entry.obstacle ?? JUST_CHANGED } : entry
-    }
-    const entries = mapValues(this.#entries, (names, kind) => mapValues(names, each => each.map(entry => changed(kind, entry))))
-    const { path, obstacle, scopes, stateLeftByWrites = `a trigger ${JUST_CHANGED}` } = this
-    return new Catalog(entries, { path, obstacle, scopes, stateLeftByWrites }, this.#schemas, this.#analysed)
+  *adding(names: NameList, rows: readonly CatalogRow[]): Generator<void> {
+    const facts = this.#facts
+    for (const row of rows) yield facts.effects.add(row)
+    for (const row of rows) yield this.#add(row)
+    facts.names.add(names)
   }
 
-  /**
-   * Whether a statement that looked harmless by the snapshot `earlier` may leave state on its connection by this one.
-   * New names do not count: a statement with an unknown name never looks harmless.
-   */
-  hasMoreEffectsThan(earlier: Catalog): boolean {
-    if (this.obstacle !== undefined && earlier.obstacle === undefined) return true
-    if (this.stateLeftByWrites !== undefined && earlier.stateLeftByWrites === undefined) return true
-    for (const [kind, names] of this.#entries) {
-      for (const [name, entries] of names) {
-        const before = earlier.#entries.get(kind)?.get(name)
-        if (before !== undefined && entries.some(entry => hasNewEffect(entry, before))) return true
-      }
-    }
-    return false
+  /** Whether a statement may reach code of the application by this catalog, and did not in this way by the `earlier` one. */
+  hasMoreCodeThan(earlier: Catalog): boolean {
+    if (this.scopes.obstacle !== undefined && earlier.scopes.obstacle === undefined) return true
+    return [...this.#facts.waysToCode].some(([name, ways]) => {
+      const before = earlier.#facts.waysToCode.get(name)
+      return before !== undefined && [...ways].some(way => !before.has(way))
+    })
   }
 
-  /** The objects that a name may mean. Empty when the snapshot does not know the name. */
+  /** The objects that a name may mean. Empty when there is none, or when the name has not been looked up. */
   find(kind: NamedKind, { schema, name, args }: Name): readonly CatalogEntry[] {
-    const entries = this.#entries.get(kind)?.get(name) ?? []
-    return entries.filter(
+    const bySchema = this.#facts.entries.get(`${kind} ${name}`)
+    const entries = schema === undefined ? [...(bySchema?.values() ?? [])].flat() : (bySchema?.get(schema) ?? [])
+    // A temporary table hides a permanent one only on the connection that created it, which leads to the primary.
+    const permanent = entries.filter(entry => entry.obstacle !== 'is temporary')
+    return (permanent.length > 0 ? permanent : entries).filter(
       entry =>
         (args === undefined || (entry.least <= args && args <= entry.most)) &&
-        (schema === undefined ? (this.#schemas?.includes(entry.schema, entry.hidden) ?? true) : entry.schema === schema),
+        (schema !== undefined || (this.#schemas?.includes(entry.schema, entry.hidden) ?? true)),
     )
   }
 
   /** Analyses SQL from this catalog, such as the query of a view. Remembers the result. */
   analysed(sql: string): Statement {
-    const known = this.#analysed.get(sql)
-    if (known !== undefined) return known
-    const statement = qualified(analyse(sql))
-    this.#analysed.set(sql, statement)
+    const statement = this.#facts.analysed.get(sql) ?? qualified(analyse(sql))
+    this.#facts.analysed.set(sql, statement)
     return statement
+  }
+
+  #add(row: CatalogRow): void {
+    const facts = this.#facts
+    const { kind, schema, name, obstacle, uses, body } = row
+    if (kind === 'path') facts.path = uses
+    else if (kind.startsWith('scope-')) facts.scopes.add(row)
+    else if (kind === 'every') {
+      if (obstacleOf(row, facts.effects) !== undefined) facts.obstacle ??= `${name} is volatile and makes implicit casts`
+    } else {
+      const bySchema = valueIn(facts.entries, `${kind} ${name}`, () => new Map())
+      merge(
+        entryOf(row, facts.effects),
+        valueIn(bySchema, schema, () => []),
+      )
+    }
+    const ways = valueIn(facts.waysToCode, name, () => new Set())
+    if (body != null) ways.add(kind)
+    else if (/^(type|scope-(target|action|child))$/.test(kind)) ways.add(`${kind} ${obstacle} ${uses}`)
   }
 }
 
-const JUST_CHANGED = 'may have been changed by a migration a moment ago'
-
-function mapValues<V>(map: ReadonlyMap<string, V>, change: (value: V, key: string) => V): Map<string, V> {
-  return new Map(Array.from(map, ([key, value]) => [key, change(value, key)]))
+function valueIn<V>(map: Map<string, V>, key: string, make: () => NoInfer<V>): V {
+  return map.get(key) ?? map.set(key, make()).get(key)!
 }
 
-/** Whether `entry` has got an obstacle or new code. `before`: the entries with its name in an earlier snapshot. */
-function hasNewEffect({ schema, least, most, obstacle, uses }: CatalogEntry, before: readonly CatalogEntry[]): boolean {
-  if (obstacle === undefined && uses.length === 0) return false
-  const alike = before.filter(old => old.least === least && old.most === most)
-  const same = alike.filter(old => old.schema === schema)
-  if (same.length > 0 && uses.some(sql => !same.some(old => old.uses.includes(sql)))) return true
-  // An object in a new schema was taken for those of the same name in other schemas.
-  const takenFor = same.length > 0 ? same : alike
-  return obstacle !== undefined && takenFor.length > 0 && takenFor.every(old => old.obstacle === undefined)
-}
-
-type NamedKind = Exclude<CatalogRow['kind'], 'path' | 'every' | 'write' | ScopeKind>
+type NamedKind = Exclude<CatalogRow['kind'], 'path' | 'every' | ScopeKind>
 
 /**
  * Adds the schema `pg_catalog` to all names without a schema. Only for the SQL of views and the like, as
@@ -175,49 +192,35 @@ function qualified(statement: Statement): Statement {
   }
 }
 
-/** Makes a snapshot from the rows of `catalogQuery`. */
+/** Makes a catalog from rows of `catalogQuery`, all at once. */
 export function buildCatalog(rows: readonly CatalogRow[]): Catalog {
-  const kinds = new Map<string, Map<string, CatalogEntry[]>>()
-  for (const row of rows) {
-    if (/^(path|every|write|scope-)/.test(row.kind)) continue
-    const names = kinds.get(row.kind) ?? new Map<string, CatalogEntry[]>()
-    kinds.set(row.kind, names)
-    const entries = names.get(row.name) ?? []
-    names.set(row.name, entries)
-    add(row, entries)
-  }
-  for (const entries of kinds.get('relation')?.values() ?? []) forgetHiddenTemporaries(entries)
-  const phrase = (kind: CatalogRow['kind']) => {
-    const row = rows.find(each => each.kind === kind)
-    return row && `${row.name} ${row.obstacle}`
-  }
-  return new Catalog(kinds, {
-    path: rows.find(({ kind }) => kind === 'path')?.uses ?? null,
-    obstacle: phrase('every'),
-    stateLeftByWrites: phrase('write'),
-    scopes: new ScopeFacts(rows),
-  })
+  const catalog = new Catalog()
+  Array.from(catalog.adding(new NameList(), rows))
+  return catalog
 }
 
-/** The catalog that Tidemark uses until it has taken the first snapshot. Has a few built-in functions, and no tables. */
+/** The catalog for a statement whose names have not been looked up yet. Has a few built-in functions, and no tables. */
 export const emptyCatalog: Catalog = buildCatalog([
   ...KNOWN_READS.map(name => ({ kind: 'function', schema: 'pg_catalog', name, obstacle: null, uses: null }) as const),
   { kind: 'scope-every', schema: 'pg_catalog', name: 'the catalog', obstacle: 'is not known yet', uses: null },
 ])
 
-function obstacleOf({ kind, schema, name, obstacle }: CatalogRow): string | undefined {
-  if (kind !== 'function') return obstacle ?? undefined
+function obstacleOf({ kind, schema, name, obstacle, body }: CatalogRow, effects: Effects): string | undefined {
+  const byBody = body ? effects.obstacleIn(body) : undefined
+  const found = byBody === REMOTE ? byBody : (obstacle ?? byBody)
+  if (kind !== 'function') return found
   if (isOfOneServer(schema, name)) return ONE_SERVER
   if (isPrimaryOnly(name)) return 'is for the primary only'
-  return schema === 'pg_catalog' && HARMLESS.has(name) ? undefined : (obstacle ?? undefined)
+  return schema === 'pg_catalog' && HARMLESS.has(name) ? undefined : found
 }
 
-function entryOf(row: CatalogRow): CatalogEntry {
+function entryOf(row: CatalogRow, effects: Effects): CatalogEntry {
   // `sometype(value)` is a cast.
   const [least, most] = row.kind === 'type' ? [1, 1] : [0, Number.POSITIVE_INFINITY]
   return {
     schema: row.schema,
-    obstacle: obstacleOf(row),
+    obstacle: obstacleOf(row, effects),
+    isCode: row.body != null,
     uses: row.uses === null ? [] : [row.uses],
     least: row.least ?? least,
     most: row.most ?? most,
@@ -227,21 +230,20 @@ function entryOf(row: CatalogRow): CatalogEntry {
   }
 }
 
-function add(row: CatalogRow, entries: CatalogEntry[]): void {
-  const added = entryOf(row)
-  const key = (entry: CatalogEntry) => [entry.schema, entry.least, entry.most, entry.hidden, entry.operands, entry.results].join()
+function merge(added: CatalogEntry, entries: CatalogEntry[]): void {
+  const key = (entry: CatalogEntry) => [entry.least, entry.most, entry.hidden, entry.operands, entry.results].join()
   const at = entries.findIndex(entry => key(entry) === key(added))
   const present = entries[at]
   if (present === undefined) entries.push(added)
-  else entries[at] = { ...present, obstacle: present.obstacle ?? added.obstacle, uses: [...present.uses, ...added.uses] }
-}
-
-/**
- * Removes the temporary tables from `entries`, which all have one name, if there is also a permanent table. A
- * temporary table hides the permanent one only on the connection that created it, and that connection leads to the
- * primary. On all other connections, the name means the permanent table.
- */
-function forgetHiddenTemporaries(entries: CatalogEntry[]): void {
-  const permanent = entries.filter(entry => entry.obstacle !== 'is temporary')
-  if (permanent.length > 0) entries.splice(0, entries.length, ...permanent)
+  else {
+    // An obstacle that only concerns one server must not hide a worse one.
+    const obstacle = isAboutOneServer(present.obstacle) || added.obstacle === REMOTE ? added.obstacle : present.obstacle
+    const uses = [...present.uses, ...added.uses]
+    entries[at] = {
+      ...present,
+      obstacle: obstacle ?? present.obstacle ?? added.obstacle,
+      isCode: present.isCode || added.isCode,
+      uses,
+    }
+  }
 }

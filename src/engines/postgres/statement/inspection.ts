@@ -5,13 +5,13 @@ import { isTemporarySchema } from './names.js'
 import type { Name, Statement } from './statement.js'
 import { valueTypes } from './value-types.js'
 
-/** Decides whether an inspection ignores an obstacle (a reason to run on the primary). */
-export type Tolerance = (kind: string, entry: CatalogEntry, name: string) => boolean
+/** Returns the obstacle that an inspection sees in an object: a reason to run on the primary. `undefined`: none. */
+export type Objection = (entry: CatalogEntry, kind: string, name: string) => string | undefined
 
 /** The result of an `Inspection`, in words. Both are `undefined` if it found no reason to run the statement on the primary. */
 export interface Findings {
   readonly obstacle: string | undefined
-  /** Says which name the catalog snapshot does not know. A newer snapshot may know it. */
+  /** Says which name the catalog does not know. */
   readonly unknown: string | undefined
 }
 
@@ -22,15 +22,15 @@ export interface Findings {
 export class Inspection {
   readonly #statement: Statement
   readonly #catalog: Catalog
-  readonly #tolerates: Tolerance
+  readonly #objection: Objection
   readonly #seen = new Set<CatalogEntry>()
   #types: ReadonlySet<string> | undefined
   #unknown: string | undefined
 
-  constructor(statement: Statement, catalog: Catalog, tolerates: Tolerance = () => false) {
+  constructor(statement: Statement, catalog: Catalog, objection: Objection = entry => entry.obstacle) {
     this.#statement = statement
     this.#catalog = catalog
-    this.#tolerates = tolerates
+    this.#objection = objection
   }
 
   inspect(): Findings {
@@ -85,8 +85,8 @@ export class Inspection {
   #entries(kind: string, name: Name, entries: readonly CatalogEntry[]): string | undefined {
     for (const entry of entries) {
       const described = `${kind} ${display({ schema: entry.schema, name: name.name })}`
-      if (entry.obstacle !== undefined && !this.#tolerates(kind, entry, name.name) && this.#mayBeCalled(entry))
-        return `${described} ${entry.obstacle}`
+      const obstacle = this.#objection(entry, kind, name.name)
+      if (obstacle !== undefined && this.#mayBeCalled(entry)) return `${described} ${obstacle}`
       if (this.#seen.has(entry)) continue
       this.#seen.add(entry)
       const within = first(entry.uses, sql => this.#uses(this.#catalog.analysed(sql)))

@@ -83,9 +83,23 @@ export function parse(text: string): { readonly statements: readonly Fields[] } 
  * tokens. Never throws.
  */
 export function comments(text: string): readonly string[] | undefined {
+  return scan(text)
+    ?.filter(isComment)
+    .map(token => token.text)
+}
+
+/** Returns the tokens of SQL or PL/pgSQL as they are written, without comments. `undefined`: as for {@link comments}. */
+export function tokens(text: string): readonly string[] | undefined {
+  return scan(text)
+    ?.filter(token => !isComment(token))
+    .map(token => token.text)
+}
+
+const isComment = ({ tokenName }: { readonly tokenName: string }) => tokenName === 'C_COMMENT' || tokenName === 'SQL_COMMENT'
+
+function scan(text: string) {
   try {
-    const { tokens } = scanSync(text)
-    return tokens.filter(token => token.tokenName === 'C_COMMENT' || token.tokenName === 'SQL_COMMENT').map(token => token.text)
+    return text === '' ? [] : scanSync(text).tokens
   } catch (error) {
     failureOf(error)
     return undefined

@@ -19,7 +19,7 @@ const NOTHING: TargetFacts = { obstacle: undefined, uses: [] }
  */
 export class ScopeFacts {
   /** A reason why Tidemark cannot know the tables of any statement. `undefined`: there is no such reason. */
-  readonly obstacle: string | undefined
+  obstacle: string | undefined
   /**
    * Objects of the kinds `scope-function`, `scope-operator`, `scope-type`, `scope-view` and `scope-relation`: see
    * `ScopeKind`. The key is the kind, a space, and the object's name. The value is the set of schemas that have such
@@ -30,12 +30,6 @@ export class ScopeFacts {
   /** For each table: the tables that also change when its rows are updated or deleted, by the actions of foreign keys. */
   readonly #actions = new Map<string, Set<string>>()
   readonly #families = new Families()
-
-  constructor(rows: readonly CatalogRow[]) {
-    const every = rows.find(row => row.kind === 'scope-every')
-    this.obstacle = rows.length === 0 ? 'the catalog is not known' : every && `${every.name} ${every.obstacle}`
-    for (const row of rows) this.#add(row)
-  }
 
   /** Whether the use of the function, operator or type may read or write any table. */
   isOpaque(kind: 'function' | 'operator' | 'type', { schema, name }: Name): boolean {
@@ -79,8 +73,10 @@ export class ScopeFacts {
     return this.#actions.get(name) ?? []
   }
 
-  #add({ kind, schema, name, obstacle, uses }: CatalogRow): void {
-    if (kind === 'scope-child') this.#families.connect(name, uses ?? '')
+  /** Takes in a row of `catalogQuery`. Ignores rows of other kinds than `ScopeKind`. */
+  add({ kind, schema, name, obstacle, uses }: CatalogRow): void {
+    if (kind === 'scope-every') this.obstacle ??= `${name} ${obstacle}`
+    else if (kind === 'scope-child') this.#families.connect(name, uses ?? '')
     else if (kind === 'scope-action') addTo(this.#actions, name, uses ?? '')
     else if (kind === 'scope-target') {
       const present = this.target(name)
@@ -97,6 +93,7 @@ class Families {
   readonly #known = new Map<string, { readonly head: string; readonly members: readonly string[] }>()
 
   connect(child: string, parent: string): void {
+    this.#known.clear()
     this.#children.add(child)
     addTo(this.#neighbours, child, parent)
     addTo(this.#neighbours, parent, child)

@@ -43,74 +43,70 @@ const isPlain = (tree: string) =>
 
 const expression = (tree: string, relation: string) => `'select ' || coalesce(pg_catalog.pg_get_expr(${tree}, ${relation}), '?')`
 
-/**
- * The SQL that returns the rows of each `ScopeKind`, as parts of the CTE `fact` in `catalogQuery`. Some rows are
- * repeated, since removing them would take longer.
- */
-export const scopeFacts = `
+/** The SQL for the rows of each `ScopeKind` but `scope-child`, as a part of `fact` in `catalogQuery`. Rows may be repeated. */
+export const scopeFacts = `select *, null from (
   select 'scope-function', pronamespace, proname, case when oid >= 16384 then 'is user-defined' else 'is not immutable' end, null
-  from pg_catalog.pg_proc where prokind <> 'p' and (oid >= 16384 or provolatile <> 'i')
+  from procs where oid >= 16384 or provolatile <> 'i'
   union all
   select 'scope-operator', o.oprnamespace, o.oprname, 'runs a user-defined function', null
-  from pg_catalog.pg_operator o join pg_catalog.pg_proc p on p.oid = o.oprcode where o.oid >= 16384 and ${isOpaque('p')}
+  from ops o join pg_proc p on p.oid = o.oprcode where o.oid >= 16384 and ${isOpaque('p')}
   union all
   select 'scope-type', t.typnamespace, t.typname, 'has a user-defined cast', null
-  from pg_catalog.pg_cast c join pg_catalog.pg_proc p on p.oid = c.castfunc join pg_catalog.pg_type t on t.oid = c.casttarget
-  where c.oid >= 16384 and ${isOpaque('p')}
+  from types t join pg_cast c on c.casttarget = t.oid join pg_proc p on p.oid = c.castfunc where c.oid >= 16384 and ${isOpaque('p')}
   union all
   select 'scope-every', p.pronamespace, p.proname, 'is user-defined and makes casts that no text shows', null
-  from pg_catalog.pg_cast c join pg_catalog.pg_proc p on p.oid = c.castfunc
-  where c.oid >= 16384 and ${isOpaque('p')} and (c.castcontext = 'i' or c.casttarget in (114, 3802))
+  from every_cast c join pg_proc p on p.oid = c.castfunc
+  where ${isOpaque('p')} and (c.castcontext = 'i' or c.casttarget in (114, 3802))
   union all
-  select 'scope-every', 11, 'pg_is_in_recovery', 'held: the snapshot is as old as what its standby had applied', null
-  where pg_catalog.pg_is_in_recovery()
+  select 'scope-every', 11, 'pg_is_in_recovery', 'held: these facts are as old as what the standby had applied', null
+  where pg_is_in_recovery()
   union all
   select 'scope-type', t.typnamespace, t.typname, 'measures by a user-defined function', null
-  from pg_catalog.pg_range r join pg_catalog.pg_proc p on p.oid = r.rngsubdiff join pg_catalog.pg_type t on t.oid = r.rngtypid
-  where t.oid >= 16384 and ${isOpaque('p')}
+  from types t join pg_range r on r.rngtypid = t.oid join pg_proc p on p.oid = r.rngsubdiff where t.oid >= 16384 and ${isOpaque('p')}
   union all
   select case when relkind = 'v' and relpersistence <> 't' then 'scope-view' else 'scope-relation' end, relnamespace, relname,
     case when relkind = 'S' then 'is a sequence' when relkind = 'f' then 'is a foreign table'
       when relpersistence = 't' then 'is temporary' else 'is a view' end, null
-  from pg_catalog.pg_class where relkind in ('v', 'S', 'f') or (relkind in ('r', 'p') and relpersistence = 't')
+  from rels where relkind in ('v', 'S', 'f') or (relkind in ('r', 'p') and relpersistence = 't')
   union all
-  select 'scope-target', relnamespace, relname, 'is a materialized view', null from pg_catalog.pg_class where relkind = 'm'
+  select 'scope-target', relnamespace, relname, 'is a materialized view', null from targets where relkind = 'm'
   union all
   select 'scope-target', c.relnamespace, c.relname, 'has a trigger', null
-  from pg_catalog.pg_trigger t join pg_catalog.pg_class c on c.oid = t.tgrelid
-  where (not t.tgisinternal or t.tgfoid >= 16384) and t.tgenabled <> 'D'
+  from targets c join pg_trigger t on t.tgrelid = c.oid where (not t.tgisinternal or t.tgfoid >= 16384) and t.tgenabled <> 'D'
   union all
   select 'scope-target', c.relnamespace, c.relname, 'has a rule', null
-  from pg_catalog.pg_rewrite r join pg_catalog.pg_class c on c.oid = r.ev_class where r.ev_type <> '1' and c.oid >= 16384
+  from targets c join pg_rewrite r on r.ev_class = c.oid where r.ev_type <> '1' and c.oid >= 16384
   union all
   -- Column defaults and generated columns.
   select 'scope-target', c.relnamespace, c.relname, null, ${expression('d.adbin', 'd.adrelid')}
-  from pg_catalog.pg_attrdef d join pg_catalog.pg_class c on c.oid = d.adrelid where not ${isPlain('d.adbin')}
+  from targets c join pg_attrdef d on d.adrelid = c.oid where not ${isPlain('d.adbin')}
   union all
   select 'scope-target', c.relnamespace, c.relname, null, ${expression('k.conbin', 'k.conrelid')}
-  from pg_catalog.pg_constraint k join pg_catalog.pg_class c on c.oid = k.conrelid where k.contype = 'c'
+  from targets c join pg_constraint k on k.conrelid = c.oid where k.contype = 'c'
   union all
   select 'scope-target', c.relnamespace, c.relname, null, ${expression('tree', 'i.indrelid')}
-  from pg_catalog.pg_index i join pg_catalog.pg_class c on c.oid = i.indrelid,
-    lateral (values (i.indexprs), (i.indpred)) each(tree)
+  from targets c join pg_index i on i.indrelid = c.oid, lateral (values (i.indexprs), (i.indpred)) each(tree)
   where tree is not null and c.oid >= 16384
   union all
   select 'scope-target', c.relnamespace, c.relname, null, ${expression('p.partexprs', 'p.partrelid')}
-  from pg_catalog.pg_partitioned_table p join pg_catalog.pg_class c on c.oid = p.partrelid where p.partexprs is not null
+  from targets c join pg_partitioned_table p on p.partrelid = c.oid where p.partexprs is not null
   union all
   select 'scope-target', c.relnamespace, c.relname, null, ${expression('tree', 'p.polrelid')}
-  from pg_catalog.pg_policy p join pg_catalog.pg_class c on c.oid = p.polrelid,
-    lateral (values (p.polqual), (p.polwithcheck)) each(tree)
+  from targets c join pg_policy p on p.polrelid = c.oid, lateral (values (p.polqual), (p.polwithcheck)) each(tree)
   where c.relrowsecurity and tree is not null
   union all
-  select 'scope-child', child.relnamespace, child.relname, null, parent.relname
-  from pg_catalog.pg_inherits i
-  join pg_catalog.pg_class child on child.oid = i.inhrelid
-  join pg_catalog.pg_class parent on parent.oid = i.inhparent
-  where child.relkind in ('r', 'p', 'f')
-  union all
   select distinct 'scope-action', referenced.relnamespace, referenced.relname, null, referencing.relname::text
-  from pg_catalog.pg_constraint k
-  join pg_catalog.pg_class referencing on referencing.oid = k.conrelid
-  join pg_catalog.pg_class referenced on referenced.oid = k.confrelid
-  where k.contype = 'f' and (k.confdeltype in ('c', 'n', 'd') or k.confupdtype in ('c', 'n', 'd'))`
+  from targets referenced join pg_trigger t on t.tgrelid = referenced.oid
+  join pg_constraint k on k.oid = t.tgconstraint and k.confrelid = referenced.oid
+  join pg_class referencing on referencing.oid = k.conrelid
+  where k.contype = 'f' and (k.confdeltype in ('c', 'n', 'd') or k.confupdtype in ('c', 'n', 'd'))
+) scope`
+
+/** The SQL for the rows of the kind `scope-child`. `tables` is a query for the ids of the children or parents. */
+export const familyFacts = (tables: string): string => `
+  select 'scope-child', child.relnamespace, child.relname, null, parent.relname, null
+  from (
+    select inhrelid, inhparent from pg_inherits where inhrelid in ${tables}
+    union select inhrelid, inhparent from pg_inherits where inhparent in ${tables}
+  ) i join pg_class child on child.oid = i.inhrelid join pg_class parent on parent.oid = i.inhparent
+  where child.relkind in ('r', 'p', 'f')`

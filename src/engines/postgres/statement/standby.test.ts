@@ -1,10 +1,10 @@
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { ALLOWED, REFUSED } from '../../../../proof/fuzz/sql/corpus.js'
+import { catalogFor, readCatalog } from '../../../../proof/fuzz/sql/read-catalog.js'
 import { SCHEMA } from '../../../../proof/fuzz/sql/schema.js'
 import { type Cluster, startCluster } from '../../../testing/index.js'
 import { buildCatalog, type Catalog } from './catalog.js'
-import { readCatalog } from './catalog-query.js'
 import { loadParser } from './parser.js'
 import { StatementCache } from './statement-cache.js'
 
@@ -99,7 +99,14 @@ describe('on a hot standby', () => {
   })
 })
 
-describe('a catalog snapshot', () => {
+describe('a catalog', () => {
+  test('with only the names of one text gives the verdict of the whole catalog', async () => {
+    const own = new StatementCache()
+    for (const text of [...ALLOWED, ...REFUSED.map(([refused]) => refused)]) {
+      expect(own.get(text).judgedBy(await catalogFor(primary, text)).verdict.allowed, text).toBe(verdict(text).allowed)
+    }
+  }, 120_000)
+
   test('can be read from either node, with the same verdicts', async () => {
     const other = await catalogOf(primary)
     for (const text of [...ALLOWED, ...REFUSED.map(([refused]) => refused)]) {

@@ -1,9 +1,8 @@
 import pg from 'pg'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { catalogFor } from '../../../../proof/fuzz/sql/read-catalog.js'
 import { type Cluster, startCluster } from '../../../testing/index.js'
 import { analyse } from './analyse.js'
-import { buildCatalog } from './catalog.js'
-import { readCatalog } from './catalog-query.js'
 import { loadParser } from './parser.js'
 import { type StateUse, stateUse } from './state-use.js'
 
@@ -32,14 +31,11 @@ beforeAll(async () => {
     create function returns_nothing(t text) returns void language plpgsql stable as $$ begin end $$;
     create function atomic(t text) returns text language sql stable begin atomic; select set_config('app.tenant', t, false); end;
     create function tenant() returns text language sql stable as $$ select current_setting('app.tenant', true) $$;
-    create function touch() returns trigger language plpgsql as $$
-      -- Sets nothing but a column.
-      begin
-        update docs set at = now() where id = new.id;
-        new.at := now();
-        return new;
-      end $$;
-    create trigger touch before update on docs for each row execute function touch()`)
+    create table parents (id int primary key);
+    create table children (parent int references parents on delete cascade) partition by range (parent);
+    create table young partition of children default;
+    create function touch() returns trigger language plpgsql as $$ begin return new; end $$;
+    create trigger touch before insert or delete on young for each row execute function touch()`)
 })
 
 afterAll(async () => {
@@ -47,7 +43,7 @@ afterAll(async () => {
   await cluster?.close()
 })
 
-const catalog = async () => buildCatalog(await readCatalog(client))
+const useOf = async (text: string) => stateUse(analyse(text), await catalogFor(client, text))
 
 test.each<[StateUse, readonly string[]]>([
   [
@@ -72,6 +68,7 @@ test.each<[StateUse, readonly string[]]>([
       'insert into docs (tenant) values ($1) returning id',
       'update docs set tenant = $1 where id = $2',
       'delete from docs',
+      'insert into parents values (1)',
       'insert into sessions values ($1)',
       "select nextval('docs_id_seq')",
       'select * from docs for update skip locked',
@@ -80,6 +77,10 @@ test.each<[StateUse, readonly string[]]>([
   [
     'any',
     [
+      // A trigger counts, whatever its code does.
+      'insert into young values (1)',
+      'insert into children values (1)',
+      'delete from parents',
       "select set_tenant('a')",
       "select mislabelled('a')",
       "select returns_nothing('a')",
@@ -109,30 +110,7 @@ test.each<[StateUse, readonly string[]]>([
     ],
   ],
 ])('%s', async (use, texts) => {
-  const known = await catalog()
-  expect(texts.map(text => [text, stateUse(analyse(text), known)])).toEqual(texts.map(text => [text, use]))
-})
-
-test.each([
-  ["set_config('app.seen', 'yes', false)", `perform set_config('app.seen', 'yes', false);`],
-  ['SET', `set app.seen = 'yes';`],
-  ['SET behind a comment', `-- the tenant\n set app.seen = 'yes';`],
-  ['a function that does', `perform set_tenant('a');`],
-  ['EXECUTE', `execute 'set app.seen = 1';`],
-])('a trigger that leaves state by %s makes every write do so', async (_, code) => {
-  const insert = analyse('insert into docs (tenant) values ($1)')
-  expect(stateUse(insert, await catalog())).toBe('sequences')
-  await client.query(`
-    create function leaves() returns trigger language plpgsql as $body$ begin ${code} return new; end $body$;
-    create trigger leaves before insert on docs for each row execute function leaves()`)
-  try {
-    expect(stateUse(insert, await catalog())).toBe('any')
-    expect(stateUse(analyse('select * from docs'), await catalog())).toBe('none')
-    await client.query('alter table docs disable trigger leaves')
-    expect(stateUse(insert, await catalog())).toBe('sequences')
-  } finally {
-    await client.query('drop function leaves() cascade')
-  }
+  for (const text of texts) expect(await useOf(text), text).toBe(use)
 })
 
 test.each([
@@ -142,20 +120,21 @@ test.each([
     "alter table docs alter tenant set default set_config('app.tenant', 'a', false)",
     "alter table docs alter tenant set default 'a'",
   ],
-  ['a policy', 'create policy p on docs for insert with check (passes_on(tenant) is not null)', 'drop policy p on docs'],
+  ['a policy', 'alter table docs enable row level security', 'alter table docs disable row level security'],
   [
     'a constraint',
     'alter table docs add constraint c check (passes_on(tenant) is not null)',
     'alter table docs drop constraint c',
   ],
+  ['a domain', 'create domain d as text check (tenant() = value); alter table docs add more d', 'drop domain d cascade'],
   ['an operator', "alter table docs alter tenant set default 1 ||| 'a'", "alter table docs alter tenant set default 'a'"],
   ['a rule', "create rule r as on insert to docs do also select set_config('a.b', 'a', false)", 'drop rule r on docs'],
-])('so does %s', async (_, make, drop) => {
-  const insert = analyse('insert into docs default values')
-  expect(stateUse(insert, await catalog())).toBe('sequences')
+])('a write leaves state through %s', async (_, make, drop) => {
+  const insert = 'insert into docs default values'
+  expect(await useOf(insert)).toBe('sequences')
   await client.query(make)
   try {
-    expect(stateUse(insert, await catalog())).toBe('any')
+    expect(await useOf(insert)).toBe('any')
   } finally {
     await client.query(drop)
   }
@@ -205,7 +184,7 @@ test.each<[string, (effect: string) => string]>([
   const useWith = async (effect: string) => {
     try {
       await client.query(`begin; ${way(effect)}`)
-      return stateUse(analyse('select helper()'), await catalog())
+      return await useOf('select helper()')
     } finally {
       await client.query('rollback')
     }

@@ -8,12 +8,13 @@
  * - A connection that may have such state is reset before its next user.
  *
  * In doubt the answer is `any`: all kinds of state. The text of a statement does not show what its functions do. So
- * Tidemark goes by their labels and bodies (`state-query.ts`): a volatile function may do anything. For a write, all
- * triggers and defaults of the database count, not only those of its tables.
+ * Tidemark goes by their labels and bodies (`effects.ts`): a volatile function may do anything. So may a write that
+ * reaches any code of the application, such as a trigger (`reaches-code.ts`).
  */
 import type { Catalog, CatalogEntry } from './catalog.js'
 import { Inspection } from './inspection.js'
-import { SEQUENCE, UNLOGGED } from './obstacles.js'
+import { READS_UNLOGGED, SEQUENCE, UNLOGGED } from './obstacles.js'
+import { reachesCode } from './reaches-code.js'
 import type { Statement } from './statement.js'
 
 /**
@@ -30,8 +31,8 @@ export function stateUse(statement: Statement, catalog: Catalog): StateUse {
   if (kind === 'begin' || kind === 'end') return 'none'
   if (leavesState || !hasNames || catalog.obstacle !== undefined) return 'any'
   const changesSettings = relations.some(({ name }) => name === SETTINGS)
-  if (kind === 'write' && (catalog.stateLeftByWrites !== undefined || changesSettings)) return 'any'
-  const { obstacle, unknown } = new Inspection(statement, catalog, tolerates).inspect()
+  if (kind === 'write' && (changesSettings || reachesCode(statement, catalog))) return 'any'
+  const { obstacle, unknown } = new Inspection(statement, catalog, aboutState).inspect()
   if (obstacle !== undefined || unknown !== undefined) return 'any'
   // A written table may have a column with `nextval` as its default.
   return kind === 'write' || statement.functions.some(({ name }) => name === NEXTVAL) ? 'sequences' : 'none'
@@ -42,11 +43,10 @@ const NEXTVAL = 'nextval'
 const SETTINGS = 'pg_settings'
 
 /**
- * Whether to ignore an obstacle (a reason to run on the primary), because it has nothing to do with connection state.
- * Unlogged tables and sequences may not be used on a standby, but leave nothing on a connection. `stateUse` checks
- * for `nextval` separately.
+ * Returns the object's obstacle, unless that has nothing to do with connection state. Unlogged tables and sequences
+ * may not be used on a standby, but leave nothing on a connection. `stateUse` checks for `nextval` separately.
  */
-function tolerates(kind: string, { schema, obstacle }: CatalogEntry, name: string): boolean {
-  if (kind === 'relation') return obstacle === UNLOGGED || obstacle === SEQUENCE
-  return kind === 'function' && schema === 'pg_catalog' && name === NEXTVAL
+function aboutState({ schema, obstacle }: CatalogEntry, _kind: string, name: string): string | undefined {
+  const isHarmless = obstacle === UNLOGGED || obstacle === READS_UNLOGGED || obstacle === SEQUENCE
+  return isHarmless || (schema === 'pg_catalog' && name === NEXTVAL) ? undefined : obstacle
 }

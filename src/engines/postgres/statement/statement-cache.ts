@@ -1,8 +1,9 @@
 /** Caches the results of parsing SQL texts, and of looking up their names in PostgreSQL's catalog. */
 import { LRUCache } from 'lru-cache'
-import { analyse, CODE_CHANGE, unknownStatement } from './analyse.js'
+import { analyse, unknownStatement } from './analyse.js'
 import type { Catalog } from './catalog.js'
 import { CRASHED, isParserUsable, requireParser } from './parser.js'
+import { reachesCode } from './reaches-code.js'
 import { type StateUse, stateUse } from './state-use.js'
 import type { Statement } from './statement.js'
 import { tableScopes } from './table-scopes.js'
@@ -18,6 +19,7 @@ export class Judgement {
   #verdict: StandbyVerdict | undefined
   #onlyReads: boolean | undefined
   #isRemote: boolean | undefined
+  #reachesCode: boolean | undefined
   #state: StateUse | undefined
   #scopes: { readonly names: readonly string[] | undefined } | undefined
   #isRefused = false
@@ -42,6 +44,12 @@ export class Judgement {
   get isRemote(): boolean {
     this.#isRemote ??= writesElsewhere(this.#statement, this.catalog)
     return this.#isRemote
+  }
+
+  /** See `reachesCode`. */
+  get reachesCode(): boolean {
+    this.#reachesCode ??= reachesCode(this.#statement, this.catalog)
+    return this.#reachesCode
   }
 
   get state(): StateUse {
@@ -76,9 +84,16 @@ export class ClassifiedStatement {
   readonly statement: Statement
   #anywhere: Judgement | undefined
   #onPath: Judgement | undefined
+  #coveredBy: Catalog | undefined
 
   constructor(statement: Statement) {
     this.statement = statement
+  }
+
+  /** See `Catalog.covers`. */
+  isCoveredBy(catalog: Catalog): boolean {
+    if (this.#coveredBy !== catalog && catalog.covers(this.statement)) this.#coveredBy = catalog
+    return this.#coveredBy === catalog
   }
 
   /**
@@ -125,7 +140,6 @@ export class StatementCache {
   readonly #maxCharacters: number
   readonly #onCrash: ((text: string) => void) | undefined
   readonly #tooLong: ClassifiedStatement
-  readonly #longMigration: ClassifiedStatement
   readonly #notNow = new ClassifiedStatement(unknownStatement('the parser is being replaced'))
 
   constructor(options: StatementCacheOptions = {}) {
@@ -140,7 +154,6 @@ export class StatementCache {
     this.#maxCharacters = maxCharacters
     this.#onCrash = options.onCrash
     this.#tooLong = new ClassifiedStatement(unknownStatement(`it is longer than ${maxCharacters} characters`))
-    this.#longMigration = new ClassifiedStatement({ ...this.#tooLong.statement, changesCatalog: true, changesCode: true })
   }
 
   /** How many texts are kept now. */
@@ -151,7 +164,7 @@ export class StatementCache {
   get(text: string): ClassifiedStatement {
     const cached = this.#entries.get(text)
     if (cached !== undefined) return cached
-    if (text.length > this.#maxCharacters) return CODE_CHANGE.test(text) ? this.#longMigration : this.#tooLong
+    if (text.length > this.#maxCharacters) return this.#tooLong
     if (!isParserUsable()) return this.#notNow
     const classified = new ClassifiedStatement(analyse(text))
     this.#entries.set(text, classified)

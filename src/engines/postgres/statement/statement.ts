@@ -64,13 +64,8 @@ export interface Statement {
   readonly readOnly: boolean
   /** For an `end`: true for COMMIT, END and PREPARE TRANSACTION, false for ROLLBACK and ABORT. */
   readonly commits: boolean
-  /** Whether the text may change PostgreSQL's catalog (DDL, CALL, DO). Then Tidemark must read the catalog again. */
+  /** Whether the text may change PostgreSQL's catalog (DDL, CALL, DO). Then Tidemark checks the catalog at once. */
   readonly changesCatalog: boolean
-  /**
-   * Whether the text may change which code other statements run: it replaces a function, or adds a trigger, for
-   * example. Implies `changesCatalog`.
-   */
-  readonly changesCode: boolean
   /** Whether the text has COPY … TO STDOUT. That is a read, but its rows arrive by the copy protocol. */
   readonly copyTo: boolean
   /** The server that a comment in the text asks for: `tidemark: primary` or `tidemark: replica`. With both, `primary`. */

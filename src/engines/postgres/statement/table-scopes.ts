@@ -6,7 +6,7 @@
  * **The danger.** A session sends a write W, and then a read R. If R does not wait for W, then R may run on a replica
  * without W. The user still sees all his writes only if W does not change the result of R.
  *
- * **The claim.** Take a write W, a read R, and one snapshot of the catalog. If W can change the result of R, then one
+ * **The claim.** Take a write W, a read R, and one state of the catalog. If W can change the result of R, then one
  * of these is true:
  *
  * - `tableScopes` returns `undefined` for W. Then W marks all tables.
@@ -50,9 +50,8 @@
  *
  * **Limits.**
  *
- * - Another program may change the schema, or a function may do so. Tidemark notices that within a minute.
- * - After DDL that went through Tidemark, `tableScopes` returns `undefined` until a newer snapshot has been taken
- *   from the primary (`CatalogClassifier`).
+ * - Another program may change the schema, or a function may do so. Tidemark notices that within a second.
+ * - After DDL that went through Tidemark, statements have no scopes until the catalog has been checked (`CatalogWatch`).
  * - A scope is a name. DDL can move rows to another name (RENAME, ATTACH, DETACH). If that happens between W and R,
  *   the rows keep the mark of the old name. Where such DDL is possible, do not use `scopes: 'tables'`.
  * - Objects that only a superuser can create are trusted: functions of types and operator classes, and immutable C
@@ -109,7 +108,7 @@ class Walk {
     const { targets } = statement
     if (!this.#names(statement) || targets.some(target => this.#catalog.find('relation', target).length === 0)) return undefined
     const written = new Set<string>()
-    for (const name of this.#closure(targets)) {
+    for (const name of changedBy(targets, this.#catalog)) {
       if (!this.#catalog.scopes.family(name).every(member => this.#table(member))) return undefined
       written.add(this.#catalog.scopes.scopeOf(name))
     }
@@ -194,27 +193,6 @@ class Walk {
   }
 
   /**
-   * The names of all relations that a write to `targets` changes, directly or by the actions of foreign keys. The
-   * caller adds the relations that inheritance or partitioning connects with them.
-   */
-  #closure(targets: readonly Target[]): Iterable<string> {
-    const onlyInserted = new Map<string, boolean>()
-    const add = (name: string, inserts: boolean) => {
-      if (onlyInserted.get(name) === false || onlyInserted.get(name) === inserts) return
-      // Moved to the end, so that the loop below visits it, perhaps again.
-      onlyInserted.delete(name)
-      onlyInserted.set(name, inserts)
-    }
-    const { scopes } = this.#catalog
-    for (const { name, inserts } of targets) add(name, inserts)
-    for (const [name, inserts] of onlyInserted) {
-      if (inserts) continue
-      for (const member of scopes.family(name)) for (const referencing of scopes.actions(member)) add(referencing, false)
-    }
-    return onlyInserted.keys()
-  }
-
-  /**
    * Whether a write to this table changes no other table, apart from those that foreign keys reach. False if the
    * write may run unknown code.
    */
@@ -226,4 +204,24 @@ class Walk {
     if (obstacle !== undefined || this.#catalog.scopes.mayChangeUnseen(name)) return false
     return uses.every(sql => this.#uses(sql)) && this.#entries(this.#catalog.find('type', { schema: undefined, name }))
   }
+}
+
+/**
+ * The names of all relations that a write to `targets` changes, directly or by the actions of foreign keys. The
+ * caller adds the relations that inheritance or partitioning connects with them.
+ */
+export function changedBy(targets: readonly Target[], { scopes }: Catalog): Iterable<string> {
+  const onlyInserted = new Map<string, boolean>()
+  const add = (name: string, inserts: boolean) => {
+    if (onlyInserted.get(name) === false || onlyInserted.get(name) === inserts) return
+    // Moved to the end, so that the loop below visits it, perhaps again.
+    onlyInserted.delete(name)
+    onlyInserted.set(name, inserts)
+  }
+  for (const { name, inserts } of targets) add(name, inserts)
+  for (const [name, inserts] of onlyInserted) {
+    if (inserts) continue
+    for (const member of scopes.family(name)) for (const referencing of scopes.actions(member)) add(referencing, false)
+  }
+  return onlyInserted.keys()
 }

@@ -1,22 +1,22 @@
 /** Decides whether an SQL text may run on a standby. */
 import type { Catalog } from './catalog.js'
-import { Inspection } from './inspection.js'
+import { Inspection, type Objection } from './inspection.js'
 import { isAboutOneServer, REMOTE } from './obstacles.js'
 import type { Statement } from './statement.js'
 
-/** Whether an SQL text may run on a hot standby, as far as its parse tree and one snapshot of the catalog can tell. */
+/** Whether an SQL text may run on a hot standby, as far as its parse tree and the catalog can tell. */
 export interface StandbyVerdict {
   readonly allowed: boolean
   /** The reason for a "no", for a log or a report. Empty when allowed. */
   readonly reason: string
-  /**
-   * True if the only obstacle is a name that the catalog snapshot does not know. A newer snapshot may know it. But do
-   * not take one for each such text: there can be many.
-   */
+  /** True if the only obstacle is a name that the catalog does not know. */
   readonly unknown: boolean
 }
 
 const ALLOWED: StandbyVerdict = Object.freeze({ allowed: true, reason: '', unknown: false })
+
+const mayWrite: Objection = ({ obstacle }) => (isAboutOneServer(obstacle) ? undefined : obstacle)
+const isRemote: Objection = ({ obstacle }) => (obstacle === REMOTE ? obstacle : undefined)
 
 /** A "no" for another reason than an unknown name. */
 export function refusal(reason: string): StandbyVerdict {
@@ -27,14 +27,14 @@ export function refusal(reason: string): StandbyVerdict {
  * Decides by the names in a text whether it may run on a standby. In doubt the answer is no.
  *
  * Allowed means: the text writes nothing, leaves nothing on the connection, and holds no lock after its end. This
- * relies on the labels STABLE and IMMUTABLE. PostgreSQL does not check those labels, so `state-query.ts` looks for
+ * relies on the labels STABLE and IMMUTABLE. PostgreSQL does not check those labels, so `effects.ts` looks for
  * certain words in the functions' bodies.
  *
  * If a read has the comment `tidemark: replica`, its functions, operators and types are not checked: the author is
  * responsible for them. Functions that may write on another server are refused all the same.
  *
  * Not covered: whether the standby has caught up, whether it has the right settings, and whether the catalog has
- * changed since the snapshot.
+ * changed since it was read.
  */
 export function standbyVerdict(statement: Statement, catalog: Catalog): StandbyVerdict {
   if (statement.kind !== 'read') return refusal(statement.reason)
@@ -51,7 +51,7 @@ export function standbyVerdict(statement: Statement, catalog: Catalog): StandbyV
 /** Whether an SQL text certainly writes nothing, on any server. Ignores hints such as `tidemark: replica`. */
 export function onlyReads(statement: Statement, catalog: Catalog): boolean {
   if (statement.kind !== 'read' || statement.leavesState || catalog.obstacle !== undefined) return false
-  const { obstacle, unknown } = new Inspection(statement, catalog, (_, entry) => isAboutOneServer(entry.obstacle)).inspect()
+  const { obstacle, unknown } = new Inspection(statement, catalog, mayWrite).inspect()
   return obstacle === undefined && unknown === undefined
 }
 
@@ -61,5 +61,5 @@ export function onlyReads(statement: Statement, catalog: Catalog): boolean {
  * behind any write.
  */
 export function writesElsewhere(statement: Statement, catalog: Catalog): boolean {
-  return new Inspection(statement, catalog, (_, { obstacle }) => obstacle !== REMOTE).inspect().obstacle !== undefined
+  return new Inspection(statement, catalog, isRemote).inspect().obstacle !== undefined
 }

@@ -1,0 +1,62 @@
+/** Looks names up in PostgreSQL's catalog, together with all names that their objects use. */
+import { performance } from 'node:perf_hooks'
+import { setImmediate } from 'node:timers/promises'
+import type { Catalog } from './catalog.js'
+import { type CatalogRow, catalogQuery } from './catalog-query.js'
+import { type FingerprintRow, fingerprintQuery } from './fingerprint-query.js'
+import { NameList } from './name-list.js'
+
+/** Runs a text of several statements on a server, and resolves to the rows of the last one. */
+export type AskCatalog = <Row>(text: string) => Promise<readonly Row[]>
+
+/** After this much work without a pause, the application gets a turn of the event loop. */
+const SLICE_MS = 5
+
+/**
+ * Adds `wanted` to the catalog. A view names tables, and a function names other functions, so this may take several
+ * queries. If it rejects, the catalog is unchanged. Resolves to the parts of the fingerprint of the added names.
+ *
+ * Each fingerprint is taken before its rows. A migration in between then shows at the next check. In the other order,
+ * old rows would pass for new ones for ever.
+ */
+export async function lookUp(
+  wanted: NameList,
+  catalog: Catalog,
+  ask: AskCatalog,
+  withFamilies: boolean,
+): Promise<readonly FingerprintRow[]> {
+  const asked = new NameList()
+  const fingerprints: FingerprintRow[] = []
+  let rows: readonly CatalogRow[] = []
+  for (let names = wanted.without(catalog.names); names.size > 0; ) {
+    asked.add(names)
+    fingerprints.push(...(await ask<FingerprintRow>(fingerprintQuery(names))))
+    const found = await ask<CatalogRow>(catalogQuery(names, withFamilies))
+    rows = rows.concat(found)
+    const further = new NameList(names.written)
+    await inSlices(collecting(further, found, asked, catalog))
+    names = further.without(asked).without(catalog.names)
+  }
+  await inSlices(catalog.adding(asked, rows))
+  return fingerprints
+}
+
+/** Adds the names that the rows use to `further`. Yields after each row. */
+function* collecting(further: NameList, rows: readonly CatalogRow[], asked: NameList, catalog: Catalog): Generator<void> {
+  for (const { kind, name, uses, body, results } of rows) {
+    if (kind === 'scope-child' || kind === 'scope-action') {
+      const tables = [name, uses ?? '']
+      further.add(new NameList(tables, tables.some(table => asked.written.has(table)) ? tables : []))
+    } else if (uses !== null && kind !== 'path') further.add(NameList.of(catalog.analysed(uses)))
+    yield further.add(new NameList([...catalog.effects.namesIn(body ?? ''), ...JSON.parse(results ?? '[]')]))
+  }
+}
+
+async function inSlices(steps: Iterable<void>): Promise<void> {
+  let since = performance.now()
+  for (const _ of steps) {
+    if (performance.now() - since < SLICE_MS) continue
+    await setImmediate()
+    since = performance.now()
+  }
+}
