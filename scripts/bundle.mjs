@@ -33,6 +33,8 @@ await build({
     format: 'esm',
     chunkFileNames: 'shared-[name]-[hash].js',
     minifyInternalExports: false,
+    // `require('pg')` must stay as it is: by it, an application's bundler finds the driver.
+    polyfillRequire: false,
     // The types have the documentation.
     comments: { legal: true, annotation: true, jsdoc: false },
   },
