@@ -1,4 +1,5 @@
 /** The configuration of Tidemark for PostgreSQL: its options, their checks, and the list of its nodes. */
+
 import type pg from 'pg'
 import { DATABASE_DEFAULTS, DATABASE_OPTIONS, type DatabaseConfig } from '../../core/database/database-config.js'
 import type { NodeSpec } from '../../core/execution/engine.js'
@@ -10,6 +11,7 @@ import { copyOf, destinationOf } from './client-config.js'
 import { type Driver, requireDriver } from './driver.js'
 import { POOL_CONFIG, serversIn, specsOf, toOptions } from './node-specs.js'
 import type { PostgresTokenStoreFactory } from './postgres-token-store.js'
+import type { WritesWithoutSession } from './writes-without-session.js'
 
 /** One server, or one address that leads to several. */
 export interface NodeOptions {
@@ -121,6 +123,15 @@ export interface TidemarkConfig extends DatabaseConfig {
    */
   readonly scopes?: 'tables'
   /**
+   * What happens when `db.pool` gets a write outside of any session. No token covers such a write. `db.background` says
+   * that this is meant. With `guarantee: 'latest'` nothing happens. Default `warn`.
+   *
+   * - `warn`: once the process has opened a session, one line in the log for each place in the code.
+   * - `error`: the write rejects with `NoSessionError`, and is not sent. For tests.
+   * - `allow`: nothing.
+   */
+  readonly writesWithoutSession?: WritesWithoutSession
+  /**
    * Tidemark looks up a table or a function when a statement first names it, and the primary serves meanwhile. With
    * this option the statement waits, so even its first run can use a replica. For tests that assert where a read runs.
    * Default false.
@@ -153,6 +164,7 @@ const OPTIONS: Kinds<TidemarkConfig> = {
   authority: ANYTHING,
   monitor: unquoted(object('an object with a user')),
   scopes: oneOf('tables'),
+  writesWithoutSession: oneOf('warn', 'error', 'allow'),
   waitForCatalog: FLAG,
   store: {
     expected: 'a token store, or a function that makes one',

@@ -27,11 +27,12 @@ import { postgresEngine } from './postgres-engine.js'
 import type { PostgresNode } from './postgres-node.js'
 import { checkRegions } from './regions/check-regions.js'
 import { regionTable } from './regions/region-table.js'
-import { PostgresSession, type PostgresSessionContext, type QueryOptions, statementOptions } from './session.js'
+import { PostgresSession, type PostgresSessionContext, type QueryOptions, started, statementOptions } from './session.js'
 import { loadParser } from './statement/index.js'
 import { Statements } from './statements.js'
 import { type NodeStatus, statusOf } from './status.js'
 import { storeQuery } from './store-query.js'
+import { WriteGuard } from './writes-without-session.js'
 
 /** Reads and writes without any guarantee. */
 export interface Eventual {
@@ -41,6 +42,17 @@ export interface Eventual {
     values?: readonly unknown[],
     options?: QueryOptions,
   ): Promise<pg.QueryResult<R>>
+}
+
+/**
+ * Work that belongs to no session on purpose, so its writes are not logged. No token covers them. Its reads go to the
+ * primary, unless the option `guarantee` is `latest`.
+ */
+export interface Background {
+  /** For a library with timers of its own, such as a job queue. It has no session even within a request. */
+  readonly pool: RoutedPool
+  /** Runs `work` so that `db.pool` has no session in it, also within a request. Returns the result of `work`. */
+  run<T>(work: () => T): T
 }
 
 /**
@@ -90,6 +102,8 @@ export class Tidemark {
   readonly system = 'postgresql'
   /** For reads that may be stale: any healthy replica serves them. */
   readonly eventual: Eventual
+  /** For jobs and other work that is meant to have no session. */
+  readonly background: Background
   readonly #driver: Driver
   readonly #config: TidemarkConfig
   readonly #database: Database<Lease, PostgresNodeSpec, PostgresNode>
@@ -97,7 +111,8 @@ export class Tidemark {
   readonly #opening: Opening
   readonly #classifier: CatalogClassifier
   readonly #context: PostgresSessionContext
-  readonly #scope = new AsyncLocalStorage<PostgresSession>()
+  readonly #scope = new AsyncLocalStorage<PostgresSession | 'background'>()
+  readonly #writeGuard: WriteGuard
   readonly #canaries = new Set<PostgresCanary>()
   readonly #isAbroad: boolean
   /** The other regions that take writes. */
@@ -155,7 +170,18 @@ export class Tidemark {
       runInScope: (session, work) => this.#scope.run(session, work),
     }
     const withoutSession = config.guarantee === 'latest' ? 'latest' : 'primary'
-    this.pool = this.#createPool({ scope: () => this.#scope.getStore() ?? withoutSession, onEnd: () => this.close() })
+    const mode = withoutSession === 'latest' ? 'allow' : config.writesWithoutSession
+    this.#writeGuard = new WriteGuard(mode, text => this.#statements.classify(text).statement, warn)
+    const scopeOf = (text?: string) => {
+      const session = this.currentSession
+      if (session === undefined && this.#scope.getStore() !== 'background') this.#writeGuard.check(text)
+      return session ?? withoutSession
+    }
+    this.pool = this.#createPool({ scope: scopeOf, onEnd: () => this.close() })
+    this.background = {
+      pool: this.#context.createPool(withoutSession),
+      run: work => this.#scope.run('background', () => started(work())),
+    }
     this.eventual = {
       pool: this.#context.createPool('eventual'),
       query: <R extends pg.QueryResultRow>(input: QueryInput, values?: readonly unknown[], options?: QueryOptions) =>
@@ -186,7 +212,9 @@ export class Tidemark {
    * token, and causes no error.
    */
   session(tokens?: Tokens, options: SessionOptions = {}): PostgresSession {
-    return new PostgresSession(this.#context, tokens, options)
+    const session = new PostgresSession(this.#context, tokens, options)
+    this.#writeGuard.usesSessions ||= !session.quiet && session.guarantee !== 'latest'
+    return session
   }
 
   /** Resolves when every node has been asked once. Rejects when Tidemark cannot start: see {@link Tidemark.open}. */
@@ -196,7 +224,8 @@ export class Tidemark {
 
   /** The current session, which `session.run` or the HTTP middleware has set. Statements of `db.pool` belong to it. */
   get currentSession(): PostgresSession | undefined {
-    return this.#scope.getStore()
+    const session = this.#scope.getStore()
+    return session === 'background' || session?.isSuspended?.() ? undefined : session
   }
 
   /**

@@ -13,7 +13,7 @@ export type {
   RegionOptions,
   TidemarkConfig,
 } from './config.js'
-export { type Eventual, Tidemark, tidemark } from './database.js'
+export { type Background, type Eventual, Tidemark, tidemark } from './database.js'
 export { endOfLastRecord, formatLsn, parseLsn } from './lsn.js'
 export { NeedsPrimaryError } from './pool/needs-primary-error.js'
 export type { RoutedPool } from './pool/routed-pool.js'
@@ -25,3 +25,4 @@ export {
 } from './postgres-token-store.js'
 export { PostgresSession, type QueryOptions, RolledBackError, type Transaction, type TransactionOptions } from './session.js'
 export type { NodeStatus } from './status.js'
+export { NoSessionError, type WritesWithoutSession } from './writes-without-session.js'

@@ -199,7 +199,7 @@ function rowsOf(value: CachedValue): readonly Record<string, unknown>[] {
  * Starts a query that `work` has returned without awaiting it. Most ORMs start a query only when it is awaited. By
  * then `run` has ended, and the query would not belong to the session.
  */
-function started<T>(result: T): T {
+export function started<T>(result: T): T {
   const { then } = (result ?? {}) as { then?: unknown }
   if (typeof then !== 'function' || result instanceof Promise) return result
   return new Promise((resolve, reject) => then.call(result, resolve, reject)) as T

@@ -8,9 +8,10 @@ export interface CheckoutOptions {
   readonly statements: Statements
   /**
    * Returns the session that the next statement belongs to. Without a session, returns where the statement runs: on
-   * the `primary`, or on any replica (`eventual`). Called for every statement.
+   * the `primary`, or on any replica (`eventual`). Called for every statement, with its `text`. Then it may throw, to
+   * refuse the statement.
    */
-  readonly scope: () => Scope
+  readonly scope: (text?: string) => Scope
   readonly onRelease?: (error: Error | boolean | undefined, settled: Promise<unknown>) => void
   /** Called when the client begins to keep a connection, and with `undefined` when it gives the connection back. */
   readonly onTie?: (connection: Connection | undefined) => void

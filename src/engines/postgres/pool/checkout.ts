@@ -247,7 +247,7 @@ export class Checkout {
     isLast = false,
   ): Promise<StatementResult> {
     const { statements } = this.#options
-    const scope = this.#options.scope()
+    const scope = this.#options.scope(statementText(input))
     const opening = this.#readyFor(scope, statementText(input), options)
     if (opening !== undefined) await opening
     this.#queue.throwIfAborted()
@@ -320,7 +320,7 @@ export class Checkout {
   /** Runs a cursor or a stream on one connection until it has ended, since a cursor stays open across round trips. */
   async #submit(submittable: Submittable, stopWatching: () => boolean): Promise<unknown> {
     const { statements } = this.#options
-    const scope = this.#options.scope()
+    const scope = this.#options.scope(textOf(submittable))
     const text = textOf(submittable)
     const opening = this.#readyFor(scope, text)
     if (opening !== undefined) await opening

@@ -2,7 +2,7 @@
 import type pg from 'pg'
 import type { Scope } from '../../../core/execution/execution-context.js'
 import type { Leave } from '../../../core/routing/turns.js'
-import type { Driver, QueryInput } from '../driver.js'
+import { type Driver, type QueryInput, statementText } from '../driver.js'
 import { lendClient } from '../lent-client.js'
 import type { PostgresNode } from '../postgres-node.js'
 import type { Statements } from '../statements.js'
@@ -21,9 +21,10 @@ export interface RoutedPoolOptions {
   readonly nodes: () => readonly PostgresNode[]
   /**
    * Returns the session that the next statement belongs to. Without a session, returns where the statement runs: on
-   * the `primary`, or on any replica (`eventual`). Called for every statement.
+   * the `primary`, or on any replica (`eventual`). Called for every statement, with its `text`. Then it may throw, to
+   * refuse the statement.
    */
-  readonly scope: () => Scope
+  readonly scope: (text?: string) => Scope
   /** What `end()` does. For `db.pool`, it closes the whole Tidemark database object. For a session's pool, it does nothing. */
   readonly onEnd: () => Promise<void>
 }
@@ -112,7 +113,7 @@ export class PoolRequests {
     if (!this.#mustCheckOut) {
       const leave = this.#keepsOrder ? (this.#queue.enterNow() ?? (await this.#waitForTurn())) : undefined
       try {
-        return await statements.run(scope(), input, bound)
+        return await statements.run(scope(statementText(input)), input, bound)
       } finally {
         leave?.()
       }

@@ -1,0 +1,79 @@
+/**
+ * Notices writes by `db.pool` that belong to no session, in a process that uses sessions. No token covers such a write,
+ * so its author's next read may miss it. A WebSocket handler, a listener or a library that loses the asynchronous context
+ * causes that, and nothing else would show it.
+ */
+import { TidemarkError } from '../../core/support/errors.js'
+import type { Statement } from './statement/index.js'
+
+/** What happens to a write that belongs to no session. */
+export type WritesWithoutSession = 'warn' | 'error' | 'allow'
+
+/** A write belonged to no session, with `writesWithoutSession: 'error'`. It was not sent. */
+export class NoSessionError extends TidemarkError {
+  declare readonly code: 'TIDEMARK_NO_SESSION'
+  /** The file and line of the application that sent the write. `undefined` when the stack shows only libraries. */
+  readonly place: string | undefined
+  constructor(message: string, place: string | undefined) {
+    super('TIDEMARK_NO_SESSION', message)
+    this.place = place
+  }
+}
+
+/** After this many places, no more are logged, and no more stacks are taken. */
+const MAX_PLACES = 100
+/** An ORM and Tidemark may stand between the application and the statement. */
+const STACK_DEPTH = 40
+/** The first words of a statement, which name its table. What follows may be somebody's data. */
+const BEGINNING = /^\s*(?:(?:insert|delete|merge)\s+\w+\s+[\w."]+|update\s+[\w."]+|\w*)/i
+/** Finds the folder of Tidemark's code in the path of this file, as a module or in the package's bundle. */
+const OWN_FOLDER = /^(.*[\\/])(?:engines.postgres.writes-without-session|bundle.(?:shared-[\w-]+|postgres))\.[jt]s:/
+
+export class WriteGuard {
+  /** Whether the application has opened a session. */
+  usesSessions = false
+  readonly #mode: WritesWithoutSession
+  readonly #analyse: (text: string) => Statement
+  readonly #warn: (message: string) => void
+  readonly #logged = new Set<string>()
+
+  constructor(mode: WritesWithoutSession | undefined, analyse: (text: string) => Statement, warn: (message: string) => void) {
+    this.#mode = mode ?? 'warn'
+    this.#analyse = analyse
+    this.#warn = warn
+  }
+
+  /** Call it before a statement without a session is sent, while its caller is on the stack. May throw {@link NoSessionError}. */
+  check(text: string | undefined): void {
+    const isWatched = this.#mode === 'error' || (this.#mode === 'warn' && this.usesSessions && this.#logged.size < MAX_PLACES)
+    if (!isWatched || text === undefined || !changesRows(this.#analyse(text), text)) return
+    const place = placeOfCaller()
+    const beginning = BEGINNING.exec(text)![0].trim().replace(/\s+/g, ' ')
+    const message = `a write without a session (${beginning} …)${place === undefined ? '' : ` at ${place}`}: no token covers it, so its author's next read may miss it. Send it within session.run() or behind the middleware. If nobody reads it back, use db.background`
+    if (this.#mode === 'error') throw new NoSessionError(message, place)
+    if (this.#logged.has(message)) return
+    this.#logged.add(message)
+    this.#warn(message)
+  }
+}
+
+/** A change of the schema is no user's write. A procedure or a DO block may change both. */
+function changesRows({ kind, changesCatalog }: Statement, text: string): boolean {
+  return kind === 'write' && (!changesCatalog || /^\s*(call|do)\b/i.test(text))
+}
+
+/** The first frame of the stack that belongs to the application: not to Node, a library or Tidemark. */
+function placeOfCaller(): string | undefined {
+  const { stackTraceLimit } = Error
+  // With `--frozen-intrinsics` an assignment would throw.
+  Reflect.set(Error, 'stackTraceLimit', STACK_DEPTH)
+  const { stack } = new Error()
+  Reflect.set(Error, 'stackTraceLimit', stackTraceLimit)
+  const places = String(stack)
+    .split('\n')
+    .flatMap(line => /^\s*at (?:.*? \(|async )?(.+:\d+:\d+)\)?$/.exec(line)?.slice(1) ?? [])
+  // The first frame is this function. In the application's own bundle, Tidemark's frames look like the application's.
+  const tidemark = OWN_FOLDER.exec(places[0] ?? '')?.[1]
+  if (tidemark === undefined) return undefined
+  return places.find(place => !place.startsWith(tidemark) && !place.startsWith('node:') && !place.includes('node_modules'))
+}
