@@ -11,7 +11,16 @@ export { checkBounds } from './core/database/deprecated-config.js'
 export type { NodeStatus } from './core/database/node-status.js'
 export type { Logger } from './core/database/operator-log.js'
 export type { RerouteReason } from './core/events/events.js'
-export type { Engine, EngineNode, LatestAnswer, Lease, NodeSpec, OlderEpoch } from './core/execution/engine.js'
+export type {
+  Engine,
+  EngineNode,
+  LatestAnswer,
+  Lease,
+  LogAnswer,
+  LogRequest,
+  NodeSpec,
+  OlderEpoch,
+} from './core/execution/engine.js'
 export type { NodeLease, Scope } from './core/execution/execution-context.js'
 export type { Executor } from './core/execution/executor.js'
 export { NoPrimaryError } from './core/execution/no-primary-error.js'
@@ -20,6 +29,7 @@ export type { OwnValue } from './core/execution/own-values.js'
 export type { ReadAnswer, ReadForm } from './core/execution/read-form.js'
 export type { ReadAttempt, ReadOptions, RouteOptions, SendRead } from './core/execution/reads.js'
 export type { Sent } from './core/execution/sent.js'
+export type { LogPart, LogRecord } from './core/execution/table-marks.js'
 export type { SendWrite, WriteOptions, WritePlan } from './core/execution/writes.js'
 export {
   ClockDriftError,

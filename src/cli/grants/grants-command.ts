@@ -1,10 +1,11 @@
 import { grantsFor } from '../../engines/postgres/grants.js'
+import { tableLogGrantsFor } from '../../engines/postgres/table-log-grants.js'
 import { type Command, EXIT, parse } from '../command.js'
 import { UsageError } from '../errors.js'
 
 const HELP = `Prints the SQL that grants the rights Tidemark needs, and no other rights.
 
-Usage: tidemark grants ROLE…
+Usage: tidemark grants [--tables] ROLE…
        tidemark grants app | psql -v ON_ERROR_STOP=1 postgres://postgres@db-1/app
 
 ROLE is the role that Tidemark connects as: the application's role, or the user of the option 'monitor'.
@@ -13,6 +14,7 @@ It takes a superuser, or an administrator who may create roles and schemas, and 
 The SQL is one statement: after an error nothing has changed. You can run it again.
 
 Options:
+  --tables    Add a second statement, for the option 'latestByTable'. It takes a superuser.
   -h, --help  Show this`
 
 export const grantsCommand: Command = {
@@ -20,10 +22,11 @@ export const grantsCommand: Command = {
   summary: 'Print the SQL that grants the rights Tidemark needs',
   help: HELP,
   async run(args, terminal) {
-    const { positionals: roles } = parse(args, {})
+    const { positionals: roles, values } = parse(args, { tables: { type: 'boolean' } })
     if (roles.length === 0 || roles.includes(''))
       throw new UsageError('Expected the roles that Tidemark connects as, such as app')
     terminal.print(grantsFor(roles))
+    if (values.tables) terminal.print(`\n${tableLogGrantsFor(roles)}`)
     return EXIT.OK
   },
 }

@@ -9,6 +9,7 @@ import type { Clock } from '../support/clock.js'
 import {
   CALLBACK,
   CLOCK,
+  FLAG,
   GUARANTEE,
   having,
   LADDER,
@@ -60,6 +61,12 @@ export interface DatabaseConfig {
    * session, so replicas serve those, too.
    */
   readonly guarantee?: Guarantee
+  /**
+   * A read with the guarantee `latest` waits only for commits to the tables that it reads. So a replica that lags still
+   * serves reads of quiet tables. Tidemark learns the tables of each commit from the primary's log. On PostgreSQL that
+   * needs version 15, and the right that `npx tidemark grants --tables` prints. Default false.
+   */
+  readonly latestByTable?: boolean
   /** How long a read waits for the token store at most. Milliseconds, default 100. */
   readonly storeTimeoutMs?: number
   /** The pause between two questions for a server's position, while no read waits. Milliseconds, default 500. */
@@ -117,6 +124,7 @@ export const DATABASE_OPTIONS: Kinds<DatabaseConfig> = {
   lostWrites: oneOf('error', 'reissue'),
   sessionCache: object('an object of limits'),
   guarantee: GUARANTEE,
+  latestByTable: FLAG,
   storeTimeoutMs: BOUND,
   pollIntervalMs: BOUND,
   pollTimeoutMs: BOUND,

@@ -143,6 +143,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       writePolicy: this.writePolicy,
       lostWrites: this.#config.lostWrites ?? 'reissue',
       pollTimeoutMs: this.#config.pollTimeoutMs ?? DATABASE_DEFAULTS.pollTimeoutMs,
+      latestByTable: this.#config.latestByTable,
       onLostWrite: (session, position) => this.#notices.lostWrites.add(session, position),
       floodPerSecond: this.#config.floodPerSecond ?? DATABASE_DEFAULTS.floodPerSecond,
       warn: message => this.warn(message),

@@ -10,6 +10,7 @@ import type { Node, NodeConfig, QuickKind } from '../cluster/node.js'
 import type { RerouteReason } from '../events/events.js'
 import type { Observation } from '../position/lineage.js'
 import type { Caller } from '../routing/turns.js'
+import type { LogPart } from './table-marks.js'
 
 /** The configuration of a node. Each engine adds its own options, such as the server's address. */
 export interface NodeSpec extends NodeConfig {
@@ -43,6 +44,24 @@ export interface LatestAnswer {
    * incarnation must prove that no commit was acknowledged between them. Default: not known.
    */
   readonly ended?: string | undefined
+}
+
+/** Which part of the primary's log to read. */
+export interface LogRequest {
+  /** Where the part begins. */
+  readonly from: bigint
+  /**
+   * Whether the log before `from` has not been read. Then the part must report a change of unknown tables for each
+   * transaction that may have logged something before `from`, and may commit after it.
+   */
+  readonly isFirst: boolean
+  /** The answer that the primary has just given. */
+  readonly answer: LatestAnswer
+}
+
+/** A part of the log, and the server that has told it. */
+export interface LogAnswer extends LogPart {
+  readonly seen: Observation
 }
 
 /** The engine's access to one server: its connections for statements, and one for questions about its position. */
@@ -129,4 +148,10 @@ export interface Engine<S extends NodeSpec = NodeSpec, N extends EngineNode = En
    * Without this method, a promotion that this process did not see itself counts as a possible loss.
    */
   history?(node: N, epoch: number, timeoutMs: number): Promise<readonly OlderEpoch[] | undefined>
+  /**
+   * Reads from the primary's log which tables each transaction has changed, as far as the log can be read now. It is
+   * called for one part at a time, and settles within `timeoutMs`. After a rejection, the next request `isFirst`. Without
+   * this method, the option `latestByTable` changes nothing, and a warning says so.
+   */
+  readLog?(node: N, request: LogRequest, timeoutMs: number): Promise<LogAnswer>
 }

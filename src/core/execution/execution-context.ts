@@ -11,7 +11,7 @@ import type { SessionCaches } from '../routing/session-cache.js'
 import { COMMITTED, type WritePolicy } from '../routing/write-policy.js'
 import type { Session } from '../session/session.js'
 import type { AdmissionOptions } from './admission.js'
-import type { Engine, EngineNode, Lease } from './engine.js'
+import type { Engine, EngineNode, Lease, NodeSpec } from './engine.js'
 import type { Judge } from './judge.js'
 import type { LostWrites } from './lost-write-error.js'
 
@@ -34,7 +34,7 @@ export function isLatest(scope: Scope | undefined, options?: { readonly guarante
 }
 
 export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> extends AdmissionOptions {
-  readonly engine: Pick<Engine, 'rerouteReasonOf'>
+  readonly engine: Pick<Engine<NodeSpec, N>, 'rerouteReasonOf' | 'readLog'>
   readonly cluster: Cluster
   readonly router: Router
   readonly monitor: Monitor
@@ -46,6 +46,8 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   readonly lostWrites: LostWrites
   /** How long a server may take to tell its position. Milliseconds. */
   readonly pollTimeoutMs: number
+  /** See the option of this name. Default false. */
+  readonly latestByTable?: boolean | undefined
   /** Called when a session has been told that its write at `position` is lost, or possibly lost. */
   readonly onLostWrite: (session: Session, position: Position) => void
   /**

@@ -1,5 +1,6 @@
 /** Runs every read, write and transaction on a cluster, whatever the engine. */
 
+import type { Node } from '../cluster/node.js'
 import type { Served } from '../events/outcome.js'
 import type { Position } from '../position/position.js'
 import type { WritePolicy } from '../routing/write-policy.js'
@@ -134,6 +135,14 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
   latestPosition(): Promise<Position | undefined> {
     return this.#whenReady(undefined, undefined, () => this.#latest.position())
+  }
+
+  /**
+   * Waits up to `budgetMs` until the replica behind `lease` has every commit that was acknowledged before this call.
+   * Resolves to whether it has. For a read on a connection that the caller has kept. Rejects only when `signal` aborts.
+   */
+  reachesLatest(node: Node, lease: L, budgetMs: number, signal?: AbortSignal): Promise<boolean> {
+    return this.#whenReady(undefined, signal, () => this.#latest.reaches(node, lease, budgetMs, signal))
   }
 
   /** Lets sessions that wait behind a flood go on. Await it before the pools are closed. `undefined`: none waits. */

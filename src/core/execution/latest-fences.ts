@@ -1,10 +1,13 @@
 /** Computes the fence of a read with the guarantee `latest`: it must see every commit that was acknowledged before it began. */
 
+import type { Node } from '../cluster/node.js'
 import { Position, type PositionEntry } from '../position/position.js'
 import { type Fence, NO_FENCE } from '../routing/fence.js'
 import type { Ladder, Rung } from '../routing/ladder.js'
 import { isReadable } from '../routing/pick-replica.js'
+import { replicaTarget } from '../routing/single-replica.js'
 import type { Session } from '../session/session.js'
+import { untilAborted } from '../support/until-aborted.js'
 import type { ScopeId } from '../token/scope.js'
 import type { EngineNode, Lease } from './engine.js'
 import type { ExecutionContext } from './execution-context.js'
@@ -15,7 +18,14 @@ import { LatestQuestions } from './latest-questions.js'
 interface LatestRead {
   readonly scopes?: readonly ScopeId[] | undefined
   readonly signal?: AbortSignal | undefined
+  readonly tables?: (() => readonly string[] | undefined) | undefined
 }
+
+/**
+ * With marks of tables, the primary is asked this often even while every read goes to the primary. Otherwise the unread
+ * log could grow too long, and all marks would be lost. Milliseconds.
+ */
+const FOLLOW_MS = 50
 
 export class LatestFences<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
@@ -30,13 +40,13 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
 
   /** Returns the fence, and a promise only if a server must be asked first. Throws as {@link Fences.of} does. */
   of(session: Session | undefined, options: LatestRead, ladder: Ladder): Fence | Promise<Fence> {
-    if (session === undefined) return this.#beyond(NO_FENCE, false, ladder)
+    if (session === undefined) return this.#beyond(NO_FENCE, false, ladder, options)
     // The primary's answer includes the session's writes, also those of unknown position. It may not include the
     // session's reads: a replica can show a commit that the primary has not acknowledged yet.
     const keepsOwn = session.guarantee === 'monotonic-reads'
     const own = this.#fences.of(session, options.scopes, options.signal, !keepsOwn)
-    if (own instanceof Promise) return own.then(fence => this.#beyond(fence, keepsOwn, ladder))
-    return this.#beyond(own, keepsOwn, ladder)
+    if (own instanceof Promise) return own.then(fence => this.#beyond(fence, keepsOwn, ladder, options))
+    return this.#beyond(own, keepsOwn, ladder, options)
   }
 
   /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
@@ -45,18 +55,50 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
     return latest && Position.at(latest.lineage, latest.offset)
   }
 
+  /** See `Executor.reachesLatest`. */
+  async reaches(node: Node, lease: L, budgetMs: number, signal: AbortSignal | undefined): Promise<boolean> {
+    const { cluster, router } = this.#context
+    const latest = await untilAborted(this.#questions.ask(), signal)
+    if (latest === undefined) return false
+    const { lineage, offset } = latest
+    if (!node.hasApplied(lineage, offset))
+      await router.waitingRoom.wait(lineage, offset, budgetMs, signal, replicaTarget(node.id))
+    return node.hasApplied(lineage, offset) && lease.incarnation === node.incarnation && lineage === cluster.lineage
+  }
+
   /** Makes the fence `latest`. `own`: the session's fence. `keepsOwn`: a node must satisfy that one as well. */
-  #beyond(own: Fence, keepsOwn: boolean, ladder: Ladder): Fence | Promise<Fence> {
+  #beyond(own: Fence, keepsOwn: boolean, ladder: Ladder, read: LatestRead): Fence | Promise<Fence> {
     if (own.kind === 'possibly-lost' || (keepsOwn && own.kind === 'primary')) return own
     const { cluster } = this.#context
     if (!cluster.writable) return onPrimary(own, 'no-primary')
-    const { known } = this.#questions
     const unasked = onPrimary(own, 'behind')
-    if (this.#isInVain(ladder, known === undefined ? NO_FENCE : fenceAt(known, NO_FENCE, false), unasked)) return unasked
+    if (this.#isInVain(ladder, this.#atLeast(read), unasked)) {
+      if (this.#isLogDue && !this.#isInVain(ladder, NO_FENCE, unasked)) void this.#questions.ask()
+      return unasked
+    }
     return this.#questions.ask().then(latest => {
       if (latest === undefined) return onPrimary(own, cluster.writable ? 'uncertain' : 'no-primary')
-      return own.kind === 'at' && own.lineage !== latest.lineage ? onPrimary(own, 'uncertain') : fenceAt(latest, own, keepsOwn)
+      if (own.kind === 'at' && own.lineage !== latest.lineage) return onPrimary(own, 'uncertain')
+      const marks = this.#questions.log?.marksFor(latest)
+      const tables = marks && read.tables?.()
+      const offset = tables === undefined ? latest.offset : marks!.neededBy(tables, latest.offset)
+      return fenceAt({ lineage: latest.lineage, offset }, own, keepsOwn)
     })
+  }
+
+  /** The least fence that the read can get, by earlier answers. It decides only whether to ask, never who may serve. */
+  #atLeast(read: LatestRead): Fence {
+    const { known, log } = this.#questions
+    if (known === undefined) return NO_FENCE
+    const marks = log?.marksFor(known)
+    const tables = marks && read.tables?.()
+    const marked = tables === undefined ? known.offset : marks!.markOf(tables)
+    return fenceAt({ lineage: known.lineage, offset: marked < known.offset ? marked : known.offset }, NO_FENCE, false)
+  }
+
+  get #isLogDue(): boolean {
+    const { known, log, askedAt } = this.#questions
+    return known !== undefined && log?.marksFor(known) !== undefined && this.#context.clock.now() - askedAt > FOLLOW_MS
   }
 
   /**

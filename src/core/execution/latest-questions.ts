@@ -16,47 +16,55 @@
 
 import type { Node } from '../cluster/node.js'
 import { lineageOf } from '../position/lineage.js'
-import type { PositionEntry } from '../position/position.js'
+import { inBackground } from '../support/in-background.js'
 import type { EngineNode, LatestAnswer, Lease } from './engine.js'
 import type { ExecutionContext } from './execution-context.js'
+import { type Latest, LogFollower } from './log-follower.js'
 
 /** The last answer that counted. */
-interface Known extends PositionEntry {
-  readonly incarnation: string
+interface Known extends Latest {
   readonly ended: string | undefined
 }
 
 export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
+  /** Reads the log after each answer. `undefined` without the option `latestByTable`. */
+  readonly log: LogFollower<L, N> | undefined
+  /** When the last question was sent. */
+  askedAt = Number.NEGATIVE_INFINITY
   #known: Known | undefined
   /** The question that is under way. */
-  #sent: Promise<PositionEntry | undefined> | undefined
+  #sent: Promise<Latest | undefined> | undefined
   /** The question that has not been sent yet. */
-  #next: Promise<PositionEntry | undefined> | undefined
+  #next: Promise<Latest | undefined> | undefined
   #isFailing = false
 
   constructor(context: ExecutionContext<L, N>) {
     this.#context = context
+    this.log = context.latestByTable ? new LogFollower(context) : undefined
   }
 
   /** The position of the last answer, if it is in the primary's present history. The next answer will be no earlier. */
-  get known(): PositionEntry | undefined {
+  get known(): Latest | undefined {
     return this.#known?.lineage === this.#context.cluster.lineage ? this.#known : undefined
   }
 
   /**
    * Resolves to a position that includes every commit that the primary acknowledged before this call. `undefined`: there
-   * is no primary, or it did not answer. Takes at most twice `pollTimeoutMs`. Never rejects.
+   * is no primary, or it did not answer. Every step has a deadline. Never rejects.
    */
-  ask(): Promise<PositionEntry | undefined> {
-    this.#next ??= this.#afterOthers().then(() => {
-      this.#next = undefined
-      this.#sent = this.#send().finally(() => {
-        this.#sent = undefined
-      })
-      return this.#sent
-    })
+  ask(): Promise<Latest | undefined> {
+    this.#next ??= inBackground(() => this.#askNext())
     return this.#next
+  }
+
+  async #askNext(): Promise<Latest | undefined> {
+    await this.#afterOthers()
+    this.#next = undefined
+    this.#sent = this.#send().finally(() => {
+      this.#sent = undefined
+    })
+    return this.#sent
   }
 
   /** Waits for the question under way, and for the other reads of this turn of the event loop. */
@@ -66,8 +74,9 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
     if (clock.afterTurn !== undefined) await new Promise<void>(resolve => clock.afterTurn!(resolve))
   }
 
-  async #send(): Promise<PositionEntry | undefined> {
-    const { cluster, monitor, warn } = this.#context
+  async #send(): Promise<Latest | undefined> {
+    const { clock, cluster, monitor, warn } = this.#context
+    this.askedAt = clock.now()
     const { primary } = cluster
     if (primary?.usable !== true) return undefined
     try {
@@ -75,6 +84,7 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
       this.#isFailing = false
       const position = answer && this.#enter(primary, answer)
       if (position === undefined) monitor.nudge()
+      else if (this.log !== undefined) await this.log.follow(primary, answer!, position)
       return position
     } catch (error) {
       monitor.nudge()
@@ -99,7 +109,7 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
     return seen !== undefined && seen.sentAt >= since && cluster.writable ? { seen } : undefined
   }
 
-  #enter(primary: Node, { seen, ended }: LatestAnswer): PositionEntry | undefined {
+  #enter(primary: Node, { seen, ended }: LatestAnswer): Latest | undefined {
     const { cluster } = this.#context
     const { system, epoch, applied, incarnation, role } = seen
     if (role !== 'primary' || epoch === undefined || applied === undefined) return undefined

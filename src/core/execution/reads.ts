@@ -33,6 +33,11 @@ export interface RouteOptions {
   readonly signal?: AbortSignal | undefined
   /** The kind of short reads that may share a connection with this read. Default: it has a connection to itself. */
   readonly quick?: QuickKind | undefined
+  /**
+   * For the option `latestByTable`: returns the only tables that the read may show, by the names of `Engine.readLog`. It
+   * is called after the log was read, since that may have told of a change of the schema. Default: any table.
+   */
+  readonly tables?: (() => readonly string[] | undefined) | undefined
   /** The only scopes (keys, objects or tables) that the read touches. Default: it may touch everything. */
   readonly scopes?: readonly ScopeId[] | undefined
 }

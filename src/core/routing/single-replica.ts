@@ -24,7 +24,8 @@ function restrictTo(id: string, rung: Rung): Rung {
   }
 }
 
-function replicaTarget(id: string): Target {
+/** Ends a wait when the replica `id` has applied the position. */
+export function replicaTarget(id: string): Target {
   return {
     key: `on ${id}`,
     reached: (cluster, lineage, offset) =>

@@ -127,10 +127,11 @@ export class Tidemark {
     this.#isAbroad = isAbroad
     this.#config = config
     this.#driver = driver
-    const engine = postgresEngine(driver, clock, own, node => {
+    const onNode = (node: PostgresNode) => {
       forwardEvents(node, () => this.pool)
       forwardEvents(node, () => this.eventual.pool)
-    })
+    }
+    const engine = postgresEngine(driver, clock, own, onNode, () => this.#classifier.invalidate())
     const database = new Database<Lease, PostgresNodeSpec, PostgresNode>(engine, specs, own, isAbroad)
     this.#database = database
     this.name = database.cluster.name
@@ -140,7 +141,7 @@ export class Tidemark {
       cluster: database.cluster,
       nodes: () => database.nodes,
       clock,
-      tableScopes,
+      tableScopes: tableScopes || config.latestByTable === true,
       warn,
       wake: () => database.wake(),
     })

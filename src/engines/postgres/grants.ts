@@ -139,7 +139,7 @@ END $grants$;`
 }
 
 /** Quotes an SQL text. It can stand between dollar quotes, and has no character that a terminal would act on. */
-function literal(text: string): string {
+export function literal(text: string): string {
   const escaped = text.replace(/['\\$\p{C}\p{Zl}\p{Zp}]/gu, each => `\\U${each.codePointAt(0)!.toString(16).padStart(8, '0')}`)
   return escaped === text ? `'${text}'` : `E'${escaped}'`
 }

@@ -18,38 +18,48 @@ interface LatestRow extends PositionRow {
   readonly snapshot: string
 }
 
-/** Asks on the connection that `acquire` gives. Rejects when there is no answer within `timeoutMs`. */
-export async function askLatest(acquire: () => Promise<Lease>, clock: Clock, timeoutMs: number): Promise<LatestAnswer> {
+/**
+ * Runs `work` on the connection that `acquire` gives, and releases it. Rejects when there is no answer within `timeoutMs`.
+ * Then `work` is not begun any more, or its connection is closed.
+ */
+export async function withinOn<T>(
+  acquire: () => Promise<Lease>,
+  clock: Clock,
+  timeoutMs: number,
+  work: (lease: Lease) => Promise<T>,
+): Promise<T> {
   let inUse: Lease | undefined
   let isLate = false
   const settled = await settleWithin(clock, timeoutMs, async () => {
     const lease = await acquire()
-    let answer: LatestAnswer | undefined
+    let hasFailed = false
     try {
       if (isLate) throw new Error('too late')
       inUse = lease
-      answer = await askOn(lease, clock)
+      hasFailed = true
+      const answer = await work(lease)
+      hasFailed = false
       return answer
     } finally {
       inUse = undefined
-      lease.release(answer === undefined && !isLate)
+      lease.release(hasFailed)
     }
   })
   if ('value' in settled) return settled.value
-  if (inUse === undefined) isLate = true
-  else destroy(inUse.connection)
+  isLate = true
+  if (inUse !== undefined) destroy(inUse.connection)
   throw settled.cause
 }
 
-async function askOn({ connection, identity, questions, pooler }: Lease, clock: Clock): Promise<LatestAnswer> {
-  const text = `SELECT q.*, pg_catalog.pg_current_snapshot()::text AS snapshot FROM (${questions.position.text}) q`
+/** Runs a query of Tidemark's own, as the prepared statement `name`. Not through a pooler: its next session may lack that. */
+export async function askOwn<R>(lease: Lease, name: string, text: string, values?: readonly string[]): Promise<R[]> {
+  const input = { text, types: OWN_TYPES, ...(values && { values: [...values] }), ...(lease.pooler === undefined && { name }) }
+  return (await sendAndWait(lease.connection, input)).rows
+}
+
+export async function askLatest(lease: Lease, clock: Clock): Promise<LatestAnswer> {
+  const text = `SELECT q.*, pg_catalog.pg_current_snapshot()::text AS snapshot FROM (${lease.questions.position.text}) q`
   const sentAt = clock.now()
-  // Through a pooler the next statement may reach a session that does not know the name.
-  const { rows } = await sendAndWait(connection, {
-    text,
-    types: OWN_TYPES,
-    ...(pooler === undefined && { name: 'tidemark_latest' }),
-  })
-  const row = rows[0] as LatestRow
-  return { seen: observationOf(row, identity, sentAt, clock.now()), ended: row.snapshot }
+  const [row] = await askOwn<LatestRow>(lease, 'tidemark_latest', text)
+  return { seen: observationOf(row!, lease.identity, sentAt, clock.now()), ended: row!.snapshot }
 }

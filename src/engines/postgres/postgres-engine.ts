@@ -7,19 +7,23 @@ import { epochOf } from './decisions.js'
 import type { Driver } from './driver.js'
 import { rerouteReasonOf } from './driver-errors.js'
 import { PostgresNode } from './postgres-node.js'
+import { TableLog } from './table-log.js'
 import { readTimelineHistory } from './timeline-history.js'
 
 /**
  * Returns the functions by which `src/core` connects to PostgreSQL servers, and reads their errors and timeline
  * histories. An epoch in `src/core` is a timeline in PostgreSQL. `onNode` gets each node before it opens a connection.
+ * `onSchemaChange` is called when the log shows that the tables of statements must be learnt again (`table-log.ts`).
  */
 export function postgresEngine(
   driver: Driver,
   clock: Clock,
   config: TidemarkConfig,
   onNode?: (node: PostgresNode) => void,
+  onSchemaChange: () => void = () => {},
 ): Engine<PostgresNodeSpec, PostgresNode> {
   const connectTimeoutMs = config.connectTimeoutMs ?? DEFAULTS.connectTimeoutMs
+  const log = new TableLog(clock, onSchemaChange)
   return {
     authority: authorityOf(config, driver, clock),
     connect(spec, cluster) {
@@ -28,6 +32,7 @@ export function postgresEngine(
       return node
     },
     rerouteReasonOf,
+    readLog: (node, request, timeoutMs) => node.forLatest(timeoutMs, lease => log.read(lease, request)),
     async history({ spec, node }, epoch, timeoutMs) {
       const record = await readTimelineHistory(
         driver,

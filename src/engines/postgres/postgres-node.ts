@@ -12,7 +12,7 @@ import { Connections } from './connections.js'
 import { DecisionKeeper } from './decision-keeper.js'
 import { type Driver, destroy, OWN_TYPES, send } from './driver.js'
 import { type AsMonitor, Identifier } from './identifier.js'
-import { askLatest } from './latest-question.js'
+import { askLatest, withinOn } from './latest-question.js'
 import type { Lease, LeaseCallback } from './lease.js'
 import { MonitorConnection } from './monitor-connection.js'
 import { type OwnQueryOptions, onOwnConnection } from './own-connection.js'
@@ -143,20 +143,25 @@ export class PostgresNode implements EngineNode<Lease> {
   }
 
   latest(timeoutMs: number): Promise<LatestAnswer> {
-    return askLatest(() => this.#acquiredFor('latest', 1), this.#clock, timeoutMs)
+    return this.forLatest(timeoutMs, lease => askLatest(lease, this.#clock))
   }
 
-  #acquiredFor(purpose: 'store' | 'latest', max: number): Promise<Lease> {
+  /** Runs `work` on the connection for the guarantee `latest`, as the monitor's user. Rejects after `timeoutMs`. */
+  forLatest<T>(timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
+    return withinOn(() => this.#acquiredFor('latest', 1, this.spec.monitorConfig), this.#clock, timeoutMs, work)
+  }
+
+  #acquiredFor(purpose: 'store' | 'latest', max: number, config = this.spec.clientConfig): Promise<Lease> {
     if (this.#closed !== undefined) return Promise.reject(new Error('closed'))
-    const connections = this.#own.get(purpose) ?? this.#ownPool(max)
+    const connections = this.#own.get(purpose) ?? this.#ownPool(max, config)
     this.#own.set(purpose, connections)
     return new Promise((resolve, reject) => {
       connections.acquire((error, lease) => (lease === undefined ? reject(error) : resolve(lease)))
     })
   }
 
-  #ownPool(max: number): Connections {
-    const clientConfig = { ...this.spec.clientConfig, min: 0, max, allowExitOnIdle: true }
+  #ownPool(max: number, config: pg.PoolConfig): Connections {
+    const clientConfig = { ...config, min: 0, max, allowExitOnIdle: true }
     const spec = { ...this.spec, pool: undefined, clientConfig }
     const { ofOwnPool } = this.#identifier
     return new Connections(spec, this.node, this.#cluster, this.#driver, this.#clock, this.#connectTimeoutMs, ofOwnPool)

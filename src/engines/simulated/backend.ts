@@ -103,6 +103,8 @@ export class ServerBackend implements Backend {
         return null
       case 'decide':
         return this.#server.decide(statement.decision) ? null : new ServerError('read-only', 'a standby takes no decisions')
+      case 'log':
+        return this.#server.readLog(statement.from)
       default:
         return this.#server.describe(statement.kind)
     }

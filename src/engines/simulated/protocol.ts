@@ -1,5 +1,6 @@
 /** The statements that clients send to simulated servers, and the answers. Each stands for an SQL statement. */
 import type { Decision } from '../../core/cluster/cluster.js'
+import type { LogPart } from '../../core/execution/table-marks.js'
 import type { Geometry } from './wal.js'
 
 export type Statement =
@@ -28,6 +29,8 @@ export type Statement =
   | { readonly kind: 'log-end' }
   /** Asks what a read with the guarantee `latest` must see. The answer is a {@link LatestRow}. */
   | { readonly kind: 'latest' }
+  /** Asks which tables the commits from this position on have changed, like `pg_walinspect`. */
+  | { readonly kind: 'log'; readonly from: bigint }
   /** Stores the decision that this server is the primary. Replication brings the decision to the standbys. */
   | { readonly kind: 'decide'; readonly decision: KeptDecision }
   /** Like `pg_sleep()`. */
@@ -105,6 +108,7 @@ export interface Answers {
   check: CheckRow
   'log-end': LogEnd
   latest: LatestRow
+  log: LogPart & PositionRow
   'timeline-history': TimelineHistoryRows
 }
 

@@ -94,6 +94,8 @@ export abstract class ServerProcess implements Host {
   /** Commits the transaction. Calls `done` when readers can see its changes. */
   abstract commit(transaction: Transaction, done: () => void): void
   abstract describe(kind: 'position' | 'check' | 'log-end' | 'latest' | 'timeline-history'): Answer
+  /** Tells which tables the commits from the position `from` on have changed. */
+  abstract readLog(from: bigint): Answer
   /** Stores the decision that this server is the primary. Returns false on a standby, which cannot store anything. */
   abstract decide(decision: KeptDecision): boolean
   /** Lets a standby apply the records that it has received, unless it is doing so already. */

@@ -7,6 +7,7 @@ import type { Transaction } from './backend.js'
 import type { Answer, CheckRow, KeptDecision, PositionRow } from './protocol.js'
 import { type ServerContext, ServerProcess, type SimulatedServerSpec } from './server-process.js'
 import { Receiver, Senders } from './streaming.js'
+import { logFrom } from './table-log.js'
 import type { Wal, WalRecord } from './wal.js'
 
 export class Server extends ServerProcess {
@@ -222,6 +223,10 @@ export class Server extends ServerProcess {
           })),
         }
     }
+  }
+
+  readLog(from: bigint): Answer {
+    return { ...this.#position(), ...logFrom(this.wal, from, this.flushed) }
   }
 
   #position(): PositionRow {

@@ -53,6 +53,7 @@ export function simulatedEngine(
     connect: (spec, picture) =>
       new SimulatedNode(spec, picture, { clock, maxConnections, connectTimeoutMs, statementTimeoutMs, open }),
     rerouteReasonOf,
+    readLog: (node, request, timeoutMs) => node.readLog(request.from, timeoutMs),
     history: async (node, epoch, timeoutMs) => (readsHistory ? node.history(epoch, timeoutMs) : undefined),
   }
 }

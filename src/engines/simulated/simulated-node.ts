@@ -5,7 +5,7 @@
 
 import type { Cluster } from '../../core/cluster/cluster.js'
 import type { Node } from '../../core/cluster/node.js'
-import type { EngineNode, LatestAnswer, NodeSpec, OlderEpoch } from '../../core/execution/engine.js'
+import type { EngineNode, LatestAnswer, LogAnswer, NodeSpec, OlderEpoch } from '../../core/execution/engine.js'
 import type { Observation } from '../../core/position/lineage.js'
 import type { Clock } from '../../core/support/clock.js'
 import type { Connection } from './connection.js'
@@ -95,6 +95,25 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
 
   latest(timeoutMs: number): Promise<LatestAnswer> {
     const { clock } = this.#options
+    return this.#ask(timeoutMs, async ({ connection, identity }) => {
+      const sentAt = clock.now()
+      const row = await connection.request({ kind: 'latest' })
+      return { seen: observationOf(row, identity, sentAt, clock.now()), ended: row.snapshot }
+    })
+  }
+
+  /** See `Engine.readLog`. A transaction has one record here, so none has logged something before its commit. */
+  readLog(from: bigint, timeoutMs: number): Promise<LogAnswer> {
+    const { clock } = this.#options
+    return this.#ask(timeoutMs, async ({ connection, identity }) => {
+      const sentAt = clock.now()
+      const row = await connection.request({ kind: 'log', from })
+      return { seen: observationOf(row, identity, sentAt, clock.now()), records: row.records, to: row.to }
+    })
+  }
+
+  /** Runs `work` on the connection for the questions of the guarantee `latest`. */
+  #ask<T>(timeoutMs: number, work: (known: Known) => Promise<T>): Promise<T> {
     // The server has restarted, or the address leads to another one.
     if (this.#asking?.identity.incarnation !== this.node.incarnation) this.#stopAsking()
     const known = this.#asking
@@ -104,9 +123,7 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
       const identity = known?.identity ?? identityOf(await connection.request({ kind: 'check' }))
       if (this.#closed) throw new Error('closed')
       this.#asking = { connection, identity }
-      const sentAt = clock.now()
-      const row = await connection.request({ kind: 'latest' })
-      return { seen: observationOf(row, identity, sentAt, clock.now()), ended: row.snapshot }
+      return work(this.#asking)
     })
   }
 

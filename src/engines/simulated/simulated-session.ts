@@ -12,6 +12,7 @@ import { scopeIds } from '../../core/token/scope.js'
 import type { SimulatedLease } from './connection-pool.js'
 import type { SimulatedNode } from './simulated-node.js'
 import { type Row, sendRead, sendWrite, type WriteValues } from './statements.js'
+import { tableOf } from './table-log.js'
 import { runTransaction, type SimulatedTransaction, type TransactionOptions } from './transaction.js'
 
 export interface ReadOptions {
@@ -100,8 +101,11 @@ export function readKeys(
   checkOptions('read()', options, READ_OPTIONS)
   const { scope: scopes, cache, ladder, signal, guarantee } = options
   const { nodes } = executor.context
-  return executor.read(scope, { ladder, signal, guarantee, scopes: scopeIds(scopes), own: ownRows(cache) }, (lease, node, form) =>
-    sendRead({ lease, target: nodes.get(node)!, signal }, keys, form),
+  const tables = () => keys.map(tableOf)
+  return executor.read(
+    scope,
+    { ladder, signal, guarantee, tables, scopes: scopeIds(scopes), own: ownRows(cache) },
+    (lease, node, form) => sendRead({ lease, target: nodes.get(node)!, signal }, keys, form),
   )
 }
 

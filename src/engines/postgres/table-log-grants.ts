@@ -1,0 +1,109 @@
+/**
+ * The SQL that gives a role the right that the option `latestByTable` needs: to learn which files each transaction has
+ * changed.
+ *
+ * The extension `pg_walinspect` would show far more: whole rows and pages, of all databases. Its own way to grant that
+ * is the role `pg_read_server_files`, which may also read every file of the server. So a function filters the log. It
+ * runs with the rights of a role that cannot log in, and returns only numbers of transactions and files.
+ */
+import { literal } from './grants.js'
+
+/** The name of the role, and of its schema. */
+const OWNER = 'tidemark_log'
+const CALLER = 'tidemark_log_caller'
+export const CHANGES = `${OWNER}.changes`
+
+/** SQL condition: may the present role call the function? A function of the same name by another owner does not count. */
+export const MAY_READ_LOG = `EXISTS (SELECT FROM pg_catalog.pg_proc
+  WHERE proname OPERATOR(pg_catalog.=) 'changes' AND prosecdef
+    AND pg_catalog.oideq(pronamespace, pg_catalog.to_regnamespace('${OWNER}'))
+    AND pg_catalog.oideq(proowner, pg_catalog.to_regrole('${OWNER}'))
+    AND pg_catalog.has_schema_privilege(pronamespace, 'USAGE') AND pg_catalog.has_function_privilege(oid, 'EXECUTE'))`
+
+/**
+ * The kinds of records that change no row that a query could show. Every kind that is not listed counts as a change.
+ * `Generic` is among them, since only indexes use it as long as all tables are heaps (`table-log.ts` checks that).
+ */
+const WITHOUT_ROWS = `'XLOG', 'Storage', 'CLOG', 'Database', 'Tablespace', 'MultiXact', 'RelMap', 'Standby', 'Btree', 'Hash', 'Gin',
+            'Gist', 'Sequence', 'SPGist', 'BRIN', 'CommitTs', 'ReplicationOrigin', 'Generic', 'LogicalMessage'`
+
+/**
+ * The function's body. `%I` is the schema of the extension. It returns the flushed log from `since` on:
+ *
+ * - `read_to`: where the last whole record ends.
+ * - `records`: one line for each record that matters, in the order of the log:
+ *   - `change XID TABLESPACE/FILE`, or `change XID ?` if the file is not known.
+ *   - `commit XID END FLAGS SUBXID…` and `abort …`. The flag `s`: it may have changed the schema. `p`: it was prepared.
+ */
+const BODY = `DECLARE
+  flushed pg_lsn := least(pg_current_wal_flush_lsn(), since + 2097152);
+  here text := (SELECT oid FROM pg_database WHERE datname = current_database());
+BEGIN
+  read_to := since;
+  IF flushed <= since THEN RETURN; END IF;
+  SELECT coalesce(max(end_lsn), since), string_agg(line, E'\\n' ORDER BY start_lsn) INTO read_to, records FROM (
+    SELECT start_lsn, end_lsn, CASE
+      WHEN resource_manager = 'Transaction' THEN CASE WHEN record_type ~ '^(COMMIT|ABORT)' THEN concat_ws(' ',
+        CASE WHEN record_type LIKE 'COMMIT%%' THEN 'commit' ELSE 'abort' END,
+        CASE WHEN record_type LIKE '%%PREPARED' THEN split_part(description, ':', 1) ELSE xid::text END,
+        end_lsn,
+        concat('-', CASE WHEN description LIKE '%%inval%%' THEN 's' END, CASE WHEN record_type LIKE '%%PREPARED' THEN 'p' END),
+        substring(description FROM 'subxacts: ([0-9 ]*[0-9])')) END
+      WHEN xid = '0' OR resource_manager IN (${WITHOUT_ROWS}) THEN NULL
+      WHEN resource_manager NOT IN ('Heap', 'Heap2') THEN 'change ' || xid || ' ?'
+      WHEN record_type ~ '^(LOCK|PRUNE|VISIBLE|FREEZE|VACUUM|NEW_CID)' THEN NULL
+      WHEN file[2] = here THEN 'change ' || xid || ' ' || file[1] || '/' || file[3]
+      WHEN file IS NULL OR file[2] = '0' THEN 'change ' || xid || ' ?'
+    END AS line
+    FROM %I.pg_get_wal_records_info(since, flushed),
+      LATERAL (SELECT string_to_array(nullif(split_part(split_part(block_ref, ' rel ', 2), ' ', 1), ''), '/') AS file) f
+  ) lines;
+EXCEPTION WHEN OTHERS THEN
+  -- Only a part of the next record is on disk.
+  IF SQLERRM NOT LIKE 'could not find a valid record%%' THEN RAISE; END IF;
+END`
+
+/**
+ * Returns the SQL that makes the function, and lets `roles` call it. It is one statement, and can be run again without
+ * harm. As in `grants.ts`, callers get their right as members of a second role.
+ */
+export function tableLogGrantsFor(roles: readonly string[]): string {
+  return `-- For the option latestByTable: which files has each transaction changed? It takes a superuser, and PostgreSQL 15 or newer.
+DO $grants$
+DECLARE
+  callers pg_catalog.text[] := ARRAY[${roles.map(literal).join(', ')}];
+  caller pg_catalog.text;
+  home pg_catalog.text;
+  allow pg_catalog.text := 'GRANT USAGE ON SCHEMA ${OWNER} TO %1$I; GRANT EXECUTE ON FUNCTION ${CHANGES}(pg_lsn) TO %1$I';
+  search_path pg_catalog.text := pg_catalog.current_setting('search_path');
+BEGIN
+  SET LOCAL search_path = pg_catalog, pg_temp;
+
+  -- Nobody can log in as these roles. The first owns the function, and members of the second may call it.
+  IF to_regrole('${OWNER}') IS NULL THEN CREATE ROLE ${OWNER} NOLOGIN; END IF;
+  IF to_regrole('${CALLER}') IS NULL THEN CREATE ROLE ${CALLER} NOLOGIN; END IF;
+  IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = '${OWNER}' AND nspowner = to_regrole('${OWNER}')) THEN
+    CREATE SCHEMA ${OWNER} AUTHORIZATION ${OWNER};
+  END IF;
+  IF NOT EXISTS (SELECT FROM pg_extension WHERE extname = 'pg_walinspect') THEN CREATE EXTENSION pg_walinspect SCHEMA ${OWNER}; END IF;
+  home := (SELECT nspname FROM pg_extension JOIN pg_namespace n ON n.oid = extnamespace WHERE extname = 'pg_walinspect');
+  EXECUTE format('GRANT USAGE ON SCHEMA %I TO ${OWNER}', home);
+  EXECUTE format('GRANT EXECUTE ON FUNCTION %I.pg_get_wal_records_info(pg_lsn, pg_lsn) TO ${OWNER}', home);
+
+  EXECUTE format($create$
+CREATE OR REPLACE FUNCTION ${CHANGES}(since pg_lsn, OUT read_to pg_lsn, OUT records text)
+LANGUAGE plpgsql STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET jit = off SET plan_cache_mode = force_generic_plan AS $body$
+${BODY} $body$ $create$, home);
+  ALTER FUNCTION ${CHANGES}(pg_lsn) OWNER TO ${OWNER};
+  REVOKE ALL ON FUNCTION ${CHANGES}(pg_lsn) FROM PUBLIC;
+
+  EXECUTE format(allow, '${CALLER}');
+  FOREACH caller IN ARRAY callers LOOP
+    IF caller <> 'public' THEN EXECUTE format('GRANT ${CALLER} TO %I', caller); END IF;
+    -- A role with NOINHERIT needs rights of its own.
+    IF NOT has_function_privilege(caller, '${CHANGES}(pg_lsn)', 'EXECUTE') THEN EXECUTE format(allow, caller); END IF;
+  END LOOP;
+  PERFORM set_config('search_path', search_path, true);
+END $grants$;`
+}

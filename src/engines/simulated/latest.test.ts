@@ -1,0 +1,108 @@
+import { describe, expect, test } from 'vitest'
+import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { notReady, stale } from '../../core/routing/degrade.js'
+import { fastest } from '../../core/routing/fastest.js'
+import { PRESETS } from '../../core/routing/presets.js'
+import { COMMITTED } from '../../core/routing/write-policy.js'
+import { SimulatedCluster } from './cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from './simulated-database.js'
+
+/** A reader with the guarantee `latest`, and a writer in another process. The primary is `a`. */
+async function opened(config: Partial<SimulatedDatabaseConfig> = {}) {
+  const world = simulatedWorld(simulation => new SimulatedCluster(simulation))
+  const { cluster, simulation, during } = world
+  const open = (from: string, own: Partial<SimulatedDatabaseConfig>) =>
+    during(() =>
+      simulatedDatabase(cluster, { from, clock: simulation.clock(from), secret: 'a secret for simulated tokens', ...own }),
+    )
+  const db = await open('reader', { guarantee: 'latest', ...config })
+  const writer = await open('writer', { ...(config.preset && { preset: config.preset }) })
+  const read = (key: string, options = {}) =>
+    during(async () => {
+      const session = db.session()
+      const [row] = await session.read([key], options)
+      return { value: row!.value, ...session.lastOutcome }
+    })
+  return { ...world, db, writer, read }
+}
+
+describe('a read with the guarantee latest', () => {
+  test.each(Object.keys(PRESETS) as (keyof typeof PRESETS)[])('sees the commits of another process: preset %s', async preset => {
+    const { cluster, db, during, writer, read } = await opened({ preset })
+    cluster.delayReplay('b', 30)
+    cluster.delayReplay('c', 3)
+    let missedByControl = 0
+    for (let round = 0; round < 20; round++) {
+      const value = String(round)
+      await during(() => writer.write([['k', value]], { asyncCommit: round % 2 === 0, writePolicy: COMMITTED }))
+      missedByControl += Number((await during(() => db.eventual.read(['k'])))[0]!.value !== value)
+      await during(() => writer.write([['k', `${value}'`]], { asyncCommit: round % 2 === 0 }))
+      expect(await read('k')).toMatchObject({ value: `${value}'`, guarantee: 'latest' })
+    }
+    expect(missedByControl).toBeGreaterThan(0)
+  })
+
+  test('works on an engine that has no question of its own for it', async () => {
+    const { cluster, db, during, pass, writer, read } = await opened()
+    for (const node of db.core.nodes) Object.assign(node, { latest: undefined })
+    cluster.delayReplay('b', 300)
+    cluster.delayReplay('c', 300)
+    await during(() => writer.write([['k', '1']]))
+    expect(await read('k')).toMatchObject({ value: '1', node: 'a', guarantee: 'latest' })
+    await pass(1_000)
+    expect(await read('k')).toMatchObject({ value: '1', rung: 'replica', guarantee: 'latest' })
+  })
+
+  test('fails or degrades by its ladder without a primary, and says so', async () => {
+    const { cluster, during, pass, writer, read } = await opened()
+    await during(() => writer.write([['k', '1']]))
+    await pass(1_000)
+    expect(await read('k')).toMatchObject({ rung: 'replica' })
+    cluster.crash('a')
+    await expect(read('k')).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED', required: expect.stringContaining('latest') })
+    await expect(read('k', { ladder: [fastest(), notReady()] })).rejects.toMatchObject({ code: 'TIDEMARK_NOT_READY' })
+    const degraded = await read('k', { ladder: [fastest(), stale({ maxLagMs: 60_000 })] })
+    expect(degraded).toMatchObject({ value: '1', rung: 'stale', guarantee: 'eventual', fallback: 'no-primary' })
+  })
+
+  test('does not trust the late answer of a primary that was replaced meanwhile', async () => {
+    const { cluster, db, during, pass, open, write } = await opened()
+    const old = db.core.nodes[0]!
+    const latest = old.latest.bind(old)
+    let letThrough = () => {}
+    old.latest = async timeoutMs => {
+      const answer = await latest(timeoutMs)
+      await new Promise<void>(resolve => {
+        letThrough = resolve
+      })
+      return answer
+    }
+    cluster.promote('b')
+    await write(await open('b'), 'new')
+    const rows = db.readLatest(['k'])
+    await pass(20)
+    db.core.usePrimary('b')
+    await pass(600)
+    letThrough()
+    expect(await during(() => rows)).toMatchObject([{ value: 'new' }])
+  })
+})
+
+test('by table, a replica that lags serves the tables that no commit has changed', async () => {
+  const { cluster, during, pass, writer, read } = await opened({ latestByTable: true })
+  await read('quiet/1')
+  await pass(1_000)
+  cluster.pauseReplay('b')
+  cluster.pauseReplay('c')
+  await during(() =>
+    writer.write([
+      ['busy/1', '1'],
+      ['after a savepoint/1', '2'],
+    ]),
+  )
+  expect(await read('quiet/1')).toMatchObject({ rung: 'replica', guarantee: 'latest' })
+  expect(await read('busy/1')).toMatchObject({ value: '1', node: 'a' })
+  expect(await read('after a savepoint/1')).toMatchObject({ value: '2', node: 'a' })
+  await during(() => writer.write([['quiet/1', '3']], { asyncCommit: true }))
+  expect(await read('quiet/1')).toMatchObject({ value: '3', node: 'a' })
+})
