@@ -80,7 +80,8 @@ export class LateWrites {
     if (this.#hasWritten) this.#warn()
   }
 
-  #wrote(): void {
+  #wrote(isWrite: boolean): void {
+    if (!isWrite) return
     this.#hasWritten = true
     if (this.#coveredUntil !== undefined && performance.now() > this.#coveredUntil) this.#warn()
   }

@@ -108,7 +108,7 @@ function acceptAnswer(session: Session, answer: unknown, header: string, isWrite
   const isLost = headers === undefined || ANSWER_LOST.includes(Number(status ?? statusCode))
   if (tokens.length > 0) session.merge(...tokens)
   else if (isWrite && isLost) session.doubt()
-  if (isWrite && (tokens.length > 0 || isLost)) session.onWrite?.()
+  if (tokens.length > 0 || (isWrite && isLost)) session.onWrite?.(isWrite)
 }
 
 function headerValue(headers: unknown, name: string): string | null {

@@ -87,8 +87,8 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/execution/commits.js',
-        find: 'return session.wrote(position, scopes, acknowledged);',
-        replace: 'void session.wrote(position, scopes, acknowledged);\n            return undefined;',
+        find: 'return session.wrote(position, scopes, acknowledged && !isPending);',
+        replace: 'void session.wrote(position, scopes);\n            return undefined;',
       },
     ],
     focus: { store: true },

@@ -21,6 +21,8 @@ export interface SentCommit {
   /** The history that the server wrote. `undefined`: not known. */
   readonly lineage: string | undefined
   readonly acknowledged: boolean
+  /** See `WriteOptions.isPending`. */
+  readonly isPending?: boolean | undefined
 }
 
 /** The pause before a server that gave no position is asked again. Milliseconds. */
@@ -45,7 +47,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     session: Session | undefined,
     position: Position | undefined,
     scopes: readonly ScopeId[] | undefined,
-    { node, sentAt, lineage, acknowledged }: SentCommit,
+    { node, sentAt, lineage, acknowledged, isPending }: SentCommit,
   ): Promise<void> | undefined {
     const { caches, cluster, monitor } = this.#context
     if (position !== undefined) {
@@ -63,9 +65,9 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     }
     if (session === undefined) return undefined
     caches.wrote(session.author, position)
-    if (position !== undefined) return session.wrote(position, scopes, acknowledged)
+    if (position !== undefined) return session.wrote(position, scopes, acknowledged && !isPending)
     session.doubt(lineage, acknowledged)
-    session.onWrite?.()
+    session.onWrite?.(!isPending)
     if (node.refusal !== undefined) return undefined
     return acknowledged && lineage !== undefined && session.isStored ? this.#askAgain(session, node, lineage) : undefined
   }

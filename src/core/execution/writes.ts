@@ -50,6 +50,8 @@ export interface WriteOptions<R, L extends Lease = Lease> {
   readonly guarantee?: 'latest' | undefined
   /** The statement may write, so the caller's answer waits for the write policy. Default: true, unless `isRead` is set. */
   readonly mayWrite?: boolean
+  /** The statement looks like a read, and may write only because the engine has not judged it yet. Default false. */
+  readonly isPending?: boolean | undefined
   /** Why the replica that was tried first did not serve. Default: no replica was tried. */
   readonly fallback?: FallbackReason | undefined
   /**
@@ -136,7 +138,13 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     session?.readFrom(Position.zero, 0)
     // Check for other writes of this user first: once recorded, this commit would count as one of them.
     const isAlone = turn === undefined || caches.isAlone(turn)
-    const commit = { node, sentAt, lineage: lease.writes, acknowledged: mayWrite && error === undefined }
+    const commit = {
+      node,
+      sentAt,
+      lineage: lease.writes,
+      acknowledged: mayWrite && error === undefined,
+      isPending: options.isPending,
+    }
     const stored = capture ? this.#commits.entered(session, captured, options.scopes, commit) : undefined
     if (turn !== undefined) {
       const rows = isAlone && sent.result !== undefined ? own!.rowsOf(sent.result) : undefined

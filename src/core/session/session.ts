@@ -49,8 +49,8 @@ export class Session extends CausalHistory {
   lastWrite: LastWrite | undefined
   /** @internal Whether this session may send statements yet: see `Admission`. */
   admitted: true | Promise<void> | undefined
-  /** @internal Called after each statement that may have written, also in a fork or in another service. */
-  onWrite: (() => void) | undefined
+  /** @internal Called when the session has got the position of a statement, also in a fork or in another service. See {@link wrote}. */
+  onWrite: ((isWrite: boolean) => void) | undefined
   /** @internal Whether the present work is not this session's, although it runs within `run`. Default: it always is. */
   isSuspended: (() => boolean) | undefined
   readonly #context: SessionContext
@@ -100,7 +100,7 @@ export class Session extends CausalHistory {
       this.#received = this.#withDoubt(brought.history, brought.ofUser)
     } else {
       this.admitted = true
-      this.onWrite = () => origin.onWrite?.()
+      this.onWrite = isWrite => origin.onWrite?.(isWrite)
       this.#brought = origin.#brought
       this.#received = origin.history
       // The origin may still wait for the token store. Its answer is for the fork as well.
@@ -290,11 +290,11 @@ export class Session extends CausalHistory {
   /**
    * @internal Remembers a write, and sends its position to the token store. If this returns a promise, the caller must
    * wait for it before it acknowledges the write. Only then can the user's other devices know of the write. The promise
-   * never rejects. `isWrite: false`: the statement has only read on the primary, or has failed.
+   * never rejects. `isWrite: false`: nothing says that the statement has written. It is a read, or has failed.
    */
   override wrote(position: Position, scopes?: readonly ScopeId[], isWrite = true): Promise<void> | undefined {
     super.wrote(position, scopes)
-    if (isWrite) this.onWrite?.()
+    this.onWrite?.(isWrite)
     return this.#store(position)
   }
 

@@ -304,6 +304,7 @@ export class Statements {
       guarantee: options.guarantee,
       // A SELECT that calls a function may write. So may a statement that a standby has refused.
       mayWrite: !isRead || classified.onlyReads !== true,
+      isPending: isRead && classified.isPending,
       fallback,
       own: ownRows(options.cache),
     }
