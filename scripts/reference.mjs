@@ -13,7 +13,7 @@ const OUTPUT = `${ROOT}docs/reference/`
 const PAGES = {
   postgres: { title: 'Connect, read and write', subpaths: ['postgres'], first: ['tidemark', 'Tidemark', 'PostgresSession'] },
   strategies: { title: 'Rungs, write policies, caches, stores and errors', subpaths: ['.'] },
-  http: { title: 'HTTP', subpaths: ['express', 'fastify', 'hono', 'koa', 'node', 'fetch', 'http'] },
+  http: { title: 'HTTP', subpaths: ['express', 'fastify', 'hono', 'koa', 'next', 'node', 'fetch', 'http'] },
   'redis-stores': { title: 'Stores in Redis', subpaths: ['redis-stores'] },
   observe: { title: 'Metrics, alerts and the dashboard', subpaths: ['observe', 'dashboard'] },
   testing: { title: 'Clusters and checks for tests', subpaths: ['testing'], first: ['startCluster', 'Cluster'] },

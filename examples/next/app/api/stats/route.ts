@@ -1,0 +1,5 @@
+import { db } from '../../../db'
+
+export function GET() {
+  return Response.json(db.stats().reads)
+}

@@ -1,0 +1,117 @@
+/**
+ * The entry point `tidemark/next`: sessions for the App Router of Next.js, on its Node.js server.
+ *
+ * Next.js has no middleware that runs *around* a page, an action or a route handler. Its `cookies()` cannot be set while
+ * a page renders or a body streams. So the session begins one level lower, where Node's server hands the request to
+ * Next.js, and the token leaves with the headers as in every other middleware.
+ */
+import { subscribe } from 'node:diagnostics_channel'
+import type { IncomingMessage, Server, ServerResponse } from 'node:http'
+import { describeValue } from '../core/support/describe-value.js'
+import { ConfigurationError } from '../core/support/errors.js'
+import { TokenCookies } from './cookies.js'
+import type { HttpDatabase } from './exchange.js'
+import { mayWrite } from './late-writes.js'
+import { sharedWorkDetector, showEndOfHandler } from './next-server.js'
+import { type NodeOptions, nodeExchange } from './node-exchange.js'
+
+/** Next.js bundles a module several times, and loads it again after each edit. All copies share this map. */
+const DATABASES = Symbol.for('tidemark/next')
+
+/**
+ * Opens a database once for the whole process, and gives each request a session. Server components, server actions and
+ * route handlers then use `db.pool` as it is. Import the module from `register()` in `instrumentation.ts`, so that it
+ * runs before the first request.
+ *
+ * ```ts
+ * export const db = readYourWrites('app', () => Tidemark.open({ primary, replicas, secret }))
+ * ```
+ *
+ * `key` tells the databases of one application apart: a later call with the same key returns the first call's database.
+ *
+ * Work whose result Next.js caches for everybody has no session: static pages, `'use cache'` and `unstable_cache`. Nor
+ * has the Pages Router, or a request that does not come through Node's HTTP server. Their reads go to the primary.
+ *
+ * Throws `ConfigurationError` when the options cannot work, and `MissingPeerError` outside of Next.js.
+ */
+export function readYourWrites<D extends HttpDatabase>(
+  key: string,
+  open: () => D,
+  options: NodeOptions<IncomingMessage> = {},
+): D {
+  if (typeof key !== 'string' || typeof open !== 'function') {
+    throw new ConfigurationError(
+      `readYourWrites() of tidemark/next takes a key and a function, not ${describeValue(key)} and ${describeValue(open)}; for example readYourWrites('app', () => Tidemark.open(config))`,
+    )
+  }
+  const shared = globalThis as { [DATABASES]?: Map<string, HttpDatabase> }
+  shared[DATABASES] ??= new Map()
+  const known = shared[DATABASES].get(key)
+  if (known !== undefined) return known as D
+
+  const isSharedWork = sharedWorkDetector()
+  const db = open()
+  if (typeof db?.session !== 'function') {
+    throw new ConfigurationError(
+      `the function of readYourWrites() must return a database, not ${describeValue(db)}; use Tidemark.open(), which returns at once`,
+    )
+  }
+  aroundRequests(inSession(db, options, isSharedWork))
+  // From now on this process uses sessions. So a write is logged even if no request ever gets one.
+  db.session()
+  shared[DATABASES].set(key, db)
+  return db
+}
+
+type Around = (req: IncomingMessage, res: ServerResponse, handle: () => void) => void
+
+function inSession(db: HttpDatabase, options: NodeOptions<IncomingMessage>, isSharedWork: () => boolean): Around {
+  const open = nodeExchange(db, options)
+  const cookies = new TokenCookies(options.cookie)
+
+  const begin = async (req: IncomingMessage, res: ServerResponse) => {
+    const session = await open(req, res, req, 'encrypted' in req.socket || req.headers['x-forwarded-proto'] === 'https')
+    // A visitor without a token may fill a cache that an author has just emptied. A replica could put the old rows back.
+    session.isSuspended = isSharedWork
+    if (!mayWrite(req.method)) return session
+    showEndOfHandler(req, res)
+    // After `redirect()` in an action, Next.js fetches the next page from itself, with the cookies of this request.
+    const { onWrite } = session
+    let added = ''
+    session.onWrite = isWrite => {
+      onWrite?.(isWrite)
+      const others = (req.headers.cookie ?? '').replace(added, '')
+      added = `${others === '' ? '' : '; '}${cookies.pair(session.token())}`
+      req.headers.cookie = others + added
+    }
+    return session
+  }
+
+  return (req, res, handle) => {
+    if (req.url?.includes('/_next/static/')) return handle()
+    begin(req, res).then(
+      session => session.run(handle),
+      error => {
+        // No handler of Next.js is there yet to take the error. Without a session, the primary serves the request.
+        db.session().warn(`a request has no session, because the option user failed: ${error}`)
+        handle()
+      },
+    )
+  }
+}
+
+/** Runs `around` for each request of every HTTP server of this process. Node announces a request before it emits it. */
+function aroundRequests(around: Around): void {
+  const wrapped = new WeakSet<Server>()
+  subscribe('http.server.request.start', message => {
+    const { server } = message as { readonly server: Server }
+    if (wrapped.has(server)) return
+    wrapped.add(server)
+    const emit: (event: string, ...args: unknown[]) => boolean = server.emit.bind(server)
+    server.emit = (event: string, ...args: unknown[]) => {
+      if (event !== 'request') return emit(event, ...args)
+      around(args[0] as IncomingMessage, args[1] as ServerResponse, () => emit(event, ...args))
+      return true
+    }
+  })
+}
