@@ -214,6 +214,17 @@ describe('tidemark status', () => {
     expect(refused.stderr).not.toContain('sesame')
   })
 
+  test('one argument may list the URLs, and a replica in another database is not used', async () => {
+    const urls = [cluster.url('primary'), cluster.url('primary'), cluster.url('replica-1').replace(/postgres$/, 'template1')]
+    const { nodes, findings } = json(await cli.run(['status', '--json', ` ${urls}\n`, '']))
+    expect(nodes.map(({ usable }) => usable)).toEqual([true, false])
+    expect(findings.map(({ found }) => found).join()).toContain('is not used: its connections open the database "template1"')
+  })
+
+  test('a primary without positions is told', () => {
+    expect(findingsOf([primary({}, { applied: undefined })])[0]!.found).toBe('refuses the questions for its position')
+  })
+
   test('without a primary the exit code is 1', async () => {
     const { code, stdout } = await cli.run(['status', cluster.url('replica-1'), cluster.url('replica-2')])
     expect(code).toBe(1)

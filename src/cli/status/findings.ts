@@ -32,6 +32,13 @@ const LONG_LAG_MS = 10_000
 const MIN_VERSION = 130_000
 const AS_STANDBY = 'as a standby (pg_rewind or a new base backup)'
 
+const WITHOUT_POSITIONS: Problem = {
+  severity: 'warning',
+  found: 'refuses the questions for its position',
+  why: 'it is used like a plain pool: it serves every read, and no replica does',
+  advice: 'let the user call functions such as pg_current_wal_insert_lsn(). Amazon Aurora does not allow that',
+}
+
 /** A region beside others. */
 export interface RegionOfSeveral {
   readonly region: string
@@ -126,6 +133,7 @@ function clusterProblems(reports: readonly NodeReport[], hasPrimary: boolean): P
 }
 
 function nodeProblems({ status, inspection }: NodeReport, hasPrimary: boolean): Problem[] {
+  if (status.usable && status.role === 'primary' && !status.balanced && status.applied === undefined) return [WITHOUT_POSITIONS]
   if ('failure' in inspection) {
     const { message, hotStandbyOff } = inspection.failure
     const [why, advice] = hotStandbyOff

@@ -82,13 +82,12 @@ export class Prober {
    *
    * - With a free connection in the pool: half of the poll's time. The rest is for asking there.
    * - For the primary, at the start or after an idle time: as long as the pool would. Requests wait for this answer,
-   *   and would fail without it. And no other server may take the place of a primary that is only slow. (A single
-   *   server is asked again at the start: `start-checks.ts`.)
+   *   and would fail without it. And no other server may take the place of a primary that is only slow.
    */
   #connectMs(timeoutMs: number): number {
     const { node, cluster, connections, connectTimeoutMs } = this.#context
     if (connections.idleCount > 0 && connections.pooler === undefined) return timeoutMs / 2
-    const isConfigured = node.definesCluster && node.role === undefined && cluster.nodes.length > 1
+    const isConfigured = node.role === undefined && (node.definesCluster || cluster.nodes.length === 1)
     const isAwaited = this.#hasRested && node.unanswered === 0 && (node === cluster.primary || isConfigured)
     return isAwaited ? Math.max(timeoutMs, connectTimeoutMs) : timeoutMs
   }
