@@ -18,7 +18,7 @@ const PATIENT = [replica(), wait({ budgetMs: 20_000 }), primary()]
 let cluster: Cluster
 let outsider: pg.Client
 beforeAll(async () => {
-  cluster = await startCluster({ replicas: 1 })
+  cluster = await startCluster({ replicas: 1, settings: { autovacuum: 'off' } })
   await cluster.query('primary', 'CREATE TABLE counter AS SELECT 0 AS n; CREATE TABLE other (n int)')
   outsider = await connect()
   await cluster.caughtUp()
@@ -27,12 +27,18 @@ afterEach(async () => {
   vi.restoreAllMocks()
   vi.unstubAllEnvs()
   await cluster.resume('replica-1')
-  await cluster.caughtUp()
+  await catchUp()
 })
 afterAll(async () => {
   await outsider?.end()
   await cluster?.close()
 })
+
+/** A commit flushes the log. Without one the replica would wait for the next flush. */
+async function catchUp(): Promise<void> {
+  await outsider.query('INSERT INTO other VALUES (1)')
+  await cluster.caughtUp()
+}
 
 async function connect(): Promise<pg.Client> {
   const client = new pg.Client(cluster.url('primary'))
@@ -143,11 +149,54 @@ describe('a read sees the commit of an outsider', () => {
   })
 })
 
+describe('a read-only transaction on a replica', () => {
+  async function begun(text: string) {
+    const { db, last } = await open({ ladder: PATIENT })
+    await db.pool.query(READ)
+    await catchUp()
+    const client = await db.pool.connect()
+    onTestFinished(() => client.release())
+    await client.query(text)
+    expect(last()?.node).toBe('replica-1')
+    return { db, client }
+  }
+
+  test('moves to the primary if its first read comes after a commit that the replica lacks', async () => {
+    const { client } = await begun('BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY')
+    await cluster.pause('replica-1')
+    const n = await count()
+    expect(await nOf(client.query(READ))).toBe(n)
+  })
+
+  test('waits for its replica before a later read', async () => {
+    const { db, client } = await begun('BEGIN READ ONLY')
+    await client.query(READ)
+    await cluster.pause('replica-1')
+    const n = await count()
+    let isAnswered = false
+    const later = nOf(client.query(READ)).finally(() => {
+      isAnswered = true
+    })
+    await until(() => db.waiting > 0 || isAnswered, 'the read waits')
+    await cluster.resume('replica-1')
+    expect(await later).toBe(n)
+  })
+
+  test('does not wait if it keeps its first snapshot', async () => {
+    const { client } = await begun('BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY')
+    const first = await nOf(client.query(READ))
+    await cluster.pause('replica-1')
+    await count()
+    expect(await nOf(client.query(READ))).toBe(first)
+  })
+})
+
 describe('the question for the primary', () => {
   test('leaves the replica its reads beside an open transaction that writes', async () => {
     const { db, last } = await open({ ladder: PATIENT })
     const writer = await connect()
     onTestFinished(() => writer.end())
+    await catchUp()
     await db.pool.query(READ)
     await cluster.pause('replica-1')
     await writer.query('BEGIN; INSERT INTO other VALUES (1)')

@@ -39,6 +39,7 @@ import { withSettings } from '../with-settings.js'
 import { type Callback, callBack } from './callback.js'
 import { bindCursorCallbacks } from './callers-context.js'
 import type { CheckoutOptions } from './checkout-options.js'
+import { LatestTransaction } from './latest-transaction.js'
 import { isAccepted, noteAccepted, PlannerSettings, setsPlanner } from './planner-settings.js'
 import { dropStandIn, newStandIn } from './stand-in-id.js'
 import { StatementQueue } from './statement-queue.js'
@@ -60,6 +61,8 @@ export class Checkout {
    * followed. They are sent again if the transaction must move to the primary.
    */
   #begun: Begun[] = []
+  /** Set while a read-only transaction with the guarantee `latest` runs on a replica. */
+  #latest: LatestTransaction | undefined
   #released = false
   /** The client was released with an error: its running statements may fail. */
   #discarded = false
@@ -262,6 +265,7 @@ export class Checkout {
       if (isReadOnlyBegin(classified, options)) await this.#tieToReplica(scope, { input, options })
       else await this.#tieToPrimary(scope, options)
     } else if (this.#tied.isReplaceable && !this.#tied.takes(classified)) await this.#moveToPrimary()
+    else if (this.#latest !== undefined) await this.#catchUp(this.#latest, classified, options.signal)
     this.#queue.throwIfAborted()
     const tied = this.#tied!
     // Sent like any other read on the primary. So it settles the session, and has an outcome.
@@ -328,6 +332,7 @@ export class Checkout {
     if (this.#tied === undefined) await this.#tieForCursor(scope, classify)
     else if (this.#tied.onPrimary) await this.#tied.waitForOtherRegions(classify(), sessionOf(scope), {})
     else if (this.#tied.isReplaceable && !this.#tied.takes(classify())) await this.#moveToPrimary()
+    else if (this.#latest !== undefined) await this.#catchUp(this.#latest, classify())
     // Through a pooler, only a transaction stays on one server.
     const isEnclosed = this.#tied!.lease.pooler !== undefined && !this.inTransaction && classify().standby
     if (isEnclosed) await this.#run('BEGIN READ ONLY', undefined, {})
@@ -360,8 +365,8 @@ export class Checkout {
   async #tieToReplica(scope: Scope, begun?: Begun): Promise<void> {
     if (scope === 'primary') return this.#tieToPrimary(scope, begun?.options ?? {})
     const { statements } = this.#options
-    const { nodes } = statements.executor.context
-    const { result } = await statements.executor.route(scope, begun?.options ?? {}, async (lease, node, fence) => {
+    const { cluster, nodes } = statements.executor.context
+    const { result, outcome } = await statements.executor.route(scope, begun?.options ?? {}, async (lease, node, fence) => {
       // With several servers behind one address, the server's position would have to be checked inside the transaction.
       // That is too late: the snapshot has been taken by then.
       if (node.balanced && (fence.kind === 'at' || sessionOf(scope)?.guarantee === 'monotonic-reads')) {
@@ -371,7 +376,15 @@ export class Checkout {
       return new TiedConnection(lease, nodes.get(node)!, statements)
     })
     this.#begun = begun === undefined ? [] : [begun]
+    if (begun !== undefined && outcome.guarantee === 'latest' && !result.onPrimary) {
+      this.#latest = new LatestTransaction(statements.executor, result.lease, cluster.node(outcome.node))
+    }
     await this.#tie(result)
+  }
+
+  /** Before a statement of a read-only transaction with the guarantee `latest`: see {@link LatestTransaction}. */
+  async #catchUp(latest: LatestTransaction, classified: Classified, signal?: AbortSignal): Promise<void> {
+    if (!(await latest.allows(classified, this.#tied!.isReplaceable, signal))) await this.#moveToPrimary()
   }
 
   async #tieToPrimary(scope: Scope, { signal }: QueryOptions): Promise<void> {
@@ -402,7 +415,7 @@ export class Checkout {
   #untie(): void {
     const tied = this.#tied
     if (tied === undefined) return
-    this.#tied = undefined
+    this.#tied = this.#latest = undefined
     this.#options.onTie?.(undefined)
     tied.release(this.#discarded)
   }
