@@ -39,6 +39,13 @@ else
   fi
 fi
 
+# The oldest version that Tidemark supports, for one test.
+if [[ ! -x $own_postgres-13/bin/postgres ]] && command -v micromamba >/dev/null; then
+  rm -rf "$own_postgres-13"
+  micromamba create --yes --quiet --prefix "$own_postgres-13" --override-channels --channel conda-forge postgresql=13 ||
+    echo 'setup-servers: left out PostgreSQL 13 from conda-forge: micromamba failed.'
+fi
+
 packages=(redis-server etcd-server patroni postgresql-15 prometheus chromium pgpool2 haproxy pgbouncer)
 
 nothing() {
