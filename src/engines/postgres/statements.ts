@@ -245,6 +245,7 @@ export class Statements {
       signal: options.signal,
       quick: plain ? this.#times.quick(text) : undefined,
       scopes: this.scopesOf(classified, options),
+      tables: this.executor.context.latestByTable ? () => this.classifier.classify(text).scopes : undefined,
       own: ownRows(options.cache),
     }
     return this.executor.read(scope, read, this.#senderOf(statement, plain))
