@@ -19,16 +19,24 @@ export class Browser {
     return this.#send(path, { method: 'POST', body: new URLSearchParams(fields) })
   }
 
-  async #send(path: string, request: RequestInit): Promise<unknown> {
+  /** The headers of the next request, with its cookies. */
+  get headers(): Readonly<Record<string, string>> {
     const cookie = [...this.#cookies].map(([name, value]) => `${name}=${value}`).join('; ')
+    return cookie === '' ? this.#headers : { ...this.#headers, cookie }
+  }
+
+  /** Sends one request with the cookies, and keeps those of the response. */
+  async fetch(url: string, request: RequestInit = {}): Promise<Response> {
+    const headers = { ...Object.fromEntries(new Headers(request.headers)), ...this.headers }
+    const response = await fetch(url, { ...request, headers, redirect: 'manual' })
+    for (const line of response.headers.getSetCookie()) this.keep(line)
+    return response
+  }
+
+  async #send(path: string, request: RequestInit): Promise<unknown> {
     const origin = this.#origins.shift()!
     this.#origins.push(origin)
-    const response = await fetch(origin + path, {
-      ...request,
-      headers: cookie === '' ? this.#headers : { ...this.#headers, cookie },
-      redirect: 'manual',
-    })
-    for (const line of response.headers.getSetCookie()) this.#keep(line)
+    const response = await this.fetch(origin + path, request)
     const location = response.headers.get('location')
     if (response.status === 303 && location !== null) {
       await response.body?.cancel()
@@ -38,7 +46,8 @@ export class Browser {
     return response.json()
   }
 
-  #keep(line: string): void {
+  /** Takes the value of one `Set-Cookie` header. */
+  keep(line: string): void {
     const [, name, value, attributes] = /^([^=]+)=([^;]*)(.*)$/.exec(line)!
     if (/;\s*max-age=0(;|$)/i.test(attributes!)) this.#cookies.delete(name!)
     else this.#cookies.set(name!, value!)

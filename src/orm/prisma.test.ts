@@ -1,0 +1,34 @@
+/** `test/examples/stacks` runs the extension in the real Prisma. */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { expect, test } from 'vitest'
+import { readYourWrites } from './prisma.js'
+
+test('operations of one session still share a tick, and those of different sessions never do', async () => {
+  const scope = new AsyncLocalStorage<object | undefined>()
+  const extension = readYourWrites({
+    get currentSession() {
+      return scope.getStore()
+    },
+  })
+  const ticks: string[][] = []
+  let waiting: string[] = []
+  const query = async (name: string) => {
+    if (waiting.push(name) > 1) return
+    process.nextTick(() => {
+      ticks.push(waiting)
+      waiting = []
+    })
+  }
+  const [ada, bob] = [{}, {}]
+  const send = (session: object | undefined, args: string) =>
+    scope.run(session, () => extension.query.$allOperations({ args, query }))
+  await Promise.all([send(ada, 'ada 1'), send(bob, 'bob'), send(undefined, 'job'), send(ada, 'ada 2')])
+  await expect.poll(() => ticks).toEqual([['ada 1', 'ada 2'], ['bob'], ['job']])
+  scope.disable()
+})
+
+test('anything but a database is an error that says what was expected', () => {
+  for (const wrong of [undefined, {}, Promise.resolve()]) {
+    expect(() => readYourWrites(wrong as never)).toThrow('needs the database that tidemark() resolves to')
+  }
+})

@@ -1,0 +1,71 @@
+/**
+ * The entry point `tidemark/prisma`: an extension that keeps Prisma's batches within one session.
+ *
+ * **The race.** Prisma collects `findUnique` calls and the statements of transactions until the next `process.nextTick`,
+ * and sends them all in the context of the first caller. So a read may get another request's fence, and miss its own
+ * write. A write may enter another request's session, and its author gets no token.
+ *
+ * **Why the pool cannot mend this.** It gets one statement in one context. Nothing tells it who else waits for the rows.
+ *
+ * **What is sound.** Each session hands its operations to Prisma in a `setImmediate` callback of its own. Node runs all
+ * promise reactions and ticks between two such callbacks. So Prisma has sent one session's batch before the next
+ * session's operations arrive. Operations of one session are still batched.
+ */
+import { describeValue } from '../core/support/describe-value.js'
+import { ConfigurationError } from '../core/support/errors.js'
+
+/** The part of a database that the extension needs. */
+export interface PrismaDatabase {
+  readonly currentSession: object | undefined
+}
+
+/** An argument for Prisma's `$extends`. It changes no type of the client. */
+export interface PrismaExtension {
+  readonly name: string
+  readonly query: {
+    $allOperations<Args, Result>(operation: { args: Args; query: (args: Args) => PromiseLike<Result> }): Promise<Result>
+  }
+}
+
+/**
+ * An extension of Prisma's client that makes each operation run in its caller's session, also when Prisma batches it.
+ * Throws {@link ConfigurationError} when `db` is not a database of Tidemark.
+ *
+ * ```ts
+ * const prisma = new PrismaClient({ adapter: new PrismaPg(db.pool) }).$extends(readYourWrites(db))
+ * ```
+ *
+ * Add it after all other extensions, and use only the extended client. It does not cover an operation that a later
+ * extension delays, or that a loader of your own collects from several requests.
+ */
+export function readYourWrites(db: PrismaDatabase): PrismaExtension {
+  if (typeof db !== 'object' || db === null || !('currentSession' in db)) {
+    throw new ConfigurationError(`readYourWrites() needs the database that tidemark() resolves to, not ${describeValue(db)}`)
+  }
+  /** The turn that each session's operations wait for. Operations without a session share one. */
+  const turns = new Map<object | undefined, Promise<void>>()
+
+  function turnOf(session: object | undefined): Promise<void> {
+    let turn = turns.get(session)
+    if (turn === undefined) {
+      turn = new Promise(begin => {
+        setImmediate(() => {
+          turns.delete(session)
+          begin()
+        })
+      })
+      turns.set(session, turn)
+    }
+    return turn
+  }
+
+  return {
+    name: 'tidemark',
+    query: {
+      async $allOperations({ args, query }) {
+        await turnOf(db.currentSession)
+        return await query(args)
+      },
+    },
+  }
+}
