@@ -11,9 +11,13 @@ const OUTPUT = `${ROOT}docs/reference/`
 
 /** One page each, with the subpaths of the package that it describes, and the names that come first there. */
 const PAGES = {
-  postgres: { title: 'Connect, read and write', subpaths: ['postgres'], first: ['tidemark', 'Tidemark', 'PostgresSession'] },
+  postgres: {
+    title: 'Connect, read and write',
+    subpaths: ['postgres', 'prisma'],
+    first: ['tidemark', 'Tidemark', 'PostgresSession'],
+  },
   strategies: { title: 'Rungs, write policies, caches, stores and errors', subpaths: ['.'] },
-  http: { title: 'HTTP', subpaths: ['express', 'fastify', 'hono', 'koa', 'next', 'node', 'fetch', 'http'] },
+  http: { title: 'HTTP', subpaths: ['express', 'fastify', 'hono', 'koa', 'next', 'node', 'fetch', 'websocket', 'http'] },
   'redis-stores': { title: 'Stores in Redis', subpaths: ['redis-stores'] },
   observe: { title: 'Metrics, alerts and the dashboard', subpaths: ['observe', 'dashboard'] },
   testing: { title: 'Clusters and checks for tests', subpaths: ['testing'], first: ['startCluster', 'Cluster'] },

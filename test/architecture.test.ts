@@ -77,6 +77,7 @@ const MAY_USE: Record<string, { readonly layers: readonly string[]; readonly pac
   'engines/postgres': { layers: ['core'], packages: ['pg', 'libpg-query', 'lru-cache'] },
   'engines/simulated': { layers: ['core'], packages: [] },
   http: { layers: ['core'], packages: ['on-headers', '@opentelemetry/api'] },
+  orm: { layers: ['core'], packages: [] },
   stores: { layers: ['core'], packages: [] },
   observe: { layers: ['core'], packages: ['prom-client', '@opentelemetry/api'] },
   dashboard: { layers: ['core'], packages: [] },
