@@ -4,7 +4,7 @@ import { dashboard } from 'tidemark/dashboard'
 import { prometheus } from 'tidemark/observe'
 import { Tidemark, tidemark } from 'tidemark/postgres'
 
-const config = { nodes: process.argv.slice(2), secret: 'of this check only' }
+const config = { nodes: process.argv.slice(2), secret: 'of this check only', waitForCatalog: true }
 
 async function run(db) {
   const session = db.session()

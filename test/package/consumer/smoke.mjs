@@ -9,7 +9,7 @@ const cluster = await startCluster({ replicas: 1 })
 await cluster.query('primary', 'create table photos (caption text)')
 await cluster.caughtUp()
 await cluster.lag('replica-1', 600_000)
-const db = await tidemark({ nodes: [...cluster.urls], secret: 'of this check only' })
+const db = await tidemark({ nodes: [...cluster.urls], secret: 'of this check only', waitForCatalog: true })
 
 const post = async caption => {
   await db.pool.query('insert into photos values ($1)', [caption])
