@@ -3,7 +3,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.js'
-import { primary, replica } from '../../src/index.js'
+import { appliedOn, primary, replica } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { withClient } from '../pool/setup.js'
 import { openDatabase, until } from '../support/database.js'
@@ -65,6 +65,17 @@ describe('a name that is new to the process', () => {
       { readOnly: true },
     )
     expect(rows).toEqual([{ it: true }])
+  })
+
+  test('is looked up first where a write would wait for replicas', async () => {
+    await open({ waitForCatalog: false, writePolicy: appliedOn('all', { timeoutMs: 100 }) })
+    await cluster.pause('replica-1')
+    try {
+      await cluster.query('primary', 'DELETE FROM notes; INSERT INTO notes VALUES (1)')
+      expect((await db.pool.query('TABLE notes')).rows).toEqual([{ id: 1 }])
+    } finally {
+      await cluster.resume('replica-1')
+    }
   })
 
   test('is looked up on a replica while there is no primary', async () => {

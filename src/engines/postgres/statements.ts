@@ -10,6 +10,7 @@ import type { Sent } from '../../core/execution/sent.js'
 import type { WritePlan } from '../../core/execution/writes.js'
 import { readSoonest } from '../../core/regions/read-soonest.js'
 import type { Rung } from '../../core/routing/ladder.js'
+import { COMMITTED } from '../../core/routing/write-policy.js'
 import type { Session } from '../../core/session/session.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
 import { type ScopeId, scopeIds } from '../../core/token/scope.js'
@@ -95,17 +96,20 @@ export class Statements {
    */
   readyFor(scope: Scope, text?: string, options = NO_OPTIONS, onReplica = false): Promise<void> | undefined {
     if (this.#opening.isPending) return this.#opening.readyFor(scope)?.then(() => this.readyFor(scope, text, options))
-    const { cluster, ladder, nodes } = this.executor.context
+    const { cluster, ladder, nodes, writePolicy } = this.executor.context
     const { primary } = cluster
+    // A read that is not understood counts as a write. Then it would wait for replicas, and fail without them.
+    const holdsWrites = (options.writePolicy ?? writePolicy ?? COMMITTED) !== COMMITTED
     const hasChoice = scope !== 'primary' && (nodes.size > 1 || primary === undefined)
     // With one connection in all, statements keep their order.
-    if (!hasChoice && (!this.#waitForCatalog || (primary && nodes.get(primary)?.pool.options.max === 1))) return undefined
+    if (!hasChoice && !holdsWrites && (!this.#waitForCatalog || (primary && nodes.get(primary)?.pool.options.max === 1)))
+      return undefined
     return this.classifier.ready(text, ({ statement }) => {
       if (this.#waitForCatalog || onReplica) return true
       if (statement.kind !== 'read') return false
       const rungs = options.ladder ?? (typeof scope === 'object' ? scope.ladder : undefined) ?? ladder
       const isForReplicas = options.on === 'replica' || statement.hint === 'replica' || !rungs.some(mayUsePrimary)
-      return isForReplicas || primary?.reachable !== true
+      return isForReplicas || holdsWrites || primary?.reachable !== true
     })
   }
 

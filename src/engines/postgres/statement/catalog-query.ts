@@ -109,6 +109,7 @@ const PARTS = `
  */
 export const catalogQuery = (names: NameList, withFamilies: boolean): string => `${CATALOG_SETTINGS}
 set local lock_timeout = 100;
+set local statement_timeout = '10s';
 with recursive ${nameTables(names)},
 procs as materialized (select * from pg_proc where proname in (table used) and prokind <> 'p'),
 ops as materialized (select * from pg_operator where oprname in (table used)),
