@@ -2,6 +2,8 @@
  * The entry point `tidemark/engine`, for authors of engines, which connect Tidemark to another kind of database. An engine
  * implements `Engine`, `EngineNode` and `Lease`. It uses `Database` and `Executor`.
  */
+import type { Scope as AnyScope } from './core/execution/execution-context.js'
+
 export type { Authority, AuthorityStatus, ChosenServer } from './core/cluster/authority.js'
 export type { Cluster } from './core/cluster/cluster.js'
 export type { Node, NodeConfig, QuickKind } from './core/cluster/node.js'
@@ -21,7 +23,7 @@ export type {
   NodeSpec,
   OlderEpoch,
 } from './core/execution/engine.js'
-export type { NodeLease, Scope } from './core/execution/execution-context.js'
+export type { NodeLease, ReadScope } from './core/execution/execution-context.js'
 export type { Executor } from './core/execution/executor.js'
 export { NoPrimaryError } from './core/execution/no-primary-error.js'
 export { OutcomeUnknownError } from './core/execution/outcome-unknown-error.js'
@@ -49,3 +51,9 @@ export { systemClock } from './core/support/clock.js'
 export { ConfigurationError, TidemarkError } from './core/support/errors.js'
 export { checkOptions, type Kind, type Kinds } from './core/support/options.js'
 export { type ScopeId, scopeIds } from './core/token/scope.js'
+
+/**
+ * Says for whom a statement runs: a session, no session on any replica (`eventual`), or no session on the `primary`. The
+ * executor also takes `latest`: see {@link ReadScope}.
+ */
+export type Scope = Exclude<AnyScope, 'latest'>
