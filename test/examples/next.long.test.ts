@@ -1,0 +1,247 @@
+/** examples/next as a production build in two processes, driven by Chromium, with replicas that are 300 ms behind. */
+import { type ChildProcess, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { appendFile, rename, writeFile } from 'node:fs/promises'
+import { createServer, request } from 'node:http'
+import { join } from 'node:path'
+import type { Browser, BrowserContext, Page } from 'playwright-core'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import type { Stats } from '../../src/core/events/stats.js'
+import { readToken } from '../../src/http/carrier.js'
+import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { chromiumMissing, launch } from '../dashboard/kit.js'
+import { closing, listening, running } from '../http/apps/app.js'
+import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from './install-example.js'
+
+type Mode = 'sessions' | 'latest' | 'control'
+
+const ROUNDS = 3
+const LAG_MS = 300
+const REPLICAS = ['replica-1', 'replica-2']
+const SLOW = 300_000
+
+/** Takes the place of the example's `db.ts`, so that one build serves all modes. The control reads from any replica. */
+const DB_BY_MODE = `
+import { Tidemark } from 'tidemark/postgres'
+import { config } from './config'
+
+const shared = globalThis as { plain?: Tidemark }
+const plain = (more = {}) => (shared.plain ??= Tidemark.open({ ...config, ...more }))
+const modes = {
+  sessions: async () => (await import('./glue')).db,
+  latest: () => plain({ guarantee: 'latest' }),
+  control: () => ({ pool: plain().eventual.pool, stats: () => plain().stats() }),
+}
+export const db: Pick<Tidemark, 'pool' | 'stats'> = await modes[process.env.MODE as keyof typeof modes]()
+`
+
+let example: InstalledExample
+let cluster: Cluster
+let browser: Browser
+let notes = 0
+
+const envOf = (mode: Mode) => ({
+  ...example.env,
+  MODE: mode,
+  PRIMARY_URL: cluster.url('primary'),
+  REPLICA_URLS: REPLICAS.map(name => cluster.url(name)).join(),
+  TIDEMARK_SECRET: 'a secret of the examples’ tests',
+})
+
+/** Two processes behind a load balancer that sends each request to the other one. */
+class Site {
+  origin = ''
+  log = ''
+  readonly #children: ChildProcess[] = []
+  #origins: string[] = []
+  #closeBalancer = async () => {}
+
+  async start(mode: Mode): Promise<void> {
+    this.#origins = await Promise.all([this.#startProcess(mode), this.#startProcess(mode)])
+    await this.reads()
+    let turn = 0
+    const server = createServer((req, res) => {
+      const { method, headers } = req
+      const forwarded = request(this.#origins[turn++ % 2] + req.url!, { method, headers, agent: false }, answer => {
+        answer.pipe(res.writeHead(answer.statusCode!, answer.rawHeaders))
+      })
+      req.pipe(forwarded.on('error', () => res.destroy()))
+    })
+    const balancer = running(await listening(server), () => closing(server))
+    this.origin = balancer.origin
+    this.#closeBalancer = balancer.close
+  }
+
+  /** The reads of both processes so far, and those that the primary has served. */
+  async reads(): Promise<{ readonly total: number; readonly onPrimary: number }> {
+    const ask = async (origin: string) => (await (await fetch(`${origin}/api/stats`)).json()) as Stats['reads']
+    const [a, b] = await Promise.all(this.#origins.map(ask))
+    return { total: a!.total + b!.total, onPrimary: (a!.byRung.primary ?? 0) + (b!.byRung.primary ?? 0) }
+  }
+
+  async stop(): Promise<void> {
+    await this.#closeBalancer()
+    const alive = this.#children.filter(child => child.exitCode === null && child.signalCode === null)
+    await Promise.all(alive.map(child => child.kill('SIGKILL') && once(child, 'exit')))
+  }
+
+  #startProcess(mode: Mode): Promise<string> {
+    const child = spawn('next', ['start', '--hostname', '127.0.0.1', '--port', '0'], { cwd: example.directory, env: envOf(mode) })
+    this.#children.push(child)
+    return new Promise((resolve, reject) => {
+      let output = ''
+      const hear = (part: Buffer) => {
+        output += part
+        this.log += part
+        if (output.includes('Ready')) resolve(/http:\/\/127\.0\.0\.1:\d+/.exec(output)![0])
+      }
+      child.stdout.on('data', hear)
+      child.stderr.on('data', hear)
+      child.on('error', reject).on('exit', () => reject(new Error(`next start has ended:\n${output}`)))
+    })
+  }
+}
+
+/** Whether both components of the page show the note. */
+async function shows(page: Page): Promise<boolean> {
+  await page.locator('main output').nth(1).waitFor()
+  return (await page.locator('main output').allTextContents()).every(text => text === 'found')
+}
+
+async function visit(page: Page, text: string): Promise<boolean> {
+  await page.goto(`/notes?text=${text}`)
+  return shows(page)
+}
+
+/** Fills the form in, and waits for the headers of the answer. `byScript`: React has taken the form over. */
+async function submit(page: Page, text: string, button: string, byScript = true): Promise<void> {
+  await page.goto('/')
+  if (byScript) await page.waitForFunction("Object.keys(document.forms[0]).some(key => key.startsWith('__reactProps'))")
+  await page.getByLabel('Note').fill(text)
+  const answered = page.waitForResponse(response => response.request().method() === 'POST')
+  await page.getByRole('button', { name: button, exact: true }).click()
+  expect('next-action' in (await answered).request().headers()).toBe(byScript)
+}
+
+/** Posts to a route handler. A second request comes between its headers and its end. */
+async function postThenGet(page: Page, path: string, text: string): Promise<boolean> {
+  await page.goto('/')
+  return page.evaluate<boolean>(`(async () => {
+    const found = async () => (await fetch('/api/notes?text=${text}')).json()
+    const answer = await fetch('${path}', { method: 'POST', body: '${text}' })
+    await Promise.all([found(), answer.text()])
+    return found()
+  })()`)
+}
+
+/** Each way writes a note, and tells whether its author then sees it. */
+const WAYS: Record<string, (page: Page, text: string) => Promise<boolean>> = {
+  'action, then a page': (page, text) => submit(page, text, 'Save').then(() => visit(page, text)),
+  'action that redirects': (page, text) => submit(page, text, 'Save and show').then(() => shows(page)),
+  'route handler': (page, text) => postThenGet(page, '/api/notes', text),
+  'streamed route handler': (page, text) => postThenGet(page, '/api/stream', text),
+}
+
+describe.skipIf(chromiumMissing !== undefined)(`Next.js${chromiumMissing === undefined ? '' : ` (${chromiumMissing})`}`, () => {
+  beforeAll(async () => {
+    cluster = await startCluster({ replicas: 2 })
+    await cluster.query('primary', 'create table notes (text text primary key)')
+    await cluster.caughtUp()
+    example = await installExample('next')
+    await rename(join(example.directory, 'db.ts'), join(example.directory, 'glue.ts'))
+    await writeFile(join(example.directory, 'db.ts'), DB_BY_MODE)
+    // The control must miss from its first read on, and a busy machine must not make a replica unusable.
+    await appendFile(
+      join(example.directory, 'config.ts'),
+      'Object.assign(config, { waitForCatalog: true, pollTimeoutMs: 30_000 })',
+    )
+    // The dependencies lie one folder above the copy.
+    const root = JSON.stringify(join(example.modules, '..'))
+    await writeFile(join(example.directory, 'next.config.mjs'), `export default { turbopack: { root: ${root} } }`)
+    await example.run('next', ['build'], envOf('sessions'))
+    for (const name of REPLICAS) await cluster.lag(name, LAG_MS)
+    browser = await launch()
+  }, INSTALL_TIMEOUT_MS)
+  afterAll(() => Promise.all([browser?.close(), cluster?.close(), example?.remove()]), SLOW)
+
+  describe.each<Mode>(['sessions', 'latest', 'control'])('%s', mode => {
+    const site = new Site()
+    const contexts: BrowserContext[] = []
+    const newPage = async (javaScriptEnabled = true) => {
+      contexts.push(await browser.newContext({ baseURL: site.origin, javaScriptEnabled }))
+      contexts.at(-1)!.setDefaultTimeout(SLOW)
+      return contexts.at(-1)!.newPage()
+    }
+    beforeAll(() => site.start(mode), SLOW)
+    afterAll(async () => {
+      for (const context of contexts) await context.close()
+      await site.stop()
+    }, SLOW)
+
+    test(mode === 'control' ? 'misses own writes' : 'misses no own write', { timeout: SLOW }, async () => {
+      const [author, visitor] = [await newPage(), await newPage()]
+      const missed: Record<string, number> = {}
+      for (const [name, way] of Object.entries(WAYS)) {
+        await author.context().clearCookies()
+        missed[name] = 0
+        for (let round = 0; round < ROUNDS; round++) {
+          const text = `note-${notes++}`
+          if (!(await way(author, text))) missed[name]++
+          await visit(visitor, text)
+          await cluster.caughtUp()
+          expect([await visit(author, text), await visit(visitor, text)]).toEqual([true, true])
+        }
+      }
+      const { total, onPrimary } = await site.reads()
+      const sum = Object.values(missed).reduce((a, b) => a + b)
+      const share = Math.round((100 * (total - onPrimary)) / total)
+      const of = ROUNDS * Object.keys(WAYS).length
+      console.log(`Next.js, ${mode}: ${sum} of ${of} own writes missed; replicas served ${share} % of ${total} reads`, missed)
+      if (mode !== 'control') expect(sum).toBe(0)
+      expect(total - onPrimary).toBeGreaterThan(0)
+
+      // On a busy machine a page may take longer than the lag. Paused replicas leave no such luck.
+      for (const name of REPLICAS) await cluster.pause(name)
+      try {
+        for (const [name, way] of Object.entries(WAYS)) {
+          await author.context().clearCookies()
+          expect(await way(author, `note-${notes++}`), name).toBe(mode !== 'control')
+        }
+      } finally {
+        for (const name of REPLICAS) await cluster.resume(name)
+      }
+    })
+
+    if (mode !== 'sessions') return
+    test('only a streamed response makes reads latest; caches are filled by the primary', { timeout: SLOW }, async () => {
+      const isLate = async (page: Page) => {
+        const cookies = await page.context().cookies()
+        expect(cookies).not.toEqual([])
+        return cookies.some(({ value }) => readToken(value)!.history.lateUntil !== undefined)
+      }
+      const visitor = await newPage()
+      for (const [name, way] of Object.entries(WAYS)) {
+        await way(visitor, `note-${notes++}`)
+        expect(await isLate(visitor), name).toBe(name.startsWith('streamed'))
+      }
+
+      await visitor.context().clearCookies()
+      const author = await newPage(false)
+      const text = `note-${notes++}`
+      for (const name of REPLICAS) await cluster.pause(name)
+      try {
+        await submit(author, text, 'Save', false)
+        expect(await isLate(author)).toBe(false)
+        expect(await (await author.context().request.get(`/api/notes?text=${text}`)).json()).toBe(true)
+        // The visitor's own read, in a nested component, goes to a replica. The one that fills the cache does not.
+        await visit(visitor, text)
+        expect(await visitor.locator('main output').allTextContents()).toEqual(['missing', 'missing'])
+        await visitor.goto(`/cached?text=${text}`)
+        expect(await visitor.locator('output').textContent()).toBe('found')
+      } finally {
+        for (const name of REPLICAS) await cluster.resume(name)
+      }
+      expect(site.log).not.toMatch(/no token|without a session|has no session/)
+    })
+  })
+})
