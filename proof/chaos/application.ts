@@ -103,6 +103,7 @@ class Application {
     this.#routes = {
       '/read-your-writes': fenced('read-your-writes'),
       '/monotonic-reads': fenced('monotonic-reads'),
+      '/latest': fenced('latest'),
       '/eventual': (request, response) => this.#answer(request, response, false),
       '/occupy/primary': async (_, response) => this.#send(response, 200, await occupied(db.pool.query(OCCUPY))),
       '/occupy/replica': async (_, response) =>

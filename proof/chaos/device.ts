@@ -18,7 +18,8 @@ export interface DeviceOptions {
   /** Default: a visitor without a login. */
   readonly user?: string | undefined
   readonly guarantee: Exclude<AskedGuarantee, 'eventual'>
-  readonly carrier: 'cookie' | 'header'
+  /** `no token`: the device keeps no token. It only reads, what others have written. */
+  readonly carrier: 'cookie' | 'header' | 'no token'
   /** The keys that the device reads and writes. */
   readonly keys: readonly string[]
   readonly fetch: typeof globalThis.fetch
@@ -43,7 +44,8 @@ export class Device {
   constructor(options: DeviceOptions) {
     this.#options = options
     const { carrier, fetch, origins } = options
-    this.#fetch = carrier === 'cookie' ? withCookies(fetch) : withConsistency(fetch, { origins })
+    if (carrier === 'no token') this.#fetch = fetch
+    else this.#fetch = carrier === 'cookie' ? withCookies(fetch) : withConsistency(fetch, { origins })
   }
 
   /** Sends requests until the signal aborts, then waits for the running ones. */
@@ -81,11 +83,12 @@ export class Device {
   }
 
   #choose(): readonly [AskedGuarantee, WorkRequest] {
-    const { random, keys, guarantee } = this.#options
+    const { random, keys, guarantee, carrier } = this.#options
     const [key, another] = random.shuffled(keys).slice(0, 2).sort()
     const some = random.chance(0.3) ? [key!, another!] : [key!]
     const way = random.pick(WAYS)
-    if (random.chance(0.35)) return [guarantee, { way, writes: some.map(each => [each, this.#value(each)]) }]
+    if (carrier !== 'no token' && random.chance(0.35))
+      return [guarantee, { way, writes: some.map(each => [each, this.#value(each)]) }]
     return [random.chance(0.08) ? 'eventual' : guarantee, { way, reads: some }]
   }
 

@@ -1,10 +1,14 @@
-/** The clients: known users with two devices each, and visitors without a login. Some visitors ask for monotonic reads. */
+/**
+ * The clients: known users with two devices each, and visitors without a login. Some visitors ask for monotonic reads, or for
+ * `latest`. Readers without a token ask for `latest`, and read the keys that everybody writes.
+ */
 import type { Random } from '../random.js'
 import { Device, type DeviceOptions } from './device.js'
 import type { Trace } from './trace.js'
 
 const USERS = 4
-const STRANGERS = 8
+const STRANGERS = 9
+const READERS = 3
 /** Keys that all clients write. */
 const SHARED = ['shared 1', 'shared 2', 'shared 3']
 
@@ -24,7 +28,7 @@ export class Load {
     const device = (options: Pick<DeviceOptions, 'name' | 'user' | 'guarantee' | 'carrier'>) =>
       new Device({
         ...options,
-        keys: [...OWN(options.user ?? options.name), ...SHARED],
+        keys: options.carrier === 'no token' ? SHARED : [...OWN(options.user ?? options.name), ...SHARED],
         origins,
         fetch,
         random: random.fork(),
@@ -39,10 +43,11 @@ export class Load {
       ...strangers.map((name, i) =>
         device({
           name,
-          guarantee: i % 2 === 0 ? 'read-your-writes' : 'monotonic-reads',
+          guarantee: i === STRANGERS - 1 ? 'latest' : i % 2 === 0 ? 'read-your-writes' : 'monotonic-reads',
           carrier: i % 4 < 2 ? 'cookie' : 'header',
         }),
       ),
+      ...Array.from({ length: READERS }, (_, i) => device({ name: `reader ${i + 1}`, guarantee: 'latest', carrier: 'no token' })),
     ]
   }
 

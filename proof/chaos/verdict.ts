@@ -6,6 +6,8 @@ export interface Verdict {
   readonly ops: number
   readonly faults: Readonly<Record<string, number>>
   readonly violations: number
+  /** The values that reads with the guarantee `latest` showed, and that the checker compared with everybody's writes. */
+  readonly latestChecked: number
   readonly lostReported: number
   /** Lost writes that were not reported. Every device reads once more at the end, so each loss could have been reported. */
   readonly lostUnreported: number
@@ -27,6 +29,7 @@ export async function judge({ faults, trace }: ChaosRun): Promise<Judged> {
     ops: trace.operations,
     faults,
     violations: byDevice.violationCount + byUser.violationCount,
+    latestChecked: byDevice.rules.latest.checked,
     lostReported: reported,
     lostUnreported: total - reported,
     worstStallMs: Math.round(trace.worstStallMs),

@@ -15,7 +15,7 @@ const value = fc.oneof(
   fc.constantFrom('', '__proto__', '\x1b[2J\u202e'),
 )
 const orNull = fc.option(value, { nil: null })
-const guarantee = fc.constantFrom('eventual', 'read-your-writes', 'monotonic-reads')
+const guarantee = fc.constantFrom('eventual', 'read-your-writes', 'monotonic-reads', 'latest')
 const time = fc.oneof(fc.nat({ max: 50 }), fc.constantFrom(0.5, -1, 1e300))
 
 /** Valid records. Together they may contradict each other. */

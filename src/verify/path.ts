@@ -45,5 +45,7 @@ export interface Path {
   readonly hasNoToken?: boolean
   /** If true, every second client only reads, and reads what the client before it writes. Default false. */
   readonly readers?: boolean
+  /** Whether a client's writes are somebody else's: its reads carry no token, and belong to another session. Default false. */
+  readonly readsOthers?: boolean
   client(index: number): Client
 }

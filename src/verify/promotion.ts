@@ -5,9 +5,9 @@ import { wait } from '../core/routing/wait.js'
 import { VerifyError } from './errors.js'
 import type { Pace } from './pace.js'
 import type { Path } from './path.js'
+import { latestSessionsPath } from './paths/latest-paths.js'
+import type { PathContext } from './paths/path-context.js'
 import { sessionClient } from './paths/session-client.js'
-import type { Routers } from './routers.js'
-import type { Target } from './target.js'
 import { usersOf, type WorkloadContext } from './workload.js'
 
 const NOTICED_WITHIN_MS = 30_000
@@ -16,10 +16,8 @@ const LAG_MS = 100
 /** Reads with this ladder wait longer than the replicas lag, so that replicas serve them. */
 const LADDER = [replica(), wait({ budgetMs: 5 * LAG_MS }), primary()]
 
-export interface PromotionOptions {
-  readonly target: Target
+export interface PromotionOptions extends PathContext {
   readonly failOver: () => Promise<void>
-  readonly routers: Routers
   readonly sessions: number
   readonly signal: AbortSignal
   /** Called when there is a primary again after the failover. Returns a limit for the rate and duration of further requests. */
@@ -33,10 +31,8 @@ export interface PromotionOptions {
  * 2. The primary crashes before the replicas have applied these writes. A replica is promoted.
  * 3. The users read the writes of step 1. Then they go on writing and reading.
  */
-export async function runPromotion(
-  { target, failOver, routers, sessions, signal, paced }: PromotionOptions,
-  context: WorkloadContext,
-): Promise<void> {
+export async function runPromotion(options: PromotionOptions, context: WorkloadContext): Promise<void> {
+  const { target, failOver, routers, sessions, signal, paced } = options
   const db = routers.shared
   const before = db.status().find(({ role }) => role === 'primary')?.node
   const path: Path = {
@@ -48,7 +44,9 @@ export async function runPromotion(
     return Promise.all(replicas.map(({ node }) => target.lag?.delay(node, LAG_MS)))
   }
   await delayReplicas()
-  const users = usersOf(path, sessions, context)
+  const users = [path, latestSessionsPath('latest, after promotion', options, LADDER)].flatMap(each =>
+    usersOf(each, sessions, context),
+  )
   await Promise.all(users.map(user => user.write()))
   await failOver()
   const deadline = performance.now() + NOTICED_WITHIN_MS

@@ -41,7 +41,7 @@ export interface PathReport {
 
 export interface ControlReport {
   readonly reads: number
-  /** Reads that missed a write of their own session. */
+  /** Reads that missed a write: of their own session, or as the control of `latest`, of another one. */
   readonly violations: number
   readonly replicas: readonly {
     readonly path: string
@@ -174,7 +174,8 @@ async function controlReport(control: Recorder, finals: ReadonlyMap<string, stri
   const replicas = await Promise.all(
     [...control.paths].map(async ([path, { reads, stalenessMs }]) => {
       const { rules } = await check(control, path, finals, [])
-      return { path, reads, violations: rules['read-your-writes'].violations, stalenessMs: rounded(stalenessMs ?? 0) }
+      const violations = rules['read-your-writes'].violations + rules.latest.violations
+      return { path, reads, violations, stalenessMs: rounded(stalenessMs ?? 0) }
     }),
   )
   return { reads: sum(replicas, each => each.reads), violations: sum(replicas, each => each.violations), replicas }

@@ -10,6 +10,7 @@ import { Pace } from './pace.js'
 import { balancedPath } from './paths/balanced-path.js'
 import { controlPaths } from './paths/control-paths.js'
 import { HttpApplication } from './paths/http-paths.js'
+import { latestPaths } from './paths/latest-paths.js'
 import type { PathContext } from './paths/path-context.js'
 import { sessionPaths } from './paths/session-paths.js'
 import { strategyPaths } from './paths/strategy-paths.js'
@@ -100,7 +101,7 @@ async function pathsOf(context: PathContext, application: HttpApplication): Prom
       reason: 'verify promotes nothing on your cluster. Use --embedded to test a failover',
     })
   }
-  const others = [...(await sessionPaths(context)), ...application.paths]
+  const others = [...(await sessionPaths(context)), ...application.paths, ...(await latestPaths(context))]
   const fenced = [...strategyPaths(context), ...others, ...(balanced === undefined ? [] : [balanced])]
   return { fenced, control: controlPaths(context), skipped }
 }
@@ -136,7 +137,7 @@ async function run(context: PathContext, { fenced, control, skipped }: Paths, op
       const signal = sharedSignal(options.signal)
       const paced = () => new Pace(rate, promotionMs, signal)
       const after = { ...workload, recorder: recorders.fenced }
-      await runPromotion({ target, failOver, routers, sessions, signal, paced }, after)
+      await runPromotion({ ...context, failOver, sessions, signal, paced }, after)
       finals = new Map([...(await scratch.everything()), ...finals])
     }
     if (recorders.fenced.full) options.onWarning(`the run ended early: a history can have ${MAX_OPERATIONS} operations`)

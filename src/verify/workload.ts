@@ -122,7 +122,8 @@ export class User {
     const key = this.#key
     const value = `${key}: ${++this.#written}`
     this.#value = value
-    const operation = { path: this.#path.name, session: this.#session, start: performance.now() }
+    const session = this.#path.readsOthers === true ? `${this.#session}, the writer` : this.#session
+    const operation = { path: this.#path.name, session, start: performance.now() }
     recorder.of(this.#path.name).writes++
     try {
       const { prev, lacksEarlier } = await this.#client.write(key, value)

@@ -40,8 +40,11 @@ const PATHS = [
   'after reconnect',
   'http, cookie',
   'http, header',
+  'latest, no token',
+  'latest, waiting',
   'balanced address',
   'after promotion',
+  'latest, after promotion',
 ]
 
 let cli: CompiledCli
@@ -66,8 +69,9 @@ describe('on a cluster of its own', () => {
     // Which of the two misses how much, is the lag's affair; that together they do, is the verdict's.
     expect(lines[PATHS.length]).toMatch(/^control replica-1 \(no fence\) +[1-9]\d* +\d+ /)
     expect(lines[PATHS.length + 1]).toMatch(/^control replica-2 \(no fence\) +[1-9]\d* +\d+ /)
+    expect(lines[PATHS.length + 2]).toMatch(/^control latest \(no fence\) +[1-9]\d* +[1-9]\d* /)
     expect(stdout).toMatch(
-      /\n\nThe guarantee holds: none of \d+ fenced reads on 26 paths missed a write; without a fence [1-9]\d* of \d+ did\.\n$/,
+      /\n\nThe guarantee holds: none of \d+ fenced reads on 29 paths missed a write; without a fence [1-9]\d* of \d+ did\.\n$/,
     )
     expect(stdout).not.toContain('\x1b')
   })
@@ -87,8 +91,9 @@ describe('on a cluster of its own', () => {
     const readsOf = (path: string) => report.paths.find(each => each.path === path)!
     expect(readsOf('rung primary').fallbacks).toBe(readsOf('rung primary').reads)
     expect(readsOf('replica replica-1').fallbacks).toBe(0)
+    expect(readsOf('latest, waiting').fallbacks).toBeLessThan(readsOf('latest, waiting').reads)
     // There was something to prevent also on each of these.
-    for (const path of ['replica replica-1', 'pool facade', 'http, cookie', 'balanced address'])
+    for (const path of ['replica replica-1', 'pool facade', 'http, cookie', 'balanced address', 'latest, no token'])
       expect(readsOf(path).atRisk, path).toBeGreaterThan(0)
     // The opt-in to less is marked, and only there.
     expect(report.paths.filter(({ degraded }) => degraded > 0).map(({ path }) => path)).toEqual(['rung stale'])
@@ -120,6 +125,7 @@ describe('on a cluster of its own', () => {
       // What does not go by that rule is not blamed.
       expect(stdout).toMatch(/^rung primary {2,}\d+ +\d+ +0 /m)
       expect(stdout).toMatch(/^[a-z -]+\d?: read-your-writes: operation \d+ of session .* wrote .*, which does not include it$/m)
+      expect(stdout).toMatch(/^latest, [a-z ]+: latest: operation \d+ of session .*, the writer.* wrote /m)
     } finally {
       broken.remove()
     }

@@ -26,6 +26,7 @@ test('a short run has every fault that was asked for, and nothing is violated', 
     ops: expect.any(Number),
     faults: Object.fromEntries([...FAULTS, 'rejoin'].map(kind => [kind, expect.any(Number)])),
     violations: 0,
+    latestChecked: expect.any(Number),
     lostReported: expect.any(Number),
     lostUnreported: 0,
     worstStallMs: expect.any(Number),
@@ -35,6 +36,7 @@ test('a short run has every fault that was asked for, and nothing is violated', 
   // Not vacuous: there was traffic, and the failover did lose what had been acknowledged.
   expect(verdict.ops).toBeGreaterThan(100)
   expect(verdict.lostReported).toBeGreaterThan(0)
+  expect(verdict.latestChecked).toBeGreaterThan(0)
 })
 
 test('three regions: travellers are told of what they miss, and all regions end equal', { timeout: TIMEOUT_MS }, async () => {
@@ -48,13 +50,13 @@ test('three regions: travellers are told of what they miss, and all regions end 
 })
 
 test.each([
-  { flaw: 'unfenced', fault: 'pause', rounds: '4', seed: '1', rule: 'read-your-writes', lost: 0 },
-  { flaw: 'stripped', fault: 'pause', rounds: '4', seed: '1', rule: 'read-your-writes', lost: 0 },
-  { flaw: 'silent', fault: 'promote', rounds: '1', seed: '1', rule: 'lost-writes-reported', lost: 1 },
+  { flaw: 'unfenced', fault: 'pause', rounds: '4', seed: '1', broken: ['read-your-writes', 'latest'], lost: 0 },
+  { flaw: 'stripped', fault: 'pause', rounds: '4', seed: '1', broken: ['read-your-writes'], lost: 0 },
+  { flaw: 'silent', fault: 'promote', rounds: '1', seed: '1', broken: ['lost-writes-reported'], lost: 1 },
 ] as const)(
   'an application that is $flaw is caught',
   { timeout: TIMEOUT_MS },
-  async ({ flaw, fault, rounds, seed, rule, lost }) => {
+  async ({ flaw, fault, rounds, seed, broken, lost }) => {
     const { code, stdout, stderr } = await chaos.run([
       '--rounds',
       rounds,
@@ -73,7 +75,7 @@ test.each([
     // The saved history shows the same violation.
     const [, path] = /the history is in (\S+)/.exec(stderr)!
     const { rules } = await checkHistory(readHistory(path!))
-    expect(rules[rule].violations).toBeGreaterThan(0)
+    for (const rule of broken) expect(rules[rule].violations, rule).toBeGreaterThan(0)
     for (const each of stderr.matchAll(/the history is in (\S+)/g)) rmSync(each[1]!)
   },
 )

@@ -107,6 +107,8 @@ class ModelStore {
     const extra = { deadlineMs: slow ? 0.5 : 1, ...this.#report(client) }
     this.#script.snapshot(client.name, reads, extra)
     client.seen = Math.max(client.seen, position)
+    const latest = keys.map(each => [each, this.#at(each, fault === 'latest' ? applied : this.#log.length)] as const)
+    if (fault === undefined || fault === 'latest') this.#script.snapshot('stranger', latest, { asked: 'latest' })
   }
 
   /** Reads without any guarantee, and shows a forbidden value. Returns whether the fault is of this kind. */

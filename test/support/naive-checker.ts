@@ -19,6 +19,7 @@ export function naiveCheck(records: readonly HistoryRecord[]): Case[] {
 
 const STRENGTH = { eventual: 0, 'read-your-writes': 1, 'monotonic-reads': 2, latest: 3 }
 const strength = (op: OperationRecord) => STRENGTH[op.achieved ?? op.asked ?? 'read-your-writes']
+const isMonotonic = (op: OperationRecord) => strength(op) === 2 || (strength(op) === 3 && op.asked === 'monotonic-reads')
 
 type DidOf = (op: OperationRecord) => readonly (readonly [key: string, value: string | null, ...unknown[]])[]
 type Excuse = (value: string | null, op: OperationRecord) => boolean | undefined
@@ -73,8 +74,9 @@ class NaiveChecker {
 
   #read(op: OperationRecord, key: string, value: string | null): void {
     if (strength(op) >= 1) this.#session('read-your-writes', op, key, value, writesOf, this.#excuseOfReads(op, key))
-    const monotonic = (other: OperationRecord) => (strength(other) === 2 ? readsOf(other) : [])
-    if (strength(op) === 2) this.#session('monotonic-reads', op, key, value, monotonic, this.#excuseOfReads(op, key))
+    if (strength(op) === 3) this.#session('latest', op, key, value, writesOf, this.#excuseOfWrites(key))
+    const monotonic = (other: OperationRecord) => (isMonotonic(other) ? readsOf(other) : [])
+    if (isMonotonic(op)) this.#session('monotonic-reads', op, key, value, monotonic, this.#excuseOfReads(op, key))
     const about = `${op.id} ${key}`
     const writer = value === null ? undefined : this.#writer(key, value)
     if (value !== null) {
@@ -102,14 +104,14 @@ class NaiveChecker {
 
   /** All that operations of the session before `op` did to the key, against what `op` shows. */
   #session(rule: string, op: OperationRecord, key: string, shown: string | null, didOf: DidOf, excuse: Excuse): void {
-    const answer = worstOf(this.#before(op, key, shown, didOf, excuse))
+    const answer = worstOf(this.#before(op, key, shown, didOf, excuse, rule === 'latest'))
     if (answer !== undefined) this.#add(rule, `${op.id} ${key}`, answer)
   }
 
-  #before(op: OperationRecord, key: string, shown: string | null, didOf: DidOf, excuse: Excuse): Answer[] {
+  #before(op: OperationRecord, key: string, shown: string | null, didOf: DidOf, excuse: Excuse, ofAnybody = false): Answer[] {
     const answers: Answer[] = []
     for (const other of this.#ops) {
-      if (other.session !== op.session || other.status !== 'ok' || !precedes(other, op)) continue
+      if ((other.session !== op.session && !ofAnybody) || other.status !== 'ok' || !precedes(other, op)) continue
       for (const [otherKey, value] of didOf(other)) {
         if (otherKey !== key || value === null) continue
         const included = this.#includes(key, shown, value)

@@ -8,7 +8,7 @@ import { RULE_NAMES } from './rules.js'
 
 const KEYS = ['x', 'y']
 const anything = fc.nat({ max: 1_000 })
-const guarantee = fc.option(fc.constantFrom('eventual', 'read-your-writes', 'monotonic-reads', 'monotonic-reads'), {
+const guarantee = fc.option(fc.constantFrom('eventual', 'read-your-writes', 'monotonic-reads', 'monotonic-reads', 'latest'), {
   nil: undefined,
 })
 
@@ -120,7 +120,14 @@ test('agrees with the naive checker on histories of any kind', async () => {
   // It was about something.
   const possible = RULE_NAMES.filter(rule => rule !== 'bounds-kept').flatMap(rule => [`${rule} violated`, `${rule} holds`])
   expect(possible.filter(each => !seen.get(each))).toEqual([])
-  for (const rule of ['read-your-writes', 'monotonic-reads', 'monotonic-writes', 'writes-follow-reads', 'atomic-visibility']) {
+  for (const rule of [
+    'read-your-writes',
+    'monotonic-reads',
+    'monotonic-writes',
+    'writes-follow-reads',
+    'atomic-visibility',
+    'latest',
+  ]) {
     expect(seen.get(`${rule} undecided`)).toBeGreaterThan(0)
   }
 })

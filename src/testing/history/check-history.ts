@@ -4,6 +4,7 @@ import { smallestCounterexample } from './counterexample.js'
 import { type Finding, Findings, type Tally } from './findings.js'
 import { History } from './history.js'
 import { Isolation, judgeDeclarations } from './isolation.js'
+import { judgeLatest } from './latest.js'
 import { judgeBounds, judgeLostWrites, judgePromises } from './promises.js'
 import type { HistoryRecord } from './record.js'
 import type { HistoryReport, RuleReport, Violation } from './report.js'
@@ -78,6 +79,7 @@ function judge(history: History, findings: Findings): Findings {
     isolation.judge(operation, findings)
     judgeLostWrites(operation, findings)
   }
+  judgeLatest(history, findings)
   judgeDeclarations(history, findings)
   judgeBounds(history, findings)
   return findings

@@ -32,6 +32,11 @@ export class Operation {
     this.fromOwnCache = record.fromOwnCache === true
     this.deadlineMs = record.deadlineMs
   }
+
+  /** Whether the answer claims monotonic reads. An answer with `latest` does so only if the client asked for them. */
+  get isMonotonic(): boolean {
+    return (this.achieved === 'latest' ? this.asked : this.achieved) === 'monotonic-reads'
+  }
 }
 
 const NONE: readonly Version[] = []

@@ -24,7 +24,7 @@ const listOf = (fits: (item: readonly unknown[]) => boolean, expected: string): 
   expected,
 })
 
-const guarantee = oneOf('eventual', 'read-your-writes', 'monotonic-reads')
+const guarantee = oneOf('eventual', 'read-your-writes', 'monotonic-reads', 'latest')
 const reads = listOf(
   ([key, value, ...rest]) => isText(key) && isTextOrNull(value) && rest.length === 0,
   'a list of [key, value], where the value is a string or null',

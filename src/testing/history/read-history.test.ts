@@ -135,3 +135,8 @@ test('bounds', async () => {
   ])
   expect(rules['bounds-kept']).toEqual({ verdict: 'violated', checked: 2, violations: 1, undecided: 0 })
 })
+
+test('a record may claim the guarantee latest', async () => {
+  const record = { type: 'op', id: 1, session: 'a', start: 0, end: 1, status: 'ok', asked: 'latest', achieved: 'latest' }
+  expect(await read(JSON.stringify(record))).toEqual([record])
+})

@@ -495,6 +495,49 @@ test('a gauge may reach its bound, but not exceed it', async () => {
   expect(await broken(play(11))).toEqual(['bounds-kept'])
 })
 
+describe('latest', () => {
+  const latest = { asked: 'latest' } as const
+
+  test("a read must show another session's acknowledged write", async () => {
+    const play = (shown: string | null, asked: 'latest' | 'monotonic-reads') => (s: Script) => {
+      s.write('ada', 'x', 'a1', null)
+      s.read('bob', 'x', shown, { asked })
+    }
+    expect(await broken(play(null, 'latest'))).toEqual(['latest'])
+    expect(await broken(play('a1', 'latest'))).toEqual([])
+    expect(await broken(play(null, 'monotonic-reads'))).toEqual([])
+  })
+
+  test.each([{ status: 'unknown' }, { end: 100 }] as const)('it need not show a write with %j', async extra => {
+    const play = (s: Script) => {
+      s.write('ada', 'x', 'a1', null, extra)
+      s.read('bob', 'x', null, latest)
+    }
+    expect(await broken(play)).toEqual([])
+  })
+
+  test('it may lack a write that a failover lost, but not the one before', async () => {
+    const play = (shown: string | null) => (s: Script) => {
+      s.write('ada', 'x', 'a1', null)
+      s.write('cleo', 'x', 'c1', 'a1')
+      s.read('bob', 'x', shown, latest)
+      s.final('x', 'a1')
+    }
+    expect(await broken(play('a1'))).toEqual([])
+    expect(await broken(play(null))).toEqual(['latest'])
+  })
+
+  test('it is monotonic only for a client that asked for monotonic reads', async () => {
+    const play = (asked: 'latest' | 'monotonic-reads') => (s: Script) => {
+      s.write('ada', 'x', 'a1', null, { end: 100 })
+      s.read('bob', 'x', 'a1', { asked, achieved: 'latest' })
+      s.read('bob', 'x', null, { asked, achieved: 'latest' })
+    }
+    expect(await broken(play('latest'))).toEqual([])
+    expect(await broken(play('monotonic-reads'))).toEqual(['monotonic-reads'])
+  })
+})
+
 test('only the requested rules are judged', async () => {
   const script = new Script()
   script.write('ada', 'x', 'a1', null)

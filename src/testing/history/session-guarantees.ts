@@ -17,14 +17,14 @@ export function judgeSessionGuarantees(operation: Operation, findings: Findings)
     for (const shown of operation.reads) {
       const log = session.key(shown.of)
       if (log === undefined) continue
-      judge('read-your-writes', log.written, shown, operation, excuseOfReads, findings)
-      if (achieved === 'monotonic-reads') judge('monotonic-reads', log.seenMonotonic, shown, operation, excuseOfReads, findings)
+      judgeAgainst('read-your-writes', log.written, shown, operation, excuseOfReads, findings)
+      if (operation.isMonotonic) judgeAgainst('monotonic-reads', log.seenMonotonic, shown, operation, excuseOfReads, findings)
     }
   }
   for (const version of operation.writes) {
     const log = session.key(version.of)
-    judge('monotonic-writes', log?.written, version, operation, excuseOfWrites, findings)
-    judge('writes-follow-reads', log?.seen, version, operation, excuseOfWrites, findings)
+    judgeAgainst('monotonic-writes', log?.written, version, operation, excuseOfWrites, findings)
+    judgeAgainst('writes-follow-reads', log?.seen, version, operation, excuseOfWrites, findings)
   }
 }
 
@@ -42,8 +42,8 @@ export const excuseOfWrites: Excuse = ({ version: { fate, of } }) => {
   return fate === 'unknown' && of.final !== undefined ? 'maybe' : 'no'
 }
 
-/** Checks one rule: `shown`, which the operation read or wrote, must include the session's earlier versions in `before`. */
-function judge(
+/** Checks one rule: `shown`, which the operation read or wrote, must include the earlier versions in `before`. */
+export function judgeAgainst(
   rule: RuleName,
   before: Timeline | undefined,
   shown: Version,
@@ -61,6 +61,7 @@ function judge(
 const WORDS: Partial<Record<RuleName, readonly [did: string, did: string, lacks: string]>> = {
   'read-your-writes': ['wrote', 'read', ', which does not include it'],
   'monotonic-reads': ['read', 'read', ', which does not include it'],
+  latest: ['wrote', 'read', ', which does not include it'],
   'monotonic-writes': ['wrote', 'wrote', ' upon a version that does not include it'],
   'writes-follow-reads': ['read', 'wrote', ' upon a version that does not include it'],
 }

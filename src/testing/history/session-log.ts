@@ -76,7 +76,7 @@ export class SessionLog {
       }
       if (version.value === null) continue
       log.seen = this.#saw(log.seen, version, operation)
-      if (achieved === 'monotonic-reads') log.seenMonotonic = this.#saw(log.seenMonotonic, version, operation)
+      if (operation.isMonotonic) log.seenMonotonic = this.#saw(log.seenMonotonic, version, operation)
     }
     for (const version of writes) {
       const log = this.#keyLog(version.of)

@@ -1,4 +1,5 @@
-import type { Client, Path } from '../path.js'
+import type { AskedGuarantee } from '../../testing/history/record.js'
+import type { Client, Path, Written } from '../path.js'
 import type { RawNodes } from '../raw-nodes.js'
 import type { KeyValueSql } from '../scratch.js'
 import type { PathContext } from './path-context.js'
@@ -6,15 +7,41 @@ import type { PathContext } from './path-context.js'
 /**
  * Creates the control group: test paths without Tidemark, one for each replica. The plain driver writes to the
  * primary and reads from that replica. Some of these reads must miss writes. Otherwise the replicas did not lag, and
- * the run proves nothing.
+ * the run proves nothing. One more path is the control of `latest`: it reads the writes of others, from any replica.
  */
-export function controlPaths({ target, routers, raw, scratch }: PathContext): Path[] {
+export function controlPaths(context: PathContext): Path[] {
+  const { target, routers, raw, scratch } = context
   const replicas = target.nodes.filter(({ name }) => !routers.isPrimary(name))
-  const primary = () => target.nodes.find(({ name }) => routers.isPrimary(name))?.name
-  return replicas.map(({ name }) => ({
+  const primary = () => primaryOf(context)
+  const own = replicas.map(({ name }) => ({
     name: `control ${name}`,
     client: () => controlClient({ primary, replica: () => name }, raw, scratch),
   }))
+  if (replicas.length === 0) return own
+  let reads = 0
+  const inTurn = { primary, replica: () => replicas[reads++ % replicas.length]!.name }
+  const client = () => controlClient(inTurn, raw, scratch, 'latest')
+  return [...own, { name: 'control latest', asked: 'latest', readsOthers: true, client }]
+}
+
+/** Writes with the plain driver on the present primary. */
+export function plainWriter(context: PathContext): Client['write'] {
+  return (key, value) => writeOn(primaryOf(context), context.raw, context.scratch, [key, value])
+}
+
+function primaryOf({ target, routers }: PathContext): string | undefined {
+  return target.nodes.find(({ name }) => routers.isPrimary(name))?.name
+}
+
+async function writeOn(
+  primary: string | undefined,
+  raw: RawNodes,
+  sql: KeyValueSql,
+  values: readonly string[],
+): Promise<Written> {
+  if (primary === undefined) throw new Error('no primary is known')
+  const [row] = await raw.query<{ prev: string | null }>(primary, sql.write, values)
+  return { prev: row!.prev }
 }
 
 interface ControlNodes {
@@ -23,16 +50,19 @@ interface ControlNodes {
   readonly replica: () => string
 }
 
-export function controlClient(nodes: ControlNodes, raw: RawNodes, sql: KeyValueSql): Client {
+export function controlClient(
+  nodes: ControlNodes,
+  raw: RawNodes,
+  sql: KeyValueSql,
+  guarantee: AskedGuarantee = 'read-your-writes',
+): Client {
   /** This client's writes that none of its reads has shown yet, each with the time of its acknowledgement. */
   let unseen: { readonly value: string; readonly at: number }[] = []
   return {
     async write(key, value) {
-      const primary = nodes.primary()
-      if (primary === undefined) throw new Error('no primary is known')
-      const [row] = await raw.query<{ prev: string | null }>(primary, sql.write, [key, value])
+      const written = await writeOn(nodes.primary(), raw, sql, [key, value])
       unseen.push({ value, at: performance.now() })
-      return { prev: row!.prev }
+      return written
     },
     async read(key) {
       const node = nodes.replica()
@@ -41,7 +71,7 @@ export function controlClient(nodes: ControlNodes, raw: RawNodes, sql: KeyValueS
       unseen = unseen.slice(unseen.findIndex(write => write.value === value) + 1)
       const stalenessMs = unseen[0] === undefined ? 0 : performance.now() - unseen[0].at
       // An application without Tidemark assumes that the replica is up to date.
-      return { value, outcome: { node, rung: 'replica', guarantee: 'read-your-writes', possiblyLost: false, stalenessMs } }
+      return { value, outcome: { node, rung: 'replica', guarantee, possiblyLost: false, stalenessMs } }
     },
   }
 }
