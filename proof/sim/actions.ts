@@ -8,9 +8,10 @@ import { TidemarkError } from '../../src/core/support/errors.js'
 import { allWrites } from '../../src/core/token/history.js'
 import type { Simulation } from '../../src/engines/simulated/simulation.js'
 import type { Row } from '../../src/engines/simulated/statements.js'
+import type { SimulatedTransaction } from '../../src/engines/simulated/transaction.js'
 import type { ReadValue, WrittenValue } from '../../src/testing/history/record.js'
 import type { AppSession } from './app-session.js'
-import type { Noted } from './recorder.js'
+import type { Noted, Values } from './recorder.js'
 import type { ActionPlan, RouterPlan } from './schedule.js'
 import type { Tally } from './seed-report.js'
 import { ladderOf } from './strategies.js'
@@ -45,6 +46,9 @@ export interface ActionContext {
   /** The replicas that a pin waits for, and those of them that lack the position. `undefined` if a pin is not possible now. */
   readonly replicas: (needed: Position) => { readonly who: string; readonly lacking: readonly string[] } | undefined
   readonly watchNewest: (brought: Position) => Overlooked
+  readonly watchTrusted: () => () => readonly Values[]
+  /** Whether a read with the guarantee `latest` needs only the commits to its own keys. */
+  readonly byTable: boolean
   /** Called immediately after a write was acknowledged. */
   readonly written: () => void
   readonly lives: () => ReadonlyMap<string, string>
@@ -98,15 +102,28 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
   const [key] = plan.keys
   const ladder = plan.ladder === undefined ? undefined : ladderOf(plan.ladder)
   const lives = context.lives()
-  const certain = !session.history.uncertain && session.arriving === undefined && !plan.scoped
+  const isLatest = plan.latest === true || session.guarantee === 'latest'
+  const isNarrow = plan.scoped || (isLatest && context.byTable)
+  const certain = !session.history.uncertain && session.arriving === undefined && !isNarrow
   const needed = allWrites(session.history)
   const strategy = plan.ladder ?? context.strategy
   const before = certain && pinsFirst(strategy) ? context.replicas(needed) : undefined
   const options = { scope: plan.scoped ? plan.keys : undefined, ladder, signal }
+  const trusted = context.watchTrusted()
+  const snapshot = (transaction: SimulatedTransaction) => {
+    // A transaction cannot move to another server once the application has it.
+    noted.trusted = trusted()
+    return transaction.read(plan.keys)
+  }
   const rows =
     plan.action === 'snapshot'
-      ? await session.transaction(transaction => transaction.read(plan.keys), { readOnly: true, ...options })
-      : await session.read(plan.keys, { ...options, cache: plan.cache ? key : undefined })
+      ? await session.transaction(snapshot, { readOnly: true, ...options })
+      : await session.read(plan.keys, {
+          ...options,
+          cache: plan.cache ? key : undefined,
+          guarantee: plan.latest ? 'latest' : undefined,
+        })
+  noted.trusted = [...(noted.trusted ?? []), ...trusted()]
   noted.reads = valuesOf(rows)
   const outcome = session.lastOutcome
   noteOutcome(noted, outcome, strategy)
@@ -122,7 +139,7 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
   // The replicas are the same as before, and positions only grow. So a replica that lacks the write now also lacked it when the
   // pin ended.
   if (letGo && after !== undefined && after.who === before?.who) noted.unpinnedBehind = after.lacking
-  const served = outcome && !plan.scoped ? context.look(outcome.node) : undefined
+  const served = outcome && !isNarrow ? context.look(outcome.node) : undefined
   // Within one life, a server's positions only grow. So a write that it lacks now was also missing when it served the read.
   if (served !== undefined && lives.get(outcome!.node) === served.life) noted.served = served.values
 }
@@ -171,7 +188,9 @@ async function transaction(
 }
 
 /** Reads through the shared cache. */
-async function cached(plan: ActionPlan, noted: Noted, { session, cache, strategy, tally }: ActionContext): Promise<void> {
+async function cached(plan: ActionPlan, noted: Noted, context: ActionContext): Promise<void> {
+  const { session, cache, strategy, tally } = context
+  const trusted = context.watchTrusted()
   const [key] = plan.keys as [string]
   let outcome: Outcome | undefined
   const load = async (reader: AppSession) => {
@@ -180,6 +199,7 @@ async function cached(plan: ActionPlan, noted: Noted, { session, cache, strategy
     return valuesOf(rows)
   }
   noted.reads = await cache.get(session, key, load)
+  noted.trusted = trusted()
   if (outcome !== undefined) noteOutcome(noted, outcome, strategy)
   else tally.add('cached value served')
   noted.path = 'shared cache'
@@ -199,15 +219,15 @@ function entriesOf({ keys }: ActionPlan, noted: Noted): readonly (readonly [stri
   return entries
 }
 
-function valuesOf(rows: readonly Row[]): readonly ReadValue[] {
+export function valuesOf(rows: readonly Row[]): readonly ReadValue[] {
   return rows.map(({ key, value }) => [key, value])
 }
 
-function writtenOf(rows: readonly Row[]): readonly WrittenValue[] {
+export function writtenOf(rows: readonly Row[]): readonly WrittenValue[] {
   return rows.map(({ key, value, prev }) => [key, value!, prev])
 }
 
-function noteOutcome(noted: Noted, outcome: Outcome | undefined, strategy: RouterPlan['strategy']): void {
+export function noteOutcome(noted: Noted, outcome: Outcome | undefined, strategy: RouterPlan['strategy']): void {
   if (outcome === undefined) return
   noted.achieved = outcome.guarantee
   noted.path = outcome.rung

@@ -26,6 +26,36 @@ export function excludeSilentLosses(operations: readonly Noted[], losses: Silent
 }
 
 /**
+ * Two servers take writes, and the router takes the wrong one for the primary. That server knows nothing of its rival's commits,
+ * so `latest` cannot show them. The operator must stop an old primary; no router can make up for that. (`one-primary` and
+ * `newest-primary` check whether the router could have known better.)
+ *
+ * This takes the claim `latest` from a read only if the router's primary itself lacked a write that the read had to show. The
+ * read must still keep its session's guarantee.
+ */
+export function excludeMisledReads(operations: readonly Noted[], truth: Truth): readonly Noted[] {
+  const isMisled = ({ trusted = [], reads = [], start }: Noted) =>
+    trusted.some(values =>
+      operations.some(
+        ({ status, end, writes = [] }) =>
+          status === 'ok' &&
+          end! <= start &&
+          writes.some(
+            ([key, value]) =>
+              reads.some(([read]) => read === key) &&
+              truth.isKept(key, value) &&
+              !truth.includes(key, values.get(key) ?? null, value),
+          ),
+      ),
+    )
+  return operations.map(noted => {
+    if ((noted.achieved ?? noted.asked) !== 'latest' || !isMisled(noted)) return noted
+    const own = noted.asked === 'latest' ? 'read-your-writes' : noted.asked
+    return { ...noted, asked: own, achieved: own }
+  })
+}
+
+/**
  * The session missed a write after a report that it may be lost, but the write exists in the end. The checker accepts the report
  * only if the write is really lost. Between the report and the write's return, no node could show the write.
  *

@@ -6,7 +6,7 @@ const FAULTS = [
   'rebuild', 'failover', 'split', 'stray', 'clock-jump', 'clock-drift', 'join', 'leave', 'store-fails', 'cache-fails', 'router-restart',
 ] // biome-ignore format: a list of words
 const RUNGS = ['replica', 'wait', 'primary', 'sticky', 'quorum(majority)', 'sessionCache', 'stale']
-const GUARANTEES = ['eventual', 'read-your-writes', 'monotonic-reads']
+const GUARANTEES = ['eventual', 'read-your-writes', 'monotonic-reads', 'latest']
 const REROUTES = ['new-incarnation', 'not-caught-up', 'unreachable']
 const VERDICTS = ['possibly-lost', 'foreign', 'unknown']
 const PRESETS = ['leader-reads', 'token-fence', 'quorum', 'write-through-cache', 'fence-on-write', 'fastest']
@@ -21,6 +21,11 @@ const OTHERS = [
   'token store fails: gets', 'token store fails: raises', 'cached value served', 'known user without a token', 'scoped action',
   'action read', 'action write', 'action transaction', 'action snapshot', 'action cached', 'error gave up', 'membership change refused',
   'request to an idle router',
+] // biome-ignore format: a list of words
+
+const LATEST = [
+  'whole database', 'read of such a session', 'single read', 'read without a session', 'outside write', 'outside write, asynchronous',
+  'open transaction', 'replica served', 'replica served, by table', 'replica served in a world with a promotion',
 ] // biome-ignore format: a list of words
 
 const REGION_FAULTS = [
@@ -42,6 +47,7 @@ export const EXPECTED: readonly string[] = [
   ...FORGERIES.map(each => `forged ${each}`),
   ...ERRORS.map(each => `error ${each}`),
   ...OTHERS,
+  ...LATEST.map(each => `latest: ${each}`),
   ...REGIONS,
 ]
 

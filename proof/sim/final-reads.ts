@@ -1,13 +1,19 @@
 /** The final reads. After all repairs, every device reads a last time, and replicas must be able to serve. */
 import { FINAL_ROUNDS } from './final-rounds.js'
+import { logOpenChange, readSessionless } from './outsiders.js'
 import { OWN_RULES } from './own-rules.js'
 import { request } from './requests.js'
 import { MAX_CONNECTIONS } from './router-process.js'
-import type { ActionPlan, RequestStep } from './schedule.js'
+import type { ActionPlan, RequestStep, RungPlan } from './schedule.js'
 import type { SimWorld } from './sim-world.js'
 
 /** After this time, every router has asked every node, even at the slowest pace and on the slowest clock. */
 const REST_MS = 2_500
+
+const REPLICA_FIRST: readonly RungPlan[] = [
+  { rung: 'replica', maxLagMs: 10_000 },
+  { rung: 'primary', maxInFlight: 64, turnMs: 10_000 },
+]
 
 export async function finalReads(world: SimWorld): Promise<void> {
   const primary = world.cluster.primary
@@ -21,6 +27,17 @@ export async function finalReads(world: SimWorld): Promise<void> {
       else await judgeRest(look, world)
     }
   }
+  if (world.plan.latest !== undefined) await readBesideOpenTransaction(world)
+}
+
+/** Checks that replicas go on serving `latest` while an open transaction has logged changes that no replica gets. */
+async function readBesideOpenTransaction(world: SimWorld): Promise<void> {
+  const step = { kind: 'sessionless-read', at: 0, router: 0, keys: world.plan.keys, ladder: REPLICA_FIRST } as const
+  const look = () => readSessionless(step, world)
+  await judgeRest(look, world)
+  const { primary } = world.cluster
+  if (primary !== undefined) logOpenChange(primary, world)
+  await judgeRest(look, world)
 }
 
 /**
@@ -29,7 +46,7 @@ export async function finalReads(world: SimWorld): Promise<void> {
  * A read may find a broken connection, and is then served by another node. So each device may repeat its read, once more than
  * there are connections.
  */
-async function judgeRest(look: () => Promise<void>, { recorder, simulation, violations }: SimWorld): Promise<void> {
+async function judgeRest(look: () => Promise<unknown>, { recorder, simulation, violations }: SimWorld): Promise<void> {
   for (let left = MAX_CONNECTIONS; ; left--) {
     const index = recorder.noted.length
     await look()
@@ -52,12 +69,7 @@ function readOfAll({ plan }: SimWorld, device: string, router: number, fromRepli
     cache: false,
     asyncCommit: false,
     withNext: false,
-    ladder: fromReplica
-      ? [
-          { rung: 'replica', maxLagMs: 10_000 },
-          { rung: 'primary', maxInFlight: 64, turnMs: 10_000 },
-        ]
-      : undefined,
+    ladder: fromReplica ? REPLICA_FIRST : undefined,
     abortMs: undefined,
   }
   return {

@@ -13,6 +13,8 @@ export interface Focus {
   readonly monotonic?: boolean
   /** Whether there is a token store. */
   readonly store?: boolean
+  /** Some reads have the guarantee `latest`. `by table`: with that option. `plain`: without it. */
+  readonly latest?: 'plain' | 'by table'
   /** Faults that must all happen. */
   readonly faults?: readonly Fault['name'][]
 }
@@ -24,6 +26,7 @@ export function isInFocus({ world, steps }: Schedule, focus: Focus): boolean {
   if (balanced && !world.routers.some(router => router.balanced)) return false
   if (latePositions && world.positionLagMs < 1) return false
   if (monotonic && !world.devices.some(({ guarantee }) => guarantee === 'monotonic-reads')) return false
+  if (focus.latest !== undefined && world.latest?.byTable !== (focus.latest === 'by table')) return false
   if (store !== undefined && (world.store !== undefined) !== store) return false
   return faults.every(name => steps.some(step => step.kind === 'fault' && step.fault.name === name))
 }

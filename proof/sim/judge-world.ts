@@ -1,9 +1,17 @@
 /** Checks everything that happened against the checker's rules and the simulator's own rules. */
 import { checkHistory } from '../../src/testing/history/check-history.js'
 import type { HistoryRecord } from '../../src/testing/history/record.js'
-import { excludeSilentLosses, isOfLostWrite, isOfOneMoment, isOfTransaction, isToldMeanwhile, isUnheard } from './exclusions.js'
+import {
+  excludeMisledReads,
+  excludeSilentLosses,
+  isOfLostWrite,
+  isOfOneMoment,
+  isOfTransaction,
+  isToldMeanwhile,
+  isUnheard,
+} from './exclusions.js'
 import { judgeOperations, judgeOwnCaches, judgeServers } from './own-rules.js'
-import { recordOf } from './recorder.js'
+import { type Noted, recordOf } from './recorder.js'
 import type { SimWorld } from './sim-world.js'
 import { Truth } from './truth.js'
 
@@ -18,7 +26,8 @@ export async function judgeWorld(world: SimWorld): Promise<readonly HistoryRecor
   )
   tally.add('loss by a commit that nobody can tell', losses.size)
   countWorld(world)
-  const operations = excludeSilentLosses(recorder.noted, losses)
+  const operations = excludeMisledReads(excludeSilentLosses(recorder.noted, losses), truth)
+  if (plan.latest !== undefined) countLatest(world, operations)
   judgeOperations(operations, truth, { quorums: plan.quorums, rivals }, violations)
   world.fills.judge(truth, violations)
   judgeOwnCaches(operations, violations)
@@ -46,6 +55,25 @@ export async function judgeWorld(world: SimWorld): Promise<readonly HistoryRecor
 /** Every key that was ever written. */
 function keysOf({ cluster }: SimWorld): readonly string[] {
   return [...new Set(cluster.versions.map(({ key }) => key))]
+}
+
+/** Counts the reads that are held to the guarantee `latest`, for the coverage of a run. */
+function countLatest({ plan, recorder, tally, cluster }: SimWorld, operations: readonly Noted[]): void {
+  tally.add('latest: worlds')
+  if (plan.routers.some(({ isLatest }) => isLatest)) tally.add('latest: whole database')
+  const guarantees = new Map(plan.devices.map(({ id, guarantee }) => [id, guarantee]))
+  for (const [i, { achieved, outside, device, path }] of operations.entries()) {
+    if (achieved !== 'latest') {
+      if (recorder.noted[i]!.achieved === 'latest') tally.add('latest: reads excused by two primaries')
+      continue
+    }
+    tally.add('latest: reads')
+    if (outside) tally.add('latest: read without a session')
+    else tally.add(guarantees.get(device) === 'latest' ? 'latest: read of such a session' : 'latest: single read')
+    if (path !== 'replica' && path !== 'wait') continue
+    tally.add(plan.latest?.byTable ? 'latest: replica served, by table' : 'latest: replica served')
+    if (cluster.latestTimeline > 1) tally.add('latest: replica served in a world with a promotion')
+  }
 }
 
 /** Counts properties of the world and results of its operations, for the coverage of a run. */

@@ -16,7 +16,9 @@ function named(kind: string, what: string): string {
 export function observeEvents(world: SimWorld): () => void {
   const { tally } = world
   const listeners: { readonly [K in keyof Events]?: (event: Events[K]) => void } = {
-    'tidemark:read': ({ rung, guarantee }) => {
+    'tidemark:read': outcome => {
+      const { rung, guarantee } = outcome
+      world.lastOutcome = outcome
       tally.add(named('rung', rung))
       tally.add(named('guarantee', guarantee))
     },

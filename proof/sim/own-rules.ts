@@ -93,7 +93,8 @@ export function judgeOperations(
       const isOwed = ({ by }: Write) => by.device === read.device && !isInDoubtElsewhere(read, by, operations, truth, rivals)
       expect('doubt-settled', doubted, isOwed)
     }
-    if (quorums && read.path === 'quorum(majority)') expect('quorums-meet', acknowledged, ({ by }) => by.error === undefined)
+    if (quorums && read.path === 'quorum(majority)')
+      expect('quorums-meet', acknowledged, ({ by }) => by.error === undefined && !by.outside)
   }
 }
 

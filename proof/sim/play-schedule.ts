@@ -4,6 +4,7 @@ import { applyFault } from './faults.js'
 import { finalReads } from './final-reads.js'
 import { judgeWorld } from './judge-world.js'
 import { observeEvents } from './observe-events.js'
+import { readSessionless, writeOutside } from './outsiders.js'
 import { request } from './requests.js'
 import { mendAll } from './roles.js'
 import type { Schedule } from './schedule.js'
@@ -66,6 +67,8 @@ async function play({ steps, endMs }: Schedule, world: SimWorld): Promise<void> 
   for (const step of steps) {
     simulation.at(startedAt + step.at, () => {
       if (step.kind === 'request') begin(request(step, world))
+      else if (step.kind === 'outside-write') begin(writeOutside(step, world))
+      else if (step.kind === 'sessionless-read') begin(readSessionless(step, world))
       else begin(applyFault(step.fault, world))
     })
   }

@@ -1,6 +1,9 @@
 /** Records the requests and answers of clients, as a history for the checker. */
 import type { AskedGuarantee, OperationRecord, ReadValue, WrittenValue } from '../../src/testing/history/record.js'
 
+/** The value of each key on one server. */
+export type Values = ReadonlyMap<string, string>
+
 /** An operation while it is running, with more facts than its record will have. */
 export interface Noted {
   readonly id: number
@@ -33,7 +36,11 @@ export interface Noted {
   /** The router used a stray as its primary. The stray's history is discarded later. */
   astray?: boolean
   /** All values on the server that served an unscoped read, by key. Only for the simulator's own rules. */
-  served?: ReadonlyMap<string, string>
+  served?: Values
+  /** While several servers take writes: the values of the one that the read's router took for the primary. */
+  trusted?: readonly Values[]
+  /** The client has no session. If it writes, it uses no router. */
+  outside?: boolean
 }
 
 export class Recorder {
@@ -53,6 +60,8 @@ const UNTOLD: ReadonlySet<keyof Noted> = new Set([
   'doubted',
   'tokenless',
   'served',
+  'trusted',
+  'outside',
   'astray',
   'unpinnedBehind',
   'overlooked',

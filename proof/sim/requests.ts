@@ -4,6 +4,7 @@
  */
 
 import type { Position } from '../../src/core/position/position.js'
+import type { Guarantee } from '../../src/core/token/history.js'
 import { isMark, listItems, TOKEN_HEADER } from '../../src/http/carrier.js'
 import type { HeaderReader } from '../../src/http/exchange.js'
 import { act, type Overlooked } from './actions.js'
@@ -12,7 +13,7 @@ import { forge } from './forged-token.js'
 import { OWN_RULES } from './own-rules.js'
 import type { Noted } from './recorder.js'
 import type { RouterProcess, Running } from './router-process.js'
-import type { RequestStep } from './schedule.js'
+import type { ActionPlan, RequestStep } from './schedule.js'
 import type { SimWorld } from './sim-world.js'
 import { ResponseHeaders } from './token-carrier.js'
 
@@ -89,6 +90,8 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     strategy: router.plan.strategy,
     travelMs: step.responseMs,
     watchNewest: (brought: Position) => watchNewest(brought, router, running, world),
+    watchTrusted: () => world.watchTrusted(running),
+    byTable: world.plan.latest?.byTable === true,
     written: () => {
       // The router may have become idle again while the store saved the position. So check the whole time.
       const wasIdleAllAlong = db.status().some(({ ageMs }) => ageMs > router.clock.now() - arrivedAt)
@@ -99,7 +102,8 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
   const underWay: Promise<void>[] = []
   let start = arrived.sentAt
   for (const plan of step.actions) {
-    const each = world.recorder.begin({ session: world.sessionOf(device.plan), user, device: id, start, asked: guarantee })
+    const asked = askedBy(plan, guarantee)
+    const each = world.recorder.begin({ session: world.sessionOf(device.plan), user, device: id, start, asked })
     // With two histories, a new device cannot know which primary is the right one. If the next promoted server may have a write that
     // this one lacks, the device cannot know of the write either.
     const isAmbiguous = world.rivalHistories || world.promotesInTurn
@@ -127,6 +131,14 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
   finish()
   world.issued(arrived.response, user)
   return noted
+}
+
+/** The guarantee that the checker holds an action to. If a monotonic read answers `latest`, it checks both. */
+function askedBy({ action, latest }: ActionPlan, guarantee: Guarantee): Guarantee {
+  if (guarantee === 'monotonic-reads') return guarantee
+  // A transaction that writes has no outcome, and claims nothing about the commits of others.
+  if (action === 'transaction' || action === 'write') return 'read-your-writes'
+  return latest ? 'latest' : guarantee
 }
 
 /**

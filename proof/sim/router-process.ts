@@ -92,6 +92,7 @@ export class RouterProcess {
       pollIntervalMs,
       ...(idleAfterMs && { idleAfterMs }),
       readsHistory,
+      ...(this.plan.isLatest && { guarantee: 'latest' }),
       sessionCache: SESSION_CACHE_LIMITS,
       maxWaiting: MAX_WAITING,
       maxConnections: MAX_CONNECTIONS,
@@ -111,7 +112,7 @@ export class RouterProcess {
     const exchanges = {
       'read-your-writes': tokenExchange(http, { guarantee: 'read-your-writes' }),
       'monotonic-reads': tokenExchange(http, { guarantee: 'monotonic-reads' }),
-      latest: tokenExchange(http, { guarantee: 'latest' }),
+      latest: tokenExchange(http, this.plan.isLatest ? {} : { guarantee: 'latest' }),
     }
     this.running = { db, exchanges, cache: fencedCache(cacheStore, { clock: this.clock }) }
   }

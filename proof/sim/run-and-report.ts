@@ -37,7 +37,10 @@ export async function runAndReport(settings: RunSettings, terminal: Terminal): P
   if (json) printJson(report, seconds, never, terminal)
   else {
     for (const [what, times] of Object.entries(report.coverage)) terminal.print(`${String(times).padStart(12)}  ${what}`)
-    terminal.print(`${report.seeds} seeds, ${report.ops} operations, ${countOf(report)} violations, ${seconds} s`)
+    const latest = report.coverage['latest: reads'] ?? 0
+    terminal.print(
+      `${report.seeds} seeds, ${report.ops} operations (${latest} reads with latest), ${countOf(report)} violations, ${seconds} s`,
+    )
   }
   for (const what of never) terminal.fail(`never happened, so the run proves nothing about it: ${what}`)
   for (const failure of report.failures.slice(0, EXPLAINED)) await explain(failure, ops, json, terminal)

@@ -30,6 +30,8 @@ export interface World {
   readonly positionLagMs: number
   /** Whether quorum reads must show all acknowledged writes. */
   readonly quorums: boolean
+  /** Set if some reads have the guarantee `latest`. `byTable`: each key is a table, and routers follow the primary's log. */
+  readonly latest?: { readonly byTable: boolean }
 }
 
 export interface NodePlan {
@@ -58,6 +60,8 @@ export interface RouterPlan {
   readonly balanced: boolean
   /** Whether the router may read the servers' record of earlier timelines. */
   readonly readsHistory: boolean
+  /** Whether `latest` is the guarantee of the whole database. Default false. */
+  readonly isLatest?: boolean
 }
 
 export type RungPlan =
@@ -86,7 +90,29 @@ export interface DevicePlan {
   readonly guarantee: Guarantee
 }
 
-export type Step = RequestStep | FaultStep
+export type Step = RequestStep | FaultStep | OutsideWriteStep | SessionlessReadStep
+
+/** A write that goes to the primary without a router. */
+export interface OutsideWriteStep {
+  readonly kind: 'outside-write'
+  readonly at: number
+  readonly keys: readonly string[]
+  readonly asyncCommit: boolean
+  /** The transaction stays open for this time. Default: a single statement. */
+  readonly openMs?: number | undefined
+  /** Whether the open transaction ends with a rollback. Default false. */
+  readonly rollsBack?: boolean
+}
+
+/** A read with the guarantee `latest`, without a session. */
+export interface SessionlessReadStep {
+  readonly kind: 'sessionless-read'
+  readonly at: number
+  readonly router: number
+  readonly keys: readonly string[]
+  /** The ladder of this read, instead of the router's. */
+  readonly ladder: readonly RungPlan[] | undefined
+}
 
 /** One request of a device: one session with one to three actions. */
 export interface RequestStep {
@@ -125,6 +151,8 @@ export interface ActionPlan {
   readonly ladder: readonly RungPlan[] | undefined
   /** The caller gives up after this time. */
   readonly abortMs: number | undefined
+  /** Whether this read asks for `latest`, whatever its session's guarantee is. Default false. */
+  readonly latest?: boolean
 }
 
 export interface FaultStep {

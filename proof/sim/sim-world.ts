@@ -1,4 +1,5 @@
 /** The world in which a schedule runs: the simulation, the servers, routers and devices, and all records. */
+import type { Outcome } from '../../src/core/events/outcome.js'
 import { lineageOf } from '../../src/core/position/lineage.js'
 import { memoryTokenStore } from '../../src/core/session/token-store.js'
 import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
@@ -12,8 +13,8 @@ import { FillWatch } from './fill-watch.js'
 import { Flakiness, ForgetfulCacheStore, flakyCacheStore, flakyTokenStore, SLOW_GET_MS } from './flaky-stores.js'
 import type { IssuedToken } from './forged-token.js'
 import { OWN_RULES, Violations } from './own-rules.js'
-import { Recorder } from './recorder.js'
-import { MAX_WAITING, type Newest, READERS, RouterProcess } from './router-process.js'
+import { Recorder, type Values } from './recorder.js'
+import { MAX_WAITING, type Newest, READERS, RouterProcess, type Running } from './router-process.js'
 import type { Death, DevicePlan, Schedule, World } from './schedule.js'
 import { Tally } from './seed-report.js'
 import { SilentLosses } from './silent-losses.js'
@@ -66,6 +67,8 @@ export class SimWorld {
   promotesInTurn = false
   /** Whether two servers have written at the same time. */
   rivalHistories = false
+  /** The outcome of the read that was served last. A read without a session has no other way to its outcome. */
+  lastOutcome: Outcome | undefined
   readonly #forgetful: ForgetfulCacheStore
   readonly #newDevice: (plan: DevicePlan) => Device
   #newDevices = 0
@@ -151,6 +154,22 @@ export class SimWorld {
     const values = new Map<string, string>()
     for (const [key, { value }] of data) values.set(key, value)
     return { life, values }
+  }
+
+  /**
+   * Call this when a read begins, and the returned function when its server has answered. That gives the values of the server
+   * that the router takes for the primary, for {@link excludeMisledReads}. A router that has changed its primary meanwhile is
+   * bound by the new one. The old one is looked at twice, since it may be rebuilt from the new one at any time.
+   */
+  watchTrusted({ db }: Running): () => readonly Values[] {
+    const look = (id: string | undefined) => (id === undefined || this.plan.latest === undefined ? [] : [this.look(id)!.values])
+    const first = db.core.cluster.primary?.id
+    const before = look(first)
+    return () => {
+      if (!this.rivalHistories) return []
+      const last = db.core.cluster.primary?.id ?? first
+      return [...(last === first ? before : []), ...look(last)]
+    }
   }
 
   /** The primary with the latest timeline. `undefined` while it is down: an older primary must not count as the newest then. */

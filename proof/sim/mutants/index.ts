@@ -1,4 +1,5 @@
 import { ENGINE_MUTANTS } from './engine.js'
+import { LATEST_MUTANTS } from './latest.js'
 import type { Mutant } from './mutant.js'
 import { POSITION_MUTANTS } from './positions.js'
 import { REGION_MUTANTS } from './regions.js'
@@ -11,4 +12,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...SESSION_MUTANTS,
   ...REGION_MUTANTS,
   ...ENGINE_MUTANTS,
+  ...LATEST_MUTANTS,
 ]

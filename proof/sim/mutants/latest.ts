@@ -1,0 +1,48 @@
+/** Mutants of the guarantee `latest`. */
+import type { Mutant } from './mutant.js'
+
+const QUESTIONS = 'src/core/execution/latest-questions.js'
+const NODE = 'src/engines/simulated/simulated-node.js'
+const SNAPSHOT_CHECK = 'isSameLog && ended !== undefined && ended === known.ended'
+
+export const LATEST_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'latest-joins-a-question',
+    breaks: 'a read joins a question that was sent before the read arrived',
+    edits: [{ file: QUESTIONS, find: 'this.#next ??= ', replace: 'if (this.#sent) return this.#sent;\n        this.#next ??= ' }],
+    focus: { latest: 'plain' },
+  },
+  {
+    name: 'latest-by-flush-position',
+    breaks: 'the primary answers with its flushed position, which does not include an asynchronous commit',
+    edits: [
+      {
+        file: NODE,
+        find: "await connection.request({ kind: 'latest' })",
+        replace: "await connection.request({ kind: 'latest' }).then(row => ({ ...row, applied: row.flush }))",
+      },
+    ],
+    focus: { latest: 'plain', world: { asyncCommit: true } },
+  },
+  {
+    name: 'latest-ignores-the-snapshot',
+    breaks: 'the fence follows the end of the log also when no transaction has ended, so an open one starves the replicas',
+    edits: [{ file: QUESTIONS, find: SNAPSHOT_CHECK, replace: 'false' }],
+    focus: { latest: 'plain' },
+  },
+  {
+    name: 'latest-keeps-its-position',
+    breaks: 'the earlier position is kept although transactions have ended',
+    edits: [{ file: QUESTIONS, find: SNAPSHOT_CHECK, replace: 'isSameLog' }],
+    focus: { latest: 'plain' },
+  },
+  {
+    name: 'latest-from-an-old-primary',
+    breaks: "an old primary's answer counts, although the router has learnt of the new one meanwhile",
+    edits: [
+      { file: QUESTIONS, find: 'primary !== cluster.primary || lineage !== cluster.lineage', replace: 'false' },
+      { file: 'src/core/routing/fence.js', find: 'fence.isLatest !== true || node === cluster.primary', replace: 'true' },
+    ],
+    focus: { latest: 'plain', faults: ['split'] },
+  },
+]
