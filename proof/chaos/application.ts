@@ -36,6 +36,7 @@ export interface ApplicationConfig {
   readonly secret: string
   readonly preset: PresetName
   readonly lostWrites: LostWrites
+  readonly latestByTable?: boolean
   readonly port: number
   readonly flaw?: Flaw | undefined
 }
@@ -50,6 +51,7 @@ export async function startApplication(config: ApplicationConfig): Promise<() =>
     secret: config.secret,
     preset: config.preset,
     lostWrites: config.lostWrites,
+    latestByTable: config.latestByTable ?? false,
     store: query => {
       store = postgresTokenStore()(query)
       return store

@@ -13,8 +13,8 @@ import { DEADLINE_MS } from './protocol.js'
 const STRATEGIES = [
   { preset: 'fastest', lostWrites: 'reissue' },
   { preset: 'leader-reads', lostWrites: 'reissue' },
-  { preset: 'token-fence', lostWrites: 'error' },
-] as const satisfies readonly Pick<ApplicationConfig, 'preset' | 'lostWrites'>[]
+  { preset: 'token-fence', lostWrites: 'error', latestByTable: true },
+] as const satisfies readonly Pick<ApplicationConfig, 'preset' | 'lostWrites' | 'latestByTable'>[]
 
 const START_TIMEOUT_MS = 60_000
 /** How long a router may take to stop. It first answers all running requests, then closes its database. */

@@ -1,6 +1,7 @@
 /** One run: starts a cluster, routers and clients, injects faults until the time is over, and then checks the history. */
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { tableLogGrantsFor } from '../../src/engines/postgres/table-log-grants.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { Random } from '../random.js'
 import type { Flaw } from './application.js'
@@ -54,6 +55,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRun> {
   try {
     await cluster.query('primary', SCHEMA)
     await cluster.query('primary', 'INSERT INTO item (key) SELECT unnest($1::text[])', [KEYS])
+    await allowReadingLog(cluster)
     await cluster.caughtUp()
     const nodes = cluster.nodes.map(name => ({ name, url: cluster.url(name) }))
     routers = await startRouters({ nodes, secret: randomBytes(32).toString('base64url'), flaw }, client)
@@ -81,6 +83,12 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRun> {
     await stopRouters(routers)
     await cluster.close()
   }
+}
+
+/** One router uses `latestByTable`. On servers without the extension, its reads wait for the commits to all tables. */
+async function allowReadingLog(cluster: Cluster): Promise<void> {
+  const extensions = await cluster.query('primary', "SELECT FROM pg_available_extensions WHERE name = 'pg_walinspect'")
+  if (extensions.length > 0) await cluster.query('primary', tableLogGrantsFor(['public']))
 }
 
 async function playRounds(scene: Scene, rounds: Iterator<Round, never>, trace: Trace, options: ChaosOptions): Promise<void> {

@@ -7,6 +7,8 @@ import type { ActionPlan, Fault, FaultStep, OutsideWriteStep, SessionlessReadSte
 import { drawLadder } from './strategies.js'
 
 const SHARE_OF_SEEDS = 0.3
+/** Longer than a write takes. */
+const SLOW_MS = 20
 
 interface Drawn {
   readonly world: World
@@ -33,7 +35,7 @@ function withLatest(random: Random, world: World): World {
     ...world,
     summary: `${world.summary}; latest${isWhole ? ' for whole databases' : ''}${byTable ? ', by table' : ''}`,
     latest: { byTable },
-    routers: world.routers.map(router => ({ ...router, isLatest: isWhole })),
+    routers: world.routers.map(router => ({ ...router, isLatest: isWhole, latestByTable: byTable })),
     devices: world.devices.map(device => (random.chance(isWhole ? 0.8 : 0.3) ? { ...device, guarantee: 'latest' } : device)),
   }
 }
@@ -54,14 +56,31 @@ class Outsiders {
     const random = this.#random
     const router = random.below(this.#world.routers.length)
     const keys = random.some(this.#world.keys, random.int(1, 3))
+    if (random.chance(0.25)) this.#commitDuringQuestion(at, router, keys)
+    else this.#readsAroundWrite(at, router, keys)
+  }
+
+  #readsAroundWrite(at: number, router: number, keys: readonly string[]): void {
+    const random = this.#random
     const openMs = random.chance(0.25) ? random.int(1, 100) : undefined
-    const slowMs = random.chance(0.3) ? 15 : 0
-    if (slowMs > 0) this.#fault(at, { name: 'slow-link', router, target: 'primary', delayMs: slowMs, ms: 80 })
     if (random.chance(0.4)) this.#fault(at, { name: 'delay-replay', target: random.int(0, 3), delayMs: 100, ms: 200 })
-    this.#write(at + slowMs, keys, { openMs, rollsBack: openMs !== undefined && random.chance(0.3) })
+    this.#write(at, keys, { openMs, rollsBack: openMs !== undefined && random.chance(0.3) })
     for (let i = random.int(2, 5); i > 0; i--) {
-      this.#read(at + random.int(0, 15 + 2 * slowMs + (openMs ?? 0)), router, random.some(keys, random.int(1, 2)))
+      this.#read(at + random.int(0, 15 + (openMs ?? 0)), router, random.some(keys, random.int(1, 2)))
     }
+  }
+
+  /**
+   * 1. The primary answers the question of a first read. The answer is slow.
+   * 2. It acknowledges a commit, which no replica gets.
+   * 3. A second read begins, before the answer arrives.
+   */
+  #commitDuringQuestion(at: number, router: number, keys: readonly string[]): void {
+    this.#fault(at, { name: 'slow-link', router, target: 'primary', delayMs: SLOW_MS, ms: 3 * SLOW_MS })
+    this.#read(at, router, keys)
+    this.#fault(at + SLOW_MS, { name: 'cut-replication', target: 'primary', ms: 2 * SLOW_MS })
+    this.#write(at + SLOW_MS, keys)
+    this.#read(at + 2 * SLOW_MS - 2, router, keys)
   }
 
   /**

@@ -92,6 +92,7 @@ export class RouterProcess {
       pollIntervalMs,
       ...(idleAfterMs && { idleAfterMs }),
       readsHistory,
+      ...(this.plan.latestByTable && { latestByTable: true }),
       ...(this.plan.isLatest && { guarantee: 'latest' }),
       sessionCache: SESSION_CACHE_LIMITS,
       maxWaiting: MAX_WAITING,

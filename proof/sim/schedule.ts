@@ -62,6 +62,7 @@ export interface RouterPlan {
   readonly readsHistory: boolean
   /** Whether `latest` is the guarantee of the whole database. Default false. */
   readonly isLatest?: boolean
+  readonly latestByTable?: boolean
 }
 
 export type RungPlan =

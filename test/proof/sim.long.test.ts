@@ -22,17 +22,20 @@ describe('a run', () => {
   test('of some seeds breaks no rule, and does what it is to do', async () => {
     let operations = 0
     let fenced = 0
+    let latest = 0
     for (let seed = 1; seed <= 40; seed++) {
       const { violations, records } = await playSchedule(drawSchedule(seed, OPS))
       expect(violations, `seed ${seed}`).toEqual([])
       const done = records.flatMap(record => (record.type === 'op' ? [record] : []))
       operations += done.length
+      latest += done.filter(({ achieved }) => achieved === 'latest').length
       fenced += done.filter(
         ({ status, reads, achieved }) => status === 'ok' && reads !== undefined && achieved !== 'eventual',
       ).length
     }
     expect(operations).toBeGreaterThan(40 * OPS)
     expect(fenced).toBeGreaterThan(operations / 4)
+    expect(latest).toBeGreaterThan(100)
   })
 
   test('has the requested length, and its steps are in the order of time', () => {
@@ -201,6 +204,14 @@ describe('compiled', () => {
     expect(report.ops).toBeGreaterThanOrEqual(6 * OPS)
     expect(report.coverage['action read']).toBeGreaterThan(6)
   })
+
+  test.each(['latest-joins-a-question', 'latest-misses-a-subtransaction'])(
+    '%s is caught by a read that misses a write',
+    async name => {
+      const report = JSON.parse(await sim('--mutants', '--only', name, '--seeds', '40', '--json'))
+      expect(report.mutants).toMatchObject([{ name, rule: expect.stringMatching(/latest|read-your-writes/), caught: true }])
+    },
+  )
 
   test('a mutant is caught, and the rule named', async () => {
     const report = JSON.parse(await sim('--mutants', '--only', 'captured-before-commit', '--seeds', '20', '--json'))

@@ -2,6 +2,7 @@
 import type { Mutant } from './mutant.js'
 
 const QUESTIONS = 'src/core/execution/latest-questions.js'
+const MARKS = 'src/core/execution/table-marks.js'
 const NODE = 'src/engines/simulated/simulated-node.js'
 const SNAPSHOT_CHECK = 'isSameLog && ended !== undefined && ended === known.ended'
 
@@ -44,5 +45,17 @@ export const LATEST_MUTANTS: readonly Mutant[] = [
       { file: 'src/core/routing/fence.js', find: 'fence.isLatest !== true || node === cluster.primary', replace: 'true' },
     ],
     focus: { latest: 'plain', faults: ['split'] },
+  },
+  {
+    name: 'latest-misses-a-subtransaction',
+    breaks: 'a commit does not mark the tables that its subtransactions have changed',
+    edits: [{ file: MARKS, find: '[record.transaction, ...record.subtransactions]', replace: '[record.transaction]' }],
+    focus: { latest: 'by table' },
+  },
+  {
+    name: 'latest-trusts-unread-log',
+    breaks: 'the marks of tables count although the log has not been read up to the answered position',
+    edits: [{ file: MARKS, find: 'this.#readTo < latest', replace: 'false' }],
+    focus: { latest: 'by table', world: { asyncCommit: true } },
   },
 ]
