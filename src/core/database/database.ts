@@ -163,7 +163,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
    * - The choice of a new primary is not complete.
    */
   get #needsWatch(): boolean {
-    const isUsed = this.#waitingRoom.size > 0 || this.executor.inFlight.size > 0
+    const isUsed = this.#waitingRoom.size > 0 || this.executor.isBusy
     const isChoicePending = this.#authority === undefined && this.cluster.appointed !== undefined
     return isUsed || this.#notices.isPending || isChoicePending || this.#decisions.isPending
   }

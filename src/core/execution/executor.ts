@@ -132,6 +132,11 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     return this.#whenReady(undefined, undefined, () => this.#fences.keptOf(position))
   }
 
+  /** Whether a statement is running, or a read waits for the primary's position. */
+  get isBusy(): boolean {
+    return this.inFlight.size > 0 || this.#latest.isAsking
+  }
+
   /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
   latestPosition(): Promise<Position | undefined> {
     return this.#whenReady(undefined, undefined, () => this.#latest.position())

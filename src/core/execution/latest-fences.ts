@@ -38,6 +38,11 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
     this.#questions = new LatestQuestions(context)
   }
 
+  /** Whether a read waits for the primary's answer. */
+  get isAsking(): boolean {
+    return this.#questions.isAsking
+  }
+
   /** Returns the fence, and a promise only if a server must be asked first. Throws as {@link Fences.of} does. */
   of(session: Session | undefined, options: LatestRead, ladder: Ladder): Fence | Promise<Fence> {
     if (session === undefined) return this.#beyond(NO_FENCE, false, ladder, options)

@@ -44,9 +44,18 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
     this.log = context.latestByTable ? new LogFollower(context) : undefined
   }
 
-  /** The position of the last answer, if it is in the primary's present history. The next answer will be no earlier. */
+  /**
+   * The position of the last answer, if it is from the primary's present history and incarnation. The next answer will be
+   * no earlier. After a crash it may be: the log that was not on disk is gone.
+   */
   get known(): Latest | undefined {
-    return this.#known?.lineage === this.#context.cluster.lineage ? this.#known : undefined
+    const { lineage, primary } = this.#context.cluster
+    return this.#known?.lineage === lineage && this.#known?.incarnation === primary?.incarnation ? this.#known : undefined
+  }
+
+  /** Whether a question is under way, or about to be sent. */
+  get isAsking(): boolean {
+    return this.#sent !== undefined || this.#next !== undefined
   }
 
   /**

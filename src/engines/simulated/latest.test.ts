@@ -3,6 +3,8 @@ import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
 import { notReady, stale } from '../../core/routing/degrade.js'
 import { fastest } from '../../core/routing/fastest.js'
 import { PRESETS } from '../../core/routing/presets.js'
+import { primary } from '../../core/routing/primary.js'
+import { replica } from '../../core/routing/replica.js'
 import { COMMITTED } from '../../core/routing/write-policy.js'
 import { SimulatedCluster } from './cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from './simulated-database.js'
@@ -63,6 +65,26 @@ describe('a read with the guarantee latest', () => {
     await expect(read('k', { ladder: [fastest(), notReady()] })).rejects.toMatchObject({ code: 'TIDEMARK_NOT_READY' })
     const degraded = await read('k', { ladder: [fastest(), stale({ maxLagMs: 60_000 })] })
     expect(degraded).toMatchObject({ value: '1', rung: 'stale', guarantee: 'eventual', fallback: 'no-primary' })
+  })
+
+  test('keeps the process from becoming idle while it waits for a slow answer', async () => {
+    // The first poll after the read began ends while the question is under way.
+    const { cluster, pass, read } = await opened({ idleAfterMs: 5, pollIntervalMs: 175 })
+    await pass(1_000)
+    cluster.delay('a', 'reader', 50)
+    expect(await read('k', { ladder: [replica(), primary()] })).toMatchObject({ rung: 'replica', guarantee: 'latest' })
+  })
+
+  test('returns to the replicas after a crash has shortened the log of the primary', async () => {
+    const { cluster, during, pass, writer, read } = await opened()
+    await pass(1_000)
+    const many = Array.from({ length: 20 }, (_, i) => [`k${i}`, 'lost'] as const)
+    await during(() => writer.write(many, { asyncCommit: true }))
+    const options = { ladder: [replica(), primary()] }
+    expect(await read('k0', options)).toMatchObject({ value: 'lost', node: 'a' })
+    cluster.restart('a')
+    await pass(5_000)
+    expect(await read('k0', options)).toMatchObject({ value: null, rung: 'replica' })
   })
 
   test('does not trust the late answer of a primary that was replaced meanwhile', async () => {
