@@ -1,4 +1,3 @@
-import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { once } from 'node:events'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
@@ -172,28 +171,28 @@ describe('Tidemark.open: a pool at once', () => {
     }
   })
 
-  test('nothing that was closed goes on asking, which would keep the process alive', async () => {
+  test('while the catalog cannot be read, statements are answered, one line says why, and close() ends the asking', async () => {
     const locking = await plain.connect()
-    // The catalog cannot be read for as long as this is locked.
     await locking.query('begin; lock table pg_catalog.pg_policy in access exclusive mode')
-    const own = Tidemark.open({ primary: cluster.urls[0]!, secret, pool: { application_name: 'closed' } })
-    let isReady = false
-    own.ready.then(() => {
-      isReady = true
-    })
     const warnings: string[] = []
-    const onWarning = (event: unknown) => warnings.push((event as { message: string }).message)
-    subscribe('tidemark:warning', onWarning)
+    const logger = { warn: (line: string) => void warnings.push(line) }
+    const own = await tidemark({
+      primary: cluster.urls[0]!,
+      secret,
+      logger,
+      pool: { application_name: 'closed' },
+      waitForCatalog: false,
+    })
+    const told = () => warnings.filter(line => line.includes('the catalog cannot be read'))
     try {
-      const waits = "select from pg_stat_activity where application_name = 'closed' and wait_event_type = 'Lock'"
-      const isWaiting = async () => (await plain.query(waits)).rowCount === 1
-      await until(isWaiting, { timeoutMs: 5_000, describe: () => 'the question for the catalog waited' })
+      const isTold = async () => (await own.session().query('select from pg_am limit 1')).rowCount === 1 && told().length > 0
+      await until(isTold, { timeoutMs: 20_000, describe: () => 'the operator was told' })
       await own.close()
-      await until(() => isReady, { timeoutMs: 3_000, describe: () => 'the question was given up' })
-      // This warning would mean that close() has waited until the question reached its time limit.
-      expect(warnings).not.toContain('the catalog could not be read')
+      const isGone = async () =>
+        (await plain.query("select from pg_stat_activity where application_name = 'closed'")).rowCount === 0
+      await until(isGone, { timeoutMs: 20_000, describe: () => 'its connections were closed' })
+      expect(told()).toHaveLength(1)
     } finally {
-      unsubscribe('tidemark:warning', onWarning)
       await locking.query('rollback')
       locking.release()
       await own.close()

@@ -162,7 +162,7 @@ test('a busy process holds writes until the end of the turn, unless they may be 
   onTestFinished(() => busyPool.end())
   const sockets: Writable[] = []
   busyPool.on('connect', client => sockets.push((client as unknown as pg.Client).connection.stream))
-  await using busy = await openDatabase(cluster, { nodes: [{ name: 'primary', pool: busyPool }] })
+  await using busy = await openDatabase(cluster, { nodes: [{ name: 'primary', pool: busyPool }], waitForCatalog: false })
   const clients = await Promise.all(Array.from({ length: 10 }, () => busy.pool.connect()))
   for (const client of clients) client.release()
 

@@ -53,7 +53,7 @@ test('two responses at once lose no write, whichever arrives first, and however 
 })
 
 test('a token says more than this release can read: the read goes to the primary', async () => {
-  const UNKNOWN_SECTION = [4, 1, 2, 3]
+  const UNKNOWN_SECTION = [200, 1, 2, 3]
   const body = Buffer.from(first, 'base64url').subarray(0, -SIGNATURE_BYTES)
   const later = Buffer.concat([body, Uint8Array.from(UNKNOWN_SECTION)])
   const signature = createHmac('sha256', SECRET).update(later).digest().subarray(0, SIGNATURE_BYTES)

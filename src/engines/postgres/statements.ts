@@ -101,9 +101,7 @@ export class Statements {
     // A read that is not understood counts as a write. Then it would wait for replicas, and fail without them.
     const holdsWrites = (options.writePolicy ?? writePolicy ?? COMMITTED) !== COMMITTED
     const hasChoice = scope !== 'primary' && (nodes.size > 1 || primary === undefined)
-    // With one connection in all, statements keep their order.
-    if (!hasChoice && !holdsWrites && (!this.#waitForCatalog || (primary && nodes.get(primary)?.pool.options.max === 1)))
-      return undefined
+    if (!hasChoice && !holdsWrites && !this.#waitForCatalog) return undefined
     return this.classifier.ready(text, ({ statement }) => {
       if (this.#waitForCatalog || onReplica) return true
       if (statement.kind !== 'read') return false

@@ -98,8 +98,7 @@ const PARTS = `
  * are reported for all tables, not only for the written ones.
  *
  * **Locks.** The query converts views, policies and expressions to SQL. That takes an ACCESS SHARE lock on the
- * relations in them. A migration may hold a lock that conflicts, and then the query fails. It must give up by itself:
- * a server that waits for a lock does not notice that its client has gone.
+ * relations in them. A migration may hold a lock that conflicts, and then the query fails.
  *
  * **Why it returns the SQL of views and policies.** `pg_depend` would be simpler, but has no entries for built-in
  * functions. A view over `nextval()` or `pg_advisory_lock()` would look harmless there. So Tidemark parses the SQL.
@@ -108,7 +107,6 @@ const PARTS = `
  * column types, support functions of operator classes and of table sampling, planner hooks.
  */
 export const catalogQuery = (names: NameList, withFamilies: boolean): string => `${CATALOG_SETTINGS}
-set local lock_timeout = 100;
 set local statement_timeout = '10s';
 with recursive ${nameTables(names)},
 procs as materialized (select * from pg_proc where proname in (table used) and prokind <> 'p'),

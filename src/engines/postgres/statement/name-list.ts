@@ -58,5 +58,6 @@ export function nameTables({ used, written }: NameList): string {
 /**
  * Settings for a query of the catalog. With this search path, the query's own names mean built-in objects, and the SQL
  * that it returns names all other schemas. Compiling the query would take far longer than running it.
+ * The query must give up behind a lock by itself: a server that waits for one does not notice that its client has gone.
  */
-export const CATALOG_SETTINGS = 'set local search_path = pg_catalog; set local jit = off;'
+export const CATALOG_SETTINGS = 'set local search_path = pg_catalog; set local jit = off; set local lock_timeout = 100;'
