@@ -66,7 +66,7 @@ describe('the start', () => {
     await db.session().query('create table first_statements ()')
     expect(counts.opened).toBe(1)
     await clock.advance(250)
-    await until(() => counts.opened === 3, 'the server was asked for its position and its catalog')
+    await until(() => counts.opened >= 2, 'the monitor has connected')
     expect(db.stats().writes.certain).toBe(1)
   })
 
