@@ -14,10 +14,9 @@ try {
   await author.pool.query('insert into photos values ($1)', [caption])
   assert.deepEqual(await read(other.session(author.token())), [{ caption }], 'the token shows the author her write')
 
-  // The primary serves a statement until Tidemark has understood it.
-  const stranger = other.session()
+  // The primary serves a statement until Tidemark has understood it. That may count as a write, so each try has a new session.
   const deadline = Date.now() + 30_000
-  while ((await read(stranger)).length > 0) assert.ok(Date.now() < deadline, 'the replica serves everybody else')
+  while ((await read(other.session())).length > 0) assert.ok(Date.now() < deadline, 'the replica serves everybody else')
   assert.deepEqual(await read(other.session(author.token())), [{ caption }], 'the author still sees her write')
 
   // Entry points share their classes.
