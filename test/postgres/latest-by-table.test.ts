@@ -5,9 +5,10 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { grantsCommand } from '../../src/cli/grants/grants-command.js'
+import type { Terminal } from '../../src/cli/terminal.js'
 import { grantsFor } from '../../src/engines/postgres/grants.js'
 import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
-import { tableLogGrantsFor } from '../../src/engines/postgres/table-log-grants.js'
 import { type Outcome, primary, replica } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { until } from '../support/database.js'
@@ -34,10 +35,14 @@ const note = (outcome: unknown) => {
 }
 
 beforeAll(async () => {
-  // An automatic ANALYZE would count as a change of everything.
-  cluster = await startCluster({ replicas: 1, settings: { max_prepared_transactions: '2', autovacuum: 'off' } })
+  // An automatic ANALYZE would count as a change of everything. And an asynchronous commit stays off the disk.
+  const settings = { max_prepared_transactions: '2', autovacuum: 'off', wal_writer_delay: '10s' }
+  cluster = await startCluster({ replicas: 1, settings })
   outsider = await connect()
-  for (const sql of [SCHEMA, grantsFor(['app', 'stranger']), tableLogGrantsFor(['app']), tableLogGrantsFor(['app'])]) {
+  const printed: string[] = []
+  await grantsCommand.run(['--tables', 'app'], { print: (sql: string) => void printed.push(sql) } as Terminal)
+  // Twice, since that must do no harm.
+  for (const sql of [SCHEMA, grantsFor(['stranger']), ...printed, ...printed]) {
     await outsider.query(sql)
   }
   await cluster.caughtUp()

@@ -134,12 +134,14 @@ describe('a read sees the commit of an outsider', () => {
   })
 
   test('although the session cache and the shared cache have an older value', async () => {
-    const { db } = await open({ ladder: [sessionCache(), ...PATIENT] })
+    const { db } = await open({ ladder: PATIENT })
     const session = db.session()
+    await cluster.pause('replica-1')
     await session.query('UPDATE counter SET n = n + 1 RETURNING n', [], { cache: 'n' })
     const n = await count()
-    expect(await nOf(session.query(READ, [], { cache: 'n' }))).toBe(n)
+    expect(await nOf(session.query(READ, [], { cache: 'n', ladder: [sessionCache(), primary()] }))).toBe(n)
 
+    await cluster.resume('replica-1')
     const cache = fencedCache(memoryCacheStore())
     let loads = 0
     const cached = () => cache.get(db.session(), 'n', own => nOf(own.query(READ)).finally(() => loads++))
