@@ -51,8 +51,19 @@ class Knowledge {
   /** A replica may lack migrations. So its facts count only while there is no primary. */
   isFromReplica = false
   isOutdated = false
-  /** When the last fingerprint that matched was asked for, and how much DDL this process had sent by then. */
-  checked = { at: Number.NEGATIVE_INFINITY, changes: 0 }
+  /** When the last fingerprint that matched was asked for, how much DDL had been sent by then, and for how many names. */
+  checked = { at: Number.NEGATIVE_INFINITY, changes: 0, size: 0 }
+  /** How much DDL had been sent when the first look-up began whose names that fingerprint lacks. */
+  changesBeforeUnchecked = 0
+
+  get isAllChecked(): boolean {
+    return this.checked.size === this.catalog.names.size
+  }
+
+  /** How much of this process's DDL the catalog is certain to show. */
+  get changesSeen(): number {
+    return this.isAllChecked ? this.checked.changes : Math.min(this.checked.changes, this.changesBeforeUnchecked)
+  }
 }
 
 export class CatalogWatch {
@@ -85,9 +96,9 @@ export class CatalogWatch {
   /** Whether no migration can have changed the known objects, except within the last second. */
   isCertain(): boolean {
     const now = this.#options.clock.now()
-    const { isOutdated, checked } = this.#known
-    if (now - checked.at >= this.#everyMs) this.#checkIfDue(now - GRACE_MS / 2)
-    return !isOutdated && checked.changes === this.#changes && now - checked.at < this.#everyMs + GRACE_MS
+    const { isOutdated, checked, changesSeen } = this.#known
+    if (now - checked.at >= this.#everyMs || changesSeen !== this.#changes) this.#checkIfDue(now - GRACE_MS / 2)
+    return !isOutdated && changesSeen === this.#changes && now - checked.at < this.#everyMs + GRACE_MS
   }
 
   /** Has these names looked up soon. */
@@ -134,14 +145,14 @@ export class CatalogWatch {
   }
 
   #checkIfDue(now: number): void {
-    if (now - this.#askedAt >= this.#everyMs || this.#known.checked.changes !== this.#changes) void this.check()
+    if (now - this.#askedAt >= this.#everyMs || this.#known.changesSeen !== this.#changes) void this.check()
   }
 
   async #check(): Promise<void> {
     const known = this.#known
     const { sum, catalog } = known
     const source = this.#source()
-    const asked = { at: this.#options.clock.now(), changes: this.#changes }
+    const asked = { at: this.#options.clock.now(), changes: this.#changes, size: catalog.names.size }
     this.#askedAt = asked.at
     if (source === undefined || catalog.names.size === 0) return
     if (!known.isOutdated) {
@@ -195,7 +206,8 @@ export class CatalogWatch {
     const isFull = old.catalog.names.size > MAX_NAMES
     if (old.isOutdated && !isFull) names.add(old.catalog.names)
     const known = old.isOutdated || isFull ? new Knowledge() : old
-    if (known.catalog.names.size === 0) known.checked = { at: this.#options.clock.now(), changes: this.#changes }
+    if (known.catalog.names.size === 0) known.checked = { at: this.#options.clock.now(), changes: this.#changes, size: 0 }
+    if (known.isAllChecked) known.changesBeforeUnchecked = this.#changes
     known.isFromReplica ||= from.node.role !== 'primary'
     const hadObstacle = old.catalog.obstacle !== undefined
     const options = { signal, keepAlive: false }
