@@ -17,22 +17,31 @@ export const id = () => (turn++ % ROWS) + 1
 export async function withBench(use) {
   // As in production, commits are flushed to disk.
   const cluster = await startCluster({ replicas: 2, durable: true })
-  const names = ['primary', ...cluster.replicas]
-  const db = await tidemark({
-    nodes: names.map(name => ({ name, url: cluster.url(name) })),
-    pool: POOL,
-    secret: 'a secret for benchmarks only',
-  })
-  const raw = Object.fromEntries(names.map(name => [name, new pg.Pool({ ...POOL, connectionString: cluster.url(name) })]))
   try {
     await cluster.query('primary', 'CREATE TABLE photos (id int PRIMARY KEY, author text, caption text)')
     await cluster.query('primary', `INSERT INTO photos SELECT i, 'author ' || i, 'caption' FROM generate_series(1, ${ROWS}) i`)
+    await cluster.caughtUp()
+    return await withPools(cluster, POOL, use)
+  } finally {
+    await cluster.close()
+  }
+}
+
+/** Opens Tidemark and raw pools with the same settings, and calls `use` with them. */
+export async function withPools(cluster, pool, use) {
+  const names = ['primary', ...cluster.replicas]
+  const db = await tidemark({
+    nodes: names.map(name => ({ name, url: cluster.url(name) })),
+    pool,
+    secret: 'a secret for benchmarks only',
+  })
+  const raw = Object.fromEntries(names.map(name => [name, new pg.Pool({ ...pool, connectionString: cluster.url(name) })]))
+  try {
     await fencedSession(db)
     return await use({ cluster, db, raw })
   } finally {
-    await Promise.all(Object.values(raw).map(pool => pool.end()))
+    await Promise.all(Object.values(raw).map(each => each.end()))
     await db.close()
-    await cluster.close()
   }
 }
 

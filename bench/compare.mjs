@@ -1,14 +1,14 @@
 // Compares Tidemark with the other ways to read from replicas. They take turns with the same HTTP application, users and servers.
-import { cpus } from 'node:os'
 import { startCluster } from '../dist/testing/index.js'
 import { AppProcess } from './compare/app-process.mjs'
 import { Positions } from './compare/floor.mjs'
-import { load, MIXES, USERS } from './compare/load.mjs'
-import { OPTIONS } from './compare/options.mjs'
+import { createPhotos, load, MIXES, USERS } from './compare/load.mjs'
+import { MAIN_OPTIONS, OPTIONS } from './compare/options.mjs'
 import { pgpoolMissing } from './compare/pgpool-options.mjs'
 import { randomReplica, waitForLsn } from './compare/plain-options.mjs'
 import { prismaMissing } from './compare/prisma-options.mjs'
 import { print } from './compare/table.mjs'
+import { machine, postgresOf } from './machine.mjs'
 import { percentile, round, spread } from './measure.mjs'
 
 export const CLIENTS = 16
@@ -20,18 +20,19 @@ const AT = { lagMs: 500, mix: 'read-heavy' }
 /** `warmUpMs`: once for each option. V8 needs seconds under load to compile all functions, and these do not count. */
 const SIZES = {
   full: { rounds: 2, slotMs: 2_500, warmUpMs: 10_000, clients: [1, 4, 16, 64], replicas: [1, 2, 3, 4] },
+  main: { rounds: 2, slotMs: 2_000, warmUpMs: 5_000 },
   quick: { rounds: 1, slotMs: 350, warmUpMs: 500, clients: [1, 16, 64], replicas: [1, 2, 4] },
 }
 
-export async function run({ quick, slotMs, rounds, only = [''], lag, mix, progress }) {
+export async function run({ quick, main, slotMs, rounds, only = [''], lag, mix, progress }) {
   const postgres = await postgresVersion()
   const waitForLsnMissing =
     postgres < 19 ? `WAIT FOR LSN needs PostgreSQL 19, and this is ${postgres} (set TIDEMARK_POSTGRES_BIN)` : undefined
-  const available = waitForLsnMissing === undefined ? OPTIONS : OPTIONS.filter(option => option !== waitForLsn)
+  const available = (main ? MAIN_OPTIONS : OPTIONS).filter(option => waitForLsnMissing === undefined || option !== waitForLsn)
   const options = available.filter(({ name }) => only.some(text => name.includes(text)))
-  const isPart = lag !== undefined || mix !== undefined
-  const base = quick ? SIZES.quick : SIZES.full
-  const sizes = { ...base, slotMs: slotMs ?? base.slotMs, rounds: rounds ?? base.rounds, options, lag, mix, isPart }
+  const isPart = main || lag !== undefined || mix !== undefined
+  const base = quick ? SIZES.quick : main ? SIZES.main : SIZES.full
+  const sizes = { ...base, slotMs: slotMs ?? base.slotMs, rounds: rounds ?? base.rounds, options, main, lag, mix, isPart }
   const startedAt = performance.now()
   const apps = new Map()
   const runs = []
@@ -50,22 +51,15 @@ export async function run({ quick, slotMs, rounds, only = [''], lag, mix, progre
   } finally {
     for (const app of apps.values()) app.stop()
   }
-  const [{ model }] = cpus()
   const result = {
-    machine: {
-      cpu: model,
-      cores: cpus().length,
-      node: process.version,
-      postgres,
-      date: new Date().toISOString(),
-    },
+    machine: machine(postgres),
     minutes: round((performance.now() - startedAt) / 60_000, 1),
     users: USERS,
     slotMs: sizes.slotMs,
     rounds: sizes.rounds,
     options: options.map(({ name, why }) => ({ name, why })),
     ...(incomplete && { incomplete }),
-    leftOut: [waitForLsnMissing, pgpoolMissing, prismaMissing].filter(Boolean),
+    leftOut: [waitForLsnMissing, ...(main ? [] : [pgpoolMissing, prismaMissing])].filter(Boolean),
     runs,
   }
   return { result, table: print(result) }
@@ -75,8 +69,7 @@ export async function run({ quick, slotMs, rounds, only = [''], lag, mix, progre
 async function postgresVersion() {
   const cluster = await startCluster({ replicas: 0 })
   try {
-    const [{ version }] = await cluster.query('primary', `select current_setting('server_version_num')::int / 10000 as version`)
-    return version
+    return await postgresOf(cluster)
   } finally {
     await cluster.close()
   }
@@ -86,7 +79,8 @@ async function postgresVersion() {
 function cellsFor(replicas, sizes) {
   const cell = over => ({ ...AT, clients: CLIENTS, ...over })
   if (replicas !== REPLICAS) return [cell()]
-  const lags = sizes.lag === undefined ? LAGS : LAGS.filter(lagMs => String(lagMs) === sizes.lag)
+  const usual = sizes.main ? LAGS.filter(lagMs => lagMs !== 'paused') : LAGS
+  const lags = sizes.lag === undefined ? usual : LAGS.filter(lagMs => String(lagMs) === sizes.lag)
   const mixes = sizes.mix === undefined ? Object.keys(MIXES) : [sizes.mix]
   const matrix = lags.flatMap(lagMs => mixes.map(mix => cell({ lagMs, mix })))
   if (sizes.isPart) return matrix
@@ -103,9 +97,7 @@ async function onCluster(apps, replicas, cells, sizes, progress, done) {
   }
   let positions
   try {
-    await cluster.query('primary', 'CREATE TABLE photos (id int PRIMARY KEY, version int NOT NULL) WITH (fillfactor = 50)')
-    await cluster.query('primary', `INSERT INTO photos SELECT i, 0 FROM generate_series(0, ${USERS - 1}) i`)
-    await cluster.caughtUp()
+    await createPhotos(cluster)
     positions = await Positions.watch(urls)
     const context = { apps, positions, versions: new Map(), primaryPort: Number(new URL(urls.primary).port) }
     for (const [name, app] of apps) {

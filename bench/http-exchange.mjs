@@ -84,9 +84,9 @@ async function listening(listener) {
  * Returns CPU microseconds: `added` to a request of `node:http`, and of the exchange `alone`. `asyncHooks` is the cost of any
  * AsyncLocalStorage in the process. Sessions need one, and so do most applications. So it is not part of `added`.
  */
-export async function measureHttpExchange(db, { quick, progress }) {
+export async function measureHttpExchange(db, { quick, rounds, progress }) {
   const { paths, close } = await httpPaths(db)
-  const settings = { inFlight: 1, rounds: quick ? 7 : 21, roundMs: quick ? 200 : 300, progress }
+  const settings = { inFlight: 1, rounds: rounds ?? (quick ? 7 : 21), roundMs: quick ? 200 : 300, progress }
   const added = {}
   try {
     // Measure this first: after the first session, the hooks stay active.

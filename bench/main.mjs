@@ -5,9 +5,22 @@ const BENCHMARKS = {
   overhead: () => import('./overhead.mjs'),
   presets: () => import('./presets.mjs'),
   compare: () => import('./compare.mjs'),
+  scale: () => import('./scale.mjs'),
+  latest: () => import('./latest.mjs'),
   fleet: () => import('./fleet.mjs'),
   flood: () => import('./flood.mjs'),
   regions: () => import('./regions.mjs'),
+}
+
+/** The options that only some benchmarks take. */
+const ONLY_FOR = {
+  main: ['compare'],
+  'slot-ms': ['compare', 'scale'],
+  rounds: ['compare', 'overhead'],
+  only: ['compare', 'scale'],
+  lag: ['compare'],
+  mix: ['compare', 'scale'],
+  replicas: ['scale'],
 }
 
 const HELP = `Measures Tidemark against other solutions, on a separate test cluster. They take turns within one run.
@@ -15,20 +28,24 @@ const HELP = `Measures Tidemark against other solutions, on a separate test clus
 Usage: npm run bench -- <benchmark> [options]
 
 Benchmarks:
-  overhead  What Tidemark costs over the raw driver (minutes)
+  overhead  What Tidemark costs over the raw driver (six minutes)
   presets   The six presets side by side (three minutes)
   compare   The same HTTP application on each of the usual ways to read from replicas (half an hour)
+  scale     What 1, 2, 4 and 8 replicas gain, in a model of servers with a fixed capacity (six minutes)
+  latest    The replicas' share of reads with the guarantee latest, under steady writes (80 seconds)
   fleet     What idle routers cost the servers (nine minutes; on Linux)
   flood     What one client's flood does to other users (eight minutes)
   regions   Users who travel between regions that take writes, against everything in one region (three minutes)
 
 Options:
-      --quick      The same in less time. Use it to try a benchmark, and do not quote its numbers (compare: three minutes)
-      --slot-ms N  compare only: length of one measurement of an option. Default 2500, with --quick 350
-      --rounds N   compare only: how often each option is measured in each situation. Default 2, with --quick 1
-      --only TEXT  compare only: just the options whose names contain TEXT; may be repeated
+      --quick      The same in less time. Use it to try a benchmark, and do not quote its numbers (compare, scale: three minutes)
+      --main       compare only: just the main options, with two replicas and 16 clients (six minutes)
+      --slot-ms N  compare, scale: length of one measurement. Default 2500 (--main 2000, --quick 350); scale 4000 (--quick 1200)
+      --rounds N   compare, overhead: how often each variant is measured. Default 2 (--quick 1); overhead 21 or more (--quick 7)
+      --only TEXT  compare, scale: just the options whose names contain TEXT; may be repeated
       --lag MS     compare only: just one lag of the replicas: 0, 50, 500 or paused
-      --mix NAME   compare only: just one mix of reads and writes: read-heavy or balanced
+      --mix NAME   compare, scale: just one mix of reads and writes: read-heavy or balanced
+      --replicas N scale only: just this number of replicas, from 1 to 8
       --json       Print one JSON object
   -h, --help       Show this
 
@@ -58,6 +75,8 @@ function parsed() {
       options: {
         json: { type: 'boolean', default: false },
         quick: { type: 'boolean', default: false },
+        main: { type: 'boolean' },
+        replicas: { type: 'string' },
         'slot-ms': { type: 'string' },
         rounds: { type: 'string' },
         only: { type: 'string', multiple: true },
@@ -83,15 +102,17 @@ if (values.help) {
 if (!Object.hasOwn(BENCHMARKS, name ?? '') || rest.length > 0) {
   refuse(`expected one of ${Object.keys(BENCHMARKS).join(', ')}, not '${[name, ...rest].join(' ')}'`)
 }
-for (const option of ['slot-ms', 'rounds', 'only', 'lag', 'mix']) {
-  if (values[option] !== undefined && name !== 'compare') refuse(`--${option} is for compare`)
+for (const [option, names] of Object.entries(ONLY_FOR)) {
+  if (values[option] !== undefined && !names.includes(name)) refuse(`--${option} is for ${names.join(' and ')}`)
 }
 const slotMs = wholeNumber('--slot-ms', values['slot-ms'], 100, 60_000)
 const rounds = wholeNumber('--rounds', values.rounds, 1, 100)
+const replicas = wholeNumber('--replicas', values.replicas, 1, 8)
 const lag = oneOf('--lag', values.lag, ['0', '50', '500', 'paused'])
 const mix = oneOf('--mix', values.mix, ['read-heavy', 'balanced'])
 const { run } = await BENCHMARKS[name]()
 const progress = text => process.stderr.isTTY && process.stderr.write(`\r\x1b[K${text}`)
-const { result, table } = await run({ quick: values.quick, slotMs, rounds, only: values.only, lag, mix, progress })
+const { quick, main, only } = values
+const { result, table } = await run({ quick, main, slotMs, rounds, only, lag, mix, replicas, progress })
 progress('')
 console.log(values.json ? JSON.stringify(result) : table)

@@ -18,7 +18,7 @@ export function recordListeners() {
 }
 
 /** Returns ratios to the default fenced read, with `db.stats()`. */
-export async function measureMetrics(db, read, { quick, progress }) {
+export async function measureMetrics(db, read, { quick, rounds, progress }) {
   const byDefault = [...listeners]
   // Created once, as in a service, so their start is not measured.
   const exporters = [await prometheus(db), await openTelemetry(db)]
@@ -44,7 +44,7 @@ export async function measureMetrics(db, read, { quick, progress }) {
   const result = {}
   try {
     for (const inFlight of [1, 16]) {
-      const settings = { inFlight, rounds: quick ? 7 : 41, roundMs: 200, progress }
+      const settings = { inFlight, rounds: rounds ?? (quick ? 7 : 41), roundMs: 200, progress }
       result[inFlight] = await ratios(variants, settings)
     }
   } finally {

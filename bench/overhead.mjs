@@ -3,9 +3,10 @@ import { Cluster } from '../dist/core/cluster/cluster.js'
 import { Position } from '../dist/core/position/position.js'
 import { fenceOf } from '../dist/core/routing/fence.js'
 import { DEFAULT_LADDER, replica, TokenCodec, wait } from '../dist/index.js'
-import { fencedSession, id, pathsOf, READ, ROWS, WRITE, withBench } from './cases.mjs'
+import { fencedSession, id, POOL, pathsOf, READ, ROWS, WRITE, withBench, withPools } from './cases.mjs'
 import { measureHttpExchange } from './http-exchange.mjs'
 import { measureLibraries } from './library-reads.mjs'
+import { machine, postgresOf } from './machine.mjs'
 import { measured, nanoseconds, ratios, round } from './measure.mjs'
 import { measureMetrics, recordListeners } from './metrics.mjs'
 
@@ -15,15 +16,19 @@ const WAITING = 10_000
 /** More tokens than a codec remembers. */
 const TOKENS = 12_000
 
-export async function run({ quick, progress }) {
+export async function run({ quick, rounds, progress }) {
   recordListeners()
   return await withBench(async ({ cluster, db, raw }) => {
     const paths = await pathsOf({ db, raw })
-    const ofPaths = await measureRatios(paths, { quick, progress })
+    const ofPaths = await measureRatios(paths, { quick, rounds, progress })
+    const timed = await withPools(cluster, { ...POOL, query_timeout: 10_000 }, async pools =>
+      measureRatios({ timedRead: (await pathsOf(pools)).fencedRead }, { quick, rounds, progress }),
+    )
     const result = {
-      ratios: { ...ofPaths, scopedRead: await measureScopes(db, { quick, progress }) },
-      metrics: await measureMetrics(db, paths.fencedRead[1], { quick, progress }),
-      httpExchange: await measureHttpExchange(db, { quick, progress }),
+      machine: machine(await postgresOf(cluster)),
+      ratios: { ...ofPaths, ...timed, scopedRead: await measureScopes(db, { quick, rounds, progress }) },
+      metrics: await measureMetrics(db, paths.fencedRead[1], { quick, rounds, progress }),
+      httpExchange: await measureHttpExchange(db, { quick, rounds, progress }),
       libraries: await measureLibraries(db, progress),
       ns: measureDecisions(),
       parked: await measureParked(db, cluster, progress),
@@ -32,14 +37,14 @@ export async function run({ quick, progress }) {
   })
 }
 
-async function measureRatios(paths, { quick, progress }) {
+async function measureRatios(paths, { quick, rounds, progress }) {
   const result = {}
   for (const [name, [baseline, work]] of Object.entries(paths)) {
     result[name] = {}
     progress(`${name}: warming up`)
     for (const each of [baseline, work]) await measured(each, 16, quick ? 200 : WARM_UP_MS)
     for (const inFlight of [1, 16]) {
-      const settings = { inFlight, rounds: quick ? 7 : 21, roundMs: quick ? 200 : 300, progress }
+      const settings = { inFlight, rounds: rounds ?? (quick ? 7 : 21), roundMs: quick ? 200 : 300, progress }
       result[name][inFlight] = (await ratios({ raw: baseline, [name]: work }, settings))[name]
     }
   }
@@ -47,13 +52,13 @@ async function measureRatios(paths, { quick, progress }) {
 }
 
 /** Measures the cost of a scope: a fenced read with a scope, after a write with the same scope, against a read without scopes. */
-async function measureScopes(db, { quick, progress }) {
+async function measureScopes(db, { quick, rounds, progress }) {
   const scope = { scope: 'a' }
   const [plain, scoped] = [await fencedSession(db), await fencedSession(db, scope)]
   const variants = { fencedRead: () => plain.query(READ, [id()]), scopedRead: () => scoped.query(READ, [id()], scope) }
   const result = {}
   for (const inFlight of [1, 16]) {
-    const settings = { inFlight, rounds: quick ? 7 : 21, roundMs: quick ? 200 : 300, progress }
+    const settings = { inFlight, rounds: rounds ?? (quick ? 7 : 21), roundMs: quick ? 200 : 300, progress }
     result[inFlight] = (await ratios(variants, settings)).scopedRead
   }
   return result
@@ -121,6 +126,7 @@ function print({ ratios: byPath, metrics, httpExchange, libraries, ns, parked })
   for (const [name, byConcurrency] of Object.entries(byPath)) {
     for (const [inFlight, ratio] of Object.entries(byConcurrency)) add(name, inFlight, ratio)
   }
+  lines.push('timedRead is fencedRead with a query_timeout, for the raw driver too')
   lines.push('scopedRead is relative to fencedRead, not to the raw driver')
   lines.push('', 'the fenced read, relative to itself with db.stats(), which is always on')
   for (const [inFlight, variants] of Object.entries(metrics)) {

@@ -7,6 +7,7 @@
 import { pathToFileURL } from 'node:url'
 import { postgresTokenStore, tidemark } from '../dist/engines/postgres/index.js'
 import { startCluster } from '../dist/testing/index.js'
+import { count, table } from './markdown.mjs'
 
 const CLIENTS = Number(process.argv[2] ?? 16)
 const ROUNDS = 10
@@ -62,17 +63,11 @@ for (let round = -2; round < ROUNDS; round++) {
 }
 
 const quantile = (values, share) => values.toSorted((a, b) => a - b)[Math.floor(values.length * share)]
-console.table(
-  Object.fromEntries(
-    variants.map(({ name, times, rates }) => [
-      name,
-      {
-        'requests/s': Math.round(quantile(rates, 0.5)),
-        p50: quantile(times, 0.5).toFixed(1),
-        p99: quantile(times, 0.99).toFixed(1),
-      },
-    ]),
-  ),
-)
+const rows = variants.map(({ name, times, rates }) => [
+  name,
+  count(quantile(rates, 0.5)),
+  ...[0.5, 0.99].map(share => `${quantile(times, share).toFixed(1)} ms`),
+])
+console.log(table([`${CLIENTS} clients`, 'Requests a second', 'p50', 'p99'], rows))
 await Promise.all(variants.map(({ db }) => db.close()))
 await cluster.close()

@@ -7,6 +7,8 @@ let option
 let handler
 
 function respond(req, res) {
+  // As a framework does that trusts its proxy. Otherwise all users would count as one visitor.
+  req.ip = req.headers['x-forwarded-for']
   handler(req, res).catch(error => {
     res.statusCode = 500
     res.end(String(error?.message ?? error))

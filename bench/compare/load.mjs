@@ -9,17 +9,31 @@ const OWN_SHARE = 0.2
 
 export const MIXES = Object.freeze({ 'read-heavy': 0.05, balanced: 0.3 })
 
+/** Creates the table, with one row for each user. */
+export async function createPhotos(cluster) {
+  await cluster.query('primary', 'CREATE TABLE photos (id int PRIMARY KEY, version int NOT NULL) WITH (fillfactor = 50)')
+  await cluster.query('primary', `INSERT INTO photos SELECT i, 0 FROM generate_series(0, ${USERS - 1}) i`)
+  await cluster.caughtUp()
+}
+
+/** Returns a function that says yes in `share` of its calls, evenly spread. With dice, a short turn would get more or fewer writes. */
+function evenly(share) {
+  let calls = 0
+  return () => Math.floor(++calls * share) > Math.floor((calls - 1) * share)
+}
+
 /**
  * Runs `clients` clients for `forMs`. Each client has its own users, so no user sends two requests at once. Returns the latencies, the
- * missed writes, and the reads of own rows as { at, writtenAt } for the floor.
+ * missed writes, and the reads of own rows as { at, writtenAt } for the floor. `onAnswer` gets the body of each answer.
  */
-export async function load(port, { clients, writeShare, forMs, versions }) {
+export async function load(port, { clients, writeShare, forMs, versions, onAnswer }) {
   const agent = new Agent({ keepAlive: true, maxSockets: clients })
   const measured = { readMs: [], writeMs: [], violations: 0, primary: new Map(), ownReads: [], failed: 0, errors: new Set() }
   const startedAt = performance.now()
   const end = startedAt + forMs
-  const lanes = Array.from({ length: clients }, (_, lane) => new Client(port, agent, lane, clients, versions, measured))
-  await Promise.all(lanes.map(client => client.run(end, writeShare)))
+  const lanes = Array.from({ length: clients }, (_, lane) => new Client(port, agent, lane, clients, versions, measured, onAnswer))
+  const choices = { writes: evenly(writeShare), readsBack: evenly(READ_BACK_SHARE) }
+  await Promise.all(lanes.map(client => client.run(end, choices)))
   agent.destroy()
   return { ...measured, elapsedMs: performance.now() - startedAt }
 }
@@ -30,8 +44,10 @@ class Client {
   #users
   #measured
   #versions
+  #onAnswer
 
-  constructor(port, agent, lane, lanes, versions, measured) {
+  constructor(port, agent, lane, lanes, versions, measured, onAnswer) {
+    this.#onAnswer = onAnswer
     this.#port = port
     this.#agent = agent
     this.#measured = measured
@@ -40,12 +56,12 @@ class Client {
     for (let id = lane; id < USERS; id += lanes) this.#users.push({ id, jar: new Map(), acked: undefined, writtenAt: undefined })
   }
 
-  async run(end, writeShare) {
+  async run(end, { writes, readsBack }) {
     while (performance.now() < end) {
       const user = this.#users[Math.floor(Math.random() * this.#users.length)]
-      if (Math.random() < writeShare) {
+      if (writes()) {
         await this.#write(user)
-        if (Math.random() < READ_BACK_SHARE) await this.#read(user, user.id)
+        if (readsBack()) await this.#read(user, user.id)
       } else {
         const own = Math.random() < OWN_SHARE
         await this.#read(user, own ? user.id : Math.floor(Math.random() * USERS))
@@ -59,6 +75,7 @@ class Client {
     const startedAt = performance.now()
     const answer = await this.#send('POST', user, user.id, `&version=${version}`)
     if (answer === undefined) return
+    this.#onAnswer?.(answer)
     user.acked = version
     user.writtenAt = performance.now()
     this.#measured.writeMs.push(user.writtenAt - startedAt)
@@ -69,6 +86,7 @@ class Client {
     const startedAt = performance.now()
     const answer = await this.#send('GET', user, id, '')
     if (answer === undefined) return
+    this.#onAnswer?.(answer)
     const { readMs, primary, ownReads } = this.#measured
     readMs.push(performance.now() - startedAt)
     primary.set(answer.port, (primary.get(answer.port) ?? 0) + 1)
@@ -85,6 +103,7 @@ class Client {
         resolve(undefined)
       }
       const headers = user.jar.size === 0 ? {} : { cookie: [...user.jar].map(([name, value]) => `${name}=${value}`).join('; ') }
+      headers['x-forwarded-for'] = `10.0.${user.id >> 8}.${user.id & 255}`
       const path = `/?user=${user.id}&id=${id}${more}`
       const sent = request({ method, port: this.#port, host: '127.0.0.1', path, agent: this.#agent, headers }, response => {
         let body = ''

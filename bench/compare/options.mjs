@@ -12,7 +12,7 @@ import {
   waitForLsn,
 } from './plain-options.mjs'
 import { prismaOptions } from './prisma-options.mjs'
-import { tidemarkOptions } from './tidemark-options.mjs'
+import { tidemarkLatest, tidemarkOptions, tidemarkScopes, tidemarkSessions } from './tidemark-options.mjs'
 
 export const OPTIONS = [
   alwaysThePrimary,
@@ -29,4 +29,17 @@ export const OPTIONS = [
   fixedWait,
   ...pgpoolOptions,
   ...tidemarkOptions,
+]
+
+/** The options of `--main`: one for each method, and the control. */
+export const MAIN_OPTIONS = [
+  alwaysThePrimary,
+  randomReplica,
+  randomReplicaAgain,
+  sessionPin,
+  storedLsn,
+  waitForLsn,
+  tidemarkSessions,
+  tidemarkLatest,
+  tidemarkScopes,
 ]

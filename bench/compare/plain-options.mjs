@@ -1,11 +1,14 @@
 // Options with plain pools and a rule of the application.
 import pg from 'pg'
-import { poolConfig, READ, WRITE } from './statements.mjs'
+import { poolConfig, READ, WORKLOAD } from './statements.mjs'
 
 /** Pools for a primary and its replicas, with a method to read from one of them. */
 export class Pools {
-  constructor({ primary, replicas }) {
-    const pool = url => new pg.Pool(poolConfig(url)).on('error', () => {})
+  #workload
+
+  constructor({ primary, replicas, workload = WORKLOAD }) {
+    this.#workload = workload
+    const pool = url => new pg.Pool(poolConfig(url, workload.pool)).on('error', () => {})
     this.primary = pool(primary)
     this.replicas = replicas.map(pool)
   }
@@ -13,10 +16,10 @@ export class Pools {
     return this.replicas[Math.floor(Math.random() * this.replicas.length)]
   }
   async read(pool, id) {
-    return (await pool.query({ ...READ, values: [id] })).rows[0]
+    return (await pool.query({ ...this.#workload.read, values: [id] })).rows[0]
   }
   async write(id, version) {
-    await this.primary.query({ ...WRITE, values: [id, version] })
+    await this.primary.query({ ...this.#workload.write, values: [id, version] })
   }
   async close() {
     await Promise.all([this.primary, ...this.replicas].map(pool => pool.end()))

@@ -7,6 +7,12 @@ export const WRITE = { name: 'compare_write', text: WRITE_TEXT }
 /** Connections to each server, for options with their own pools. */
 export const POOL_SIZE = 10
 
-export function poolConfig(url) {
-  return { connectionString: url, max: POOL_SIZE, idleTimeoutMillis: 0 }
+/** The pool of the production checklist. It keeps its connections between an option's turns. */
+export const POOL = { max: POOL_SIZE, query_timeout: 10_000, idleTimeoutMillis: 0 }
+
+/** What an option sends, and on which pools. `scale` gives its options another workload. */
+export const WORKLOAD = { read: READ, write: WRITE, pool: POOL }
+
+export function poolConfig(url, pool = POOL) {
+  return { ...pool, connectionString: url }
 }

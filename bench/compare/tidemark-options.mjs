@@ -1,26 +1,53 @@
-// Tidemark with each preset, through its own middleware. Each read and write names its row as the scope.
+// Tidemark as an ORM uses it, on `db.pool`. Then each preset, with the row as the scope of each read and write.
 
 import { PRESET_NAMES } from '../../dist/core/routing/presets.js'
 import { tidemark } from '../../dist/engines/postgres/index.js'
 import { readYourWrites } from '../../dist/http/node.js'
-import { POOL_SIZE, READ, WRITE } from './statements.mjs'
+import { fastest } from '../../dist/index.js'
+import { POOL, READ, WORKLOAD, WRITE } from './statements.mjs'
 
+const SECRET = 'a secret of the comparison only'
 /** The `node` in the outcome of a read that the session cache served. */
 const SESSION_CACHE = 'session-cache'
 const USES_KEYS = new Set(['write-through-cache'])
 
-function preset(name) {
+export const tidemarkSessions = {
+  name: 'Tidemark sessions',
+  why: 'db.pool behind the middleware for node:http, token by cookie, with the settings of the production checklist',
+  async open({ primary, replicas, workload = WORKLOAD }) {
+    const db = await tidemark({
+      nodes: [primary, ...replicas],
+      secret: SECRET,
+      pool: workload.pool,
+      ladder: [fastest({ turnMs: 2_000 })],
+      logger: { warn: console.error },
+    })
+    return { ...onPool(db, workload), middleware: readYourWrites(db) }
+  },
+}
+
+export const tidemarkLatest = {
+  name: 'Tidemark latest',
+  why: "db.pool with guarantee: 'latest' and its default ladder; no middleware, no token",
+  async open({ primary, replicas, workload = WORKLOAD }) {
+    return onPool(await tidemark({ primary, replicas, guarantee: 'latest', pool: workload.pool }), workload)
+  },
+}
+
+function onPool(db, { read, write }) {
   return {
-    name: `Tidemark ${name}`,
-    why: 'through the middleware for node:http, token by cookie, each statement with its scope; all else is default',
+    read: async ({ id }) => (await db.pool.query({ ...read, values: [id] })).rows[0],
+    write: ({ id, version }) => db.pool.query({ ...write, values: [id, version] }),
+    close: () => db.close(),
+  }
+}
+
+function withScopes(name) {
+  return {
+    name: `Tidemark ${name} with scopes`,
+    why: 'session.query() behind the middleware for node:http, token by cookie, each statement with its row as the scope',
     async open({ primary, replicas }) {
-      const db = await tidemark({
-        primary,
-        replicas,
-        preset: name,
-        secret: 'a secret of the comparison only',
-        pool: { max: POOL_SIZE, idleTimeoutMillis: 0 },
-      })
+      const db = await tidemark({ primary, replicas, preset: name, secret: SECRET, pool: POOL })
       const usesKeys = USES_KEYS.has(name)
       const options = id => ({ scope: `photo ${id}`, ...(usesKeys && { cache: `photo ${id}` }) })
       // The cache keeps only rows that a write returns.
@@ -39,4 +66,11 @@ function preset(name) {
   }
 }
 
-export const tidemarkOptions = PRESET_NAMES.map(preset)
+export const tidemarkScopes = withScopes('fastest')
+
+export const tidemarkOptions = [
+  tidemarkSessions,
+  tidemarkLatest,
+  tidemarkScopes,
+  ...PRESET_NAMES.filter(name => name !== 'fastest').map(withScopes),
+]

@@ -26,7 +26,9 @@ test.each([
   [['compare', 'twice'], /not 'compare twice'/],
   [['compare', '--slot-ms', '5'], /a whole number from 100 to 60000, not '5'/],
   [['compare', '--rounds', '0'], /--rounds is a whole number from 1 to 100, not '0'/],
-  [['overhead', '--slot-ms', '500'], /--slot-ms is for compare/],
+  [['overhead', '--slot-ms', '500'], /--slot-ms is for compare and scale/],
+  [['scale', '--main'], /--main is for compare\n/],
+  [['scale', '--replicas', '9'], /--replicas is a whole number from 1 to 8, not '9'/],
   [['compare', '--fast'], /^bench: Unknown option '--fast'\n/],
 ])('%j is a usage error: exit code 2, a reason on stderr, nothing on stdout', async (args, expected) => {
   const { code, stdout, stderr } = await run(...args)

@@ -1,5 +1,5 @@
 // Formats a result as the data files of docs/performance.md.
-import { cells, titles } from './columns.mjs'
+import { cells, titles } from '../compare/columns.mjs'
 
 /** One line for each run. No cell contains a quotation mark. */
 export function csv(runs) {

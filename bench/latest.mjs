@@ -1,0 +1,90 @@
+// How many reads the replicas serve with the guarantee `latest` under steady writes, and how often the primary is asked.
+import pg from 'pg'
+import { tidemark } from '../dist/engines/postgres/index.js'
+import { PostgresNode } from '../dist/engines/postgres/postgres-node.js'
+import { tableLogGrantsFor } from '../dist/engines/postgres/table-log-grants.js'
+import { startCluster } from '../dist/testing/index.js'
+import { POOL, poolConfig } from './compare/statements.mjs'
+import { atRate, busily, READS_PER_SECOND, Tables, WRITES_PER_SECOND } from './latest/load.mjs'
+import { tables } from './latest/tables.mjs'
+import { machine, postgresOf } from './machine.mjs'
+import { median, round } from './measure.mjs'
+
+const LAGS = [1, 20, 300]
+const BUSY_CLIENTS = 48
+/** Long enough to look up the tables' names, and for the longest lag to pass after Tidemark has begun to read the log. */
+const WARM_UP_MS = 1_300
+
+export async function run({ quick, progress }) {
+  const slotMs = quick ? 1_000 : 5_000
+  const cluster = await startCluster({ replicas: 2, durable: true, settings: { hot_standby_feedback: 'on' } })
+  const primary = cluster.url('primary')
+  const replicas = cluster.replicas.map(node => cluster.url(node))
+  const writer = new pg.Pool(poolConfig(primary))
+  const control = new pg.Pool(poolConfig(replicas[0]))
+  const opened = []
+  const open = async options => {
+    opened.push(await tidemark({ primary, replicas, guarantee: 'latest', pool: POOL, ...options }))
+    return opened.at(-1).pool
+  }
+  const lag = lagMs => Promise.all(cluster.replicas.map(node => cluster.lag(node, lagMs)))
+  try {
+    const data = new Tables(writer)
+    await data.create()
+    await writer.query(tableLogGrantsFor([new URL(primary).username]))
+    await cluster.caughtUp()
+    const pools = { latest: await open(), 'latest by table': await open({ latestByTable: true }) }
+    const context = { data, slotMs, primaryPort: Number(new URL(primary).port), calls: countCalls() }
+    const [rows, busy] = [[], []]
+    // The busy turns come first, because they also let V8 compile the code.
+    await lag(LAGS[0])
+    for (const [option, pool] of Object.entries(pools)) {
+      progress(`${BUSY_CLIENTS} busy clients: ${option}`)
+      const measured = await measure(context, forMs => busily(BUSY_CLIENTS, forMs, () => data.read(pool)))
+      busy.push({ option, clients: BUSY_CLIENTS, lagMs: LAGS[0], ...measured })
+    }
+    for (const lagMs of LAGS) {
+      await lag(lagMs)
+      for (const [option, pool] of Object.entries({ ...pools, 'a replica, unchecked': control })) {
+        progress(`lag ${lagMs} ms: ${option}`)
+        rows.push({ option, lagMs, ...(await measure(context, forMs => atRate(READS_PER_SECOND, forMs, () => data.read(pool)))) })
+      }
+    }
+    const result = { machine: machine(await postgresOf(cluster)), slotMs, rows, busy }
+    return { result, table: tables(result) }
+  } finally {
+    await Promise.allSettled([writer.end(), control.end(), ...opened.map(db => db.close())])
+    await cluster.close()
+  }
+}
+
+/** Counts Tidemark's statements for the guarantee. `forLatest` sends all of them: the questions, and the reads of the log. */
+function countCalls() {
+  const calls = { latest: 0, forLatest: 0 }
+  for (const name of Object.keys(calls)) {
+    const original = PostgresNode.prototype[name]
+    PostgresNode.prototype[name] = function (...args) {
+      calls[name]++
+      return original.apply(this, args)
+    }
+  }
+  return calls
+}
+
+/** One turn: `reading` runs beside the writes. Missed writes count in the warm-up, too. */
+async function measure({ data, slotMs, primaryPort, calls }, reading) {
+  const both = async forMs => (await Promise.all([reading(forMs), atRate(WRITES_PER_SECOND, forMs, () => data.write())]))[0]
+  const early = await both(WARM_UP_MS)
+  const before = { ...calls }
+  const reads = await both(slotMs)
+  const questions = calls.latest - before.latest
+  const perRead = count => round(count / reads.length, 3)
+  return {
+    reads: early.length + reads.length,
+    missed: [...early, ...reads].filter(({ missed }) => missed).length,
+    replicaShare: perRead(reads.filter(({ port }) => port !== primaryPort).length),
+    readP50Ms: round(median(reads.map(({ ms }) => ms)), 2),
+    questionsPerRead: perRead(questions),
+    logReadsPerRead: perRead(calls.forLatest - before.forLatest - questions),
+  }
+}

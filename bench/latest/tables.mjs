@@ -1,0 +1,17 @@
+// Formats a result of `latest`.
+import { count, distinct, percent, table } from '../markdown.mjs'
+
+export function tables({ rows, busy }) {
+  const lags = distinct(rows, 'lagMs').map(lagMs => `${lagMs} ms`)
+  const shares = distinct(rows, 'option').map(option => {
+    const own = rows.filter(row => row.option === option)
+    const sum = key => count(own.reduce((total, row) => total + row[key], 0))
+    const cells = own.map(row => `${percent(row.replicaShare)} (${row.readP50Ms.toFixed(1)} ms)`)
+    return [option, ...cells, `${sum('missed')} of ${sum('reads')}`]
+  })
+  const questions = busy.map(row => [row.option, row.questionsPerRead.toFixed(2), row.logReadsPerRead.toFixed(2), row.missed])
+  return [
+    table(['Reads on replicas (median read), by lag', ...lags, 'Reads that missed a write'], shares),
+    table([`${busy[0].clients} busy clients`, 'Questions for each read', 'Reads of the log for each read', 'Missed'], questions),
+  ].join('\n\n')
+}

@@ -1,0 +1,39 @@
+// A model of servers with a fixed capacity. Each has a few connections, and each statement sleeps on one. A sleep needs no
+// processor, so nine servers fit on a small machine.
+//
+// A connection runs one statement at a time, also if a client sends several at once. So sharing connections gains no capacity.
+// Questions for a position do not sleep, whichever option asks them.
+import { POOL } from '../compare/statements.mjs'
+
+export const MODEL = Object.freeze({ connections: 4, holdMs: 25, lagMs: 50 })
+
+const SLEEP = `pg_sleep(${MODEL.holdMs / 1_000})`
+
+export const WORKLOAD = {
+  read: { name: 'scale_read', text: `SELECT version, inet_server_port() AS port FROM photos, ${SLEEP} WHERE id = $1` },
+  write: { name: 'scale_write', text: `UPDATE photos SET version = $2 FROM ${SLEEP} WHERE id = $1` },
+  pool: { ...POOL, max: MODEL.connections },
+}
+
+/**
+ * Counts the answers that arrived from `from` until `to`. Throws if a server gave more answers in the whole turn than the model
+ * allows: then an option has escaped it, and the comparison is void.
+ *
+ * `answers`: `{ at, port }` for each request, with the milliseconds since the turn began. A write has no `port`.
+ */
+export function tally(answers, { from, to, primaryPort }) {
+  const served = new Map()
+  for (const { at, port = primaryPort } of answers) {
+    const statements = (served.get(port) ?? 0) + 1
+    served.set(port, statements)
+    const most = MODEL.connections * Math.floor(at / MODEL.holdMs)
+    if (statements > most)
+      throw new Error(`the server on port ${port} ran ${statements} statements in ${Math.round(at)} ms; the model allows ${most}`)
+  }
+  const counted = answers.filter(({ at }) => at >= from && at < to)
+  const reads = counted.filter(({ port }) => port !== undefined)
+  return {
+    requestsPerSecond: Math.round((counted.length * 1_000) / (to - from)),
+    primaryReadShare: reads.filter(({ port }) => port === primaryPort).length / Math.max(1, reads.length),
+  }
+}
