@@ -40,6 +40,7 @@ export async function run({ quick, slotMs, only = [''], mix, replicas, progress 
       const urls = { primary: cluster.url('primary'), replicas: cluster.replicas.slice(0, count).map(node => cluster.url(node)) }
       for (const [option, app] of apps) {
         await app.ask('open', { name: option, urls: { ...urls, workload: WORKLOAD } })
+        if (option !== alwaysThePrimary.name) await untilReplicasServe(app, urls, versions)
         for (const mix of mixes) {
           progress(`${count} replicas, ${mix}: ${option}`)
           rows.push({ option, mix, replicas: count, ...(await measure(app, urls, mix, versions, sizes)) })
@@ -55,6 +56,18 @@ export async function run({ quick, slotMs, only = [''], mix, replicas, progress 
   }
 }
 
+const portOf = url => Number(new URL(url).port)
+
+/** Tidemark reads from the primary until it has looked up the table's name. That is a cost of the start, and no part of a turn. */
+async function untilReplicasServe(app, { primary }, versions) {
+  const deadline = performance.now() + 30_000
+  while (performance.now() < deadline) {
+    const { primary: readsByPort } = await load(app.port, { clients: 2, writeShare: 0, forMs: 100, versions })
+    if (readsByPort.size > 0 && !readsByPort.has(portOf(primary))) return
+  }
+  throw new Error('the replicas did not take over the reads within 30 seconds')
+}
+
 /** One turn. Missed writes and failures count from its beginning, the throughput only after the warm-up. */
 async function measure(app, { primary, replicas }, mix, versions, { warmUpMs, slotMs }) {
   const clients = CLIENTS_PER_CONNECTION * MODEL.connections * (replicas.length + 1)
@@ -64,8 +77,7 @@ async function measure(app, { primary, replicas }, mix, versions, { warmUpMs, sl
   const startedAt = performance.now()
   const onAnswer = ({ port }) => answers.push({ at: performance.now() - startedAt, port })
   const { violations, failed, errors } = await load(app.port, { clients, writeShare: MIXES[mix], forMs, versions, onAnswer })
-  const primaryPort = Number(new URL(primary).port)
-  const { requestsPerSecond, primaryReadShare } = tally(answers, { from: warmUpMs, to: forMs, primaryPort })
+  const { requestsPerSecond, primaryReadShare } = tally(answers, { from: warmUpMs, to: forMs, primaryPort: portOf(primary) })
   return {
     requestsPerSecond,
     missed: violations,
