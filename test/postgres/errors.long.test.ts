@@ -24,7 +24,8 @@ beforeAll(async () => {
   )
   await cluster.query(
     'primary',
-    'CREATE FUNCTION from_scratch() RETURNS bigint STABLE LANGUAGE plpgsql AS $$ BEGIN RETURN (SELECT count(*) FROM scratch); END $$',
+    `CREATE FUNCTION primary_only() RETURNS int STABLE LANGUAGE plpgsql AS $$
+       BEGIN IF pg_is_in_recovery() THEN RAISE read_only_sql_transaction; END IF; RETURN 1; END $$`,
   )
   await cluster.query(
     'primary',
@@ -48,10 +49,10 @@ afterAll(async () => {
 describe('a statement that a standby refuses', () => {
   test('runs once more on the primary, and goes there at once from then on', async () => {
     const session = db.session()
-    await session.query('SELECT from_scratch()')
+    await session.query('SELECT primary_only()')
     expect(session.lastOutcome).toMatchObject({ node: 'primary' })
     expect(reroutes).toMatchObject([{ reason: 'needs-primary' }])
-    await session.query('SELECT from_scratch()')
+    await session.query('SELECT primary_only()')
     expect(session.lastOutcome).toMatchObject({ node: 'primary', reroutes: 0 })
     expect(reroutes).toHaveLength(1)
   })
