@@ -104,7 +104,8 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
   const lives = context.lives()
   const isLatest = plan.latest === true || session.guarantee === 'latest'
   const isNarrow = plan.scoped || (isLatest && context.byTable)
-  const certain = !session.history.uncertain && session.arriving === undefined && !isNarrow
+  // Without the primary's answer, a `latest` read has no position either, so no pin.
+  const certain = !session.history.uncertain && session.arriving === undefined && !plan.scoped && !isLatest
   const needed = allWrites(session.history)
   const strategy = plan.ladder ?? context.strategy
   const before = certain && pinsFirst(strategy) ? context.replicas(needed) : undefined

@@ -39,10 +39,17 @@ export const LATEST_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'latest-from-an-old-primary',
-    breaks: "an old primary's answer counts, although the router has learnt of the new one meanwhile",
+    breaks: 'the router goes on asking an old primary that answers, and takes its position for that of the new one',
     edits: [
+      {
+        file: QUESTIONS,
+        find: 'const { primary } = cluster;',
+        replace:
+          "const primary = this.asked = this.asked?.reachable && this.asked.role === 'primary' ? this.asked : cluster.primary;",
+      },
+      { file: QUESTIONS, find: 'primary?.usable !== true', replace: 'primary?.reachable !== true' },
+      { file: QUESTIONS, find: 'lineageOf(system, epoch)', replace: 'cluster.lineage' },
       { file: QUESTIONS, find: 'primary !== cluster.primary || lineage !== cluster.lineage', replace: 'false' },
-      { file: 'src/core/routing/fence.js', find: 'fence.isLatest !== true || node === cluster.primary', replace: 'true' },
     ],
     focus: { latest: 'plain', faults: ['split'] },
   },
