@@ -112,6 +112,8 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
    */
   #isInVain(ladder: Ladder, atLeast: Fence, unasked: Fence): boolean {
     const rung = this.#endWithoutReplica(ladder, atLeast)
+    // A pin that has ended at `atLeast` may hold at a later position, and keep the read from a rung without a guarantee.
+    if (rung !== 'replica' && rung?.fenced !== true && ladder.some(({ pins }) => pins)) return false
     return rung !== 'replica' && rung === this.#endWithoutReplica(ladder, unasked)
   }
 

@@ -5,6 +5,7 @@ import { fastest } from '../../core/routing/fastest.js'
 import { PRESETS } from '../../core/routing/presets.js'
 import { primary } from '../../core/routing/primary.js'
 import { replica } from '../../core/routing/replica.js'
+import { sticky } from '../../core/routing/sticky.js'
 import { COMMITTED } from '../../core/routing/write-policy.js'
 import { SimulatedCluster } from './cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from './simulated-database.js'
@@ -85,6 +86,16 @@ describe('a read with the guarantee latest', () => {
     cluster.restart('a')
     await pass(5_000)
     expect(await read('k0', options)).toMatchObject({ value: null, rung: 'replica' })
+  })
+
+  test('is pinned to the primary before a later rung degrades it', async () => {
+    const { cluster, during, pass, writer, read } = await opened({
+      ladder: [sticky({ maxShare: 1 }), stale({ maxLagMs: 60_000 })],
+    })
+    await pass(1_000)
+    cluster.pauseReplay('b')
+    await during(() => writer.write([['k', '1']]))
+    expect(await read('k')).toMatchObject({ value: '1', rung: 'sticky', guarantee: 'latest' })
   })
 
   test('does not trust the late answer of a primary that was replaced meanwhile', async () => {
