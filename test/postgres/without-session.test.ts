@@ -47,6 +47,15 @@ test('a write without a session is logged once for each place, when the process 
   expect(lines).toEqual([placed, placed, beginning].map(line => expect.stringMatching(line)))
 })
 
+test('with one server, where the driver sends the statement later, the place is known too', async () => {
+  const { db, lines } = await open({ replicas: [] })
+  db.session()
+  await db.pool.query(WRITE)
+  expect(lines).toEqual([expect.stringContaining('without-session.test.ts')])
+  const { db: strict } = await open({ replicas: [], writesWithoutSession: 'error' })
+  await expect(strict.pool.query(WRITE)).rejects.toMatchObject({ place: expect.stringContaining('without-session.test.ts') })
+})
+
 test("with 'error' it is refused, and db.background says that it is meant", async () => {
   const { db } = await open({ writesWithoutSession: 'error' })
   const write = "insert into notes values ('job')"

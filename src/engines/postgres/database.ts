@@ -173,12 +173,12 @@ export class Tidemark {
     const withoutSession = config.guarantee === 'latest' ? 'latest' : 'primary'
     const mode = withoutSession === 'latest' ? 'allow' : config.writesWithoutSession
     this.#writeGuard = new WriteGuard(mode, text => this.#statements.classify(text).statement, warn)
-    const scopeOf = (text?: string) => {
+    const scopeOf = (text?: string, isAhead = false) => {
       const session = this.currentSession
-      if (session === undefined && this.#scope.getStore() !== 'background') this.#writeGuard.check(text)
+      if (session === undefined && this.#scope.getStore() !== 'background') this.#writeGuard.check(text, isAhead)
       return session ?? withoutSession
     }
-    this.pool = this.#createPool({ scope: scopeOf, onEnd: () => this.close() })
+    this.pool = this.#createPool({ scope: scopeOf, announce: text => scopeOf(text, true), onEnd: () => this.close() })
     this.background = {
       pool: this.#context.createPool(withoutSession),
       run: work => this.#scope.run('background', () => started(work())),
@@ -373,7 +373,7 @@ export class Tidemark {
     if (this.#database.writePolicy?.remoteApply) await compareQuorums(this.#database)
   }
 
-  #createPool(options: Pick<RoutedPoolOptions, 'scope' | 'onEnd'>): RoutedPool {
+  #createPool(options: Pick<RoutedPoolOptions, 'scope' | 'announce' | 'onEnd'>): RoutedPool {
     const nodes = () => this.#database.nodes
     return createRoutedPool({ statements: this.#statements, driver: this.#driver, nodes, ...options })
   }

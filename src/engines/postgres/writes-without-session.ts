@@ -4,6 +4,7 @@
  * causes that, and nothing else would show it.
  */
 import { TidemarkError } from '../../core/support/errors.js'
+import { RecentMap } from '../../core/support/recent-map.js'
 import type { Statement } from './statement/index.js'
 
 /** What happens to a write that belongs to no session. */
@@ -36,6 +37,8 @@ export class WriteGuard {
   readonly #analyse: (text: string) => Statement
   readonly #warn: (message: string) => void
   readonly #logged = new Set<string>()
+  /** The places of announced statements, by their text. */
+  readonly #announced = new RecentMap<string, string>(MAX_PLACES)
 
   constructor(mode: WritesWithoutSession | undefined, analyse: (text: string) => Statement, warn: (message: string) => void) {
     this.#mode = mode ?? 'warn'
@@ -43,11 +46,16 @@ export class WriteGuard {
     this.#warn = warn
   }
 
-  /** Call it before a statement without a session is sent, while its caller is on the stack. May throw {@link NoSessionError}. */
-  check(text: string | undefined): void {
+  /**
+   * Call it before a statement without a session is sent, while its caller is on the stack. May throw
+   * {@link NoSessionError}, unless `isAhead`: then a second call follows, without the caller on the stack.
+   */
+  check(text: string | undefined, isAhead: boolean): void {
     const isWatched = this.#mode === 'error' || (this.#mode === 'warn' && this.usesSessions && this.#logged.size < MAX_PLACES)
     if (!isWatched || text === undefined || !changesRows(this.#analyse(text), text)) return
-    const place = placeOfCaller()
+    const place = placeOfCaller() ?? this.#announced.get(text)
+    if (isAhead && place !== undefined) this.#announced.set(text, place)
+    if (isAhead && this.#mode === 'error') return
     const beginning = BEGINNING.exec(text)![0].trim().replace(/\s+/g, ' ')
     const message = `a write without a session (${beginning} …)${place === undefined ? '' : ` at ${place}`}: no token covers it, so its author's next read may miss it. Send it within session.run() or behind the middleware. If nobody reads it back, use db.background`
     if (this.#mode === 'error') throw new NoSessionError(message, place)

@@ -25,6 +25,8 @@ export interface RoutedPoolOptions {
    * refuse the statement.
    */
   readonly scope: (text?: string) => Scope
+  /** Told of a statement that the driver will send from a callback, when its caller has left the stack. Must not throw. */
+  readonly announce?: (text: string) => void
   /** What `end()` does. For `db.pool`, it closes the whole Tidemark database object. For a session's pool, it does nothing. */
   readonly onEnd: () => Promise<void>
 }
@@ -74,6 +76,12 @@ export class PoolRequests {
       leave?.()
       throw error
     }
+  }
+
+  /** See {@link RoutedPoolOptions.announce}. `input` is not checked yet. */
+  announce(input: unknown): void {
+    const text = typeof input === 'string' ? input : (input as { readonly text?: unknown } | null | undefined)?.text
+    if (typeof text === 'string') this.#options.announce?.(text)
   }
 
   /** Like the driver's `query`: returns a promise, or calls back. */

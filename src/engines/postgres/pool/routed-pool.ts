@@ -59,8 +59,10 @@ export function createRoutedPool(options: RoutedPoolOptions): RoutedPool {
      */
     override query(input: unknown, values?: unknown, callback?: unknown): never {
       if (typeof callback === 'object' && callback !== null) throw new ConfigurationError(NO_OPTIONS)
-      if (this.#requests.hasOneWriter && !isSubmittable(input))
+      if (this.#requests.hasOneWriter && !isSubmittable(input)) {
+        this.#requests.announce(input)
         return (super.query as (...args: unknown[]) => never)(input, values, callback)
+      }
       return this.#requests.query(input as QueryInput | Submittable, values, callback) as never
     }
 
