@@ -14,6 +14,9 @@ const REPLICAS = [1, 2, 4, 8]
 /** Enough to keep every connection of every server busy. */
 const CLIENTS_PER_CONNECTION = 3
 
+/** Replay must not cancel a read that sleeps. */
+const SETTINGS = { hot_standby_feedback: 'on', max_standby_streaming_delay: '30s' }
+
 /** `warmUpMs` begins each turn. In a full run it is as long as a pin, so that the share of pinned users has settled. */
 const SIZES = {
   full: { warmUpMs: 2_000, slotMs: 4_000 },
@@ -28,7 +31,7 @@ export async function run({ quick, slotMs, only = [''], mix, replicas, progress 
   const mixes = mix === undefined ? Object.keys(MIXES) : [mix]
   const counts = replicas === undefined ? REPLICAS : [replicas]
   // Commits are not flushed: the disk's speed is no part of the model.
-  const cluster = await startCluster({ replicas: Math.max(...counts), settings: { hot_standby_feedback: 'on' } })
+  const cluster = await startCluster({ replicas: Math.max(...counts), settings: SETTINGS })
   const apps = new Map()
   try {
     await createPhotos(cluster)

@@ -3,15 +3,16 @@
 //
 // A connection runs one statement at a time, also if a client sends several at once. So sharing connections gains no capacity.
 // Questions for a position do not sleep, whichever option asks them.
-import { POOL } from '../compare/statements.mjs'
+import { POOL, READ_TEXT, WRITE_TEXT } from '../compare/statements.mjs'
 
 export const MODEL = Object.freeze({ connections: 4, holdMs: 25, lagMs: 50 })
 
-const SLEEP = `pg_sleep(${MODEL.holdMs / 1_000})`
+/** PostgreSQL runs this condition first. A statement that sleeps after it has found its row would keep replay from that page. */
+const SLEEP = `(SELECT pg_sleep(${MODEL.holdMs / 1_000})) IS NOT NULL`
 
 export const WORKLOAD = {
-  read: { name: 'scale_read', text: `SELECT version, inet_server_port() AS port FROM photos, ${SLEEP} WHERE id = $1` },
-  write: { name: 'scale_write', text: `UPDATE photos SET version = $2 FROM ${SLEEP} WHERE id = $1` },
+  read: { name: 'scale_read', text: `${READ_TEXT} AND ${SLEEP}` },
+  write: { name: 'scale_write', text: `${WRITE_TEXT} AND ${SLEEP}` },
   pool: { ...POOL, max: MODEL.connections },
 }
 
