@@ -54,7 +54,7 @@ export class CatalogClassifier {
     // A migration may have given any table a policy or a trigger, and any function another body.
     const isCertain = !statement.hasNames || this.#watch.isCertain()
     if (!isCertain && (anywhere.reachesCode || statement.kind === 'write')) return pending(known)
-    const scopes = this.#options.tableScopes && isCertain ? anywhere.scopes : undefined
+    const scopes = this.#options.tableScopes && isCertain && this.#watch.isPrimarys ? anywhere.scopes : undefined
     const reachesCode = anywhere.reachesCode || (!isCertain && statement.relations.length > 0)
     const { onlyReads } = anywhere
     if (statement.hint !== undefined) {

@@ -27,7 +27,7 @@ const READING_SHARE = 0.1
 const SPARE_READING_MS = 3_000
 const LOOK_UP_TIMEOUT_MS = 10_000
 /** The pauses after look-ups that have failed. The last one repeats. */
-const RETRY_PAUSES_MS = [250, 1_000, 2_000, 4_000]
+const RETRY_PAUSES_MS = [0, 1_000, 2_000, 4_000]
 /** With more names, Tidemark forgets them all, and learns again those that are still in use. */
 const MAX_NAMES = 50_000
 const LOCK_NOT_AVAILABLE = '55P03'
@@ -48,11 +48,11 @@ class Knowledge {
   readonly catalog = new Catalog()
   sum = 0n
   objects = 0
-  /** A replica may lack migrations. So its facts count only while there is no primary. */
-  isFromReplica = false
   isOutdated = false
   /** When the last fingerprint that matched was asked for, how much DDL had been sent by then, and for how many names. */
   checked = { at: Number.NEGATIVE_INFINITY, changes: 0, size: 0 }
+  /** Whether that fingerprint was the primary's. A replica may lack migrations. */
+  isPrimarys = false
   /** How much DDL had been sent when the first look-up began whose names that fingerprint lacks. */
   changesBeforeUnchecked = 0
 
@@ -76,6 +76,8 @@ export class CatalogWatch {
   #learning: { readonly done: Promise<void>; readonly stop: AbortController; readonly from: PostgresNode } | undefined
   #timer: Timer | undefined
   #failures = 0
+  /** How many of those failures were not caused by a lock. */
+  #refusals = 0
   #retryAt = Number.NEGATIVE_INFINITY
   /** The time at which the look-ups so far will be within their share again. */
   #withinShareAt = 0
@@ -85,7 +87,7 @@ export class CatalogWatch {
     this.#options = options
     options.cluster.onChange(node => {
       if (node === this.#learning?.from.node && !node.reachable) this.#learning.stop.abort(new Error('its server is silent'))
-      if (node === this.#source()?.node) this.#checkIfDue(options.clock.now())
+      if (node === this.#sources()[0]?.node) this.#checkIfDue(options.clock.now())
     })
   }
 
@@ -99,6 +101,11 @@ export class CatalogWatch {
     const { isOutdated, checked, changesSeen } = this.#known
     if (now - checked.at >= this.#everyMs || changesSeen !== this.#changes) this.#checkIfDue(now - GRACE_MS / 2)
     return !isOutdated && changesSeen === this.#changes && now - checked.at < this.#everyMs + GRACE_MS
+  }
+
+  /** Whether the last word on the catalog was the primary's. */
+  get isPrimarys(): boolean {
+    return this.#known.isPrimarys
   }
 
   /** Has these names looked up soon. */
@@ -138,10 +145,11 @@ export class CatalogWatch {
     return Math.max(CHECK_EVERY_MS, this.#known.objects * MS_PER_OBJECT)
   }
 
-  /** The primary has the newest catalog. Without a primary, that of a replica is better than none. */
-  #source(): PostgresNode | undefined {
+  /** The primary comes first, since it has the newest catalog. That of a replica is better than none. */
+  #sources(): PostgresNode[] {
     const usable = this.#isStopped ? [] : this.#options.nodes().filter(({ node }) => node.usable)
-    return usable.find(({ node }) => node === this.#options.cluster.primary) ?? usable[0]
+    const { primary } = this.#options.cluster
+    return usable.sort((a, b) => Number(b.node === primary) - Number(a.node === primary))
   }
 
   #checkIfDue(now: number): void {
@@ -151,7 +159,7 @@ export class CatalogWatch {
   async #check(): Promise<void> {
     const known = this.#known
     const { sum, catalog } = known
-    const source = this.#source()
+    const [source] = this.#sources()
     const asked = { at: this.#options.clock.now(), changes: this.#changes, size: catalog.names.size }
     this.#askedAt = asked.at
     if (source === undefined || catalog.names.size === 0) return
@@ -160,8 +168,9 @@ export class CatalogWatch {
       const text = `set local statement_timeout = 500; ${fingerprintQuery(catalog.names)}`
       const [row] = await source.askBehindMonitor<FingerprintRow>(text).catch(() => [])
       if (row === undefined) return
-      known.isOutdated = BigInt(row.sum) !== sum || (known.isFromReplica && source.node.role === 'primary')
+      known.isOutdated = BigInt(row.sum) !== sum
       known.checked = asked
+      known.isPrimarys = source.node.role === 'primary'
     }
     if (known.isOutdated) this.#schedule()
   }
@@ -176,7 +185,9 @@ export class CatalogWatch {
   #learn(): Promise<void> {
     this.#timer?.cancel()
     this.#timer = undefined
-    const from = this.#source()
+    // After a failure another server is tried: this one may be full.
+    const sources = this.#sources()
+    const from = sources[this.#refusals % sources.length]
     if (this.#learning !== undefined || from === undefined) return this.#learning?.done ?? Promise.resolve()
     const { clock } = this.#options
     const begunAt = clock.now()
@@ -184,7 +195,7 @@ export class CatalogWatch {
     const done = inBackground(() => this.#read(from, stop.signal))
       .then(
         () => {
-          this.#failures = 0
+          this.#failures = this.#refusals = 0
         },
         cause => stop.signal.aborted || this.#failed(cause),
       )
@@ -206,9 +217,13 @@ export class CatalogWatch {
     const isFull = old.catalog.names.size > MAX_NAMES
     if (old.isOutdated && !isFull) names.add(old.catalog.names)
     const known = old.isOutdated || isFull ? new Knowledge() : old
-    if (known.catalog.names.size === 0) known.checked = { at: this.#options.clock.now(), changes: this.#changes, size: 0 }
-    if (known.isAllChecked) known.changesBeforeUnchecked = this.#changes
-    known.isFromReplica ||= from.node.role !== 'primary'
+    const isPrimary = from.node.role === 'primary'
+    if (known.catalog.names.size === 0) {
+      known.checked = { at: this.#options.clock.now(), changes: this.#changes, size: 0 }
+      known.isPrimarys = isPrimary
+    }
+    // What a replica says counts only after a check.
+    if (known.isAllChecked || !isPrimary) known.changesBeforeUnchecked = isPrimary ? this.#changes : -1
     const hadObstacle = old.catalog.obstacle !== undefined
     const options = { signal, keepAlive: false }
     const [refusal] = await from.askMany(ask => this.#addOrSplit(names, known, ask), LOOK_UP_TIMEOUT_MS, options)
@@ -240,6 +255,7 @@ export class CatalogWatch {
   }
 
   #failed(cause: unknown): void {
+    if (codeOf(cause) !== LOCK_NOT_AVAILABLE) this.#refusals++
     this.#retryAt = this.#options.clock.now() + RETRY_PAUSES_MS[Math.min(this.#failures++, RETRY_PAUSES_MS.length - 1)]!
     if (this.#failures !== 2) return
     const why = codeOf(cause) === LOCK_NOT_AVAILABLE ? 'a migration holds a lock on a view or a table' : (cause as Error).message

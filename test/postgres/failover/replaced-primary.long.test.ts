@@ -48,6 +48,7 @@ test('a frozen primary is replaced: reads move on, everything else says that its
   for (const client of [idle!, busy!, committing!]) await client.query(SAVE, ['in a transaction'])
   const cursor = reading!.query(new Cursor('SELECT * FROM generate_series(1, 1000)'))
   expect(await cursor.read(1)).toHaveLength(1)
+  await db.pool.query(COUNT, ['known from now on'])
   await warmUp(10)
 
   await cluster.freeze('primary')
@@ -81,7 +82,8 @@ test('a frozen primary is replaced: reads move on, everything else says that its
   const elsewhere = db.session(author.token())
   for (const session of [author, elsewhere]) {
     expect((await settled(session.query(COUNT, ['a write']), 'a read after it')).rows).toEqual([{ n: 0 }])
-    expect(session.lastOutcome).toMatchObject({ node: 'replica-1' })
+    // The other replica may have reached the new primary's position already.
+    expect([session.lastOutcome!.node, session.history.uncertain]).toEqual([expect.stringMatching(/^replica/), false])
   }
   await settled(author.query(SAVE, ['after']), 'a write after it')
 

@@ -185,6 +185,7 @@ test('a write without a fence builds on an old value', async () => {
   const [eu, sound, unsound] = [await open('eu'), await open('us'), await open('us', 'unfencedWrite')]
   const first = await write(eu, 'caption', 'low tide')
   expect((await write(sound, 'caption', 'high tide', first.token)).prev).toBe('low tide')
+  await regions.partition('eu', 'us')
   const second = await write(eu, 'title', 'low sun')
   expect((await write(unsound, 'title', 'high sun', second.token)).prev).toBe(null)
 })

@@ -58,9 +58,6 @@ export const scopeFacts = `select *, null from (
   from every_cast c join pg_proc p on p.oid = c.castfunc
   where ${isOpaque('p')} and (c.castcontext = 'i' or c.casttarget in (114, 3802))
   union all
-  select 'scope-every', 11, 'pg_is_in_recovery', 'held: these facts are as old as what the standby had applied', null
-  where pg_is_in_recovery()
-  union all
   select 'scope-type', t.typnamespace, t.typname, 'measures by a user-defined function', null
   from types t join pg_range r on r.rngtypid = t.oid join pg_proc p on p.oid = r.rngsubdiff where t.oid >= 16384 and ${isOpaque('p')}
   union all
