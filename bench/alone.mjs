@@ -50,9 +50,13 @@ async function pathsOf(build) {
 async function fencedSession(db, options) {
   const session = db.session()
   await session.query(WRITE, [1, 'x'], options)
-  await session.query(READ, [1], options)
-  if (session.lastOutcome.node === 'primary') throw new Error('no replica serves: what follows would measure something else')
-  return session
+  // The primary serves until Tidemark has looked up the table's name.
+  for (let attempt = 0; attempt < 40; attempt++) {
+    await session.query(READ, [1], options)
+    if (session.lastOutcome.node !== 'primary') return session
+    await new Promise(resolve => setTimeout(resolve, 50))
+  }
+  throw new Error('no replica serves: what follows would measure something else')
 }
 
 const directories = [process.argv[2], 'dist'].filter(directory => directory !== undefined)

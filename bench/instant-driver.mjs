@@ -42,7 +42,9 @@ export class Connection extends EventEmitter {
       written += 64n
       return { rows: [[lsn(written)]] }
     }
-    if (text.includes('volatile_function')) return { rows: CATALOG }
+    if (text.includes('obstacle')) return { rows: CATALOG }
+    // The catalog's fingerprint. It never changes here.
+    if (text.includes(' as sum,')) return { rows: [{ sum: '0', objects: 2 }] }
     if (/^SELECT (p|pg_catalog.pg_is_in)_?.?recover/.test(text)) return { rows: [this.#where()] }
     return { command: 'SELECT', rowCount: 1, fields: [], rows: [{ caption: 'caption' }] }
   }
