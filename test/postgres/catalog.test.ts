@@ -24,7 +24,8 @@ const SCHEMA = `
     BEGIN PERFORM put('app.tenant', 'ann', false), take(9); RETURN 1 / divisor; END $$;
   CREATE FUNCTION drawn() RETURNS int STABLE LANGUAGE sql AS $$ SELECT draw('numbers')::int $$;
   CREATE VIEW sly_view AS SELECT sly(1);
-  CREATE FUNCTION fails(code text) RETURNS int STABLE LANGUAGE plpgsql AS $$ BEGIN RAISE USING errcode = code; END $$`
+  CREATE FUNCTION fails(code text) RETURNS int STABLE LANGUAGE plpgsql AS $$
+    BEGIN RAISE 'on a replica: %', pg_is_in_recovery() USING errcode = code; END $$`
 
 beforeAll(async () => {
   cluster = await startCluster({ replicas: 1 })
@@ -155,6 +156,7 @@ describe('errors', () => {
       .catch(thrown => thrown)
     unsubscribe('tidemark:reroute', note)
     expect([error.code, moved]).toEqual([code, []])
+    expect(error.message).not.toBe('on a replica: f')
   })
 
   test('a read-only transaction that a replica refuses moves to the primary, with its settings', async () => {

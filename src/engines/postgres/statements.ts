@@ -9,8 +9,6 @@ import type { SendRead } from '../../core/execution/reads.js'
 import type { Sent } from '../../core/execution/sent.js'
 import type { WritePlan } from '../../core/execution/writes.js'
 import { readSoonest } from '../../core/regions/read-soonest.js'
-import type { Rung } from '../../core/routing/ladder.js'
-import { COMMITTED } from '../../core/routing/write-policy.js'
 import type { Session } from '../../core/session/session.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
 import { type ScopeId, scopeIds } from '../../core/token/scope.js'
@@ -35,6 +33,7 @@ import { StatementTimes } from './read-lanes.js'
 import { sendDurably } from './remote-apply.js'
 import type { PostgresSession } from './session.js'
 import type { SearchPath } from './statement/index.js'
+import { needsCatalog, waitsForCatalog } from './waits-for-catalog.js'
 
 /** Thrown when a replica cannot run a read, so that the primary runs it. */
 class PrimaryNeeded {
@@ -96,19 +95,10 @@ export class Statements {
    */
   readyFor(scope: Scope, text?: string, options = NO_OPTIONS, onReplica = false): Promise<void> | undefined {
     if (this.#opening.isPending) return this.#opening.readyFor(scope)?.then(() => this.readyFor(scope, text, options))
-    const { cluster, ladder, nodes, writePolicy } = this.executor.context
-    const { primary } = cluster
-    // A read that is not understood counts as a write. Then it would wait for replicas, and fail without them.
-    const holdsWrites = (options.writePolicy ?? writePolicy ?? COMMITTED) !== COMMITTED
-    const hasChoice = scope !== 'primary' && (nodes.size > 1 || primary === undefined)
-    if (!hasChoice && !holdsWrites && !this.#waitForCatalog) return undefined
-    return this.classifier.ready(text, ({ statement }) => {
-      if (this.#waitForCatalog || onReplica) return true
-      if (statement.kind !== 'read') return false
-      const rungs = options.ladder ?? (typeof scope === 'object' ? scope.ladder : undefined) ?? ladder
-      const isForReplicas = options.on === 'replica' || statement.hint === 'replica' || !rungs.some(mayUsePrimary)
-      return isForReplicas || holdsWrites || primary?.reachable !== true
-    })
+    const { context } = this.executor
+    const always = this.#waitForCatalog || onReplica
+    if (!always && !needsCatalog(scope, options, context)) return undefined
+    return this.classifier.ready(text, ({ statement }) => always || waitsForCatalog(statement, scope, options, context))
   }
 
   /**
@@ -392,8 +382,6 @@ function mayBeCut({ input, options }: PendingStatement): boolean {
  * together, and can share a flush to disk.
  */
 const BUSY_ABOVE = 4
-
-const mayUsePrimary = ({ fallback, isAnyWay }: Rung) => fallback === true || isAnyWay === true
 
 /** The error code of a write in a read-only transaction. */
 const READ_ONLY = '25006'
