@@ -57,7 +57,7 @@ const json = ({ stdout }: Finished) => JSON.parse(stdout) as VerifyReport
 
 describe('on a cluster of its own', () => {
   test('prints a line for each path; none missed a write, where reads without a fence did', LONG, async () => {
-    const { code, stdout, stderr } = await cli.run(['verify', '--embedded', '--duration', '6'])
+    const { code, stdout, stderr } = await cli.run(['verify', '--embedded', '--duration', '16'])
     expect([code, stderr]).toEqual([0, ''])
     const [titles, ...lines] = stdout.split('\n')
     expect(titles).toMatch(/^path +reads +at risk +violations +fallbacks +refused +added p50 +added p99 +staleness$/)
@@ -77,7 +77,7 @@ describe('on a cluster of its own', () => {
   })
 
   test('--json prints only JSON', LONG, async () => {
-    const finished = await cli.run(['verify', '--embedded', '--duration', '8', '--json'])
+    const finished = await cli.run(['verify', '--embedded', '--duration', '16', '--json'])
     expect([finished.code, finished.stderr]).toEqual([0, ''])
     const report = json(finished)
     expect(report).toMatchObject({ conclusive: true, inconclusive: [], violations: 0, lag: 'injected', skipped: [] })
@@ -118,7 +118,7 @@ describe('on a cluster of its own', () => {
     const broken = await CompiledCli.copy()
     try {
       broken.patch('core/cluster/node.js', 'this.applied >= offset', 'true')
-      const { code, stdout, stderr } = await broken.run(['verify', '--embedded', '--duration', '6'])
+      const { code, stdout, stderr } = await broken.run(['verify', '--embedded', '--duration', '16'])
       expect(stderr).toMatch(/^The guarantee does not hold: \d+ violations in \d+ fenced reads\. That must never happen\.\n$/)
       expect(code).toBe(1)
       expect(stdout).toMatch(/^(?!control)[^:]+\S {2,}\d+ +\d+ +[1-9]\d* /m)
@@ -210,7 +210,7 @@ describe('on a cluster that was there before', () => {
       '--balanced',
       cluster.url('replica-1'),
       '--duration',
-      '6',
+      '16',
       '--json',
     ])
     await until(async () => (await state('replica-2')).delay === '500', 'a delay of its own', HANGS_MS)
