@@ -334,7 +334,7 @@ function inline(text, page) {
 
 /** `{@link X}` leads to where X is described. */
 function linked(text, page) {
-  return text.replaceAll(/\{@link ([\w.]+)\}/g, (_, name) => {
+  return text.replaceAll(/\{@link[\s*]+([\w.]+)\s*\}/g, (_, name) => {
     const symbols = [...places.keys()].filter(each => each.name === name.split('.')[0])
     // Each framework has its own `readYourWrites`.
     if (symbols.length !== 1) return `\`${name}\``
