@@ -264,7 +264,7 @@ describe('read-only transactions', () => {
       ]
       for (const text of needing) await expect(client.query(text), text).rejects.toThrow(NeedsPrimaryError)
       await expect(client.query(needing[0]!)).rejects.toMatchObject({ code: 'TIDEMARK_NEEDS_PRIMARY' })
-      await expect(client.query(needing[1]!)).rejects.toThrow('it uses a function or another object that may write')
+      await expect(client.query(needing[1]!)).rejects.toThrow(/cannot run: .*add_note/)
       await expect(client.query(needing[3]!)).rejects.toThrow('it leaves state behind')
       const { rows } = await client.query("select count(*)::int as n from notes where text = 'no'")
       expect(rows).toEqual([{ n: 0 }])

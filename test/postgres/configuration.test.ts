@@ -138,6 +138,36 @@ describe('a replica on which a statement means something else serves nothing', (
   })
 })
 
+describe('a replica that may give other answers serves, with one line', () => {
+  const withOptions = (node: string, options: string) => `${urlOf(node)}?options=${encodeURIComponent(options)}`
+
+  test.each([
+    ['reader', '', /the user "reader", and the primary's "app"/],
+    ['app', '-c timezone=Asia/Tokyo', /TimeZone "Asia\/Tokyo", and the primary's "UTC"/],
+  ])('as %s, with the options "%s"', async (user, options, difference) => {
+    const replicas = withOptions('replica-1', `-c timezone=UTC ${options}`).replace('app:', `${user}:`)
+    const { db, lines } = await open({ primary: withOptions('primary', '-c timezone=UTC'), replicas })
+    expect(lines).toEqual([expect.stringMatching(difference)])
+    await replicaServes(db)
+    await writeAndRead(db)
+    expect(lines.filter(line => difference.test(line))).toHaveLength(1)
+  })
+
+  test('settings that change no answer get no line', async () => {
+    const replicas = withOptions('replica-1', '-c timezone=Etc/UTC -c work_mem=77MB -c statement_timeout=1h')
+    const { db, lines } = await open({ primary: withOptions('primary', '-c timezone=UTC'), replicas })
+    await replicaServes(db)
+    expect(lines.join()).not.toContain('other answers')
+  })
+})
+
+test('a primary that is undefined is named as the reason why none is known', async () => {
+  const { lines } = await open({ primary: undefined as never, replicas: urlOf('replica-1') })
+  expect(lines.join()).toContain('the option primary is undefined')
+  const found = await open({ primary: undefined as never, nodes: urlOf('primary') })
+  expect(found.lines.join()).not.toContain('undefined')
+})
+
 describe('a pool that works serves', () => {
   test('while the server has no room for the monitor, also when all connections of the pool are busy', async () => {
     const { db, lines } = await open({

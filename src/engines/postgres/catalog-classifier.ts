@@ -59,7 +59,8 @@ export class CatalogClassifier {
     const { onlyReads } = anywhere
     if (statement.hint !== undefined) {
       const standby = anywhere.verdict.allowed
-      return { statement, standby, onlyReads, reachesCode, forced: standby && !onlyReads, state: anywhere.state, scopes }
+      const { reason } = anywhere.verdict
+      return { statement, standby, reason, onlyReads, reachesCode, forced: standby && !onlyReads, state: anywhere.state, scopes }
     }
     // The catalog has an obstacle, but perhaps in another function of the same name. The search path tells which
     // function the statement calls.
@@ -68,7 +69,7 @@ export class CatalogClassifier {
     const { verdict, state } = isDoubtful ? known.judgedBy(catalog.onPath(expected)) : anywhere
     const standby = verdict.allowed && !anywhere.isRefused
     const onPath = isDoubtful || statement.hasBackslash ? expected : undefined
-    return { statement, standby, onlyReads, reachesCode, state, scopes, path: onPath }
+    return { statement, standby, reason: verdict.reason, onlyReads, reachesCode, state, scopes, path: onPath }
   }
 
   /**
@@ -122,7 +123,7 @@ export class CatalogClassifier {
     this.#watch.want(NameList.of(statement))
     const { verdict, onlyReads, state, reachesCode } = known.judgedBy(emptyCatalog)
     if (statement.hasBackslash) return AMBIGUOUS
-    return reachesCode ? pending(known) : { statement, standby: verdict.allowed, onlyReads, state }
+    return reachesCode ? pending(known) : { statement, standby: verdict.allowed, reason: verdict.reason, onlyReads, state }
   }
 
   async #learn(known: ClassifiedStatement): Promise<void> {

@@ -6,6 +6,8 @@ export interface Classified {
   readonly statement: Statement
   /** Whether it may run on a standby. */
   readonly standby: boolean
+  /** Why the catalog keeps it from a standby, with the name of the object. Empty or `undefined`: it has no such reason. */
+  readonly reason?: string
   /** The connection state that the statement may read or leave behind: settings, temporary tables, locks and the like. */
   readonly state: StateUse
   /**

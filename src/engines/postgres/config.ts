@@ -10,6 +10,7 @@ import { checkOptions, type Kind, type Kinds } from '../../core/support/options.
 import { copyOf, destinationOf } from './client-config.js'
 import { type Driver, requireDriver } from './driver.js'
 import { POOL_CONFIG, serversIn, specsOf, toOptions } from './node-specs.js'
+import { refusePoolOptions } from './pool-options.js'
 import type { PostgresTokenStoreFactory } from './postgres-token-store.js'
 import type { WritesWithoutSession } from './writes-without-session.js'
 
@@ -199,8 +200,16 @@ export interface PostgresNodeSpec extends NodeSpec {
 
 export const DEFAULTS = Object.freeze({ ...DATABASE_DEFAULTS, connectTimeoutMs: 5_000 })
 
+export const UNDEFINED_PRIMARY = 'the option primary is undefined; check that the variable which should hold its URL is set'
+
+/** Whether `primary` is given without a value, as by an environment variable that is not set. */
+export function hasUndefinedPrimary(config: TidemarkConfig): boolean {
+  return 'primary' in config && config.primary === undefined && config.regions === undefined
+}
+
 /** Checks a configuration and lists its nodes, the declared primary first. Throws {@link ConfigurationError}. */
 export function nodeSpecs(config: TidemarkConfig, driver: Driver = requireDriver()): PostgresNodeSpec[] {
+  refusePoolOptions(config)
   checkOptions('tidemark()', config, OPTIONS)
   if (config.monitor !== undefined) checkOptions('monitor', config.monitor, MONITOR_OPTIONS, 'user')
   if (config.regions !== undefined) {
@@ -210,6 +219,7 @@ export function nodeSpecs(config: TidemarkConfig, driver: Driver = requireDriver
   }
   const specs = specsOf(config, clientConfigOf({}, config), driver)
   if (specs.length === 0) {
+    if (hasUndefinedPrimary(config)) throw new ConfigurationError(`no node is configured: ${UNDEFINED_PRIMARY}`)
     throw new ConfigurationError(
       "no node is configured; give { primary: 'postgres://…', replicas: ['postgres://…'] }, or { nodes: […] } and Tidemark finds out the roles",
     )

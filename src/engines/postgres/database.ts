@@ -16,7 +16,16 @@ import { moveBlockedReads } from './blocked-reads.js'
 import { type Canary, type CanaryOptions, PostgresCanary } from './canary.js'
 import { CATALOG_DEFAULTS, CatalogClassifier } from './catalog-classifier.js'
 import { compareQuorums } from './compare-quorums.js'
-import { configOfRegion, joiningSpec, type NodeAddress, nodeSpecs, type PostgresNodeSpec, type TidemarkConfig } from './config.js'
+import {
+  configOfRegion,
+  hasUndefinedPrimary,
+  joiningSpec,
+  type NodeAddress,
+  nodeSpecs,
+  type PostgresNodeSpec,
+  type TidemarkConfig,
+  UNDEFINED_PRIMARY,
+} from './config.js'
 import { type Driver, loadDriver, type QueryInput, requireDriver } from './driver.js'
 import type { Lease } from './lease.js'
 import { Opening } from './opening.js'
@@ -32,6 +41,7 @@ import { loadParser } from './statement/index.js'
 import { Statements } from './statements.js'
 import { type NodeStatus, statusOf } from './status.js'
 import { storeQuery } from './store-query.js'
+import { tellDifferences } from './tell-differences.js'
 import { WriteGuard } from './writes-without-session.js'
 
 /** Reads and writes without any guarantee. */
@@ -367,6 +377,9 @@ export class Tidemark {
     await Promise.all([this.#database.start(patient), loadParser()])
     // The application may have closed this database meanwhile.
     if (this.#closed !== undefined) return
+    const { cluster } = this.#database
+    if (cluster.primary === undefined && hasUndefinedPrimary(this.#config)) this.#database.warn(UNDEFINED_PRIMARY)
+    tellDifferences(cluster, message => this.#database.warn(message))
     if (this.#others.length > 0) await checkRegions(this.#database, this.#others.length + 1)
     // A region that cannot be reached now is taken in when it answers.
     for (const other of this.#others) other.#openNow()

@@ -247,7 +247,7 @@ export class TiedConnection {
 
   #begin(classified: Classified, session: Session | undefined, options: QueryOptions): Turn {
     const { statement, state } = classified
-    if (!this.takes(classified)) throw new NeedsPrimaryError(whyPrimary(statement))
+    if (!this.takes(classified)) throw new NeedsPrimaryError(whyPrimary(classified))
     this.#isFresh = this.#isFresh && statement.kind === (this.inTransaction ? 'session' : 'begin')
     this.lease.uses(classified.reachesCode ? 'any' : state)
     this.#mayHoldLock ||= takesLock(statement)
@@ -345,9 +345,9 @@ export class TiedConnection {
   }
 }
 
-function whyPrimary({ kind, leavesState, reason }: Statement): string {
+function whyPrimary({ statement: { kind, leavesState, reason }, reason: ofCatalog }: Classified): string {
   if (leavesState) return 'it leaves state behind on its connection'
-  return kind === 'read' ? 'it uses a function or another object that may write' : reason
+  return kind === 'read' ? ofCatalog || 'it uses a function or another object that needs the primary' : reason
 }
 
 /** Whether no transaction is open after the statement, by its text. */
