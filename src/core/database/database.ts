@@ -22,6 +22,7 @@ import { checkQuorums } from '../routing/quorum.js'
 import { Router } from '../routing/router.js'
 import { SessionCaches } from '../routing/session-cache.js'
 import type { WritePolicy } from '../routing/write-policy.js'
+import { IgnoredTokens } from '../session/ignored-tokens.js'
 import type { SessionContext } from '../session/session.js'
 import { StoredPositions } from '../session/stored-positions.js'
 import type { TokenStore } from '../session/token-store.js'
@@ -56,6 +57,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   readonly clock: Clock
   readonly #codec: TokenCodec
   readonly #missSecret: (() => void) | undefined
+  readonly #ignoredTokens = new IgnoredTokens(message => this.warn(message))
   readonly #config: DatabaseConfig
   readonly #engine: Engine<S, N>
   readonly #authority: AuthorityFollower | undefined
@@ -193,6 +195,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       clock: this.clock,
       guarantee: this.#config.guarantee,
       missSecret: this.#missSecret,
+      ignoredTokens: this.#ignoredTokens,
       stored: this.#stored,
       latestPosition: () => this.executor.latestPosition(),
       isCertain: session => this.executor.isCertain(session),

@@ -2,7 +2,9 @@
 import { publish } from '../events/events.js'
 import type { ConsistencyToken, TokenCodec, TokenOptions } from '../token/codec.js'
 import { EMPTY_HISTORY, type History, joinHistories } from '../token/history.js'
-import { type TokenContent, TokenRejectedError } from '../token/layout.js'
+import { type TokenContent, TokenRejectedError, type TokenRejection } from '../token/layout.js'
+
+type OnRefused = (token: unknown, reason: TokenRejection) => void
 
 export interface AcceptedTokens {
   /** The positions of the writes and reads that the accepted tokens carry, combined. */
@@ -25,13 +27,19 @@ export interface AcceptedTokens {
  * event reports it. While the session's user is not known, every token with a valid signature is accepted, whichever
  * user it is bound to.
  */
-export function acceptTokens(tokens: unknown, user: string | undefined, codec: TokenCodec, db: string): AcceptedTokens {
+export function acceptTokens(
+  tokens: unknown,
+  user: string | undefined,
+  codec: TokenCodec,
+  db: string,
+  onRefused?: OnRefused,
+): AcceptedTokens {
   let history = EMPTY_HISTORY
   let isBound = false
   const accepted: ConsistencyToken[] = []
   // A client may send anything, and that must not throw here. So everything that is not a list counts as one token.
   for (const token of Array.isArray(tokens) ? tokens : tokens == null ? [] : [tokens]) {
-    const carried = openToken(token, { boundTo: user, forAnybody: user === undefined }, codec, db)
+    const carried = openToken(token, { boundTo: user, forAnybody: user === undefined }, codec, db, onRefused)
     if (carried === undefined) continue
     history = accepted.length === 0 ? carried.history : joinHistories(history, carried.history)
     accepted.push(token)
@@ -51,6 +59,7 @@ export function openToken(
   options: TokenOptions,
   codec: TokenCodec,
   db: string,
+  onRefused?: OnRefused,
 ): TokenContent | undefined {
   try {
     return codec.open(token, options)
@@ -58,6 +67,7 @@ export function openToken(
     if (!(error instanceof TokenRejectedError)) throw error
     publish('tidemark:token-rejected', () => ({ db, reason: error.reason }))
     if (error.reason === 'from-the-future') return openToken(token, { ...options, evenFromFuture: true }, codec, db)
+    onRefused?.(token, error.reason)
     return undefined
   }
 }

@@ -93,7 +93,9 @@ export class Session extends CausalHistory {
     this.#client = origin === undefined ? { address: options.address } : origin.#client
     this.#author = origin?.author ?? authorOf(this.#user)
     if (origin === undefined) {
-      const brought = acceptTokens(tokens, this.#user, context.codec, this.db)
+      const brought = acceptTokens(tokens, this.#user, context.codec, this.db, (token, reason) =>
+        context.ignoredTokens?.note(token, reason, options, this.guarantee),
+      )
       this.#brought = brought
       const { length } = brought.accepted
       if (length > 0) publish('tidemark:token', () => ({ db: this.db, issued: 0, accepted: length, merged: length - 1 }))

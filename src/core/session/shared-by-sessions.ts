@@ -2,6 +2,7 @@ import type { Position } from '../position/position.js'
 import type { Clock } from '../support/clock.js'
 import type { TokenCodec } from '../token/codec.js'
 import type { Guarantee } from '../token/history.js'
+import type { IgnoredTokens } from './ignored-tokens.js'
 import type { StoredPositions } from './stored-positions.js'
 
 /** What all sessions of one database share. `S`: the class of the sessions. */
@@ -30,6 +31,8 @@ export interface SharedBySessions<S> {
    * tokens after all. Warns, or throws `ConfigurationError`, as the start without a secret does otherwise.
    */
   readonly missSecret?: (() => void) | undefined
+  /** @internal Logs tokens that are ignored by a mistake of the program. */
+  readonly ignoredTokens?: IgnoredTokens | undefined
   /** Tells the operator of a problem that any request may have again. Default: only the event `tidemark:warning`. */
   warn?(message: string): void
   /** Whether other regions take writes, too. Default false. */

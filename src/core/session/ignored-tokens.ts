@@ -1,0 +1,37 @@
+/** Tells the operator when a session ignores a token by a mistake of the program. Its reads may then be old in silence. */
+import { describeValue } from '../support/describe-value.js'
+import type { Guarantee } from '../token/history.js'
+import type { TokenRejection } from '../token/layout.js'
+import type { SessionOptions } from './session-options.js'
+
+const OTHER_SECRET =
+  "db.session() ignored a token that was signed with another secret, so its reads may miss that token's writes. Give all " +
+  "processes of this database the same secret. Or the token is another database's, or forged. This is logged once"
+
+/** A client may cause either line. So each is logged once, and shows no token and no content of an object. */
+export class IgnoredTokens {
+  readonly #warn: (message: string) => void
+  #hasToldOfType = false
+  #hasToldOfSecret = false
+
+  constructor(warn: (message: string) => void) {
+    this.#warn = warn
+  }
+
+  /** Takes note that a session with these options and this guarantee has refused `token`. */
+  note(token: unknown, reason: TokenRejection, options: SessionOptions, guarantee: Guarantee): void {
+    if (typeof token !== 'string' && token != null && !this.#hasToldOfType) {
+      this.#hasToldOfType = true
+      this.#warn(
+        `db.session() got ${describeValue(token)} in the place of a token, and ignored it. It expects the text from ` +
+          'session.token(), or a list of them. Options are the second argument: db.session(undefined, options). This is logged once',
+      )
+    }
+    // The middleware always passes `address`, even an undefined one. Its clients also bring the cookies of a site's
+    // other databases, and that is no mistake.
+    if (reason === 'unknown-key' && !this.#hasToldOfSecret && guarantee !== 'latest' && !('address' in options)) {
+      this.#hasToldOfSecret = true
+      this.#warn(OTHER_SECRET)
+    }
+  }
+}
