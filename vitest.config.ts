@@ -31,7 +31,13 @@ export default defineConfig({
       },
       {
         extends: true,
-        test: { name: 'long', include: [`{src,proof,test,examples}/${LONG}`], setupFiles: 'test/support/setup.ts' },
+        // Many of them restart servers several times. The limit only ends a test that hangs.
+        test: {
+          name: 'long',
+          testTimeout: 120_000,
+          include: [`{src,proof,test,examples}/${LONG}`],
+          setupFiles: 'test/support/setup.ts',
+        },
       },
     ],
   },

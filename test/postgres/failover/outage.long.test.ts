@@ -63,7 +63,7 @@ test('writes resume after a promotion without a restart, and the old primary, re
   const control = load(db, 2, 'control')
   await until(() => control.tally.unfenced > 0, 'an unfenced read misses a write')
   expect((await control.stop()).violations).toEqual([])
-}, 120_000)
+})
 
 test('without a primary, what replicas have is served, and everybody else is told before the outage ends', async () => {
   await start()
