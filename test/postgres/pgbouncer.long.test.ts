@@ -177,7 +177,7 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
 
   test('the servers restart while the poolers pause: all statements complete, and no read misses a write', async () => {
     // The monitor has to wait, too.
-    await open({ pollTimeoutMs: 60_000 })
+    await open({ pollTimeoutMs: 60_000, connectTimeoutMs: 60_000 })
     const authors = Array.from({ length: 10 }, (_, i) => ({ name: `held back ${i}`, session: db.session() }))
     for (const { name, session } of authors) await session.query(SAVE, [name, 1])
     await cluster.caughtUp()
