@@ -93,7 +93,8 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
   })
 
   test('authors see every write on the very next read, however they write and read', async () => {
-    await open()
+    // Thirty authors share three sessions of each pooler with the monitor.
+    await open({ pollTimeoutMs: 60_000, connectTimeoutMs: 60_000 })
     await Promise.all(cluster.replicas.map(name => cluster.lag(name, 100)))
     const served = new Set<string>()
     let missedWithout = 0

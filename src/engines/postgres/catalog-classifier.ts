@@ -54,7 +54,8 @@ export class CatalogClassifier {
     // A migration may have given any table a policy or a trigger, and any function another body.
     const isCertain = !statement.hasNames || this.#watch.isCertain()
     if (!isCertain && (anywhere.reachesCode || statement.kind === 'write')) return pending(known)
-    const scopes = this.#options.tableScopes && isCertain && this.#watch.isPrimarys ? anywhere.scopes : undefined
+    // Without a known path, a name may mean a temporary view of the connection, over any table.
+    const scopes = this.#options.tableScopes && isCertain && this.#watch.isPrimarys && path !== null ? anywhere.scopes : undefined
     const reachesCode = anywhere.reachesCode || (!isCertain && statement.relations.length > 0)
     const { onlyReads } = anywhere
     if (statement.hint !== undefined) {

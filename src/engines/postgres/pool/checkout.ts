@@ -240,6 +240,8 @@ export class Checkout {
 
   #readyFor(scope: Scope, text: string | undefined, options?: QueryOptions): Promise<void> | undefined {
     const tied = this.#tied
+    // The look-up needs a session of the pooler, and such transactions may hold them all.
+    if (tied?.onPrimary && tied.inTransaction && tied.lease.pooler !== undefined) return undefined
     return this.#options.statements.readyFor(tied?.onPrimary ? 'primary' : scope, text, options, tied?.onPrimary === false)
   }
 

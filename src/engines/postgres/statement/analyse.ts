@@ -33,8 +33,11 @@ const SESSION_STATEMENTS: Readonly<Record<string, Part>> = {
   ConstraintsSetStmt: SESSION,
 }
 
-/** The parser's node types for writes that do not change PostgreSQL's catalog. */
-const WITHOUT_DDL = /^(Insert|Update|Delete|Merge|Copy|Truncate|Lock|Notify|Vacuum|CheckPoint|Execute)/
+/**
+ * The parser's node types for writes that are no migrations. A procedure may run DDL, as a function may. That is noticed
+ * like another program's: a check of the catalog after each CALL would cost more than the call.
+ */
+const WITHOUT_DDL = /^(Insert|Update|Delete|Merge|Copy|Truncate|Lock|Notify|Vacuum|CheckPoint|Execute|Call|Refresh)/
 
 const CURSOR_WITH_HOLD = 0x20
 
@@ -144,10 +147,17 @@ function reasonOf(statements: readonly Fields[], names: NameCollector): string {
 
 function mayChangeCatalog(statement: Fields): boolean {
   const [tag = '', fields] = Object.entries(statement)[0] ?? []
+  if (isFields(fields) && createsTemporary(tag, fields)) return false
   if (tag === 'SelectStmt') return isFields(fields) && fields.intoClause !== undefined
   // With ANALYZE, the explained statement runs.
   if (tag === 'ExplainStmt') return isFields(fields) && isFields(fields.query) && mayChangeCatalog(fields.query)
   return partOf(statement).kind === 'write' && !WITHOUT_DDL.test(tag)
+}
+
+/** Other connections do not see a temporary table. Some programs make one for each request. */
+function createsTemporary(tag: string, { relation, into }: Fields): boolean {
+  const made = tag === 'CreateStmt' ? relation : isFields(into) ? into.rel : undefined
+  return isFields(made) && made.relpersistence === 't'
 }
 
 function partOf(statement: Fields): Part {

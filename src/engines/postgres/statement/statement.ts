@@ -64,7 +64,7 @@ export interface Statement {
   readonly readOnly: boolean
   /** For an `end`: true for COMMIT, END and PREPARE TRANSACTION, false for ROLLBACK and ABORT. */
   readonly commits: boolean
-  /** Whether the text may change PostgreSQL's catalog (DDL, CALL, DO). Then Tidemark checks the catalog at once. */
+  /** Whether the text may change PostgreSQL's catalog (DDL, DO). Then Tidemark checks the catalog at once. */
   readonly changesCatalog: boolean
   /** Whether the text has COPY … TO STDOUT. That is a read, but its rows arrive by the copy protocol. */
   readonly copyTo: boolean
