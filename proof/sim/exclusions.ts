@@ -28,7 +28,8 @@ export function excludeSilentLosses(operations: readonly Noted[], losses: Silent
 /**
  * Two servers take writes, and the router takes the wrong one for the primary. That server knows nothing of its rival's commits,
  * so `latest` cannot show them. The operator must stop an old primary; no router can make up for that. (`one-primary` and
- * `newest-primary` check whether the router could have known better.)
+ * `newest-primary` check whether the router could have known better.) Or one failover has lost a write, and a second one
+ * brings it back later.
  *
  * This takes the claim `latest` from a read only if the router's primary itself lacked a write that the read had to show. The
  * read must still keep its session's guarantee.

@@ -37,7 +37,7 @@ export interface Noted {
   astray?: boolean
   /** All values on the server that served an unscoped read, by key. Only for the simulator's own rules. */
   served?: Values
-  /** While several servers take writes: the values of the one that the read's router took for the primary. */
+  /** The values of the server that the read's router took for the primary, if it took writes. */
   trusted?: readonly Values[]
   /** The client has no session. If it writes, it uses no router. */
   outside?: boolean

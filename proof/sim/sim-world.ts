@@ -165,11 +165,17 @@ export class SimWorld {
     const look = (id: string | undefined) => (id === undefined || this.plan.latest === undefined ? [] : [this.look(id)!.values])
     const first = db.core.cluster.primary?.id
     const before = look(first)
+    const wasWriting = this.#takesWrites(first)
     return () => {
-      if (!this.rivalHistories) return []
       const last = db.core.cluster.primary?.id ?? first
-      return [...(last === first ? before : []), ...look(last)]
+      const counts = (isWriting: boolean) => isWriting || this.rivalHistories
+      return [...(last === first && counts(wasWriting) ? before : []), ...(counts(this.#takesWrites(last)) ? look(last) : [])]
     }
+  }
+
+  #takesWrites(id: string | undefined): boolean {
+    const server = id === undefined ? undefined : this.cluster.server(id)
+    return server?.state === 'running' && !server.recovering
   }
 
   /** The primary with the latest timeline. `undefined` while it is down: an older primary must not count as the newest then. */

@@ -83,7 +83,8 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
     }
     return this.#questions.ask().then(latest => {
       if (latest === undefined) return onPrimary(own, cluster.writable ? 'uncertain' : 'no-primary')
-      if (own.kind === 'at' && own.lineage !== latest.lineage) return onPrimary(own, 'uncertain')
+      // A failover has happened meanwhile. The session's position must stay in the fence, or its loss would not be told.
+      if (positionOf(own)?.entries.some(({ lineage }) => lineage !== latest.lineage)) return onPrimary(own, 'uncertain')
       const marks = this.#questions.log?.marksFor(latest)
       const tables = marks && read.tables?.()
       const offset = tables === undefined ? latest.offset : marks!.neededBy(tables, latest.offset)
@@ -140,7 +141,7 @@ function fenceAt({ lineage, offset }: PositionEntry, own: Fence, keepsOwn: boole
 
 /** Only the primary may serve. The session's position stays in the fence, so that a failover during the read is noticed. */
 function onPrimary(own: Fence, because: 'behind' | 'no-primary' | 'uncertain'): Fence {
-  const position = own.kind === 'at' ? Position.at(own.lineage, own.offset) : own.kind === 'none' ? undefined : own.position
+  const position = positionOf(own)
   return {
     kind: 'primary',
     isLatest: true,
@@ -148,4 +149,8 @@ function onPrimary(own: Fence, because: 'behind' | 'no-primary' | 'uncertain'): 
     ...(position && { position }),
     ...(own.lacksAbroad && { lacksAbroad: true }),
   }
+}
+
+function positionOf(fence: Fence): Position | undefined {
+  return fence.kind === 'at' ? Position.at(fence.lineage, fence.offset) : fence.kind === 'none' ? undefined : fence.position
 }
