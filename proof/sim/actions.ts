@@ -11,7 +11,7 @@ import type { Row } from '../../src/engines/simulated/statements.js'
 import type { SimulatedTransaction } from '../../src/engines/simulated/transaction.js'
 import type { ReadValue, WrittenValue } from '../../src/testing/history/record.js'
 import type { AppSession } from './app-session.js'
-import type { Noted, Values } from './recorder.js'
+import type { Noted, Trusted } from './recorder.js'
 import type { ActionPlan, RouterPlan } from './schedule.js'
 import type { Tally } from './seed-report.js'
 import { ladderOf } from './strategies.js'
@@ -46,7 +46,7 @@ export interface ActionContext {
   /** The replicas that a pin waits for, and those of them that lack the position. `undefined` if a pin is not possible now. */
   readonly replicas: (needed: Position) => { readonly who: string; readonly lacking: readonly string[] } | undefined
   readonly watchNewest: (brought: Position) => Overlooked
-  readonly watchTrusted: () => () => readonly Values[]
+  readonly watchTrusted: () => Trusted
   /** Whether a read with the guarantee `latest` needs only the commits to its own keys. */
   readonly byTable: boolean
   /** Called immediately after a write was acknowledged. */
@@ -124,9 +124,9 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
           cache: plan.cache ? key : undefined,
           guarantee: plan.latest ? 'latest' : undefined,
         })
-  noted.trusted = [...(noted.trusted ?? []), ...trusted()]
   noted.reads = valuesOf(rows)
   const outcome = session.lastOutcome
+  noted.trusted = [...(noted.trusted ?? []), ...trusted(outcome?.node, noted.reads)]
   noteOutcome(noted, outcome, strategy)
   const after = before && context.replicas(needed)
   const letGo =

@@ -13,7 +13,7 @@ import { FillWatch } from './fill-watch.js'
 import { Flakiness, ForgetfulCacheStore, flakyCacheStore, flakyTokenStore, SLOW_GET_MS } from './flaky-stores.js'
 import type { IssuedToken } from './forged-token.js'
 import { OWN_RULES, Violations } from './own-rules.js'
-import { Recorder, type Values } from './recorder.js'
+import { Recorder, type Trusted } from './recorder.js'
 import { MAX_WAITING, type Newest, READERS, RouterProcess, type Running } from './router-process.js'
 import type { Death, DevicePlan, Schedule, World } from './schedule.js'
 import { Tally } from './seed-report.js'
@@ -161,13 +161,18 @@ export class SimWorld {
    * that the router takes for the primary, for {@link excludeMisledReads}. A router that has changed its primary meanwhile is
    * bound by the new one. The old one is looked at twice, since it may be rebuilt from the new one at any time.
    */
-  watchTrusted({ db }: Running): () => readonly Values[] {
+  watchTrusted({ db }: Running): Trusted {
     const look = (id: string | undefined) => (id === undefined || this.plan.latest === undefined ? [] : [this.look(id)!.values])
     const first = db.core.cluster.primary?.id
     const before = look(first)
     const wasWriting = this.#takesWrites(first)
-    return () => {
+    return (node, reads = []) => {
       const last = db.core.cluster.primary?.id ?? first
+      // That server has answered itself. It may have been rebuilt while its answer was on the way.
+      if (this.rivalHistories && node !== undefined && node === last) {
+        const shown = reads.flatMap(([key, value]) => (value === null ? [] : [[key, value] as const]))
+        return [new Map(shown), ...(last === first ? before : [])]
+      }
       const counts = (isWriting: boolean) => isWriting || this.rivalHistories
       return [...(last === first && counts(wasWriting) ? before : []), ...(counts(this.#takesWrites(last)) ? look(last) : [])]
     }
