@@ -1,8 +1,8 @@
 // How many reads the replicas serve with the guarantee `latest` under steady writes, and how often the primary is asked.
 import pg from 'pg'
+import { PostgresNode } from '../dist/engines/postgres/connections/postgres-node.js'
 import { tidemark } from '../dist/engines/postgres/index.js'
-import { PostgresNode } from '../dist/engines/postgres/postgres-node.js'
-import { tableLogGrantsFor } from '../dist/engines/postgres/table-log-grants.js'
+import { tableLogGrantsFor } from '../dist/engines/postgres/server/table-log-grants.js'
 import { startCluster } from '../dist/testing/index.js'
 import { POOL, poolConfig } from './compare/statements.mjs'
 import { atRate, busily, READS_PER_SECOND, Tables, WRITES_PER_SECOND } from './latest/load.mjs'

@@ -1,7 +1,7 @@
 /** One run: starts a cluster, routers and clients, injects faults until the time is over, and then checks the history. */
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { tableLogGrantsFor } from '../../src/engines/postgres/table-log-grants.js'
+import { tableLogGrantsFor } from '../../src/engines/postgres/server/table-log-grants.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { Random } from '../random.js'
 import type { Flaw } from './application.js'

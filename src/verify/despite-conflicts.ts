@@ -1,4 +1,4 @@
-import { rerouteReasonOf } from '../engines/postgres/driver-errors.js'
+import { rerouteReasonOf } from '../engines/postgres/driver/driver-errors.js'
 
 const ATTEMPTS = 5
 

@@ -1,4 +1,4 @@
-import type { Driver } from '../engines/postgres/driver.js'
+import type { Driver } from '../engines/postgres/driver/driver.js'
 import { LagInjector } from './lag-injector.js'
 import type { Target, VerifiedNode } from './target.js'
 

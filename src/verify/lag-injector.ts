@@ -3,7 +3,7 @@
  * `recovery_min_apply_delay`, by ALTER SYSTEM and a reload; and replay, which it pauses and resumes.
  */
 import type pg from 'pg'
-import type { Driver } from '../engines/postgres/driver.js'
+import type { Driver } from '../engines/postgres/driver/driver.js'
 import { confirmDelay, pauseReplay, resumeReplay } from '../testing/replay-control.js'
 import { despiteConflicts } from './despite-conflicts.js'
 import { VerifyError } from './errors.js'

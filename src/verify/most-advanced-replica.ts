@@ -1,4 +1,4 @@
-import { parseLsn } from '../engines/postgres/lsn.js'
+import { parseLsn } from '../engines/postgres/server/lsn.js'
 import type { Cluster } from '../testing/index.js'
 import { despiteConflicts } from './despite-conflicts.js'
 

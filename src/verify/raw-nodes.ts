@@ -1,5 +1,5 @@
 import type pg from 'pg'
-import type { Driver } from '../engines/postgres/driver.js'
+import type { Driver } from '../engines/postgres/driver/driver.js'
 import type { VerifiedNode } from './target.js'
 
 /** The most connections to each node, for all reads and writes that bypass Tidemark. */

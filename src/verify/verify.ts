@@ -3,7 +3,7 @@
  * replicas lag. They reach their data on many paths, for example by `db.pool` or over HTTP. Then a checker looks for
  * missing writes in the recorded operations. It does not know how Tidemark chose the servers.
  */
-import { loadDriver } from '../engines/postgres/driver.js'
+import { loadDriver } from '../engines/postgres/driver/driver.js'
 import { withCleanUp } from './clean-up.js'
 import { runLagSchedule } from './lag-schedule.js'
 import { Pace } from './pace.js'

@@ -2,7 +2,7 @@
 import { LostWriteError } from '../core/execution/lost-write-error.js'
 import { SESSION_CACHE } from '../core/routing/outcome-of.js'
 import { NotAppliedError } from '../core/routing/write-policy.js'
-import { breaksConnection, isServerError } from '../engines/postgres/driver-errors.js'
+import { breaksConnection, isServerError } from '../engines/postgres/driver/driver-errors.js'
 import { NoPrimaryError } from '../engines/postgres/index.js'
 import type { Pace } from './pace.js'
 import type { Client, Path, Seen } from './path.js'

@@ -4,14 +4,14 @@ import { promisify } from 'node:util'
 import pg from 'pg'
 import type { Executor } from '../../src/core/execution/executor.js'
 import { systemClock } from '../../src/core/support/clock.js'
-import { CatalogClassifier } from '../../src/engines/postgres/catalog-classifier.js'
 import { nodeSpecs, type PostgresNodeSpec } from '../../src/engines/postgres/config.js'
-import type { Lease } from '../../src/engines/postgres/lease.js'
+import type { Lease } from '../../src/engines/postgres/connections/lease.js'
+import type { PostgresNode } from '../../src/engines/postgres/connections/postgres-node.js'
 import { Opening } from '../../src/engines/postgres/opening.js'
 import { postgresEngine } from '../../src/engines/postgres/postgres-engine.js'
-import type { PostgresNode } from '../../src/engines/postgres/postgres-node.js'
+import { Statements } from '../../src/engines/postgres/send/statements.js'
+import { CatalogClassifier } from '../../src/engines/postgres/statement/catalog-classifier.js'
 import { loadParser } from '../../src/engines/postgres/statement/index.js'
-import { Statements } from '../../src/engines/postgres/statements.js'
 import {
   type Cluster,
   type ContractClient,

@@ -1,7 +1,7 @@
 /** The shared cache: invalidated, refilled from a lagging replica; lost without fences, won with them. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.js'
-import { parseLsn } from '../../src/engines/postgres/lsn.js'
+import { parseLsn } from '../../src/engines/postgres/server/lsn.js'
 import { type CacheStore, fencedCache, memoryCacheStore, primary, quorum } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openDatabase } from '../support/database.js'

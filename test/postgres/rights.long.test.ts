@@ -1,10 +1,10 @@
 /** With only the rights from `tidemark grants`: what Tidemark can find out, and what its role can do. */
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { FUNCTION_SCHEMA, grantsFor, quoted } from '../../src/engines/postgres/grants.js'
 import type { TidemarkConfig } from '../../src/engines/postgres/index.js'
-import type { CheckRow } from '../../src/engines/postgres/position-query.js'
-import { identifyServer } from '../../src/engines/postgres/questions.js'
+import { FUNCTION_SCHEMA, grantsFor, quoted } from '../../src/engines/postgres/server/grants.js'
+import type { CheckRow } from '../../src/engines/postgres/server/position-query.js'
+import { identifyServer } from '../../src/engines/postgres/server/questions.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openDatabase, until } from '../support/database.js'
 import { failure } from '../support/failover.js'

@@ -3,9 +3,13 @@ import { appendFile } from 'node:fs/promises'
 import pg from 'pg'
 import { afterEach, expect, test } from 'vitest'
 import { systemClock } from '../../src/core/support/clock.js'
-import type { Driver } from '../../src/engines/postgres/driver.js'
-import { parseLsn } from '../../src/engines/postgres/lsn.js'
-import { parseTimelineHistory, readTimelineHistory, type TimelineHistory } from '../../src/engines/postgres/timeline-history.js'
+import {
+  parseTimelineHistory,
+  readTimelineHistory,
+  type TimelineHistory,
+} from '../../src/engines/postgres/connections/timeline-history.js'
+import type { Driver } from '../../src/engines/postgres/driver/driver.js'
+import { parseLsn } from '../../src/engines/postgres/server/lsn.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { until } from '../support/database.js'
 

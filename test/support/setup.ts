@@ -10,7 +10,7 @@ vi.mock('../../src/testing/cluster-files.js', async importOriginal => {
 })
 
 // Most tests assert where a read runs, also its first run. Those of the default behaviour give `waitForCatalog: false`.
-vi.mock('../../src/engines/postgres/catalog-classifier.js', async importOriginal => ({
+vi.mock('../../src/engines/postgres/statement/catalog-classifier.js', async importOriginal => ({
   ...(await importOriginal<object>()),
   CATALOG_DEFAULTS: { waitForCatalog: true },
 }))

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import type { PresetName } from '../../core/routing/presets.js'
-import { type Driver, loadDriver } from '../../engines/postgres/driver.js'
+import { type Driver, loadDriver } from '../../engines/postgres/driver/driver.js'
 import { tidemark } from '../../engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../testing/index.js'
 import { Failover, type FailoverState } from './failover.js'

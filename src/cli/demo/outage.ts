@@ -1,7 +1,7 @@
 import { NotReadyError } from '../../core/routing/degrade.js'
 import { NotServedError } from '../../core/routing/not-served-error.js'
 import { NotAppliedError } from '../../core/routing/write-policy.js'
-import { isDriverTimeout, rerouteReasonOf } from '../../engines/postgres/driver-errors.js'
+import { isDriverTimeout, rerouteReasonOf } from '../../engines/postgres/driver/driver-errors.js'
 import { NoPrimaryError } from '../../engines/postgres/index.js'
 
 /**

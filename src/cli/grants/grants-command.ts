@@ -1,5 +1,5 @@
-import { grantsFor } from '../../engines/postgres/grants.js'
-import { tableLogGrantsFor } from '../../engines/postgres/table-log-grants.js'
+import { grantsFor } from '../../engines/postgres/server/grants.js'
+import { tableLogGrantsFor } from '../../engines/postgres/server/table-log-grants.js'
 import { type Command, EXIT, parse } from '../command.js'
 import { UsageError } from '../errors.js'
 

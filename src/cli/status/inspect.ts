@@ -1,7 +1,7 @@
 import type pg from 'pg'
 import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
-import type { Driver } from '../../engines/postgres/driver.js'
-import { FUNCTION_SCHEMA, type FunctionSchema, OWNER, serverFunction } from '../../engines/postgres/grants.js'
+import type { Driver } from '../../engines/postgres/driver/driver.js'
+import { FUNCTION_SCHEMA, type FunctionSchema, OWNER, serverFunction } from '../../engines/postgres/server/grants.js'
 import { describeError } from '../errors.js'
 import { askRegion, type RegionFacts } from './region-facts.js'
 

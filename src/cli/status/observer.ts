@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ConfigurationError } from '../../core/support/errors.js'
-import { authorityUrls } from '../../engines/postgres/authority.js'
 import { nodeSpecs, type PostgresNodeSpec } from '../../engines/postgres/config.js'
-import { loadDriver } from '../../engines/postgres/driver.js'
+import { authorityUrls } from '../../engines/postgres/connections/authority.js'
+import { loadDriver } from '../../engines/postgres/driver/driver.js'
 import {
   type AuthorityStatus,
   type NodeStatus,

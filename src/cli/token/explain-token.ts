@@ -1,7 +1,7 @@
 import type { Position, PositionEntry } from '../../core/position/position.js'
 import { TokenCodec } from '../../core/token/codec.js'
 import { MAX_TOKEN_LENGTH, readLayout, TokenRejectedError, type TokenRejection } from '../../core/token/layout.js'
-import { formatLsn } from '../../engines/postgres/lsn.js'
+import { formatLsn } from '../../engines/postgres/server/lsn.js'
 
 /** A position in a token. `system`, `timeline` and `lsn` are set only if the position is one of PostgreSQL. */
 export interface TokenPosition {

@@ -1,5 +1,5 @@
 import { nodeSpecs, type PostgresNodeSpec } from '../../engines/postgres/config.js'
-import { loadDriver } from '../../engines/postgres/driver.js'
+import { loadDriver } from '../../engines/postgres/driver/driver.js'
 import { withCleanUp } from '../../verify/clean-up.js'
 import { embeddedTarget } from '../../verify/embedded-target.js'
 import { givenTarget } from '../../verify/given-target.js'

@@ -19,10 +19,10 @@ import type { Clock, Timer } from '../../core/support/clock.js'
 import { inBackground } from '../../core/support/in-background.js'
 import { FLAG, number } from '../../core/support/kinds.js'
 import { checkOptions, type Kinds, withDefaults } from '../../core/support/options.js'
-import { type CanaryTable, canaryTable } from './canary-table.js'
-import { codeOf, UNDEFINED_TABLE } from './driver-errors.js'
+import { codeOf, UNDEFINED_TABLE } from './driver/driver-errors.js'
 import type { PostgresSession } from './session.js'
-import { tableName } from './table-name.js'
+import { type CanaryTable, canaryTable } from './tables/canary-table.js'
+import { tableName } from './tables/table-name.js'
 
 export interface CanaryOptions {
   /**

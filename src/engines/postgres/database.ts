@@ -12,10 +12,7 @@ import { systemClock } from '../../core/support/clock.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { inBackground } from '../../core/support/in-background.js'
 import { keepAliveFor } from '../../core/support/keep-alive.js'
-import { moveBlockedReads } from './blocked-reads.js'
 import { type Canary, type CanaryOptions, PostgresCanary } from './canary.js'
-import { CATALOG_DEFAULTS, CatalogClassifier } from './catalog-classifier.js'
-import { compareQuorums } from './compare-quorums.js'
 import {
   configOfRegion,
   hasUndefinedPrimary,
@@ -26,22 +23,25 @@ import {
   type TidemarkConfig,
   UNDEFINED_PRIMARY,
 } from './config.js'
-import { type Driver, loadDriver, type QueryInput, requireDriver } from './driver.js'
-import type { Lease } from './lease.js'
+import type { Lease } from './connections/lease.js'
+import type { PostgresNode } from './connections/postgres-node.js'
+import { type Driver, loadDriver, type QueryInput, requireDriver } from './driver/driver.js'
 import { Opening } from './opening.js'
 import { Checkout } from './pool/checkout.js'
 import type { RoutedPoolOptions } from './pool/pool-requests.js'
 import { createRoutedPool, forwardEvents, type RoutedPool } from './pool/routed-pool.js'
 import { postgresEngine } from './postgres-engine.js'
-import type { PostgresNode } from './postgres-node.js'
 import { checkRegions } from './regions/check-regions.js'
 import { regionTable } from './regions/region-table.js'
+import { moveBlockedReads } from './send/blocked-reads.js'
+import { compareQuorums } from './send/compare-quorums.js'
+import { Statements } from './send/statements.js'
+import { type NodeStatus, statusOf } from './server/status.js'
+import { tellDifferences } from './server/tell-differences.js'
 import { PostgresSession, type PostgresSessionContext, type QueryOptions, started, statementOptions } from './session.js'
+import { CATALOG_DEFAULTS, CatalogClassifier } from './statement/catalog-classifier.js'
 import { loadParser } from './statement/index.js'
-import { Statements } from './statements.js'
-import { type NodeStatus, statusOf } from './status.js'
 import { storeQuery } from './store-query.js'
-import { tellDifferences } from './tell-differences.js'
 import { WriteGuard } from './writes-without-session.js'
 
 /** Reads and writes without any guarantee. */

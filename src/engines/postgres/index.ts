@@ -14,15 +14,15 @@ export type {
   TidemarkConfig,
 } from './config.js'
 export { type Background, type Eventual, Tidemark, tidemark } from './database.js'
-export { endOfLastRecord, formatLsn, parseLsn } from './lsn.js'
 export { NeedsPrimaryError } from './pool/needs-primary-error.js'
 export type { RoutedPool } from './pool/routed-pool.js'
+export { endOfLastRecord, formatLsn, parseLsn } from './server/lsn.js'
+export type { NodeStatus } from './server/status.js'
+export { PostgresSession, type QueryOptions, RolledBackError, type Transaction, type TransactionOptions } from './session.js'
 export {
   type PostgresTokenStoreFactory,
   type PostgresTokenStoreOptions,
   type PrimaryQuery,
   postgresTokenStore,
-} from './postgres-token-store.js'
-export { PostgresSession, type QueryOptions, RolledBackError, type Transaction, type TransactionOptions } from './session.js'
-export type { NodeStatus } from './status.js'
+} from './tables/postgres-token-store.js'
 export { NoSessionError, type WritesWithoutSession } from './writes-without-session.js'

@@ -4,9 +4,9 @@ import { isObject } from '../../core/support/describe-value.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { FLAG, having, NAME, number, object, TEXT } from '../../core/support/kinds.js'
 import { checkOptions, type Kinds } from '../../core/support/options.js'
-import { checkDriver, copyOf, destinationOf, withUser } from './client-config.js'
 import type { NodeAddress, NodeAddresses, NodeOptions, PostgresNodeSpec, TidemarkConfig } from './config.js'
-import type { Driver } from './driver.js'
+import { checkDriver, copyOf, destinationOf, withUser } from './driver/client-config.js'
+import type { Driver } from './driver/driver.js'
 import { splitUrls } from './split-urls.js'
 
 export const POOL_CONFIG = object('an object of options for pg.Pool')

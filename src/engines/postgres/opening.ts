@@ -11,7 +11,7 @@ import type { Cluster } from '../../core/cluster/cluster.js'
 import type { Scope } from '../../core/execution/execution-context.js'
 import type { Clock, Timer } from '../../core/support/clock.js'
 import { keepAliveFor } from '../../core/support/keep-alive.js'
-import type { PostgresNode } from './postgres-node.js'
+import type { PostgresNode } from './connections/postgres-node.js'
 
 /** With one server, the application's first statements have this much time to themselves. A short program is over by then. */
 const FIRST_USE_MS = 250

@@ -1,14 +1,14 @@
 /** The functions by which `src/core`, the part of Tidemark for any kind of database, uses PostgreSQL. */
 import type { Engine } from '../../core/execution/engine.js'
 import type { Clock } from '../../core/support/clock.js'
-import { authorityOf } from './authority.js'
 import { DEFAULTS, type PostgresNodeSpec, type TidemarkConfig } from './config.js'
-import { epochOf } from './decisions.js'
-import type { Driver } from './driver.js'
-import { rerouteReasonOf } from './driver-errors.js'
-import { PostgresNode } from './postgres-node.js'
-import { TableLog } from './table-log.js'
-import { readTimelineHistory } from './timeline-history.js'
+import { authorityOf } from './connections/authority.js'
+import { PostgresNode } from './connections/postgres-node.js'
+import { TableLog } from './connections/table-log.js'
+import { readTimelineHistory } from './connections/timeline-history.js'
+import type { Driver } from './driver/driver.js'
+import { rerouteReasonOf } from './driver/driver-errors.js'
+import { epochOf } from './server/decisions.js'
 
 /**
  * Returns the functions by which `src/core` connects to PostgreSQL servers, and reads their errors and timeline

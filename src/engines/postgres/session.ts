@@ -7,11 +7,11 @@ import { TidemarkError } from '../../core/support/errors.js'
 import { FLAG, LADDER, oneOf, SCOPE, SIGNAL, TEXT, TIMEOUT, WRITE_POLICY } from '../../core/support/kinds.js'
 import { checkOptions, type Kinds } from '../../core/support/options.js'
 import { allWrites } from '../../core/token/history.js'
-import type { QueryInput } from './driver.js'
+import type { QueryInput } from './driver/driver.js'
 import type { Checkout } from './pool/checkout.js'
 import type { RoutedPool } from './pool/routed-pool.js'
 import type { QueryOptions as StatementOptions } from './query-options.js'
-import type { Statements } from './statements.js'
+import type { Statements } from './send/statements.js'
 
 export interface QueryOptions extends StatementOptions {
   /** Ends the query after this many milliseconds. Combines with `signal`. Default: no limit. */

@@ -3,11 +3,11 @@ import type { Database } from '../../core/database/database.js'
 import { NoPrimaryError } from '../../core/execution/no-primary-error.js'
 import { COMMITTED } from '../../core/routing/write-policy.js'
 import type { PostgresNodeSpec } from './config.js'
-import { OWN_TYPES } from './driver.js'
-import type { Lease } from './lease.js'
-import type { PostgresNode } from './postgres-node.js'
-import type { PrimaryQuery } from './postgres-token-store.js'
-import type { Statements } from './statements.js'
+import type { Lease } from './connections/lease.js'
+import type { PostgresNode } from './connections/postgres-node.js'
+import { OWN_TYPES } from './driver/driver.js'
+import type { Statements } from './send/statements.js'
+import type { PrimaryQuery } from './tables/postgres-token-store.js'
 
 /** The time limit for a statement on Tidemark's own tables. A lock may hold it up, for example. */
 const LIMIT_MS = 5_000

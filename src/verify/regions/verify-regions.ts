@@ -1,5 +1,5 @@
 /** Tests whether users see their own writes when several regions take writes. Starts its own servers for the test. */
-import { loadDriver } from '../../engines/postgres/driver.js'
+import { loadDriver } from '../../engines/postgres/driver/driver.js'
 import type { Cluster, Regions } from '../../testing/index.js'
 import { withCleanUp } from '../clean-up.js'
 import { despiteConflicts } from '../despite-conflicts.js'

@@ -1,7 +1,7 @@
 /** The guarantee `latest` on real servers, through a failover and through a pooler. */
 import { describe, expect, onTestFinished, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import { tableLogGrantsFor } from '../../../src/engines/postgres/table-log-grants.js'
+import { tableLogGrantsFor } from '../../../src/engines/postgres/server/table-log-grants.js'
 import { fastest, stale } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openDatabase, until } from '../../support/database.js'

@@ -4,8 +4,8 @@
  */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { LostWriteError } from '../../../src/core/execution/lost-write-error.js'
+import { parseTimelineHistory } from '../../../src/engines/postgres/connections/timeline-history.js'
 import type { PostgresSession, Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import { parseTimelineHistory } from '../../../src/engines/postgres/timeline-history.js'
 import { DEFAULT_LADDER, Position, TokenCodec } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openDatabase, SECRET, until } from '../../support/database.js'

@@ -5,7 +5,7 @@
  */
 
 import { NotAppliedError } from '../../../src/core/routing/write-policy.js'
-import { rerouteReasonOf } from '../../../src/engines/postgres/driver-errors.js'
+import { rerouteReasonOf } from '../../../src/engines/postgres/driver/driver-errors.js'
 import { NoPrimaryError, type PostgresSession, type Tidemark } from '../../../src/engines/postgres/index.js'
 import { NotServedError } from '../../../src/index.js'
 import type { Tally } from './tally.js'

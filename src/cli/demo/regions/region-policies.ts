@@ -3,7 +3,7 @@
  * photos of its own, so no policy profits from the writes of another.
  */
 import type pg from 'pg'
-import type { Driver } from '../../../engines/postgres/driver.js'
+import type { Driver } from '../../../engines/postgres/driver/driver.js'
 import { type Tidemark, tidemark } from '../../../engines/postgres/index.js'
 import type { RegionAddresses } from '../../../testing/index.js'
 import { type NamedPool, type Policy, plain } from '../policies.js'

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { loadDriver } from '../../../engines/postgres/driver.js'
+import { loadDriver } from '../../../engines/postgres/driver/driver.js'
 import { CREATE_REGION_TABLE } from '../../../engines/postgres/regions/region-table.js'
 import { type Regions, startRegions } from '../../../testing/index.js'
 import type { StartOptions } from '../demo.js'

@@ -7,17 +7,17 @@
  */
 
 import type { Position } from '../../../core/position/position.js'
-import { capturedPosition, writeWithCapture } from '../capture.js'
-import { type Captured, sendCapture } from '../capture-query.js'
-import type { Classified } from '../classified.js'
-import { type Answer, type QueryInput, send, sendTogether } from '../driver.js'
-import { finish, Interrupt } from '../interrupt.js'
-import type { Lease } from '../lease.js'
-import { askThroughPooler } from '../pooled-writes.js'
-import { ServerReplacedError } from '../pooler.js'
-import type { PostgresNode } from '../postgres-node.js'
-import { boundIn } from '../read-bound.js'
-import { sendAsOne } from '../send-as-one.js'
+import type { Lease } from '../connections/lease.js'
+import { ServerReplacedError } from '../connections/pooler.js'
+import type { PostgresNode } from '../connections/postgres-node.js'
+import { type Captured, sendCapture } from '../driver/capture-query.js'
+import { type Answer, type QueryInput, send, sendTogether } from '../driver/driver.js'
+import { sendAsOne } from '../driver/send-as-one.js'
+import { capturedPosition, writeWithCapture } from '../send/capture.js'
+import { finish, Interrupt } from '../send/interrupt.js'
+import { askThroughPooler } from '../send/pooled-writes.js'
+import { boundIn } from '../server/read-bound.js'
+import type { Classified } from '../statement/classified.js'
 import { whenSettled } from './submittable.js'
 
 /** The server's answer to the question for its position. A primary gives `captured`, a replica gives `bound`. */

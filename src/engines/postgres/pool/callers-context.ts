@@ -1,7 +1,7 @@
 /** Makes the callbacks and events of a cursor or a stream run in the asynchronous context of its caller. */
 import { AsyncResource } from 'node:async_hooks'
 import type { EventEmitter } from 'node:events'
-import type { Connection } from '../driver.js'
+import type { Connection } from '../driver/driver.js'
 
 /**
  * Runs all events of the connection's socket in the present context, until the returned function is called. The

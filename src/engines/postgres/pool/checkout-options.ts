@@ -1,7 +1,7 @@
 /** What a checked-out client needs from its pool, and what it tells the pool. */
 import type { Scope } from '../../../core/execution/execution-context.js'
-import type { Connection, Driver } from '../driver.js'
-import type { Statements } from '../statements.js'
+import type { Connection, Driver } from '../driver/driver.js'
+import type { Statements } from '../send/statements.js'
 
 export interface CheckoutOptions {
   readonly driver: Driver

@@ -22,8 +22,8 @@ import type pg from 'pg'
 import type { Scope } from '../../../core/execution/execution-context.js'
 import { Reroute } from '../../../core/routing/reroute.js'
 import type { Session } from '../../../core/session/session.js'
-import type { Classified } from '../classified.js'
-import { type Connection, type QueryInput, statementText } from '../driver.js'
+import { ServerReplacedError } from '../connections/pooler.js'
+import { type Connection, type QueryInput, statementText } from '../driver/driver.js'
 import {
   breaksConnection,
   codeOf,
@@ -32,10 +32,10 @@ import {
   isServerError,
   rerouteReasonOf,
   withCallersStack,
-} from '../driver-errors.js'
-import { ServerReplacedError } from '../pooler.js'
+} from '../driver/driver-errors.js'
+import { withSettings } from '../driver/with-settings.js'
 import type { QueryOptions } from '../query-options.js'
-import { withSettings } from '../with-settings.js'
+import type { Classified } from '../statement/classified.js'
 import { type Callback, callBack } from './callback.js'
 import { bindCursorCallbacks } from './callers-context.js'
 import type { CheckoutOptions } from './checkout-options.js'

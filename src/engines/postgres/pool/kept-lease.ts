@@ -1,9 +1,10 @@
 /** The lease (the use of one connection) that a client holds from one statement to the next. */
-import type { Connection } from '../driver.js'
-import type { Lease } from '../lease.js'
-import type { Pooler } from '../pooler.js'
-import type { ServerIdentity } from '../position-query.js'
-import type { Questions } from '../questions.js'
+
+import type { Lease } from '../connections/lease.js'
+import type { Pooler } from '../connections/pooler.js'
+import type { Connection } from '../driver/driver.js'
+import type { ServerIdentity } from '../server/position-query.js'
+import type { Questions } from '../server/questions.js'
 import type { SearchPath, StateUse } from '../statement/index.js'
 
 /**

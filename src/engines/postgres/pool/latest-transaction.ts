@@ -9,10 +9,10 @@
 import type { Node } from '../../../core/cluster/node.js'
 import type { Executor } from '../../../core/execution/executor.js'
 import { NotServedError } from '../../../core/routing/not-served-error.js'
-import type { Classified } from '../classified.js'
-import { OWN_TYPES, sendAndWait } from '../driver.js'
-import type { Lease } from '../lease.js'
-import type { PostgresNode } from '../postgres-node.js'
+import type { Lease } from '../connections/lease.js'
+import type { PostgresNode } from '../connections/postgres-node.js'
+import { OWN_TYPES, sendAndWait } from '../driver/driver.js'
+import type { Classified } from '../statement/classified.js'
 
 /** How long a read waits for the replica while the transaction can still move, and when it cannot. Milliseconds. */
 const MOVABLE_WAIT_MS = 10

@@ -1,5 +1,5 @@
 /** Tells the operator when a client is released while it holds an advisory lock. The reset of its connection ends the lock. */
-import { type Connection, OWN_TYPES, send } from '../driver.js'
+import { type Connection, OWN_TYPES, send } from '../driver/driver.js'
 import type { Statement } from '../statement/index.js'
 
 const TAKES_LOCK = /^pg_(try_)?advisory_lock(_shared)?$/

@@ -8,8 +8,8 @@
  * connection gets them before the client's statement, and is reset afterwards. Every other SET ties the client.
  */
 import { RecentMap } from '../../../core/support/recent-map.js'
-import { sendAndWait } from '../driver.js'
-import type { Lease } from '../lease.js'
+import type { Lease } from '../connections/lease.js'
+import { sendAndWait } from '../driver/driver.js'
 
 const NAME = String.raw`jit|geqo|(?:jit|geqo|enable)_\w+|\w+_cost|\w+_collapse_limit|work_mem|effective_cache_size|plan_cache_mode|max_parallel_workers_per_gather`
 /** A whole text that sets one of these to a constant. */

@@ -1,8 +1,8 @@
 /** The client object that `connect()` gives to an application inside a session. */
 import { EventEmitter } from 'node:events'
 import type pg from 'pg'
-import { ClientEvents, type Listener } from '../client-events.js'
-import type { Connection, Driver } from '../driver.js'
+import { ClientEvents, type Listener } from '../driver/client-events.js'
+import type { Connection, Driver } from '../driver/driver.js'
 import { Checkout } from './checkout.js'
 import type { CheckoutOptions } from './checkout-options.js'
 import { showFields, unconnectedClient, withoutPrepared } from './client-fields.js'

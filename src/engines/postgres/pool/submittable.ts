@@ -1,6 +1,6 @@
 /** Cursors, streams and other objects that send themselves: the driver calls them submittables. */
-import type { Connection } from '../driver.js'
-import { isServerError } from '../driver-errors.js'
+import type { Connection } from '../driver/driver.js'
+import { isServerError } from '../driver/driver-errors.js'
 import { hearInThisContext } from './callers-context.js'
 
 /** The common methods of `pg-cursor`, `pg-query-stream`, `pg-copy-streams` and the driver's own `Query`. */

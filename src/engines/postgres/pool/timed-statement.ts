@@ -4,10 +4,10 @@
  * At a time-out, the driver closes a connection that pipelines. The client would lose its settings and locks. So
  * Tidemark cancels the statement first, and the connection stays. The driver's own timer is only the last resort.
  */
-import type { Connection, QueryInput } from '../driver.js'
-import { DRIVER_TIMEOUT } from '../driver-errors.js'
-import { timeoutOf } from '../query-timeout.js'
-import { withSettings } from '../with-settings.js'
+import type { Connection, QueryInput } from '../driver/driver.js'
+import { DRIVER_TIMEOUT } from '../driver/driver-errors.js'
+import { timeoutOf } from '../driver/query-timeout.js'
+import { withSettings } from '../driver/with-settings.js'
 
 /** Longer than `Interrupt` waits for a cancelled statement. */
 const DRIVER_LATER_MS = 2_000

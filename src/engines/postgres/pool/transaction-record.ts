@@ -9,12 +9,12 @@ import type { KeptWrite } from '../../../core/routing/session-cache.js'
 import type { WritePolicy } from '../../../core/routing/write-policy.js'
 import type { Session } from '../../../core/session/session.js'
 import type { ScopeId } from '../../../core/token/scope.js'
-import type { Classified } from '../classified.js'
-import type { Lease } from '../lease.js'
-import type { PostgresNode } from '../postgres-node.js'
+import type { Lease } from '../connections/lease.js'
+import type { PostgresNode } from '../connections/postgres-node.js'
 import type { QueryOptions } from '../query-options.js'
+import type { Statements } from '../send/statements.js'
+import type { Classified } from '../statement/classified.js'
 import type { Statement } from '../statement/index.js'
-import type { Statements } from '../statements.js'
 
 type Rows = readonly Record<string, unknown>[]
 

@@ -4,8 +4,8 @@
  */
 import { setImmediate } from 'node:timers/promises'
 import type { Node } from '../../../core/cluster/node.js'
-import { type Lease, PooledLease } from '../lease.js'
-import type { PostgresNode } from '../postgres-node.js'
+import { type Lease, PooledLease } from '../connections/lease.js'
+import type { PostgresNode } from '../connections/postgres-node.js'
 import type { QueryOptions } from '../query-options.js'
 import type { PlannerSettings } from './planner-settings.js'
 

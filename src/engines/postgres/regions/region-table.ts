@@ -5,9 +5,9 @@
 import { Position } from '../../../core/position/position.js'
 import type { RegionRows } from '../../../core/regions/region-rows.js'
 import { allWrites } from '../../../core/token/history.js'
-import { formatLsn, parseLsn } from '../lsn.js'
-import type { PrimaryQuery } from '../postgres-token-store.js'
+import { formatLsn, parseLsn } from '../server/lsn.js'
 import type { PostgresSession } from '../session.js'
+import type { PrimaryQuery } from '../tables/postgres-token-store.js'
 
 /** Creates the table and its publication. To be run on the primary of every region, before the regions subscribe. */
 export const CREATE_REGION_TABLE = `CREATE TABLE tidemark_regions (lineage text, position pg_lsn, PRIMARY KEY (lineage, position));

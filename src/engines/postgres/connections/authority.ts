@@ -1,0 +1,112 @@
+/**
+ * Reads the option `authority`: the system outside of Tidemark that chooses the primary, such as Patroni. Asks that
+ * system which server is the primary. `core/cluster/authority.ts` says how Tidemark uses the answer.
+ */
+import type pg from 'pg'
+import type { Authority, ChosenServer } from '../../../core/cluster/authority.js'
+import type { Clock } from '../../../core/support/clock.js'
+import { describeValue } from '../../../core/support/describe-value.js'
+import { ConfigurationError } from '../../../core/support/errors.js'
+import { type AuthorityFunction, clientConfigOf, DEFAULTS, type TidemarkConfig } from '../config.js'
+import { destinationOf } from '../driver/client-config.js'
+import type { Driver } from '../driver/driver.js'
+import { onOwnConnection } from '../driver/own-connection.js'
+import { patroniAuthority } from '../server/patroni-authority.js'
+import { type CheckRow, isSameStart, startOf } from '../server/position-query.js'
+import { CHECK_QUERY } from '../server/questions.js'
+import { splitList, splitUrls } from '../split-urls.js'
+
+const HTTP = /^https?:/i
+
+const EXPECTED =
+  "expected 'postgres://…' (an address that always leads to the primary), ['http://…'] (Patroni's REST API), a client configuration or a function"
+
+/**
+ * Converts the option `authority` into an object that answers "which server is the primary?". Returns `undefined` if
+ * the option is not set. Throws {@link ConfigurationError} when its value is of no allowed kind.
+ */
+export function authorityOf(config: TidemarkConfig, driver: Driver, clock: Clock): Authority | undefined {
+  const { authority } = config
+  if (authority === undefined) return undefined
+  if (typeof authority === 'function') return functionAuthority(authority)
+  if (typeof authority === 'string' || Array.isArray(authority)) {
+    const urls = authorityUrls(authority)
+    if (HTTP.test(urls[0]!)) return patroniAuthority(urls.map(url => new URL(url)))
+    return addressAuthority({ connectionString: urls[0]! }, config, driver, clock)
+  }
+  // Without a host the driver would connect to the local server.
+  const own = authority as pg.ClientConfig | null
+  if (typeof own?.host !== 'string' && typeof own?.connectionString !== 'string') {
+    throw new ConfigurationError(`authority is ${describeValue(authority)} without a host; ${EXPECTED}`)
+  }
+  return addressAuthority(own, config, driver, clock)
+}
+
+/**
+ * Parses the URLs in the option `authority`: one `postgres://` URL, or one or more `http://` URLs. Throws
+ * {@link ConfigurationError} for anything else.
+ */
+export function authorityUrls(authority: string | readonly string[]): readonly string[] {
+  const urls = [authority]
+    .flat()
+    .flatMap(each => (typeof each === 'string' ? splitList(each) : [each]))
+    .flatMap(checkedUrls)
+  if (urls.length === 0) throw new ConfigurationError(`authority is an empty list; ${EXPECTED}`)
+  if (urls.length > 1 && !urls.every(url => HTTP.test(url))) {
+    throw new ConfigurationError(
+      "authority lists several URLs, and not all are http://; only Patroni's REST API may have several",
+    )
+  }
+  return urls
+}
+
+/** Checks a URL, and splits its list of hosts. The error messages never quote the URL, since it may hold a password. */
+function checkedUrls(url: unknown): readonly string[] {
+  const unreadable = new ConfigurationError(`a URL of authority cannot be parsed; ${EXPECTED}`)
+  if (typeof url !== 'string') throw unreadable
+  if (HTTP.test(url) && URL.canParse(url)) return [url]
+  try {
+    return splitUrls(url)
+  } catch {
+    throw URL.canParse(url)
+      ? new ConfigurationError(`a URL of authority begins with ${new URL(url).protocol}//; ${EXPECTED}`)
+      : unreadable
+  }
+}
+
+/**
+ * Returns an authority for an address that always leads to the primary. It asks the server there for its identity,
+ * each time on a new connection. An open connection would stay with the old server after a failover.
+ *
+ * The identity is a system id and a start time, not an address. So the configuration may list the same server under
+ * another address.
+ */
+function addressAuthority(own: pg.ClientConfig, config: TidemarkConfig, driver: Driver, clock: Clock): Authority {
+  const clientConfig = clientConfigOf(own, config)
+  const name = destinationOf(clientConfig, driver).address
+  const timeoutMs = config.pollTimeoutMs ?? DEFAULTS.pollTimeoutMs
+  return {
+    name,
+    async ask() {
+      const question = (client: pg.Client) => client.query<CheckRow>({ ...CHECK_QUERY })
+      const { rows } = await onOwnConnection(driver, clientConfig, timeoutMs, clock, question)
+      const server = startOf(rows[0]!.incarnation)
+      return {
+        name: `the server behind ${name}`,
+        isAt: ({ incarnation }) => incarnation !== undefined && isSameStart(startOf(incarnation), server),
+      }
+    },
+  }
+}
+
+function functionAuthority(ask: AuthorityFunction): Authority {
+  return {
+    name: 'the function given as authority',
+    async ask(signal): Promise<ChosenServer> {
+      const name = await ask(signal)
+      if (name === undefined) throw new Error('it returned undefined')
+      if (typeof name !== 'string') throw new TypeError(`it returned ${describeValue(name)}, and not the name of a node`)
+      return { name: describeValue(name), isAt: ({ id }) => id === name }
+    },
+  }
+}

@@ -1,0 +1,77 @@
+/**
+ * Checks every new connection before its first use: which server answers there, and which position has it reached?
+ * `connections.ts` says why this is needed.
+ */
+import { lineageOf, type Observation } from '../../../core/position/lineage.js'
+import type { Clock } from '../../../core/support/clock.js'
+import { captureNothingOn } from '../driver/capture-query.js'
+import { type Connection, destroy, sendAndWait } from '../driver/driver.js'
+import { rememberColumns } from '../driver/known-columns.js'
+import { type CheckRow, identityOf, observationOf, type ServerIdentity } from '../server/position-query.js'
+import type { Question } from '../server/questions.js'
+import type { StateUse } from '../statement/index.js'
+import type { Identify } from './identifier.js'
+import type { Tag } from './lease.js'
+import { Pooler } from './pooler.js'
+
+export class ConnectionCheck {
+  /** The pooler in front of the server, such as PgBouncer. `undefined` until a connection has revealed one. */
+  pooler: Pooler | undefined
+  readonly #tags = new WeakMap<Connection, Tag>()
+  readonly #clock: Clock
+  readonly #timeoutMs: number
+  readonly #identify: Identify
+  readonly #onAnswer: (seen: Observation, identity: ServerIdentity) => void
+
+  /**
+   * After each check, `onAnswer` gets the position and the identity of the server. By then, `tagOf` returns what this
+   * check has found out about the connection.
+   */
+  constructor(
+    clock: Clock,
+    timeoutMs: number,
+    identify: Identify,
+    onAnswer: (seen: Observation, identity: ServerIdentity) => void,
+  ) {
+    this.#clock = clock
+    this.#timeoutMs = timeoutMs
+    this.#identify = identify
+    this.#onAnswer = onAnswer
+  }
+
+  /** Returns the facts that the last check found out about a connection. `undefined`: it has not been checked yet. */
+  tagOf(connection: Connection): Tag | undefined {
+    return this.#tags.get(connection)
+  }
+
+  /** Asks which server answers on a connection, and for its position. Rejects when there is no answer in time. */
+  async run(connection: Connection): Promise<Tag> {
+    const sentAt = this.#clock.now()
+    const timer = this.#clock.setTimer(() => destroy(connection), this.#timeoutMs, { keepAlive: true })
+    try {
+      const ask = async (question: Question) => (await sendAndWait(connection, question)).rows[0] as CheckRow | undefined
+      const { row, questions, isPooled } = await this.#identify(connection.processID, ask, !this.#tags.has(connection))
+      const identity = identityOf(row)
+      const seen = observationOf(row, identity, sentAt, this.#clock.now())
+      const writes = seen.role === 'primary' && seen.epoch !== undefined ? lineageOf(seen.system, seen.epoch) : undefined
+      if (identity.refusal !== undefined) captureNothingOn(connection)
+      if (isPooled) this.pooler ??= new Pooler(this.#clock)
+      const pooler = isPooled ? this.pooler : undefined
+      const found = { identity, role: seen.role, writes, questions, pooler, broken: false }
+      const known = this.#tags.get(connection) ?? { leftState: 'none' as StateUse, hasOldSequences: false, cleanAt: sentAt }
+      const tag = Object.assign(known, found)
+      this.#tags.set(connection, tag)
+      if (pooler === undefined) rememberColumns(connection.connection)
+      else {
+        pooler.noteAnswer(row, identity)
+        pooler.isMoved = false
+        // `send-as-one.ts` says why nothing may be pipelined through a pooler.
+        if (connection.pipeline === true) connection.pipeline = false
+      }
+      this.#onAnswer(seen, identity)
+      return tag
+    } finally {
+      timer.cancel()
+    }
+  }
+}

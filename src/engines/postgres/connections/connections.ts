@@ -1,0 +1,349 @@
+/**
+ * The application's connections to one server: a pool, and a check of every new connection before its first use.
+ *
+ * **Why the check** (rule 1 in `ARCHITECTURE.md`). Tidemark remembers the position that each server has reached. A
+ * server keeps what it has reached only within one incarnation, that is one unbroken life of a server and its data. A
+ * server may be restored from an older copy, or another server may take over the address. Both accept new connections
+ * long before the monitor (`monitor-connection.ts`) notices.
+ *
+ * **How it works.**
+ *
+ * 1. The check asks which incarnation the connection leads to, and tags the connection with it.
+ * 2. A read that was routed by a remembered position is sent only on a connection to the same incarnation.
+ * 3. Otherwise the server is asked for its position again, on that very connection. Then the read is routed anew.
+ *
+ * Connections of Tidemark's own pools stay out of the pool for a moment after use (`recent-leases.ts`). The pool's
+ * limits still hold: a connection goes back at once when a caller waits for one, and after a second at the latest.
+ */
+import type pg from 'pg'
+import type { Cluster } from '../../../core/cluster/cluster.js'
+import type { Node } from '../../../core/cluster/node.js'
+import { StaggeredStart } from '../../../core/cluster/staggered-start.js'
+import { lineageOf, type Observation } from '../../../core/position/lineage.js'
+import type { Clock } from '../../../core/support/clock.js'
+import { inBackground } from '../../../core/support/in-background.js'
+import type { PostgresNodeSpec } from '../config.js'
+import { type Connection, type Driver, destroy } from '../driver/driver.js'
+import { timeoutOf } from '../driver/query-timeout.js'
+import type { ServerIdentity } from '../server/position-query.js'
+import { ConnectionCheck } from './connection-check.js'
+import type { Identify } from './identifier.js'
+import { type LeaseCallback, PooledLease, type Tag } from './lease.js'
+import { Pooler } from './pooler.js'
+import { KEEP_MS, RecentLeases } from './recent-leases.js'
+import { Resets } from './resets.js'
+import { SetUps } from './set-up.js'
+
+/**
+ * A connection in constant use goes back to the pool after this time at the latest. So the pool can replace an old
+ * connection.
+ */
+const MAX_HELD_MS = 1_000
+/** `close()` waits this long for running statements, and then cuts their connections. */
+const CLOSE_GRACE_MS = 5_000
+
+export class Connections {
+  readonly pool: pg.Pool
+  /** Called when a caller has given a connection back. */
+  onGivenBack: (() => void) | undefined
+  /** Whether the pool has a `query_timeout`. One in the address shows only with the first connection. */
+  hasTimeout: boolean
+  readonly #owned: boolean
+  /**
+   * Whether a connection may stay out of the pool for a moment after its use. False for a pool that the application
+   * has made, and for a pool that closes connections soon after use, or after a number of uses.
+   */
+  readonly #keepsRecent: boolean
+  readonly #node: Node
+  readonly #clock: Clock
+  readonly #timeoutMs: number
+  readonly #check: ConnectionCheck
+  readonly #setUps: SetUps
+  readonly #staggered: StaggeredStart
+  /** Connections that were used a moment ago, and are free now. At most as many as the pool has connections. */
+  readonly #recent: RecentLeases
+  /** Every connection that is out of the pool. */
+  readonly #leased = new Set<PooledLease>()
+  readonly #resets: Resets
+  /** Connections that were last clean before this time may have state: see {@link resetAll}. */
+  #resetAllAt = Number.NEGATIVE_INFINITY
+  #closing = false
+
+  constructor(
+    spec: PostgresNodeSpec,
+    node: Node,
+    cluster: Cluster,
+    driver: Driver,
+    clock: Clock,
+    timeoutMs: number,
+    identify: Identify,
+  ) {
+    this.#node = node
+    this.#clock = clock
+    this.#timeoutMs = timeoutMs
+    this.#owned = spec.pool === undefined
+    this.pool = spec.pool ?? new driver.Pool({ ...spec.clientConfig, ...PIPELINED })
+    this.hasTimeout = Boolean(this.pool.options.query_timeout)
+    this.#setUps = new SetUps(this.pool)
+    this.#resets = new Resets(this.#setUps, clock, timeoutMs)
+    this.#check = new ConnectionCheck(clock, timeoutMs, identify, (seen, identity) => {
+      this.keepThroughRestart(seen, identity)
+      cluster.observe(node, seen)
+    })
+    this.#recent = new RecentLeases(clock, lease => this.#toPool(lease, lease.tag.broken))
+    this.#staggered = new StaggeredStart(node, cluster, clock)
+    const { idleTimeoutMillis, maxUses = Number.POSITIVE_INFINITY } = this.pool.options
+    this.#keepsRecent = this.#owned && maxUses === Number.POSITIVE_INFINITY && (idleTimeoutMillis || KEEP_MS * 2) > KEEP_MS
+    // The pool replaces an idle connection that breaks. Without a listener the error would end the process.
+    if (this.#owned) this.pool.on('error', () => {})
+  }
+
+  /** The pooler in front of the server, such as PgBouncer. `undefined` as long as none is known. */
+  get pooler(): Pooler | undefined {
+    return this.#check.pooler
+  }
+
+  /** To be called when the monitor has found a pooler. */
+  notePooler(): void {
+    this.#check.pooler ??= new Pooler(this.#clock)
+  }
+
+  /** Connections that are open and not in use. */
+  get idleCount(): number {
+    return this.pool.idleCount + this.#recent.size + this.#resets.size
+  }
+
+  /** How many connections a caller could get now, without waiting for another caller's. */
+  get freeCount(): number {
+    const { pool } = this
+    return pool.idleCount + this.#recent.size + pool.options.max - pool.totalCount - pool.waitingCount
+  }
+
+  /** Whether the pool would open a new connection for the next caller. */
+  get #wouldOpenNew(): boolean {
+    const { idleCount, totalCount, options } = this.pool
+    return idleCount === 0 && totalCount < options.max
+  }
+
+  /** Returns a connection that was used a moment ago and is free now. `undefined` if there is none. Opens no new one. */
+  take(): PooledLease | undefined {
+    for (let lease = this.#recent.take(); lease !== undefined; lease = this.#recent.take()) {
+      if (this.isCurrent(lease)) return lease
+      this.#toPool(lease, lease.tag.broken)
+    }
+    return undefined
+  }
+
+  /** Resets each connection before its next user gets it. For statements that have left state unnoticed. */
+  resetAll(): void {
+    this.#resetAllAt = this.#clock.now()
+  }
+
+  #needsReset({ cleanAt }: Tag): boolean {
+    return cleanAt < this.#resetAllAt
+  }
+
+  /** Whether a connection works, and its last check is still true: the same server is at this address, in the same role. */
+  isCurrent({ tag }: Pick<PooledLease, 'tag'>): boolean {
+    const { incarnation, role, lineage } = this.#node
+    if (this.#needsReset(tag)) return false
+    if (tag.broken || tag.pooler?.isMoved || tag.identity.incarnation !== incarnation || tag.role !== role) return false
+    // Since the connection was checked, Tidemark may have given this server's timeline a new number (2.001 for 2).
+    return tag.writes === undefined || lineage === undefined || tag.writes === lineage
+  }
+
+  /**
+   * Whether the connection was opened to an earlier primary: since then, the address leads to another server, or the
+   * server has restarted. The earlier primary may never answer, so Tidemark does not ask it for its position.
+   */
+  #leadsToEarlierPrimary({ identity, role, pooler }: Tag): boolean {
+    return role === 'primary' && pooler === undefined && !this.#node.balanced && identity.incarnation !== this.#node.incarnation
+  }
+
+  /** Calls back with a checked connection, or with the driver's error when there is none within the deadline. */
+  acquire(callback: LeaseCallback<PooledLease>): void {
+    // An earlier caller goes first. Otherwise this one could take the last place in the pool.
+    this.#resets.endWait()
+    const waitsForReset = this.#resets.size > 0 && this.#recent.size === 0 && this.#wouldOpenNew && !this.#closing
+    if (waitsForReset) this.#resets.wait(() => this.#acquire(callback))
+    else this.#acquire(callback)
+  }
+
+  #acquire(callback: LeaseCallback<PooledLease>): void {
+    const kept = this.take()
+    if (kept !== undefined) {
+      callback(undefined, kept)
+      return
+    }
+    const pauseMs = this.#wouldOpenNew ? this.#staggered.pauseMs : 0
+    if (pauseMs > 0) {
+      this.#clock.setTimer(() => this.#acquire(callback), pauseMs, { keepAlive: true })
+      return
+    }
+    this.#connect((error, connection) => {
+      if (connection === undefined) return callback(error, undefined)
+      const tag = this.#check.tagOf(connection)
+      if (tag !== undefined && this.isCurrent({ tag })) return callback(undefined, this.#lease(connection, tag))
+      if (tag !== undefined && this.#leadsToEarlierPrimary(tag)) {
+        connection.release(true)
+        return this.#acquire(callback)
+      }
+      if (tag !== undefined && this.#needsReset(tag)) {
+        this.giveBack(this.#lease(connection, tag), false)
+        return this.acquire(callback)
+      }
+      this.check(connection).then(
+        checked => callback(undefined, this.#lease(connection, checked)),
+        problem => {
+          connection.release(true)
+          callback(problem, undefined)
+        },
+      )
+    })
+  }
+
+  /** Takes a connection back from a caller. Keeps it for the next caller for a moment, or gives it to the pool. */
+  readonly giveBack = (lease: PooledLease, discard: boolean): void => {
+    const { tag } = lease
+    if (this.#needsReset(tag)) tag.leftState = 'any'
+    if (tag.leftState === 'any') tag.cleanAt = this.#clock.now()
+    if (tag.leftState === 'any' && !this.#losesState(lease)) {
+      if (discard || this.#closing) this.#toPool(lease, true)
+      else inBackground(() => this.#reset(lease))
+      this.onGivenBack?.()
+      return
+    }
+    tag.hasOldSequences ||= tag.leftState === 'sequences'
+    tag.leftState = 'none'
+    const { isLent } = lease
+    lease.isLent = false
+    const isOverdue = this.#clock.now() - lease.leasedAt > MAX_HELD_MS
+    if (discard || isLent || !this.#keepsRecent || this.#closing || this.pool.waitingCount > 0 || isOverdue)
+      this.#toPool(lease, discard)
+    else this.#recent.add(lease)
+    this.onGivenBack?.()
+  }
+
+  /**
+   * Whether a pooler gives the next caller another database session anyway. Then the state that the last caller left
+   * needs no reset.
+   */
+  #losesState({ connection, pooler }: PooledLease): boolean {
+    return pooler?.switchesSessions === true && connection.getTransactionStatus?.() === 'I'
+  }
+
+  #reset(lease: PooledLease): void {
+    this.#resets.begin(lease, isReset => {
+      lease.tag.leftState = 'none'
+      lease.tag.hasOldSequences = false
+      this.giveBack(lease, !isReset || lease.tag.broken)
+    })
+  }
+
+  async close(): Promise<void> {
+    // A caller who waits only because of a reset gets his connection. A plain pool would have given it to him already.
+    this.#resets.endWait()
+    if (this.#resets.size > 0 && this.pool.waitingCount > 0) await this.#resets.ended()
+    this.#closing = true
+    this.#staggered.stop()
+    this.#recent.clear()
+    if (!this.#owned) return
+    const cut = this.#clock.setTimer(
+      () => {
+        for (const { connection } of this.#leased) destroy(connection)
+      },
+      CLOSE_GRACE_MS,
+      { keepAlive: true },
+    )
+    await this.pool.end()
+    cut.cancel()
+  }
+
+  #lease(connection: Connection, tag: Tag): PooledLease {
+    const lease = new PooledLease(connection, tag, this.#clock.now(), this)
+    this.#leased.add(lease)
+    return lease
+  }
+
+  #toPool(lease: PooledLease, discard: boolean): void {
+    const { connection, tag } = lease
+    this.#leased.delete(lease)
+    // The pool may open a connection for a waiting caller now.
+    const release = () => inBackground(() => connection.release(discard))
+    if (tag.ending === undefined) release()
+    else void tag.ending.then(release)
+  }
+
+  /** Keeps the connection open until `ending` resolves. Only then it goes back to the pool, or is closed. */
+  closeAfter(connection: Connection, ending: Promise<void>): void {
+    const tag = this.#check.tagOf(connection)
+    if (tag !== undefined) tag.ending = ending
+  }
+
+  #connect(callback: (error: unknown, connection: Connection | undefined) => void): void {
+    // An application's pool may let callers wait for ever. Tidemark always has a deadline.
+    let expired = false
+    const timer = this.pool.options.connectionTimeoutMillis
+      ? undefined
+      : this.#clock.setTimer(
+          () => {
+            expired = true
+            callback(new Error('timeout exceeded when trying to connect'), undefined)
+          },
+          this.#timeoutMs,
+          { keepAlive: true },
+        )
+    // A new socket would keep this caller's context for all its later users.
+    inBackground(() =>
+      this.pool.connect((error, connection) => {
+        timer?.cancel()
+        if (expired) connection?.release()
+        else callback(error, connection as Connection | undefined)
+      }),
+    )
+  }
+
+  /** Asks which server answers on a connection, and for its position. Rejects when there is no answer in time. */
+  check(connection: Connection): Promise<Tag> {
+    this.#setUps.hooksCalled(connection)
+    this.hasTimeout ||= timeoutOf(connection) !== undefined
+    if (this.#check.tagOf(connection) === undefined) {
+      // Besides failing the query, the driver emits "error". Without a listener that would end the process.
+      connection.on('error', error => this.#onBroken(connection, error))
+      connection.on('end', () => this.#onBroken(connection))
+    }
+    return this.#check.run(connection)
+  }
+
+  /**
+   * Lets connections through a pooler survive a restart of the server. Must be called before `cluster.observe` learns
+   * of the restart, since that would cut the connections.
+   *
+   * While the server restarts, the pooler holds back the statements. It runs them when the server is there again. So
+   * the connections need not be cut, unless the server continues in another history.
+   */
+  keepThroughRestart({ role, system, epoch }: Observation, identity: ServerIdentity): void {
+    if (this.#node.balanced) return
+    for (const { tag } of this.#leased) {
+      const isSame = tag.role === role && (tag.writes === undefined || tag.writes === lineageOf(system, epoch ?? 0))
+      const { pid, searchPath } = tag.identity
+      if (tag.pooler !== undefined && isSame) tag.identity = { ...identity, pid, searchPath }
+    }
+  }
+
+  #onBroken(connection: Connection, error?: Error): void {
+    const tag = this.#check.tagOf(connection)
+    if (tag !== undefined) tag.broken = true
+    const lease = this.#recent.remove(connection)
+    if (lease === undefined) return
+    // To the application it was an idle connection of the pool. The pool replaces it, and emits the error.
+    this.#toPool(lease, true)
+    if (error !== undefined) this.pool.emit('error', error, connection)
+  }
+}
+
+/**
+ * Options for the driver. They let it send a statement before earlier ones have been answered: for example a write,
+ * and right behind it the question for its position.
+ */
+export const PIPELINED: object = { pipeline: true }

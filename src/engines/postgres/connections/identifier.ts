@@ -1,0 +1,111 @@
+/**
+ * Finds out which server answers on a connection to one node, and how to ask it for its position.
+ *
+ * **A server that refuses these questions**, as Amazon Aurora does, is asked only what every PostgreSQL answers: its
+ * role and its start. Its position stays unknown, and is never made up: a cache would take an unchanging position for
+ * proof that nothing was written. So every session with a write stays uncertain, and the primary serves it.
+ *
+ * Once a primary has refused, all connections to it are asked in the plain way until the process ends. Otherwise one
+ * server would go by two names, and each new connection would leave an error in its log.
+ */
+import type pg from 'pg'
+import type { Cluster } from '../../../core/cluster/cluster.js'
+import type { Node } from '../../../core/cluster/node.js'
+import type { NodeViews } from '../../../core/cluster/node-view.js'
+import { codeOf } from '../driver/driver-errors.js'
+import { ConnectionView } from '../server/connection-view.js'
+import { identifyPlainly } from '../server/plain-questions.js'
+import { type CheckRow, isSameStart, startOf } from '../server/position-query.js'
+import { type IdentifiedServer, identifyServer, type Question } from '../server/questions.js'
+import { ServerReplacedError } from './pooler.js'
+
+/** Sends a question on one connection, and resolves to the row of its answer. */
+export type Ask = (question: Question) => Promise<CheckRow | undefined>
+
+/** Identifies the server behind a pool's connection. `isNew`: nobody has used the connection yet. */
+export type Identify = (processID: number | undefined, ask: Ask, isNew: boolean) => Promise<IdentifiedServer>
+
+/** Runs `work` on a new connection, as the user of the option `monitor`. */
+export type AsMonitor = <T>(work: (client: pg.Client) => Promise<T>) => Promise<T>
+
+const REFUSALS = new Set([
+  '0A000', // feature_not_supported
+  '42501', // insufficient_privilege
+  '42883', // undefined_function
+  '55000', // object_not_in_prerequisite_state
+])
+
+export class Identifier {
+  readonly #node: Node
+  readonly #cluster: Cluster
+  readonly #asMonitor: AsMonitor | undefined
+  #refusal: string | undefined
+
+  constructor(node: Node, cluster: Cluster, asMonitor: AsMonitor | undefined) {
+    this.#node = node
+    this.#cluster = cluster
+    this.#asMonitor = asMonitor
+  }
+
+  /** For the monitor's connection. */
+  async ofMonitor(processID: number | undefined, ask: Ask): Promise<IdentifiedServer> {
+    const server = await this.#identify(processID, ask)
+    this.noteView('monitor', server.row)
+    return server
+  }
+
+  /** For the application's connections. A used connection may have its user's search path, which says nothing of the node. */
+  readonly ofApplication: Identify = async (processID, ask, isNew) => {
+    const server = await this.#identify(processID, ask)
+    if (isNew) this.noteView('application', server.row)
+    return this.#completed(server)
+  }
+
+  /** For Tidemark's other pools. They lack the application's set-up. */
+  readonly ofOwnPool: Identify = async (processID, ask) => this.#completed(await this.#identify(processID, ask))
+
+  noteView(kind: keyof NodeViews, row: CheckRow): void {
+    this.#cluster.noteView(this.#node, kind, new ConnectionView(row))
+  }
+
+  async #identify(processID: number | undefined, ask: Ask): Promise<IdentifiedServer> {
+    if (this.#refusal !== undefined) return identifyPlainly(processID, ask, this.#refusal)
+    try {
+      return await identifyServer(processID, ask)
+    } catch (error) {
+      if (!REFUSALS.has(codeOf(error))) throw error
+      const server = await identifyPlainly(processID, ask, (error as Error).message)
+      if (!server.row.recovering) this.#refusal = server.row.refusal
+      return server
+    }
+  }
+
+  /**
+   * Asks again as the monitor's user, if the application's user may not see all answers.
+   *
+   * The server cannot have restarted between the two answers: the application's connection was open before this
+   * question, and a restart would have closed it. That does not hold behind a pooler, so a standby there is not asked.
+   */
+  async #completed(server: IdentifiedServer): Promise<IdentifiedServer> {
+    const { row: own, isPooled } = server
+    if (own.may_see || this.#asMonitor === undefined || (isPooled && own.recovering)) return server
+    const question = (client: pg.Client) =>
+      this.#identify(undefined, async each => (await client.query<CheckRow>({ ...each })).rows[0])
+    const row = await this.#asMonitor(question).then(
+      answer => answer.row,
+      error => this.#withoutMonitor(own, error),
+    )
+    if (!isSameStart(startOf(own.incarnation), startOf(row.incarnation))) throw new ServerReplacedError()
+    return { ...server, row: { ...row, pid: own.pid, search_path: own.search_path } }
+  }
+
+  /**
+   * A primary needs no more rights: it has every write, in whichever life. Its answer only lacks the start of the
+   * checkpointer. That must not look like a restart, which would close the connections that work.
+   */
+  #withoutMonitor(own: CheckRow, error: unknown): CheckRow {
+    if (own.recovering) throw error
+    const { incarnation } = this.#node
+    return incarnation?.startsWith(`${own.incarnation}/`) ? { ...own, incarnation } : own
+  }
+}

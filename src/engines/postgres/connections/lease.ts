@@ -1,0 +1,129 @@
+/** A lease: the use of one checked connection until it is given back. */
+
+import type { Lease as EngineLease } from '../../../core/execution/engine.js'
+import type { Role } from '../../../core/position/lineage.js'
+import type { Connection } from '../driver/driver.js'
+import type { ServerIdentity } from '../server/position-query.js'
+import type { Questions } from '../server/questions.js'
+import type { SearchPath, StateUse } from '../statement/index.js'
+import type { Connections } from './connections.js'
+import type { Pooler } from './pooler.js'
+import { forgetSequences } from './reset-connection.js'
+
+/** A checked connection. `release` gives it back. */
+export interface Lease extends EngineLease {
+  readonly connection: Connection
+  readonly identity: ServerIdentity
+  /**
+   * In which schemas the server looks for a name without a schema (`search_path`). Through a pooler: as it was when
+   * the connection was checked.
+   */
+  readonly searchPath: SearchPath
+  /** The SQL that asks the server for its identity and its position. The text depends on the rights of the role. */
+  readonly questions: Questions
+  /** The pooler that the connection leads through, if any. Each statement may then reach another server, see `pooler.ts`. */
+  readonly pooler: Pooler | undefined
+  /** Asks again which server the connection leads to, and for its position. Rejects when there is no answer. */
+  renew(): Promise<unknown>
+  /**
+   * To be called before the application itself gets the connection, for example by `pool.connect()`. `pipeline`:
+   * whether the application has asked the driver to pipeline. After the release, the connection goes to the pool at
+   * once, since the application may have set rules for its pool.
+   */
+  lend(pipeline: boolean): void
+  /**
+   * To be called before a statement that may read or leave state on the connection: settings, locks, temporary
+   * tables. The state is cleared before the next user gets the connection.
+   */
+  uses(state: StateUse): void
+  /**
+   * How many milliseconds the server took for the statement. To be called when the statement has been answered. Only
+   * for a connection that several reads share.
+   */
+  tookMs?(): number
+}
+
+/** The facts that `ConnectionCheck` has found out about a connection, and the state that its users have left there. */
+export interface Tag {
+  identity: ServerIdentity
+  role: Role
+  writes: string | undefined
+  questions: Questions
+  pooler: Pooler | undefined
+  broken: boolean
+  /** As long as this promise is pending, the connection stays open and does not go back to the pool. */
+  ending?: Promise<void>
+  /** What kind of state the present caller may have left on the connection. */
+  leftState: StateUse
+  /**
+   * Whether `lastval()` and `currval()` may still return values of earlier users. These values are cleared only
+   * before a statement that may read them.
+   */
+  hasOldSequences: boolean
+  /** When the connection was opened, or when its last reset began. */
+  cleanAt: number
+}
+
+export class PooledLease implements Lease {
+  readonly connection: Connection
+  readonly tag: Tag
+  /** When the connection left the pool. */
+  readonly leasedAt: number
+  freeSince = 0
+  isLent = false
+  /** Whether the connection is closed at its release, whatever its user says. */
+  isSpoiled = false
+  readonly #home: Connections
+  #pipelined: boolean | undefined
+  returnTo: (lease: PooledLease, discard: boolean) => void
+
+  constructor(connection: Connection, tag: Tag, leasedAt: number, home: Connections) {
+    this.connection = connection
+    this.tag = tag
+    this.leasedAt = leasedAt
+    this.#home = home
+    this.returnTo = home.giveBack
+  }
+  get identity(): ServerIdentity {
+    return this.tag.identity
+  }
+  get searchPath(): SearchPath {
+    return this.tag.identity.searchPath
+  }
+  get incarnation(): string {
+    return this.tag.identity.incarnation
+  }
+  get writes(): string | undefined {
+    return this.tag.writes
+  }
+  get questions(): Questions {
+    return this.tag.questions
+  }
+  get pooler(): Pooler | undefined {
+    return this.tag.pooler
+  }
+  renew(): Promise<unknown> {
+    return this.#home.check(this.connection)
+  }
+  uses(state: StateUse): void {
+    const { tag } = this
+    if (state === 'none' || tag.leftState === 'any') return
+    // Not if this user has used sequences himself: then he must see his own values.
+    if (state === 'any' && tag.leftState === 'none' && tag.hasOldSequences) forgetSequences(this.connection)
+    tag.leftState = state
+  }
+  lend(pipeline: boolean): void {
+    this.isLent = true
+    this.#pipelined = this.connection.pipeline
+    if (this.#pipelined !== undefined) this.connection.pipeline = pipeline
+  }
+  release(discard = false): void {
+    // With `discard` the connection must not pipeline again: the driver would finish all pending work before it
+    // closes it.
+    if (!discard && this.#pipelined !== undefined) this.connection.pipeline = this.#pipelined
+    this.#pipelined = undefined
+    this.returnTo(this, discard || this.isSpoiled)
+  }
+}
+
+export type LeaseCallback<L extends Lease = Lease> = (error: unknown, lease: L | undefined) => void

@@ -1,0 +1,172 @@
+/**
+ * The client objects that the application gets in place of the clients of the driver (`pg`). Statements on a
+ * checked-out client go through its `Checkout`. Tidemark itself uses the driver's client behind it.
+ *
+ * **The rule.** What the application knows of a client object stays true of its connection. Libraries set a client up
+ * once, and remember that by a property, a replaced method, a listener, or a map of clients. So:
+ *
+ * - One connection has the same object for as long as it keeps its state, as in the driver's pool.
+ * - A reset (`reset-connection.ts`) ends that object. All properties and listeners of the application are on the
+ *   object, not on the driver's client. So the next object has none of them, and the library sets it up again.
+ */
+import { EventEmitter } from 'node:events'
+import type pg from 'pg'
+import { ClientEvents } from '../driver/client-events.js'
+import type { Connection } from '../driver/driver.js'
+
+type Key = string | symbol
+type Method = (...args: never[]) => unknown
+
+/** The methods that a checked-out client has in place of those of the driver. */
+type Methods = Readonly<Record<Key, Method>> & { readonly release: (error?: Error | boolean) => void }
+
+const FORWARDED = ['notification', 'notice', 'end', 'error', 'drain']
+
+const lent = new WeakMap<object, LentClient>()
+
+/** Returns the client object that the application gets for a connection. */
+export function lentClient(connection: pg.ClientBase): pg.PoolClient {
+  return entryOf(connection).client
+}
+
+/** Returns the client object of a connection for its next caller. `methods` take the place of the driver's methods. */
+export function lendClient(connection: Connection, methods: Methods, onNotification: () => void): pg.PoolClient {
+  return entryOf(connection).lend(methods, onNotification)
+}
+
+/**
+ * Waits for `setUp`: the `connect` listeners of the application, which set up a new client. Meanwhile the client can
+ * be used even after its release.
+ */
+export async function whileSetUp(connection: pg.ClientBase, setUp: Promise<unknown>): Promise<unknown> {
+  const entry = entryOf(connection)
+  entry.settingUp++
+  try {
+    return await setUp
+  } finally {
+    entry.settingUp--
+  }
+}
+
+/** Gives the connection a new client object, after a reset. */
+export function renewClient(connection: Connection): void {
+  lent.get(connection)?.retire()
+  lent.delete(connection)
+}
+
+function entryOf(connection: pg.ClientBase): LentClient {
+  const entry = lent.get(connection) ?? new LentClient(connection)
+  lent.set(connection, entry)
+  return entry
+}
+
+class LentClient {
+  readonly client: pg.PoolClient
+  /** How many `connect` listeners are still working with the client. They may go on after its first user has released it. */
+  settingUp = 0
+  readonly #connection: pg.ClientBase
+  /** The object behind `client`. It holds the application's properties and listeners. */
+  readonly #own: Record<Key, unknown>
+  readonly #events: ClientEvents
+  /** The driver's methods that the application has replaced for the whole connection: see {@link #set}. */
+  readonly #replaced = new Set<Key>()
+  readonly #ofDriver = new Map<Method, Method>()
+  #methods: Methods | undefined
+  #isReleased = false
+
+  constructor(connection: pg.ClientBase) {
+    this.#connection = connection
+    this.#own = Object.create(connection)
+    // Gives the object lists of listeners of its own.
+    Reflect.apply(EventEmitter, this.#own, [])
+    this.client = new Proxy(this.#own, {
+      get: (_, key) => this.#get(key),
+      set: (_, key, value) => this.#set(key, value),
+      ownKeys: own => [...new Set([...Reflect.ownKeys(connection), ...Reflect.ownKeys(own)])],
+      getOwnPropertyDescriptor: (own, key) => Reflect.getOwnPropertyDescriptor(own, key) ?? fieldOf(connection, key),
+    }) as unknown as pg.PoolClient
+    this.#events = new ClientEvents(this.client, FORWARDED)
+    this.#events.listenTo(connection)
+    for (const name of ['on', 'addListener', 'prependListener'] as const) {
+      this.#define(name, (event: Key, listener: () => void) => {
+        this.#events.add(name === 'addListener' ? 'on' : name, event, listener)
+        return this.client
+      })
+    }
+  }
+
+  lend(methods: Methods, onNotification: () => void): pg.PoolClient {
+    const { release, ...others } = methods
+    // A library may keep one of these methods, and call it in later checkouts. So each stays the same function.
+    if (this.#methods === undefined) {
+      for (const name of Object.keys(others)) this.#define(name, (...args: never[]) => this.#call(name, args))
+    }
+    this.#methods = methods
+    this.#isReleased = false
+    // As in the driver's pool, each checkout has a `release` of its own.
+    this.#define('release', (error?: Error | boolean) => {
+      if (this.#methods === methods) {
+        this.#isReleased = true
+        this.#events.released()
+      }
+      release(error)
+    })
+    this.#events.checkedOut(onNotification)
+    return this.client
+  }
+
+  retire(): void {
+    this.#events.listenTo(undefined)
+    for (const key of this.#replaced) Reflect.deleteProperty(this.#connection, key)
+  }
+
+  #call(name: string, args: never[]): unknown {
+    if (!this.#isReleased || this.settingUp === 0) return this.#methods![name]!(...args)
+    return Reflect.apply(Reflect.get(this.#connection, name), this.#connection, args)
+  }
+
+  #define(name: string, value: Method): void {
+    Object.defineProperty(this.#own, name, { value, writable: true, configurable: true })
+  }
+
+  #isOwn(key: Key): boolean {
+    return Object.hasOwn(this.#own, key) || key in EventEmitter.prototype
+  }
+
+  #get(key: Key): unknown {
+    if (this.#isOwn(key)) return Reflect.get(this.#own, key, this.client)
+    const value: unknown = Reflect.get(this.#connection, key)
+    if (typeof value !== 'function') return value
+    return this.#ofDriver.get(value as Method) ?? this.#onDriver(value as Method)
+  }
+
+  /** Returns a function that calls the driver's method on the driver's own object. */
+  #onDriver(method: Method): Method {
+    const called = (...args: unknown[]) => {
+      const result = Reflect.apply(method, this.#connection, args)
+      return result === this.#connection ? this.client : result
+    }
+    this.#ofDriver.set(method, called)
+    return called
+  }
+
+  /**
+   * The driver's fields and methods are set on the driver's client. So a `connect` listener that replaces `query` sees
+   * every statement. After a checkout, `query` is the object's own, and replacing it affects no call of Tidemark.
+   */
+  #set(key: Key, value: unknown): boolean {
+    if (this.#isOwn(key) || !(key in this.#connection)) {
+      const isNew = !Object.hasOwn(this.#own, key)
+      if (isNew) return Reflect.defineProperty(this.#own, key, { value, writable: true, configurable: true, enumerable: true })
+      return Reflect.set(this.#own, key, value)
+    }
+    if (typeof value === 'function') this.#replaced.add(key)
+    return Reflect.set(this.#connection, key, value)
+  }
+}
+
+/** A proxy may show a property that its target lacks only as one that can be configured. */
+function fieldOf(connection: pg.ClientBase, key: Key): PropertyDescriptor | undefined {
+  const field = Reflect.getOwnPropertyDescriptor(connection, key)
+  return field && { ...field, configurable: true }
+}

@@ -1,0 +1,212 @@
+/**
+ * The connection on which Tidemark asks one server for its position, several times a second. It is none of the
+ * application's connections, so a busy pool does not delay it.
+ */
+import type pg from 'pg'
+import type { Cluster } from '../../../core/cluster/cluster.js'
+import type { Node } from '../../../core/cluster/node.js'
+import { isLater, type Observation } from '../../../core/position/lineage.js'
+import type { Clock } from '../../../core/support/clock.js'
+import type { PostgresNodeSpec } from '../config.js'
+import { byDeadline, Dialer, LateError } from '../driver/dialer.js'
+import { type Connection, type Driver, destroy } from '../driver/driver.js'
+import { learnEpochs } from '../server/decisions.js'
+import { type CheckRow, identityOf, observationOf, type PositionRow, type ServerIdentity } from '../server/position-query.js'
+import type { Question, Questions } from '../server/questions.js'
+import { type Connections, PIPELINED } from './connections.js'
+import type { Identifier } from './identifier.js'
+
+/** How often the monitor connects anew to a primary that another server seems to have replaced at the same address. */
+const RECONNECT_MS = 5_000
+
+/** The monitor's open connection, and the server that answers on it. */
+export interface Monitoring {
+  readonly client: pg.Client
+  readonly identity: ServerIdentity
+  readonly questions: Questions
+  readonly since: number
+}
+
+/** The function that gives the monitor's password has failed. The server itself may be well. */
+export class MonitorPasswordError extends Error {
+  constructor(cause: unknown) {
+    super(`the function for the password failed: ${cause instanceof Error ? cause.message : String(cause)}`, { cause })
+  }
+}
+
+export interface MonitorConnectionContext {
+  readonly node: Node
+  readonly cluster: Cluster
+  readonly clock: Clock
+  readonly connections: Connections
+  readonly identifier: Identifier
+  /** How long the pool may take to connect. */
+  readonly connectTimeoutMs: number
+}
+
+export class MonitorConnection {
+  readonly #node: Node
+  readonly #cluster: Cluster
+  readonly #connections: Connections
+  readonly #identifier: Identifier
+  readonly #dialer: Dialer
+  readonly #clock: Clock
+  #open: Monitoring | undefined
+  #mustRenew = false
+  #isClosed = false
+
+  constructor(spec: PostgresNodeSpec, driver: Driver, context: MonitorConnectionContext) {
+    this.#node = context.node
+    this.#cluster = context.cluster
+    this.#connections = context.connections
+    this.#identifier = context.identifier
+    this.#clock = context.clock
+    this.#dialer = new Dialer(() => newClient(spec, driver), context.clock, context.connectTimeoutMs)
+  }
+
+  /** The open connection. `undefined` while there is none. */
+  get current(): Monitoring | undefined {
+    return this.#open
+  }
+
+  /**
+   * Asks the server for its role, its history and its position. Opens a connection if none is open. Rejects when
+   * there is no connection by `connectBy`, or no answer by the deadline.
+   */
+  probe(deadline: number, connectBy: number): Promise<Observation> {
+    if (this.#mayLeadElsewhere()) this.#close()
+    return this.#open === undefined ? this.#connect(deadline, connectBy) : this.#ask(this.#open, deadline)
+  }
+
+  /** Has the next `probe` open a new connection. */
+  renew(): void {
+    // Closing the old connection now could fail a poll that is under way. That would look like a failure of the server.
+    this.#mustRenew = true
+  }
+
+  /** Closes the connection until the next `probe`. */
+  rest(): void {
+    this.#dialer.rest()
+    this.#close()
+  }
+
+  /** Closes the connection for good. */
+  close(): void {
+    this.#isClosed = true
+    this.#dialer.close()
+    this.#close()
+  }
+
+  async #ask({ client, identity, questions }: Monitoring, deadline: number): Promise<Observation> {
+    try {
+      const sentAt = this.#clock.now()
+      const question = this.#cluster.needsDecisions(this.#node) ? questions.check : questions.position
+      const { rows } = await this.#within(deadline, client.query<PositionRow>({ ...question }), client)
+      learnEpochs(identity.incarnation, rows[0]!.stored)
+      return observationOf(rows[0]!, identity, sentAt, this.#clock.now())
+    } catch (error) {
+      this.#close()
+      // The old connection may have broken although the server is well. Behind a pooler, it may lead to another
+      // server now. So a new connection decides whether the server answers.
+      if (this.#clock.now() >= deadline) throw error
+      return this.#connect(deadline, deadline)
+    }
+  }
+
+  async #connect(deadline: number, connectBy: number): Promise<Observation> {
+    this.#mustRenew = false
+    if (this.#isClosed) throw new Error('closed')
+    const client = await this.#dialer.connect(connectBy)
+    client.on('error', () => this.#close(client))
+    client.on('end', () => this.#close(client))
+    try {
+      const sentAt = this.#clock.now()
+      const ask = async (question: Question) =>
+        (await this.#within(deadline, client.query<CheckRow>({ ...question }), client)).rows[0]
+      const connection = client as unknown as Connection
+      const { row, questions, isPooled } = await this.#identifier.ofMonitor(connection.processID, ask)
+      // `send-as-one.ts` says why nothing may be pipelined through a pooler.
+      if (isPooled && connection.pipeline === true) connection.pipeline = false
+      const identity = identityOf(row)
+      const record =
+        row.recovering && row.timeline === null && row.refusal === undefined
+          ? await this.#within(deadline, newestRecord(client, questions.record), client)
+          : undefined
+      if (this.#isClosed) throw new Error('closed')
+      this.#open = { client, identity, questions, since: sentAt }
+      // As with the driver's pool, an idle connection does not keep the process alive.
+      ;(client as pg.Client & { unref(): void }).unref()
+      const seen = { ...observationOf(row, identity, sentAt, this.#clock.now()), record }
+      if (isPooled) this.#connections.notePooler()
+      this.#connections.keepThroughRestart(seen, identity)
+      return seen
+    } catch (error) {
+      end(client)
+      throw error
+    }
+  }
+
+  /**
+   * Whether a new connection may reach another server than the open connection does. When an address moves to another
+   * server, the old server may go on and keep its connections. There are two signs of that:
+   *
+   * - A newer connection of the pool has reached another server.
+   * - A standby follows a later history than the one this primary writes.
+   */
+  #mayLeadElsewhere(): boolean {
+    if (this.#mustRenew) return true
+    const node = this.#node
+    if (this.#open === undefined || node.balanced || node.role !== 'primary') return false
+    if (this.#open.identity.incarnation !== node.incarnation) return true
+    const { primary } = this.#cluster
+    if ((primary !== undefined && node !== primary) || this.#clock.now() - this.#open.since < RECONNECT_MS) return false
+    return this.#cluster.nodes.some(
+      ({ reachable, role, lineage }) =>
+        reachable && role === 'replica' && lineage !== undefined && isLater(lineage, node.lineage),
+    )
+  }
+
+  #close(client = this.#open?.client): void {
+    if (client === undefined) return
+    if (this.#open?.client === client) this.#open = undefined
+    end(client)
+  }
+
+  /** Waits for `work`. If that is not done at the deadline, closes the connection and rejects. */
+  async #within<T>(deadline: number, work: Promise<T>, client: pg.Client): Promise<T> {
+    try {
+      return await byDeadline(work, deadline, this.#clock)
+    } catch (error) {
+      if (error instanceof LateError) destroy(client)
+      throw error
+    }
+  }
+}
+
+function newClient(spec: PostgresNodeSpec, driver: Driver): pg.Client {
+  const config = spec.monitorConfig ?? spec.clientConfig
+  const { password } = config
+  const told = typeof password === 'function' && {
+    // The driver passes the connection's parameters, although its types do not say so.
+    password: async (...parameters: []) => {
+      try {
+        return await password(...parameters)
+      } catch (cause) {
+        throw new MonitorPasswordError(cause)
+      }
+    },
+  }
+  // Pipelined, because cancel requests for many statements may come while the server is being asked for its position.
+  return new driver.Client({ ...config, ...told, ...PIPELINED })
+}
+
+/** The newest timeline among the names of the server's log files. `undefined` when the role may not see them. */
+async function newestRecord(client: pg.Client, question: Question): Promise<number | undefined> {
+  const { rows } = await client.query<{ timeline: string | null }>({ ...question }).catch(() => ({ rows: [] }))
+  const timeline = rows[0]?.timeline
+  return timeline == null ? undefined : Number.parseInt(timeline, 16)
+}
+
+function end(client: pg.Client): void {
+  client.end().catch(() => {})
+}

@@ -1,0 +1,64 @@
+/**
+ * Asks a server for its position on a connection of the application's pool. The monitor does so while it has no
+ * connection of its own: the server may be full, or refuse the monitor's user, while the pool works.
+ */
+import type { Observation } from '../../../core/position/lineage.js'
+import type { Clock } from '../../../core/support/clock.js'
+import { byDeadline } from '../driver/dialer.js'
+import { destroy, sendAndWait } from '../driver/driver.js'
+import { learnEpochs } from '../server/decisions.js'
+import { type CheckRow, observationOf } from '../server/position-query.js'
+import type { Connections } from './connections.js'
+import type { Lease } from './lease.js'
+
+export interface PoolAnswer {
+  readonly row: CheckRow
+  readonly seen: Observation
+}
+
+export class PoolProbe {
+  readonly #connections: Connections
+  readonly #clock: Clock
+  readonly #timeoutMs: number
+  #isAsking = false
+
+  /** `timeoutMs`: after this time without an answer, the connection is closed. */
+  constructor(connections: Connections, clock: Clock, timeoutMs: number) {
+    this.#connections = connections
+    this.#clock = clock
+    this.#timeoutMs = timeoutMs
+  }
+
+  /**
+   * Rejects when there is no answer by the deadline. The question goes on then: a full server would not replace a closed
+   * connection. Meanwhile no further question is sent, so the monitor never takes more than one place in the pool.
+   *
+   * `discard`: close the connection afterwards. Default false.
+   */
+  async ask(deadline: number, discard = false): Promise<PoolAnswer> {
+    if (this.#isAsking) throw new Error('the pool has not answered the last question')
+    this.#isAsking = true
+    const answer = this.#ask(discard).finally(() => {
+      this.#isAsking = false
+    })
+    return byDeadline(answer, deadline, this.#clock)
+  }
+
+  async #ask(discard: boolean): Promise<PoolAnswer> {
+    const lease = await new Promise<Lease>((resolve, reject) => {
+      this.#connections.acquire((error, given) => (given === undefined ? reject(error) : resolve(given)))
+    })
+    const limit = this.#clock.setTimer(() => destroy(lease.connection), this.#timeoutMs)
+    let answer: PoolAnswer | undefined
+    try {
+      const sentAt = this.#clock.now()
+      const row = (await sendAndWait(lease.connection, { ...lease.questions.check })).rows[0] as CheckRow
+      learnEpochs(lease.incarnation, row.stored)
+      answer = { row, seen: observationOf(row, lease.identity, sentAt, this.#clock.now()) }
+      return answer
+    } finally {
+      limit.cancel()
+      lease.release(discard || answer === undefined)
+    }
+  }
+}

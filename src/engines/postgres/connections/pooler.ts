@@ -1,0 +1,138 @@
+/**
+ * Connections through a pooler, such as PgBouncer.
+ *
+ * **The danger.** In transaction mode, a pooler gives each transaction any of its sessions on the server. So Tidemark
+ * cannot rely on anything in a session: no prepared statement, no setting, no process id. The server behind the
+ * pooler may also change, by a restart or because another server takes over its address. The pooler then connects
+ * anew, but our connection to the pooler stays open. So a server that was restored from an older copy could answer a
+ * read that was routed by the position of its predecessor.
+ *
+ * **The rule.** A pooler gives one request to one session, and a session ends with the life of its server. So a
+ * statement and the question "which server is this?" travel as one request (`send-as-one.ts`):
+ *
+ * - Rows from another server, or from another life of the same one, are discarded. The read is routed anew.
+ * - A write is credited to the server that answers behind its COMMIT (`pooled-writes.ts`).
+ *
+ * The full question takes long. So each session notes the answer in a setting of its own, and later questions only
+ * read that note (`questions.ts`).
+ *
+ * A pooler in front of several servers needs `balanced: true`, like any load balancer.
+ *
+ * **How Tidemark notices a pooler.** Every session has a process on the server, and the protocol gives its id when a
+ * connection is opened. A pooler gives an id of its own instead, which differs from the server's answer to
+ * `pg_backend_pid()`.
+ */
+import type { Socket } from 'node:net'
+import type pg from 'pg'
+import type { Clock } from '../../../core/support/clock.js'
+import type { Connection, Driver } from '../driver/driver.js'
+import type { PositionRow, ServerIdentity } from '../server/position-query.js'
+
+/** The session on the server that has answered through the pooler. */
+export interface Answerer {
+  /** The id of the session's process. */
+  readonly pid: number
+  readonly incarnation: string
+}
+
+/** What Tidemark has learned about the pooler in front of one server. */
+export class Pooler {
+  /** Whether the last answer came from an unexpected server, and no connection has been checked since. */
+  isMoved = false
+  /**
+   * Whether the pooler has given one connection several sessions. Then the state that a user leaves (settings, locks)
+   * does not stay with his connection. A pooler in session mode never does so.
+   */
+  switchesSessions = false
+  /** The newest answer from the expected server. */
+  lastAnswer: { readonly row: PooledRow; readonly identity: ServerIdentity; readonly at: number } | undefined
+  readonly #clock: Clock
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  /**
+   * Notes which server has answered (`undefined`: none has). Returns whether it is the expected server, and has not
+   * restarted since the connection was checked.
+   */
+  noteAnswer(row: PooledRow | undefined, meant: ServerIdentity): boolean {
+    if (row !== undefined) this.switchesSessions ||= row.pid !== meant.pid
+    const isMeant = row !== undefined && isSameLife(row.incarnation, meant.incarnation)
+    if (isMeant) this.lastAnswer = { row, identity: meant, at: this.#clock.now() }
+    else this.isMoved = true
+    return isMeant
+  }
+}
+
+/** A server's answer through a pooler: which server it is, and its position if the question asked for that. */
+export type PooledRow = PositionRow & Answerer
+
+/** The statement reached another server than the expected one, or the same server after a restart. */
+export class ServerReplacedError extends Error {
+  constructor() {
+    super('another server answers behind the pooler, or the same one after a restart')
+    this.name = 'ServerReplacedError'
+  }
+}
+
+/**
+ * Whether two incarnations (texts) name the same life of one server, from a start to the next restart. One text may
+ * lack its last part, the start time of the checkpointer. A database session noted that text when its role could not
+ * see this time yet. A session ends with the life of its server, so it is the same life.
+ */
+export function isSameLife(one: string, other: string): boolean {
+  return one === other || one.startsWith(`${other}/`) || other.startsWith(`${one}/`)
+}
+
+/** The time limit of a cancel request. */
+const CANCEL_TIMEOUT_MS = 1_000
+
+/**
+ * Sends the protocol's own cancel request for a connection. A pooler passes it on to the session that runs the
+ * statement now. Resolves when the request has been handled, or after the time limit. Rejects when it could not be
+ * sent.
+ *
+ * The request takes the same way as the connection: over TLS if that has TLS, and by the pool's own `stream` if there is
+ * one. Its key lets anybody cancel the connection's statements, and a proxy may find the server only by the name in TLS.
+ */
+export function requestCancel(driver: Driver, connection: Connection, { stream }: pg.PoolOptions): Promise<void> {
+  const { host, port, processID, secretKey, ssl, sslNegotiation } = connection as unknown as Cancellable
+  const Request = (driver as unknown as { readonly Connection: new (config: object) => CancelRequest }).Connection
+  const request = new Request({ ssl, sslNegotiation, stream: typeof stream === 'function' ? stream : undefined })
+  const timer = setTimeout(() => request.stream.destroy(), CANCEL_TIMEOUT_MS)
+  return new Promise<void>((resolve, reject) => {
+    if (ssl && sslNegotiation !== 'direct') request.on('connect', () => request.requestSsl())
+    request.on(ssl ? 'sslconnect' : 'connect', () => {
+      // The server answers by closing the connection, and may do so abruptly.
+      request._ending = true
+      request.cancel(processID, secretKey)
+    })
+    request.on('error', reject)
+    request.on('end', () => resolve())
+    if (host.startsWith('/')) request.connect(`${host}/.s.PGSQL.${port}`)
+    else request.connect(port, host)
+  }).finally(() => {
+    clearTimeout(timer)
+    request.stream.destroy()
+  })
+}
+
+interface Cancellable {
+  readonly host: string
+  readonly port: number
+  readonly processID: number
+  readonly secretKey: unknown
+  readonly ssl: unknown
+  readonly sslNegotiation: string
+}
+
+interface CancelRequest {
+  readonly stream: Socket
+  /** Makes the driver ignore a reset of the socket. */
+  _ending: boolean
+  requestSsl(): void
+  connect(portOrPath: number | string, host?: string): void
+  cancel(processID: number, secretKey: unknown): void
+  on(event: 'connect' | 'sslconnect' | 'end' | 'error', listener: (error?: unknown) => void): void
+}

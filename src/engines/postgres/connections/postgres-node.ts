@@ -1,0 +1,315 @@
+/** One server: the application's connections, the monitor's connection, and the requests that end a running statement. */
+import type pg from 'pg'
+import type { Cluster, Decision } from '../../../core/cluster/cluster.js'
+import type { Node, QuickKind } from '../../../core/cluster/node.js'
+import type { EngineNode, LatestAnswer } from '../../../core/execution/engine.js'
+import type { Observation } from '../../../core/position/lineage.js'
+import type { Caller } from '../../../core/routing/turns.js'
+import type { Clock } from '../../../core/support/clock.js'
+import type { PostgresNodeSpec } from '../config.js'
+import { type Driver, destroy, OWN_TYPES, send } from '../driver/driver.js'
+import { type OwnQueryOptions, onOwnConnection } from '../driver/own-connection.js'
+import { observationOf, type PositionRow } from '../server/position-query.js'
+import type { AskCatalog } from '../statement/index.js'
+import { CallerQueues } from './caller-queues.js'
+import { Connections } from './connections.js'
+import { DecisionKeeper } from './decision-keeper.js'
+import { type AsMonitor, Identifier } from './identifier.js'
+import { askLatest, withinOn } from './latest-question.js'
+import type { Lease, LeaseCallback } from './lease.js'
+import { MonitorConnection } from './monitor-connection.js'
+import { requestCancel } from './pooler.js'
+import { Prober } from './prober.js'
+import { ReadLanes } from './read-lanes.js'
+
+const SYNC_WAIT_TIMEOUT_MS = 1_000
+const END_SYNC_WAIT = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = $1 AND wait_event = 'SyncRep'"
+/**
+ * The token store runs at most four statements at once: it reads positions, stores them, removes old ones, and
+ * reports missing ones.
+ */
+const STORE_CONNECTIONS = 4
+
+export class PostgresNode implements EngineNode<Lease> {
+  readonly spec: PostgresNodeSpec
+  readonly node: Node
+  readonly #driver: Driver
+  readonly #clock: Clock
+  readonly #cluster: Cluster
+  readonly #connections: Connections
+  readonly #callers: CallerQueues
+  /** Tidemark's own connections, by their purpose. Each kind is opened when it is first needed. */
+  readonly #own = new Map<'store' | 'latest', Connections>()
+  readonly #connectTimeoutMs: number
+  readonly #identifier: Identifier
+  /**
+   * The connections that quick reads share. `undefined` for the application's own pool, and for an address that leads
+   * to several servers.
+   */
+  readonly #lanes: ReadLanes | undefined
+  #closed: Promise<void> | undefined
+  readonly #monitor: MonitorConnection
+  readonly #decisions: DecisionKeeper
+  readonly #prober: Prober
+
+  constructor(spec: PostgresNodeSpec, cluster: Cluster, driver: Driver, clock: Clock, connectTimeoutMs: number) {
+    this.spec = spec
+    this.node = cluster.node(spec.id)
+    this.#driver = driver
+    this.#clock = clock
+    this.#cluster = cluster
+    this.#connectTimeoutMs = connectTimeoutMs
+    const { node } = this
+    const { hasMonitorUser } = spec
+    const asMonitor: AsMonitor = async work => onOwnConnection(driver, spec.monitorConfig!, connectTimeoutMs, clock, work)
+    const identifier = new Identifier(node, cluster, hasMonitorUser ? asMonitor : undefined)
+    this.#identifier = identifier
+    this.#connections = new Connections(spec, node, cluster, driver, clock, connectTimeoutMs, identifier.ofApplication)
+    this.#callers = new CallerQueues(this.#connections, clock, this.connectTimeoutMs)
+    const context = { node, cluster, clock, connections: this.#connections, identifier, connectTimeoutMs: this.connectTimeoutMs }
+    this.#decisions = new DecisionKeeper(this.node, cluster, driver, spec.clientConfig, clock)
+    this.#monitor = new MonitorConnection(spec, driver, context)
+    this.#prober = new Prober({ ...context, monitor: this.#monitor, hasMonitorUser })
+    if (this.owned && !spec.balanced) this.#lanes = new ReadLanes(this.node, cluster, this.#connections, clock, connectTimeoutMs)
+    this.node.connectionsFor = quick => (this.#lanesFor(quick) === undefined ? this.pool.options.max : undefined)
+  }
+
+  get owned(): boolean {
+    return this.spec.pool === undefined
+  }
+
+  get pool(): pg.Pool {
+    return this.#connections.pool
+  }
+
+  /** Connections that are open and not in use. */
+  get idleCount(): number {
+    return this.#connections.idleCount
+  }
+
+  /** How long a caller may wait for a connection. */
+  get connectTimeoutMs(): number {
+    return this.pool.options.connectionTimeoutMillis || this.#connectTimeoutMs
+  }
+
+  /** Requests that wait for a connection of their own. */
+  get waitingCount(): number {
+    return this.pool.waitingCount + this.#callers.waitingCount
+  }
+
+  /**
+   * Returns a checked connection at once, if one is free. `quick`: for one short read, which may share the connection
+   * with others. See {@link acquired}.
+   */
+  take(quick?: QuickKind): Lease | undefined {
+    const lanes = this.#lanesFor(quick)
+    return lanes === undefined ? this.#connections.take() : lanes.take(quick!)
+  }
+
+  /**
+   * Resolves to a checked connection. Rejects with the driver's error when there is none within the deadline, or with
+   * the signal's reason.
+   *
+   * With `quick` the connection may be shared with other reads. Then the caller may send only one read that uses no
+   * connection state, and a question for the position behind it. The read cannot be cancelled.
+   */
+  acquired(quick?: QuickKind, signal?: AbortSignal, caller?: Caller): Promise<Lease> {
+    if (signal?.aborted) return Promise.reject(signal.reason)
+    return new Promise((resolve, reject) => {
+      const abort = () => reject(signal?.reason)
+      signal?.addEventListener('abort', abort, { once: true })
+      const callback: LeaseCallback = (error, lease) => {
+        signal?.removeEventListener('abort', abort)
+        if (lease === undefined) reject(error)
+        // The caller has stopped waiting.
+        else if (signal?.aborted) {
+          lease.release()
+          reject(signal.reason)
+        } else resolve(lease)
+      }
+      const lanes = this.#lanesFor(quick)
+      if (lanes !== undefined) lanes.acquire(quick!, callback)
+      else if (caller !== undefined) this.#callers.acquire(caller, callback)
+      else this.#connections.acquire(callback)
+    })
+  }
+
+  /**
+   * Resolves to a checked connection for the token store, which has a few of its own. So a lock on the store's table
+   * takes no connection from the application. And the store never waits behind the application's statements.
+   */
+  acquiredForStore(): Promise<Lease> {
+    return this.#acquiredFor('store', STORE_CONNECTIONS)
+  }
+
+  latest(timeoutMs: number): Promise<LatestAnswer> {
+    return this.forLatest(timeoutMs, lease => askLatest(lease, this.#clock))
+  }
+
+  /** Runs `work` on the connection for the guarantee `latest`, as the monitor's user. Rejects after `timeoutMs`. */
+  forLatest<T>(timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
+    return withinOn(() => this.#acquiredFor('latest', 1, this.spec.monitorConfig), this.#clock, timeoutMs, work)
+  }
+
+  #acquiredFor(purpose: 'store' | 'latest', max: number, config = this.spec.clientConfig): Promise<Lease> {
+    if (this.#closed !== undefined) return Promise.reject(new Error('closed'))
+    const connections = this.#own.get(purpose) ?? this.#ownPool(max, config)
+    this.#own.set(purpose, connections)
+    return new Promise((resolve, reject) => {
+      connections.acquire((error, lease) => (lease === undefined ? reject(error) : resolve(lease)))
+    })
+  }
+
+  #ownPool(max: number, config: pg.PoolConfig): Connections {
+    const clientConfig = { ...config, min: 0, max, allowExitOnIdle: true }
+    const spec = { ...this.spec, pool: undefined, clientConfig }
+    const { ofOwnPool } = this.#identifier
+    return new Connections(spec, this.node, this.#cluster, this.#driver, this.#clock, this.#connectTimeoutMs, ofOwnPool)
+  }
+
+  /**
+   * Returns the connections that quick reads share. `undefined` if the read needs a connection of its own, as it does
+   * through a pooler (`send-as-one.ts` says why). Also with a time-out: one read's time-out would fail the others.
+   */
+  #lanesFor(quick: QuickKind | undefined): ReadLanes | undefined {
+    const { pooler, hasTimeout } = this.#connections
+    return quick === undefined || pooler !== undefined || hasTimeout ? undefined : this.#lanes
+  }
+
+  async probe(timeoutMs: number): Promise<Observation> {
+    const seen = await this.#prober.probe(timeoutMs)
+    this.#decisions.notice(seen)
+    return seen
+  }
+
+  renewProbe(): void {
+    this.#monitor.renew()
+  }
+
+  rest(): void {
+    this.#prober.rest()
+  }
+
+  decide(decision: Omit<Decision, 'node'>, timeoutMs: number): Promise<boolean> {
+    return this.#decisions.decide(decision, timeoutMs)
+  }
+
+  /**
+   * Runs a query of Tidemark's own on a new connection, and returns the rows of the last statement in `text`. Rejects
+   * with the error, or at the deadline.
+   */
+  ask<R extends pg.QueryResultRow>(text: string, timeoutMs: number): Promise<R[]> {
+    return this.askMany(async ask => [...(await ask<R>(text))], timeoutMs)
+  }
+
+  /** As {@link ask}, for several queries on one connection. */
+  askMany<T>(work: (ask: AskCatalog) => Promise<T>, timeoutMs: number, options?: OwnQueryOptions): Promise<T> {
+    const onClient = (client: pg.Client) => work(text => lastRows(client, text))
+    return onOwnConnection(this.#driver, this.spec.clientConfig, timeoutMs, this.#clock, onClient, options)
+  }
+
+  /**
+   * Runs a quick query of Tidemark's own on the monitor's connection. While the monitor has none, a free connection of
+   * the pool serves. Rejects if there is neither.
+   */
+  async askBehindMonitor<R>(text: string): Promise<readonly R[]> {
+    const monitor = this.#monitor.current
+    if (monitor !== undefined) return lastRows(monitor.client, text)
+    if (this.node.limitation === undefined || this.idleCount === 0) throw new Error('the monitor has no connection')
+    const lease = await this.acquired()
+    const limit = this.#clock.setTimer(() => this.cut(lease), this.#connectTimeoutMs)
+    return lastRows<R>(lease.connection, text).finally(() => {
+      limit.cancel()
+      lease.release()
+    })
+  }
+
+  /** Resets each of the application's connections before its next user gets it. */
+  resetConnections(): void {
+    this.#connections.resetAll()
+  }
+
+  /** Asks the server for its position, on the given connection and after all statements that were sent there before. */
+  locate({ connection, identity, questions }: Lease): Promise<Observation> {
+    const sentAt = this.#clock.now()
+    return new Promise((resolve, reject) => {
+      send(connection, { ...questions.position }, undefined, (error, result) => {
+        try {
+          if (error) throw error
+          resolve(observationOf(result.rows[0] as PositionRow, identity, sentAt, this.#clock.now()))
+        } catch (problem) {
+          reject(problem)
+        }
+      })
+    })
+  }
+
+  /**
+   * Asks the server to cancel the running statement. The caller must not give the connection back before this promise
+   * settles. The request names a connection, so it could cancel the next user's statement.
+   */
+  async cancel(lease: Lease): Promise<void> {
+    if (this.#needsProtocolCancel(lease)) await requestCancel(this.#driver, lease.connection, this.pool.options)
+    else await this.#runWithProcessId(lease, 'SELECT pg_cancel_backend($1)')
+  }
+
+  /**
+   * Asks the server to end the connection together with the running statement. Closing it here would not be enough:
+   * the server notices that only when it has rows to send. Resolves when the connection may be closed. Never rejects.
+   */
+  async terminate(lease: Lease): Promise<void> {
+    if (this.#needsProtocolCancel(lease)) {
+      // A pooler passes the request on only while the connection is open.
+      const asked = this.cancel(lease).catch(() => {})
+      this.#connections.closeAfter(lease.connection, asked)
+      await asked
+    } else this.#runWithProcessId(lease, 'SELECT pg_terminate_backend($1)').catch(() => {})
+  }
+
+  /** If the commit on this connection waits for standbys, asks the server to stop waiting. The commit stands. */
+  async endSyncWait(lease: Lease): Promise<void> {
+    // Only the COMMIT can be running here. Cancelling it ends the wait, not the commit.
+    if (lease.pooler !== undefined) await requestCancel(this.#driver, lease.connection, this.pool.options)
+    else await this.#runWithProcessId(lease, END_SYNC_WAIT)
+  }
+
+  /**
+   * Whether a statement must be cancelled by the protocol's own request, not by SQL. Through a pooler the process id
+   * of the session is not known. And the monitor's user may not end another user's statement. And a full server
+   * may leave the monitor without a connection.
+   */
+  #needsProtocolCancel({ pooler }: Lease): boolean {
+    return pooler !== undefined || this.spec.hasMonitorUser || (this.node.usable && this.#monitor.current === undefined)
+  }
+
+  /**
+   * Runs `text` on another connection to the same server. `$1` is the process id of the leased connection. Rejects
+   * unless the monitor's connection leads to the same server, without a restart in between: elsewhere the id may
+   * belong to another connection.
+   */
+  async #runWithProcessId({ connection: { processID }, incarnation }: Lease, text: string): Promise<void> {
+    const monitor = this.#monitor.current
+    if (this.spec.balanced || monitor?.identity.incarnation !== incarnation || processID === undefined) {
+      throw new Error('the monitor has no connection to this server')
+    }
+    const ask = (client: pg.Client) => client.query(text, [processID])
+    if (!this.spec.hasMonitorUser) await ask(monitor.client)
+    else await onOwnConnection(this.#driver, this.spec.clientConfig, SYNC_WAIT_TIMEOUT_MS, this.#clock, ask)
+  }
+
+  /** Closes a leased connection. A running statement fails at once, with `reason` if there is one. */
+  cut(lease: Lease, reason?: Error): void {
+    destroy(lease.connection, reason)
+  }
+
+  close(): Promise<void> {
+    this.#monitor.close()
+    this.#decisions.close()
+    this.#closed ??= Promise.all([this.#connections, ...this.#own.values()].map(each => each.close())).then(() => {})
+    return this.#closed
+  }
+}
+
+async function lastRows<R>(client: pg.ClientBase, text: string): Promise<readonly R[]> {
+  return [await client.query({ text, types: OWN_TYPES })].flat().at(-1)!.rows
+}

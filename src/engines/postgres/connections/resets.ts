@@ -1,0 +1,86 @@
+/**
+ * The connections of one pool that are being reset, and the caller who waits for one.
+ *
+ * To the application such a connection is idle: it has released it. A plain pool would give it to the next caller. So
+ * that caller waits a moment for the reset, and opens no second connection. A reset is also quicker than connecting.
+ */
+import type { Clock } from '../../../core/support/clock.js'
+import { settleWithin } from '../../../core/support/settle-within.js'
+import { type Connection, destroy } from '../driver/driver.js'
+import type { PooledLease } from './lease.js'
+import { renewClient } from './lent-client.js'
+import { resetConnection } from './reset-connection.js'
+import type { SetUps } from './set-up.js'
+
+/** A caller waits at most this long for a reset. It may hang on a lock, and that is not his trouble (rule 11). */
+const WAIT_MS = 50
+
+export class Resets {
+  readonly #setUps: SetUps
+  readonly #clock: Clock
+  readonly #timeoutMs: number
+  readonly #running = new Set<Promise<void>>()
+  /** Lets the waiting caller go on. */
+  #endWait: (() => void) | undefined
+
+  constructor(setUps: SetUps, clock: Clock, timeoutMs: number) {
+    this.#setUps = setUps
+    this.#clock = clock
+    this.#timeoutMs = timeoutMs
+  }
+
+  /** How many connections are being reset. */
+  get size(): number {
+    return this.#running.size
+  }
+
+  /**
+   * Clears the state that the last caller left on the connection: settings, locks, temporary tables. Then calls
+   * `giveBack`, and lets the waiting caller go on.
+   *
+   * `giveBack` must close the connection if it was not reset. That is so if the reset fails or takes too long, or if
+   * the application's set-up cannot be repeated. It is also so through a pooler, which itself resets the database
+   * session behind it.
+   */
+  begin({ connection, tag }: PooledLease, giveBack: (isReset: boolean) => void): void {
+    if (!this.#setUps.canRepeat || tag.pooler !== undefined) {
+      giveBack(false)
+      return
+    }
+    const reset = settleWithin(this.#clock, this.#timeoutMs, () => this.#renew(connection)).then(result => {
+      const isReset = 'value' in result
+      if (!isReset) destroy(connection)
+      this.#running.delete(reset)
+      giveBack(isReset)
+      this.endWait()
+    })
+    this.#running.add(reset)
+  }
+
+  /** Calls `goOn` once: when a reset has ended, when that takes too long, or at {@link endWait}. */
+  wait(goOn: () => void): void {
+    this.endWait()
+    const timer = this.#clock.setTimer(() => this.endWait(), WAIT_MS, { keepAlive: true })
+    this.#endWait = () => {
+      this.#endWait = undefined
+      timer.cancel()
+      goOn()
+    }
+  }
+
+  /** Lets the waiting caller go on, if there is one. */
+  endWait(): void {
+    this.#endWait?.()
+  }
+
+  /** Resolves when the connections that are being reset now have been given back. */
+  async ended(): Promise<void> {
+    await Promise.all(this.#running)
+  }
+
+  async #renew(connection: Connection): Promise<void> {
+    await resetConnection(connection)
+    renewClient(connection)
+    await this.#setUps.repeat(connection)
+  }
+}

@@ -1,0 +1,96 @@
+/**
+ * Repeats the application's set-up of a connection after a reset. Applications set up each new connection in a
+ * `connect` listener or in `onConnect`: `SET search_path`, for example. After a reset the connection is like new. So
+ * the same listeners and hooks are called again.
+ *
+ * Recording the statements of a listener and sending them again would not be enough. A listener may wait for an
+ * answer, or for a secret, before it sends more. And nothing tells when it has finished.
+ */
+import type pg from 'pg'
+import { type Connection, send } from '../driver/driver.js'
+
+interface Hooks {
+  readonly onConnect?: (client: pg.PoolClient) => unknown
+  readonly verify?: (client: pg.PoolClient, callback: (error?: Error) => void) => void
+  readonly Client?: unknown
+}
+
+/** The result of one of Tidemark's own `connect` listeners, if it has called no listener of the application. */
+const NO_LISTENER = Symbol('nobody')
+
+type Listening = ReadonlyMap<string | symbol, readonly unknown[]>
+
+export class SetUps {
+  readonly #pool: pg.Pool
+  /** The listeners that a client had before the application first saw it. */
+  readonly #before = new WeakMap<pg.ClientBase, Listening>()
+  /** The listeners that the application adds to each new client: `client.on('error', …)` in most programs. */
+  readonly #added = new WeakMap<pg.ClientBase, readonly (readonly [string | symbol, unknown])[]>()
+
+  constructor(pool: pg.Pool) {
+    this.#pool = pool
+    pool.prependListener('connect', client => {
+      this.#begin(client)
+      return NO_LISTENER
+    })
+  }
+
+  /**
+   * Whether the whole set-up can be repeated. Not if the application has a `Client` class of its own: the work of
+   * that class while it connects cannot be repeated. Then the connection must be closed.
+   */
+  get canRepeat(): boolean {
+    return (this.#pool.options as Hooks).Client === undefined
+  }
+
+  /**
+   * To be called when all hooks and `connect` listeners have been called for a client. Notes which listeners they
+   * have added to the client.
+   */
+  hooksCalled(client: pg.ClientBase): void {
+    const before = this.#before.get(client)
+    if (before === undefined) return
+    this.#before.delete(client)
+    const added = [...listening(client)].flatMap(([event, listeners]) =>
+      listeners.filter(each => before.get(event)?.includes(each) !== true).map(each => [event, each] as const),
+    )
+    this.#added.set(client, added)
+  }
+
+  /**
+   * Repeats the application's set-up of a connection: calls its hooks and its `connect` listeners again. Resolves
+   * when they have finished, as far as their promises and callbacks tell. If it rejects, the connection must be
+   * closed.
+   */
+  async repeat(client: Connection): Promise<void> {
+    for (const [event, listener] of this.#added.get(client) ?? []) client.off(event as 'end', listener as () => void)
+    this.#begin(client)
+    const { onConnect, verify } = this.#pool.options as Hooks
+    await onConnect?.(client)
+    const told = await emitConnect(this.#pool, client)
+    if (verify !== undefined) {
+      await new Promise<void>((resolve, reject) => verify(client, error => (error ? reject(error) : resolve())))
+    }
+    this.hooksCalled(client)
+    // An empty statement. Its answer comes after those to all statements that the listeners sent without waiting.
+    if (told !== NO_LISTENER || onConnect !== undefined || verify !== undefined)
+      await new Promise<void>((resolve, reject) => send(client, '', undefined, error => (error ? reject(error) : resolve())))
+  }
+
+  #begin(client: pg.ClientBase): void {
+    if (!this.#before.has(client)) this.#before.set(client, listening(client))
+  }
+}
+
+/**
+ * Like `emit('connect', client)`, but waits for the promises of all listeners, which `emit` ignores. Resolves to
+ * `NO_LISTENER` if no listener belongs to the application.
+ */
+export async function emitConnect(pool: pg.Pool, client: pg.PoolClient): Promise<unknown> {
+  const told = await Promise.all(pool.rawListeners('connect').map(listener => Reflect.apply(listener, pool, [client])))
+  return told.every(each => each === NO_LISTENER) ? NO_LISTENER : undefined
+}
+
+function listening(client: pg.ClientBase): Listening {
+  return new Map(client.eventNames().map(event => [event, client.listeners(event)]))
+}

@@ -1,0 +1,179 @@
+/** Decides what an error of the driver or the server means for routing. SQLSTATE codes: PostgreSQL manual, appendix A. */
+import type { RerouteReason } from '../../../core/events/events.js'
+import { ServerReplacedError } from '../connections/pooler.js'
+
+export const UNDEFINED_TABLE = '42P01'
+export const INSUFFICIENT_PRIVILEGE = '42501'
+
+/** The SQLSTATE of a server's error. Empty for anything else. */
+export function codeOf(error: unknown): string {
+  return error instanceof Error ? String((error as CodedError).code) : ''
+}
+
+interface CodedError {
+  readonly code?: unknown
+  /** The function in the server's source that raised the error. Unlike the message, it does not depend on the language. */
+  readonly routine?: unknown
+  readonly severity?: unknown
+}
+
+const SYSTEM_ERRORS = new Set([
+  'ECONNREFUSED',
+  'ECONNRESET',
+  'EPIPE',
+  'ETIMEDOUT',
+  'ENOTFOUND',
+  'EAI_AGAIN',
+  'EHOSTUNREACH',
+  'ENETUNREACH',
+  'ENOENT',
+])
+
+/**
+ * Error codes of statements that a standby cannot run. The last two codes may also mean that a value in the statement
+ * is wrong. Then every server refuses it.
+ */
+const NEEDS_PRIMARY = new Set([
+  '25006', // read_only_sql_transaction
+  '0A000', // feature_not_supported: unlogged and temporary relations during recovery
+  '55000', // object_not_in_prerequisite_state: functions that need a server out of recovery
+])
+
+const RECOVERY_CONFLICT = new Set([
+  '40001', // serialization_failure: "canceling statement due to conflict with recovery"
+  '40P01', // deadlock_detected, with the startup process
+])
+
+const UNREACHABLE = new Set([
+  '57P01', // admin_shutdown
+  '57P02', // crash_shutdown
+  '57P03', // cannot_connect_now
+  '57P05', // idle_session_timeout
+  '3D000', // invalid_catalog_name
+  '28000', // invalid_authorization_specification
+  '28P01', // invalid_password
+])
+
+const BUSY = new Set([
+  '53300', // too_many_connections
+  '53400', // configuration_limit_exceeded
+])
+
+/**
+ * The functions in the server's source that refuse or end a connection. They tell such an error from a statement's with
+ * the same code, where the server's messages are translated, and with them the word FATAL.
+ */
+const ENDING = /^(Init|Process|auth_|ClientAuthentication|CheckMyDatabase|BackendInitialize|quickdie|SyncRepWaitForLSN)/
+
+/** Whether the server has refused or ended the connection. Any other error is a statement's, whatever its code. */
+function endsConnection({ severity, routine }: CodedError): boolean {
+  return severity === 'FATAL' || (severity !== 'ERROR' && ENDING.test(String(routine)))
+}
+
+/** Whether a function of the application has raised the error. It would do so on every server. */
+const isRaised = ({ routine }: CodedError) => routine === 'exec_stmt_raise'
+
+/** Ends a read that waits for a lock on a replica, so that another server can serve it (`blocked-reads.ts`). */
+export class BlockedReadError extends Error {
+  constructor(node: string) {
+    super(`the read waited for a lock on ${node}, which is behind`)
+    this.name = 'BlockedReadError'
+  }
+}
+
+/** Whether the server itself sent this error. Otherwise it comes from the connection or the driver. */
+export function isServerError(error: unknown): boolean {
+  return error instanceof Error && typeof (error as CodedError).severity === 'string'
+}
+
+/** Whether PgBouncer sent this error because it could not reach its server: class 08, "connection exception". */
+function isFromPooler({ code, severity }: CodedError): boolean {
+  return severity === 'FATAL' && String(code).startsWith('08')
+}
+
+/** Whether the connection cannot be used any more after this error. */
+export function breaksConnection(error: unknown): boolean {
+  return !isServerError(error) || (error as CodedError).severity === 'FATAL' || (error as CodedError).severity === 'PANIC'
+}
+
+/** Whether the error means that standbys refuse the statement with any values: it writes, or reads an unlogged table. */
+export function isRefusedByStandby(error: unknown): boolean {
+  const { code, routine } = (error ?? {}) as CodedError
+  return isServerError(error) && (code === '25006' || (code === '0A000' && routine === 'get_relation_info'))
+}
+
+/**
+ * Whether the server refuses the statement because of its catalog: a column or a right is missing, or a column has
+ * another type. Just after a migration a standby's catalog is out of date, and the primary may accept the statement.
+ *
+ * These are the errors of class 42, except syntax errors, and those about unknown schemas and enum values.
+ */
+export function isCatalogError(error: unknown): boolean {
+  const { code, routine } = (error ?? {}) as CodedError
+  if (!isServerError(error) || isRaised(error as CodedError)) return false
+  return (/^(42|3F)/.test(String(code)) && code !== '42601') || (code === '22P02' && routine === 'enum_in')
+}
+
+/**
+ * Whether a migration has changed the columns of a prepared statement. This connection can never run that prepared
+ * statement again.
+ */
+export function isOutdatedPlan(error: unknown): boolean {
+  return isServerError(error) && (error as CodedError).routine === 'RevalidateCachedQuery'
+}
+
+/**
+ * Whether the server has refused a prepared statement for that reason before it began. `where` is set if a statement
+ * inside a function was refused: then the rest may have run.
+ */
+export function isRefusedPlan(error: unknown): boolean {
+  return isOutdatedPlan(error) && (error as { where?: string }).where === undefined
+}
+
+/** The message of the driver's error when `query_timeout` has ended a query. */
+export const DRIVER_TIMEOUT = 'Query read timeout'
+
+/** Whether the driver's `query_timeout` has ended the query. */
+export function isDriverTimeout(error: unknown): boolean {
+  return error instanceof Error && !isServerError(error) && error.message === DRIVER_TIMEOUT
+}
+
+/**
+ * Why a failed *read* may be tried on another node. `undefined`: the caller gets the error.
+ *
+ * A time-out goes to the caller, too. The caller has set the limit and does not want to wait longer, and the next
+ * node would be as slow.
+ */
+export function rerouteReasonOf(error: unknown, onStandby: boolean): RerouteReason | undefined {
+  if (error instanceof ServerReplacedError) return 'new-incarnation'
+  if (error instanceof BlockedReadError) return 'recovery-conflict'
+  if (!(error instanceof Error)) return undefined
+  const code = String((error as CodedError).code ?? '')
+  if (isServerError(error)) {
+    const isFatal = endsConnection(error as CodedError)
+    if ((isFatal && UNREACHABLE.has(code)) || isFromPooler(error as CodedError)) return 'unreachable'
+    if (isFatal && BUSY.has(code)) return 'busy'
+    // With 25006, a function may say that it needs the primary.
+    if (!onStandby || (isRaised(error as CodedError) && code !== '25006')) return undefined
+    if (NEEDS_PRIMARY.has(code)) return 'needs-primary'
+    if (RECOVERY_CONFLICT.has(code)) return 'recovery-conflict'
+    return undefined
+  }
+  if (SYSTEM_ERRORS.has(code)) return 'unreachable'
+  // These errors of the driver have no code.
+  if (/^Connection terminated|not queryable|^Client was closed|server closed the connection/.test(error.message))
+    return 'unreachable'
+  if (/^timeout exceeded when trying to connect/.test(error.message)) return 'busy'
+  return undefined
+}
+
+/**
+ * Makes the error's stack trace show the caller of the query. Without this it shows only the code that reads from the
+ * socket. Must be called in the last step before the caller's `await` continues. The driver's own promises do the
+ * same.
+ */
+export function withCallersStack(error: unknown): unknown {
+  if (isServerError(error) || rerouteReasonOf(error, false) !== undefined)
+    Error.captureStackTrace(error as Error, withCallersStack)
+  return error
+}

@@ -1,0 +1,313 @@
+/** Loads the `pg` driver, and sends statements on its connections. */
+import { createRequire } from 'node:module'
+// Not the global one: the fake timers of an application's tests would never call back.
+import { setImmediate } from 'node:timers'
+import type pg from 'pg'
+import { MissingPeerError } from '../../../core/support/errors.js'
+import type { QueryClass } from './driver-query.js'
+import { rememberingClass } from './known-columns.js'
+import { type TimedQuery, timeoutOf, withTimeoutOf } from './query-timeout.js'
+import { withSettings } from './with-settings.js'
+
+/** The `pg` module. */
+export type Driver = typeof pg
+
+/** Loads `pg`, an optional peer dependency. Throws {@link MissingPeerError} when it is not installed. */
+export async function loadDriver(): Promise<Driver> {
+  try {
+    return (await import('pg')).default
+  } catch {
+    return requireDriver()
+  }
+}
+
+/** Loads `pg` at once, without a promise. Throws {@link MissingPeerError} when it is not installed. */
+export function requireDriver(): Driver {
+  try {
+    // In a bundle this finds the bundled driver. Node's own ES modules have no `require`.
+    return require('pg')
+  } catch {
+    // A bundle of ES modules may contain the driver and be unable to run it, since the driver is CommonJS. Then the
+    // driver in node_modules serves.
+    return installedDriver()
+  }
+}
+
+function installedDriver(): Driver {
+  try {
+    return createRequire(import.meta.url)('pg')
+  } catch (cause) {
+    throw new MissingPeerError('pg', 'tidemark/postgres', { cause })
+  }
+}
+
+/** A client from a `pg` pool, with fields that the driver has but does not declare in its types. */
+export type Connection = pg.PoolClient & {
+  /** Whether statements are sent before earlier ones have been answered. Absent before pg 8.21. */
+  pipeline?: boolean
+  /**
+   * The state of the transaction. `I`: none is open. `T`: open. `E`: open and failed. `null`: not known before the
+   * first answer.
+   */
+  getTransactionStatus?(): 'I' | 'T' | 'E' | null
+  /** Whether the server has answered everything that was sent. */
+  readonly readyForQuery?: boolean
+  processID?: number
+  readonly connectionParameters?: { query_timeout?: number | string | false }
+  readonly connection?: {
+    readonly stream?: { readonly destroyed?: boolean; cork?(): void; uncork?(): void; destroy(reason?: Error): void }
+    /**
+     * The texts of named statements that the server has prepared. `submittedNamedStatements` has those that were
+     * sent, and that the server has not confirmed yet.
+     */
+    readonly parsedStatements?: Record<string, string | undefined>
+    readonly submittedNamedStatements?: Record<string, string | undefined>
+    close?(message: { type: 'S'; name: string }): void
+  }
+}
+
+/**
+ * Type parsers for the answers to Tidemark's own queries, such as that for a server's position. They do not depend on
+ * parsers that the application has set.
+ */
+export const OWN_TYPES = {
+  getTypeParser: (type: number) => (type === BOOL ? toBoolean : type === INT4 ? toInteger : String),
+} as unknown as pg.CustomTypesConfig
+
+const BOOL = 16
+const INT4 = 23
+
+/** Converts a value from the server to a boolean. The value is text, or bytes if the application has set its pool to binary values. */
+const toBoolean = (value: string | Buffer) => (typeof value === 'string' ? value === 't' : value[0] === 1)
+const toInteger = (value: string | Buffer) => (typeof value === 'string' ? Number(value) : value.readInt32BE(0))
+
+export type QueryCallback = (error: Error | null | undefined, result: pg.QueryResult) => void
+
+/** What an application can pass to `query`. */
+export type QueryInput = string | pg.QueryConfig | pg.QueryArrayConfig
+
+/**
+ * Returns the SQL text of a statement. `undefined` if it has none: then the driver says what is wrong with it. Throws
+ * the driver's error if there is no statement at all.
+ */
+export function statementText(input: QueryInput): string | undefined {
+  if (input == null) throw new TypeError('Client was passed a null or undefined query')
+  const text: unknown = typeof input === 'string' ? input : input.text
+  return typeof text === 'string' ? text : undefined
+}
+
+/**
+ * Sends a statement and calls back exactly once. The driver itself calls back twice for a value that it cannot
+ * serialise, and throws for some inputs instead of calling back.
+ *
+ * With `extend`, the query object is of the class that `extend` makes of the driver's, and is returned.
+ */
+export function send(
+  connection: Connection,
+  statement: QueryInput,
+  values: readonly unknown[] | undefined,
+  callback: QueryCallback,
+  extend?: Extend,
+): object | undefined {
+  const input = withWritableValues(withSafeName(statement))
+  let called = false
+  let sending = true
+  const name = typeof input === 'string' ? undefined : input.name
+  const once: QueryCallback = (error, result) => {
+    if (called) return
+    called = true
+    // The driver could not serialise a value, and has closed the prepared statement.
+    if (sending && name) delete connection.connection?.parsedStatements?.[name]
+    callback(error, result)
+  }
+  const query = connection.query as (input: unknown, values?: unknown, callback?: QueryCallback) => void
+  let own: object | undefined
+  try {
+    if (name) prepareUnlessPrepared(connection, name, input)
+    own = ownQuery(connection, input, values, once, extend)
+    if (own === undefined) query.call(connection, input, values, once)
+    else query.call(connection, own)
+  } catch (error) {
+    process.nextTick(once, error as Error)
+  }
+  sending = false
+  return own
+}
+
+/** The driver assigns the values to its copy of a statement. That would fail for a frozen object, or for a getter. */
+function withWritableValues(input: QueryInput): QueryInput {
+  if (typeof input !== 'object' || !('values' in input) || Object.getOwnPropertyDescriptor(input, 'values')?.writable)
+    return input
+  return withSettings(input, { values: input.values })
+}
+
+/** The server keeps only so many bytes of a prepared statement's name. */
+export const MAX_NAME_BYTES = 63
+
+/**
+ * Removes the name of a statement if it is too long for the server. The server would cut it, and two statements could
+ * get the same name: then one of them returns the rows of the other.
+ */
+export function withSafeName(input: QueryInput): QueryInput {
+  if (typeof input === 'string' || typeof input.name !== 'string' || Buffer.byteLength(input.name) <= MAX_NAME_BYTES) return input
+  return withSettings(input, { name: undefined })
+}
+
+/** Sends a statement and resolves to its result. Rejects with its error. */
+export function sendAndWait(connection: Connection, input: QueryInput): Promise<pg.QueryResult> {
+  return new Promise((resolve, reject) => {
+    send(connection, input, undefined, (error, result) => (error ? reject(error) : resolve(result)))
+  })
+}
+
+type Extend = (Query: QueryClass) => QueryClass
+
+/** Makes the query object for a statement. `undefined`: the driver may make it. */
+function ownQuery(connection: Connection, input: QueryInput, values: unknown, callback: QueryCallback, extend?: Extend) {
+  const Query = (connection.constructor as unknown as { readonly Query?: QueryClass }).Query
+  if (Query === undefined) return undefined
+  if (isOnlyNamed(input)) {
+    // The driver would copy the configuration property by property. That costs more than the rest of a small statement.
+    const Remembering = rememberingClass(Query)
+    const query = new (extend?.(Remembering) ?? Remembering)(input.text, values || input.values, callback)
+    query.name = input.name
+    return query
+  }
+  if (extend === undefined) return undefined
+  const query = new (extend(Query))(input, values, callback)
+  query.query_timeout = (input as TimedQuery).query_timeout
+  return query
+}
+
+/** Whether a statement has a name and a text, and no other settings than its values. */
+function isOnlyNamed(input: QueryInput): input is pg.QueryConfig & { readonly name: string } {
+  if (typeof input === 'string' || typeof input.name !== 'string' || input.name === '') return false
+  for (const key in input) if (key !== 'name' && key !== 'text' && key !== 'values') return false
+  return typeof input.text === 'string'
+}
+
+/**
+ * Makes sure that the server prepares a named statement that it may have refused.
+ *
+ * The driver sends the text of a named statement once, and assumes that the server accepts it. If the server refuses
+ * it, or the driver closes it, then statements with the same name that are pipelined behind it fail: "does not
+ * exist". So a statement that is not confirmed yet is closed and prepared again. Closing one that does not exist is
+ * no error.
+ */
+export function prepareUnlessPrepared({ connection: wire }: Connection, name: string, input: QueryInput): void {
+  const submitted = wire?.submittedNamedStatements
+  if (submitted?.[name] === undefined || wire?.parsedStatements?.[name] !== undefined || wire?.close === undefined) return
+  // The driver itself refuses a second text with the same name.
+  if (submitted[name] !== (input as pg.QueryConfig).text) return
+  delete submitted[name]
+  wire.close({ type: 'S', name })
+}
+
+/**
+ * Sends several statements in one round trip, and calls back with all answers. Each statement is a request of its own
+ * (it ends with a Sync message). So the second statement begins when the first one has ended and, outside a
+ * transaction, has committed.
+ */
+export function sendTogether(
+  connection: Connection,
+  statements: readonly (readonly [QueryInput, (readonly unknown[] | undefined)?])[],
+  callback: (answers: readonly Answer[]) => void,
+): void {
+  const wasPipelined = connection.pipeline
+  // The driver cannot pipeline.
+  if (wasPipelined === undefined) {
+    sendInTurn(connection, statements, callback)
+    return
+  }
+  const answers: Answer[] = new Array(statements.length)
+  let left = statements.length
+  const settle = (index: number, error: Error | null | undefined, result: pg.QueryResult) => {
+    // The driver may call back twice when it cannot serialise a value.
+    if (answers[index] !== undefined) return
+    answers[index] = error ? { error } : { result }
+    if (--left > 0) return
+    if (wasPipelined === false) connection.pipeline = false
+    callback(answers)
+  }
+  pipelined(connection, statements[0]![0], () => {
+    statements.forEach(([input, values], index) => {
+      send(connection, input, values, (error, result) => settle(index, error, result))
+    })
+  })
+}
+
+/**
+ * The input for sending a statement again, `spentMs` after the first time.
+ *
+ * - Its time-out is what is left of `query_timeout`. The driver would begin to count anew.
+ * - It has no name, so the server prepares it anew. A migration may have changed the columns of the statement that
+ *   was prepared on this connection before.
+ */
+export function inputForRetry(input: QueryInput, connection: Connection, spentMs: number): QueryInput {
+  const limitMs = timeoutOf(connection, input)
+  if (typeof input === 'string' && limitMs === undefined) return input
+  return withSettings(input, { name: undefined, query_timeout: limitMs && Math.max(1, limitMs - spentMs) })
+}
+
+/** Sends each statement when the previous one has been answered. Calls back with all answers. */
+export function sendInTurn(
+  connection: Connection,
+  statements: readonly (readonly [QueryInput, (readonly unknown[] | undefined)?])[],
+  callback: (answers: readonly Answer[]) => void,
+  answers: readonly Answer[] = [],
+): void {
+  const statement = statements[answers.length]
+  if (statement === undefined) {
+    callback(answers)
+    return
+  }
+  send(connection, statement[0], statement[1], (error, result) => {
+    sendInTurn(connection, statements, callback, [...answers, error ? { error } : { result }])
+  })
+}
+
+/**
+ * Collects all that is sent on a connection in this turn of the event loop into one write to the socket. Calls
+ * `written` after it.
+ */
+export function batchWrites(connection: Connection, written?: () => void): void {
+  const stream = connection.connection?.stream
+  stream?.cork?.()
+  // `process.nextTick` would be too early: statements are sent from promises, which run after it.
+  setImmediate(() => {
+    stream?.uncork?.()
+    written?.()
+  })
+}
+
+/**
+ * Pipelines the statements that `sendAll` sends, and puts them into one write to the socket. All get the time-out of
+ * the application's statement `input`.
+ */
+export function pipelined(connection: Connection, input: QueryInput, sendAll: () => void): void {
+  const stream = connection.connection?.stream
+  connection.pipeline = true
+  stream?.cork?.()
+  try {
+    withTimeoutOf(input, connection, sendAll)
+  } finally {
+    stream?.uncork?.()
+  }
+}
+
+export type Answer =
+  | { readonly error: Error; readonly result?: undefined }
+  | { readonly result: pg.QueryResult; readonly error?: undefined }
+
+/**
+ * Connects a `pg` client to its server. Uses the callback form of `connect`, since applications that replace
+ * `connect` always support that form.
+ */
+export function connectClient(client: pg.Client): Promise<void> {
+  return new Promise((resolve, reject) => client.connect((error: Error | null) => (error ? reject(error) : resolve())))
+}
+
+/** Closes the client's socket. Its pending queries and all later ones fail, with `reason` if there is one. */
+export function destroy(client: pg.ClientBase, reason?: Error): void {
+  ;(client as Connection).connection?.stream?.destroy(reason)
+}

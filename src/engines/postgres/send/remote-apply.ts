@@ -1,0 +1,101 @@
+/**
+ * Lets PostgreSQL itself hold a COMMIT until standbys have applied it: as many as `synchronous_standby_names` says
+ * (`synchronous_commit = remote_apply`; PostgreSQL manual, "Synchronous Replication").
+ *
+ * Tidemark itself waits for enough nodes in any case. The setting adds durability: an acknowledged write survives the
+ * loss of the primary, if one of those standbys is promoted.
+ *
+ * The setting is sent before the statement and reset after it, in the same pipeline. So no other user of the
+ * connection gets it. `SET LOCAL` would need a transaction block, and some statements cannot run in one.
+ */
+import type { Clock, Timer } from '../../../core/support/clock.js'
+import type { Lease } from '../connections/lease.js'
+import type { PostgresNode } from '../connections/postgres-node.js'
+import type { Captured } from '../driver/capture-query.js'
+import { type Answer, destroy, pipelined, type QueryInput, send } from '../driver/driver.js'
+import { sendWithCapture } from './capture.js'
+
+/** Makes the COMMIT of an open transaction wait for standbys. To be sent before the COMMIT. */
+export const REMOTE_APPLY_LOCAL = "SET LOCAL synchronous_commit = 'remote_apply'"
+const REMOTE_APPLY = "SET synchronous_commit = 'remote_apply'"
+const BACK = 'RESET synchronous_commit'
+
+/**
+ * Sends a statement whose commit waits for the standbys. After `timeoutMs` the server is asked to stop waiting. The
+ * commit then returns as committed, with a warning from the server. Tidemark itself then finds out whether enough
+ * nodes have applied the write.
+ */
+export function sendDurably(
+  lease: Lease,
+  target: PostgresNode,
+  input: QueryInput,
+  values: readonly unknown[] | undefined,
+  timeoutMs: number,
+  clock: Clock,
+): Promise<{ readonly answer: Answer; readonly captured: Captured }> {
+  const { connection } = lease
+  const wasPipelined = connection.pipeline
+  const stopWatching = endLongCommit(lease, target, timeoutMs, clock)
+  return new Promise(resolve => {
+    const around = () => {
+      send(connection, REMOTE_APPLY, undefined, () => {})
+      sendWithCapture(connection, input, values, (answer, captured) => {
+        // This is the last answer. The connection must not be given back earlier, nor while a request to stop waiting
+        // is under way.
+        const settle = async (error?: unknown) => {
+          await stopWatching()
+          if (wasPipelined === false) connection.pipeline = false
+          // With the setting still on, the next user's commits would wait for standbys, and nothing would end that.
+          if (error) destroy(connection)
+          resolve({ answer, captured })
+        }
+        send(connection, BACK, undefined, error => void settle(error))
+      })
+    }
+    if (wasPipelined === undefined) around()
+    else pipelined(connection, input, around)
+  })
+}
+
+/**
+ * Ends the wait for standbys, if a commit on this connection takes too long. Asks the server to stop waiting after
+ * `timeoutMs`, and then again and again. A statement that is still running is not affected.
+ *
+ * Returns a function that ends these requests. It resolves when no request is under way any more, since a late
+ * request would hit the next user's commit.
+ */
+export function endLongCommit(lease: Lease, target: PostgresNode, timeoutMs: number, clock: Clock): () => Promise<void> {
+  let timer: Timer | undefined
+  let over = false
+  let asking = Promise.resolve()
+  const watch = (delayMs: number) => {
+    timer = clock.setTimer(() => {
+      // If the server cannot be asked, the statement ends by its own deadline, or because the connection breaks.
+      asking = target
+        .endSyncWait(lease)
+        .catch(() => {})
+        .then(() => {
+          if (!over) watch(RETRY_MS)
+        })
+    }, delayMs)
+  }
+  watch(timeoutMs)
+  return () => {
+    over = true
+    timer?.cancel()
+    return asking
+  }
+}
+
+const RETRY_MS = 250
+
+/**
+ * How many standbys a commit waits for, by the primary's `synchronous_standby_names`. The setting is `ANY k (…)`,
+ * `FIRST k (…)`, `k (…)`, or a plain list, which means one standby.
+ */
+export function standbysWaitedFor(setting: string): number {
+  const text = setting.trim()
+  if (text === '') return 0
+  const counted = /^(?:(?:ANY|FIRST)\s+)?(\d+)\s*\(/i.exec(text)
+  return counted === null ? 1 : Number(counted[1])
+}

@@ -1,0 +1,75 @@
+/** The database and the search path of a connection. `core/cluster/node-view.ts` says why they are compared. */
+import type { NodeView } from '../../../core/cluster/node-view.js'
+
+/** Settings that change what a read returns. Others, such as `work_mem`, may well differ on a replica. */
+const SETTINGS = [
+  'TimeZone',
+  'DateStyle',
+  'IntervalStyle',
+  'extra_float_digits',
+  'bytea_output',
+  'default_text_search_config',
+  'lc_monetary',
+  'lc_numeric',
+  'lc_time',
+  'standard_conforming_strings',
+  'array_nulls',
+  'transform_null_equals',
+]
+const UTC = /^(Etc\/)?(UTC|UCT|GMT|Universal|Zulu)$/i
+
+/** SQL for the columns of {@link ViewRow}. */
+export const VIEW = `pg_catalog.current_database()::text AS database, pg_catalog.current_setting('search_path') AS path_setting,
+       current_user::text AS user_name,
+       pg_catalog.concat_ws('|', ${SETTINGS.map(name => `pg_catalog.current_setting('${name}')`).join(', ')}) AS settings,
+       current_user OPERATOR(pg_catalog.=) ANY (pg_catalog.current_schemas(false)) AS has_own_schema`
+
+export interface ViewRow {
+  readonly database: string
+  readonly path_setting: string
+  readonly user_name: string
+  /** The values of {@link SETTINGS}, with `|` between them. */
+  readonly settings?: string
+  /** Whether the search path leads to a schema with the user's name. */
+  readonly has_own_schema: boolean
+}
+
+const SCHEMA = /"((?:[^"]|"")*)"|[^\s,"]+/g
+
+export class ConnectionView implements NodeView {
+  readonly database: string
+  readonly #row: ViewRow
+
+  constructor(row: ViewRow) {
+    this.database = row.database
+    this.#row = row
+  }
+
+  differenceFrom(primary: ConnectionView): string | undefined {
+    const [own, other] = [this.#row, primary.#row]
+    // A schema with the user's name may have been created between the two answers.
+    if (own.path_setting === other.path_setting && own.user_name === other.user_name) return undefined
+    const [ownPath, otherPath] = [pathOf(own), pathOf(other)]
+    if (ownPath === otherPath) return undefined
+    return `its connections have the search_path "${ownPath}", and the primary's "${otherPath}". Give both the same search_path`
+  }
+
+  /** What else may give a read another answer than on the primary. It may be meant, so the node still serves. */
+  otherDifferencesFrom(primary: ConnectionView): string[] {
+    const [own, other] = [valuesOf(this.#row), valuesOf(primary.#row)]
+    return ['user', ...SETTINGS].flatMap((name, at) =>
+      own[at] === other[at] ? [] : [`the ${name} "${own[at]}", and the primary's "${other[at]}"`],
+    )
+  }
+}
+
+function valuesOf({ user_name, settings = '' }: ViewRow): string[] {
+  return [user_name, ...settings.split('|').map(value => value.replace(UTC, 'UTC'))]
+}
+
+/** The search path in one spelling. Replicas often have a user of their own, so `$user` counts only if it names a schema. */
+function pathOf({ path_setting, user_name, has_own_schema }: ViewRow): string {
+  const schemas = [...path_setting.matchAll(SCHEMA)].map(([text, quoted]) => quoted?.replaceAll('""', '"') ?? text.toLowerCase())
+  const ownSchema = has_own_schema ? [user_name] : []
+  return [...new Set(schemas.flatMap(schema => (schema === '$user' ? ownSchema : [schema])))].join(', ')
+}

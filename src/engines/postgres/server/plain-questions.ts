@@ -1,0 +1,33 @@
+/** The questions for a server that refuses those of `questions.ts`. `identifier.ts` says how such a server is used. */
+
+import type { Ask } from '../connections/identifier.js'
+import { OWN_TYPES } from '../driver/driver.js'
+import { searchPath } from '../statement/index.js'
+import { VIEW } from './connection-view.js'
+import type { IdentifiedServer, Question, Questions } from './questions.js'
+
+/** Stands for the id of the system, which the server may refuse, too. No server has this id. */
+const SYSTEM = '0'
+
+/** A primary counts as writing timeline 1. Without positions, no timelines are ever compared. */
+const WHERE = `pg_catalog.pg_is_in_recovery() AS recovering, NULL AS received, NULL AS applied,
+       CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN '1' END AS timeline, pg_catalog.pg_backend_pid() AS pid,
+       pg_catalog.concat_ws('/', '${SYSTEM}', extract(epoch FROM pg_catalog.pg_postmaster_start_time())) AS incarnation`
+
+const question = (text: string): Question => ({ text, types: OWN_TYPES })
+const position = question(`SELECT ${WHERE}`)
+
+const QUESTIONS: Questions = {
+  check: question(`SELECT ${WHERE}, '${SYSTEM}' AS system, pg_catalog.current_setting('server_version_num')::int AS version,
+       '0' AS segment_size, '0' AS block_size, true AS may_see,
+       ${searchPath("pg_catalog.current_setting('search_path')")} AS search_path, ${VIEW}`),
+  position,
+  whichServer: position,
+  record: question('SELECT NULL AS timeline'),
+}
+
+/** As `identifyServer`, without any question for a position. `refusal`: the server's reason for refusing those. */
+export async function identifyPlainly(processID: number | undefined, ask: Ask, refusal: string): Promise<IdentifiedServer> {
+  const row = (await ask(QUESTIONS.check))!
+  return { row: { ...row, refusal }, questions: QUESTIONS, isPooled: processID !== undefined && processID !== row.pid }
+}

@@ -1,0 +1,147 @@
+/** Reads a PostgreSQL server's answers about its identity and its position. `questions.ts` has the questions. */
+import type { Observation } from '../../../core/position/lineage.js'
+import { ConfigurationError } from '../../../core/support/errors.js'
+import { type Answerer, isSameLife, ServerReplacedError } from '../connections/pooler.js'
+import type { SearchPath } from '../statement/index.js'
+import type { ViewRow } from './connection-view.js'
+import { epochOf, learnEpochs, newestDecision } from './decisions.js'
+import type { FunctionSchema } from './grants.js'
+import { endOfLastRecord, parseLsn, type WalGeometry } from './lsn.js'
+
+export interface PositionRow extends Partial<Answerer> {
+  readonly recovering: boolean
+  readonly received: string | null
+  readonly applied: string | null
+  readonly timeline: string | null
+  /**
+   * The decisions on who is the primary that the server has stored (`decisions.ts`). Only the query `Questions.check`
+   * reads them: on a new connection, and in polls while `Cluster.needsDecisions`.
+   */
+  readonly stored?: string
+}
+
+export interface CheckRow extends PositionRow, ViewRow {
+  readonly pid: number
+  readonly incarnation: string
+  readonly system: string
+  readonly version: number
+  readonly segment_size: string
+  readonly block_size: string
+  /** Whether the role may see which history a standby follows. */
+  readonly may_see: boolean
+  /** Where the role may call Tidemark's own function (`grants.ts`), which also tells the history that a standby follows. */
+  readonly function_schema: FunctionSchema | null
+  readonly search_path: SearchPath
+  /** No column: why the server has refused the usual questions, if this row answers those of `plain-questions.ts`. */
+  readonly refusal?: string
+}
+
+/** The facts about a server that stay the same as long as a connection to it is open. */
+export interface ServerIdentity extends WalGeometry, Answerer {
+  readonly system: string
+  /**
+   * Names one life of the server, from a start to the next restart: the system, the start of the postmaster, and the
+   * start of the checkpointer.
+   *
+   * The start of the postmaster is not enough. When one of its processes crashes, a standby replays from its last
+   * restartpoint and opens at an *older* position, under the same postmaster. But every such restart has a new
+   * checkpointer.
+   */
+  readonly incarnation: string
+  readonly version: number
+  /** The connection's search path when it was checked. */
+  readonly searchPath: SearchPath
+  /** The server's reason, if it refuses the questions for its position. */
+  readonly refusal?: string | undefined
+}
+
+/**
+ * Identifies one start of one server, also if the server is known under several addresses. Every role may see these
+ * facts. They do not change when a single process of the server crashes.
+ */
+export interface ServerStart {
+  readonly system: string
+  /** Seconds since 1970, exact to the microsecond. */
+  readonly startedAt: number
+}
+
+const HALF_A_MICROSECOND = 5e-7
+
+export function startOf(incarnation: string): ServerStart {
+  const [system = '', startedAt] = incarnation.split('/')
+  return { system, startedAt: Number(startedAt) }
+}
+
+/** Whether both are the same server, without a restart in between. */
+export function isSameStart(one: ServerStart, other: ServerStart): boolean {
+  return one.system === other.system && Math.abs(one.startedAt - other.startedAt) < HALF_A_MICROSECOND
+}
+
+const MIN_VERSION = 130_000
+
+/**
+ * Reads the identity of a server from its answer to the first query on a connection (`Questions.check`). Throws
+ * {@link ConfigurationError} when Tidemark cannot use the server. The message says what to do.
+ */
+export function identityOf(row: CheckRow): ServerIdentity {
+  if (row.version < MIN_VERSION) {
+    throw new ConfigurationError(
+      `PostgreSQL ${Math.floor(row.version / 10_000)} is too old: Tidemark needs version 13 or newer. Upgrade the server.`,
+    )
+  }
+  if (row.recovering && !row.may_see) {
+    throw new ConfigurationError(
+      'the user may not see which history this standby follows (pg_stat_wal_receiver). For the user that Tidemark connects as, run on the primary what `npx tidemark grants` prints, or GRANT pg_monitor TO that user',
+    )
+  }
+  const { system, incarnation, pid } = row
+  learnEpochs(incarnation, row.stored)
+  return {
+    system,
+    incarnation,
+    pid,
+    version: row.version,
+    searchPath: row.search_path,
+    refusal: row.refusal,
+    segmentSize: BigInt(row.segment_size),
+    blockSize: BigInt(row.block_size),
+  }
+}
+
+export interface PostgresObservation extends Observation {
+  /** See {@link PositionRow.stored}. */
+  readonly stored?: string | undefined
+}
+
+/**
+ * Converts a server's answer into an observation: its role, its history and its position. Throws when a value cannot
+ * be parsed, or when another server than the expected one has answered.
+ */
+export function observationOf(
+  row: PositionRow,
+  identity: ServerIdentity,
+  sentAt: number,
+  receivedAt: number,
+): PostgresObservation {
+  if (row.incarnation !== undefined && !isSameLife(row.incarnation, identity.incarnation)) throw new ServerReplacedError()
+  const applied = row.applied === null ? undefined : parseLsn(row.applied)
+  return {
+    sentAt,
+    receivedAt,
+    role: row.recovering ? 'replica' : 'primary',
+    system: identity.system,
+    incarnation: identity.incarnation,
+    refusal: identity.refusal,
+    epoch:
+      row.timeline === null ? undefined : epochOf(identity.incarnation, parseTimeline(row.timeline, row.recovering ? 10 : 16)),
+    applied: applied !== undefined && !row.recovering ? endOfLastRecord(applied, identity) : applied,
+    decided: row.stored === undefined ? undefined : newestDecision(row.stored),
+    stored: row.stored,
+  }
+}
+
+function parseTimeline(text: string, radix: number): number {
+  const timeline = Number.parseInt(text, radix)
+  if (!Number.isSafeInteger(timeline) || timeline < 1) throw new SyntaxError(`not a timeline: ${JSON.stringify(text)}`)
+  return timeline
+}

@@ -1,0 +1,177 @@
+/**
+ * The questions that Tidemark asks a PostgreSQL server: which server is this, and where is it in the log?
+ *
+ * **The order matters.** On a standby, the applied position is read *before* the timeline of the WAL receiver. The
+ * receiver only moves to newer timelines. And all that a standby has replayed belongs to the history of every
+ * timeline that its receiver follows later. So the answer "position x, in the history of timeline t" is true. In the
+ * other order the standby could change to a new timeline in between. Then x would count for a history that was cut
+ * off before x. To keep the order, an inner select with `OFFSET 0` reads the position, and the outer select reads the
+ * timeline.
+ *
+ * **Only the WAL receiver tells the timeline of a standby in time.** After a promotion, `pg_control_checkpoint()`
+ * shows the old timeline until the next checkpoint. Without a running WAL receiver, or without the right to see it,
+ * the timeline is NULL. Then the history is unknown, which counts as "not caught up".
+ *
+ * `received` is read before `applied`: `read-bound.ts` says why.
+ *
+ * Every name and operator is written with its schema. The application's search path could find other objects first.
+ */
+
+import { OWN_TYPES } from '../driver/driver.js'
+import { searchPath } from '../statement/index.js'
+import { VIEW } from './connection-view.js'
+import { STORED } from './decisions.js'
+import { FUNCTION_SCHEMA, type FunctionSchema, serverFunction } from './grants.js'
+import type { CheckRow } from './position-query.js'
+
+export interface Question {
+  readonly name?: string
+  readonly text: string
+  readonly types: typeof OWN_TYPES
+}
+
+/**
+ * The queries that ask one connection's server for its identity and position. They differ by the role's rights, and
+ * behind a pooler.
+ */
+export interface Questions {
+  /** Which server is this, and which position has it reached? Asked first on every new connection. */
+  readonly check: Question
+  /**
+   * Which position has the server reached? For a connection that has been checked. Through a pooler the answer also
+   * tells which server it is.
+   */
+  readonly position: Question
+  /**
+   * Through a pooler: which server is this? Short enough to go with every read. The answer is `null` on a database
+   * session that has no note of it yet (`pooler.ts`).
+   */
+  readonly whichServer: Question
+  /**
+   * Which is the newest timeline that the server has a log file of? For a standby that follows no primary now. It may
+   * have received a newer history before, and its control file shows that only after the next restartpoint.
+   */
+  readonly record: Question
+}
+
+/** SQL expressions for facts that not every role may see. */
+interface RestrictedFacts {
+  /** The timeline that the WAL receiver is on. */
+  readonly received: string
+  /** When the checkpointer started. */
+  readonly checkpointer: string
+  /** The newest timeline in the log directory, in hexadecimal. */
+  readonly record: string
+  /** Whether the role may see these facts. */
+  readonly maySee: string
+}
+
+/**
+ * The SQL for members of `pg_monitor`, or of `pg_read_all_stats`, which is a part of it. These expressions call the
+ * functions behind the statistics views. Planning a query of `pg_stat_activity` itself takes longer than the rest of
+ * the question.
+ */
+const BY_ROLE: RestrictedFacts = {
+  received: 'SELECT received_tli FROM pg_catalog.pg_stat_get_wal_receiver()',
+  checkpointer: `SELECT backend_start FROM pg_catalog.pg_stat_get_activity(NULL)
+           WHERE backend_type OPERATOR(pg_catalog.=) 'checkpointer'`,
+  record: `SELECT pg_catalog.max(pg_catalog.left(name, 8)) FROM pg_catalog.pg_ls_waldir()
+           WHERE name OPERATOR(pg_catalog.~) '^[0-9A-F]{8}'`,
+  maySee: "pg_catalog.pg_has_role(current_user, 'pg_read_all_stats', 'USAGE')",
+}
+/** The SQL for roles that may call the function that `tidemark grants` makes. */
+const byFunction = (schema: FunctionSchema): RestrictedFacts => ({
+  received: `SELECT received_timeline FROM ${serverFunction(schema)}`,
+  checkpointer: `SELECT checkpointer_started FROM ${serverFunction(schema)}`,
+  record: `SELECT newest_timeline FROM ${serverFunction(schema, true)}`,
+  maySee: 'true',
+})
+
+const POSITION = `(SELECT pg_catalog.pg_is_in_recovery() AS recovering,
+         CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_receive_lsn() END AS received,
+         CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn()
+              ELSE pg_catalog.pg_current_wal_insert_lsn() END AS applied
+       OFFSET 0) p`
+
+/** The setting in which each database session notes its server, and when that server started: see `pooler.ts`. */
+const NOTE = 'tidemark.incarnation'
+/**
+ * SQL that reads what the session has noted about its server. NULL when the session has no note, or has reset it.
+ * `nullif` would be shorter, but it looks up its operator by the search path.
+ */
+const NOTED = `CASE WHEN pg_catalog.current_setting('${NOTE}', true) OPERATOR(pg_catalog.<>) ''
+         THEN pg_catalog.current_setting('${NOTE}', true) END`
+
+function questionsOf({ received, checkpointer, record, maySee }: RestrictedFacts, isPooled: boolean): Questions {
+  const question = (text: string): Question => ({ text, types: OWN_TYPES })
+  const where = `p.recovering, p.received::text, p.applied::text,
+       CASE WHEN p.recovering THEN (${received})::text ELSE pg_catalog.left(pg_catalog.pg_walfile_name(p.applied), 8) END AS timeline`
+  const incarnation = `pg_catalog.concat_ws('/', (SELECT system_identifier FROM pg_catalog.pg_control_system()),
+         extract(epoch FROM pg_catalog.pg_postmaster_start_time()), extract(epoch FROM (${checkpointer})))`
+  const pid = 'pg_catalog.pg_backend_pid() AS pid'
+  const whichServer = `${pid}, coalesce(${NOTED}, pg_catalog.set_config('${NOTE}', ${incarnation}, false)) AS incarnation`
+  return {
+    check: question(`SELECT ${where}, ${pid}, ${incarnation} AS incarnation,
+       (SELECT system_identifier::text FROM pg_catalog.pg_control_system()) AS system,
+       pg_catalog.current_setting('server_version_num')::int AS version,
+       pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_segment_size'))::text AS segment_size,
+       pg_catalog.current_setting('wal_block_size') AS block_size,
+       ${maySee} AS may_see,
+       ${FUNCTION_SCHEMA} AS function_schema,
+       ${searchPath("pg_catalog.current_setting('search_path')")} AS search_path,
+       ${VIEW},
+       ${STORED}
+FROM ${POSITION}`),
+    position: isPooled
+      ? question(`SELECT ${where}, ${whichServer} FROM ${POSITION}`)
+      : { name: 'tidemark_position', ...question(`SELECT ${where} FROM ${POSITION}`) },
+    whichServer: question(
+      `SELECT pg_catalog.pg_is_in_recovery() AS recovering, NULL AS applied, NULL AS timeline, ${pid}, ${NOTED} AS incarnation`,
+    ),
+    record: question(`SELECT (${record}) AS timeline`),
+  }
+}
+
+/**
+ * All sets of queries for a server's identity and position. They differ by whether the connection leads through a
+ * pooler. They also differ by how the role may see the facts that not every role may see: by its own rights, or by the
+ * function of `tidemark grants`.
+ */
+const QUESTIONS = { direct: questionsByRights(false), pooled: questionsByRights(true) }
+
+function questionsByRights(isPooled: boolean): Record<'byRole' | FunctionSchema, Questions> {
+  return {
+    byRole: questionsOf(BY_ROLE, isPooled),
+    tidemark: questionsOf(byFunction('tidemark'), isPooled),
+    tidemark_server: questionsOf(byFunction('tidemark_server'), isPooled),
+  }
+}
+
+/** The first question on every new connection: which server is this, and at which position? Every role may ask it. */
+export const CHECK_QUERY = QUESTIONS.direct.byRole.check
+
+/** Which server answers on a new connection, and how to ask that server for its position. */
+export interface IdentifiedServer {
+  readonly row: CheckRow
+  readonly questions: Questions
+  /** Whether the connection leads through a pooler: see `pooler.ts`. */
+  readonly isPooled: boolean
+}
+
+/**
+ * Finds out which server answers on a new connection, and by which queries the role may ask for its position. `ask`
+ * resolves to the answer's row. `processID` is the process id that the protocol gave when the connection was opened.
+ * Rejects when `ask` rejects.
+ */
+export async function identifyServer(
+  processID: number | null | undefined,
+  ask: (question: Question) => Promise<CheckRow | undefined>,
+): Promise<IdentifiedServer> {
+  const row = await ask(CHECK_QUERY)
+  if (row?.incarnation === undefined) throw new Error('this server does not answer like PostgreSQL')
+  const isPooled = processID !== undefined && processID !== row.pid
+  const all = isPooled ? QUESTIONS.pooled : QUESTIONS.direct
+  if (row.may_see || !row.function_schema) return { row, questions: all.byRole, isPooled }
+  const questions = all[row.function_schema]
+  return { row: (await ask(questions.check)) ?? row, questions, isPooled }
+}

@@ -1,0 +1,17 @@
+/** The state of a node, in PostgreSQL's terms. */
+import type { NodeStatus as CoreStatus } from '../../../core/database/node-status.js'
+import { formatLsn } from './lsn.js'
+
+/** What Tidemark knows of one node. */
+export interface NodeStatus extends Omit<CoreStatus, 'epoch' | 'applied' | 'behind'> {
+  readonly timeline: number | undefined
+  /** The applied position, such as `16/B374D848`. */
+  readonly applied: string | undefined
+  /** How many bytes of log this node is behind the primary's newest known position. */
+  readonly behindBytes: number | undefined
+}
+
+/** Converts a node's status from the terms of `src/core` into those of PostgreSQL. */
+export function statusOf({ epoch, applied, behind, ...rest }: CoreStatus): NodeStatus {
+  return { ...rest, timeline: epoch, applied: applied === undefined ? undefined : formatLsn(applied), behindBytes: behind }
+}

@@ -1,0 +1,31 @@
+/** Tells the operator of replicas whose user or settings may give a read another answer than the primary's. */
+import type { Cluster } from '../../../core/cluster/cluster.js'
+import type { Node } from '../../../core/cluster/node.js'
+import type { NodeView } from '../../../core/cluster/node-view.js'
+import { ConnectionView } from './connection-view.js'
+
+/**
+ * Warns once for each replica that differs, now or later. As in `node-view.ts`, only views of one kind are compared.
+ * Nodes change with every write, so two views are compared only once.
+ */
+export function tellDifferences(cluster: Cluster, warn: (message: string) => void): void {
+  const told = new WeakSet<Node>()
+  const compared = new WeakMap<NodeView, NodeView>()
+  const compare = (node: Node) => {
+    const { primary } = cluster
+    if (primary === undefined || node.role !== 'replica' || !node.usable || told.has(node)) return
+    const kind = node.views.application && primary.views.application ? 'application' : 'monitor'
+    const own = node.views[kind]
+    const other = primary.views[kind]
+    if (!(own instanceof ConnectionView && other instanceof ConnectionView) || compared.get(own) === other) return
+    compared.set(own, other)
+    const differences = own.otherDifferencesFrom(other)
+    if (differences.length === 0) return
+    told.add(node)
+    warn(
+      `${node.id} may give other answers than the primary: its connections have ${differences.join('; ')}. It serves reads all the same. Give both the same settings, rights and row-level policies`,
+    )
+  }
+  for (const node of cluster.nodes) compare(node)
+  cluster.onChange(compare)
+}

@@ -1,0 +1,154 @@
+/** Decides whether a statement may run on a replica, by PostgreSQL's parser and by what is known of the catalog. */
+import { keepAliveFor } from '../../../core/support/keep-alive.js'
+import { CatalogWatch, type CatalogWatchOptions } from './catalog-watch.js'
+import type { Classified } from './classified.js'
+import {
+  type ClassifiedStatement,
+  emptyCatalog,
+  isParserLoaded,
+  NameList,
+  parserReplacement,
+  type SearchPath,
+  StatementCache,
+  unknownStatement,
+} from './index.js'
+
+export const CATALOG_DEFAULTS: { readonly waitForCatalog: boolean } = Object.freeze({ waitForCatalog: false })
+
+/** The shortest time between two warnings that a statement has crashed the SQL parser. An attacker may cause many. */
+const WARN_AGAIN_MS = 60_000
+/** A statement waits for at most this many look-ups and checks. Some may have begun before it came. */
+const MAX_WAITS = 5
+
+const unknown = (reason: string): Classified => ({ statement: unknownStatement(reason), standby: false, state: 'any' })
+const NOTHING = unknown('it has no text')
+const AMBIGUOUS = unknown('it has a backslash, and the meaning of backslashes on its connection is not known')
+const NOT_YET = unknown('the parser is not loaded yet')
+
+/**
+ * Until the names of a statement have been looked up, it counts as a read only if it names no table and no function
+ * of the application. All others go to the primary.
+ */
+export class CatalogClassifier {
+  readonly #options: CatalogWatchOptions
+  readonly #watch: CatalogWatch
+  #warnedOfCrashAt = Number.NEGATIVE_INFINITY
+  /** What the parser found out about each recent SQL text. `undefined` until the parser has been loaded. */
+  #cache: StatementCache | undefined
+
+  constructor(options: CatalogWatchOptions) {
+    this.#options = options
+    this.#watch = new CatalogWatch(options)
+  }
+
+  classify(text: string | undefined, path: SearchPath | undefined = undefined): Classified {
+    if (text === undefined) return NOTHING
+    const known = this.#parsed(text)
+    if (known === undefined) return NOT_YET
+    const { statement } = known
+    const { catalog } = this.#watch
+    if (statement.hasNames && !known.isCoveredBy(catalog)) return this.#withoutCatalog(known)
+    const expected = path === undefined ? catalog.path : path
+    if (expected === null && statement.hasBackslash) return AMBIGUOUS
+    const anywhere = known.judgedBy(catalog)
+    // A migration may have given any table a policy or a trigger, and any function another body.
+    const isCertain = !statement.hasNames || this.#watch.isCertain()
+    if (!isCertain && (anywhere.reachesCode || statement.kind === 'write')) return pending(known)
+    // Without a known path, a name may mean a temporary view of the connection, over any table.
+    const scopes = this.#options.tableScopes && isCertain && this.#watch.isPrimarys && path !== null ? anywhere.scopes : undefined
+    const reachesCode = anywhere.reachesCode || (!isCertain && statement.relations.length > 0)
+    const { onlyReads } = anywhere
+    if (statement.hint !== undefined) {
+      const standby = anywhere.verdict.allowed
+      const { reason } = anywhere.verdict
+      return { statement, standby, reason, onlyReads, reachesCode, forced: standby && !onlyReads, state: anywhere.state, scopes }
+    }
+    // The catalog has an obstacle, but perhaps in another function of the same name. The search path tells which
+    // function the statement calls.
+    const isRefused = statement.kind === 'read' && !anywhere.verdict.allowed
+    const isDoubtful = expected !== null && (anywhere.state === 'any' || isRefused)
+    const { verdict, state } = isDoubtful ? known.judgedBy(catalog.onPath(expected)) : anywhere
+    const standby = verdict.allowed && !anywhere.isRefused
+    const onPath = isDoubtful || statement.hasBackslash ? expected : undefined
+    return { statement, standby, reason: verdict.reason, onlyReads, reachesCode, state, scopes, path: onPath }
+  }
+
+  /**
+   * Resolves when the catalog has been asked what this statement needs. `undefined`: there is nothing to wait for.
+   * Never rejects.
+   *
+   * With `forAll` false, only a read that may reach the application's code waits, and only for a check of the
+   * fingerprint: after DDL, or after an idle time. The primary could serve it instead, but may have fallen silent.
+   */
+  ready(text: string | undefined, forAll: (known: ClassifiedStatement) => boolean): Promise<void> | undefined {
+    const known = text === undefined ? undefined : this.#parsed(text)
+    if (known === undefined || !known.statement.hasNames) return undefined
+    const isCovered = known.isCoveredBy(this.#watch.catalog)
+    if (isCovered ? this.#watch.isCertain() : !known.judgedBy(emptyCatalog).reachesCode) return undefined
+    if (forAll(known)) return keepAliveFor(this.#options.clock, this.#learn(known))
+    const judged = isCovered ? known.judgedBy(this.#watch.catalog) : undefined
+    if (judged?.reachesCode !== true || !judged.verdict.allowed) return undefined
+    const checked = Promise.resolve(this.#options.wake?.()).then(() => this.#watch.check())
+    return keepAliveFor(this.#options.clock, checked)
+  }
+
+  /** Whether a statement may write on another server. True as long as that is not known. */
+  writesElsewhere(text: string | undefined): boolean {
+    const known = text === undefined ? undefined : this.#parsed(text)
+    const { catalog } = this.#watch
+    if (known === undefined || !known.statement.hasNames) return false
+    return known.isCoveredBy(catalog) ? known.judgedBy(catalog).isRemote : known.statement.functions.length > 0
+  }
+
+  rememberPrimary(text: string): void {
+    const known = this.#parsed(text)
+    if (known?.isCoveredBy(this.#watch.catalog)) known.judgedBy(this.#watch.catalog).refuse()
+  }
+
+  /** To be called after DDL. */
+  invalidate(): void {
+    this.#watch.changed()
+  }
+
+  stop(): void {
+    this.#watch.stop()
+  }
+
+  #parsed(text: string): ClassifiedStatement | undefined {
+    if (this.#cache === undefined && isParserLoaded()) this.#cache = new StatementCache({ onCrash: it => this.#warnOfCrash(it) })
+    return this.#cache?.get(text)
+  }
+
+  #withoutCatalog(known: ClassifiedStatement): Classified {
+    const { statement } = known
+    this.#watch.want(NameList.of(statement))
+    const { verdict, onlyReads, state, reachesCode } = known.judgedBy(emptyCatalog)
+    if (statement.hasBackslash) return AMBIGUOUS
+    return reachesCode ? pending(known) : { statement, standby: verdict.allowed, reason: verdict.reason, onlyReads, state }
+  }
+
+  async #learn(known: ClassifiedStatement): Promise<void> {
+    for (let waits = 0; waits < MAX_WAITS; waits++) {
+      if (!known.isCoveredBy(this.#watch.catalog)) this.#watch.want(NameList.of(known.statement))
+      else if (this.#watch.isCertain()) return
+      await this.#watch.hurry()
+    }
+  }
+
+  #warnOfCrash(text: string): void {
+    const now = this.#options.clock.now()
+    if (now - this.#warnedOfCrashAt < WARN_AGAIN_MS) return
+    this.#warnedOfCrashAt = now
+    this.#options.warn(
+      `the SQL parser crashed on a statement of ${text.length} characters, which is nested too deeply: ${text.slice(0, 80)}… Such a statement runs on the primary. Other statements are not affected: Tidemark replaces the parser`,
+    )
+    parserReplacement()?.catch(cause => {
+      this.#options.warn(
+        'the SQL parser could not be replaced. New statements run on the primary until this process is restarted',
+        cause,
+      )
+    })
+  }
+}
+
+const pending = ({ statement }: ClassifiedStatement): Classified => ({ statement, standby: false, state: 'any', isPending: true })

@@ -1,0 +1,71 @@
+/** The order of look-ups, checks and DDL, on virtual time. `test/postgres/catalog.test.ts` runs the queries on servers. */
+import { beforeAll, expect, test } from 'vitest'
+import { answer, newCluster } from '../../../../test/core/kit.js'
+import { VirtualClock } from '../../../core/support/virtual-clock.js'
+import type { PostgresNode } from '../connections/postgres-node.js'
+import { CatalogWatch } from './catalog-watch.js'
+import { type AskCatalog, loadParser, NameList } from './index.js'
+
+beforeAll(loadParser)
+
+/** A watch whose server needs `takesMs` for a look-up, and has no objects. `server.answers`: whether checks get an answer. */
+function watchWith(takesMs: number) {
+  const clock = new VirtualClock()
+  const cluster = newCluster([])
+  cluster.observe(cluster.node('p'), answer('primary', 100, 0))
+  const server = { lookUps: 0, answers: true }
+  const ask = async (text: string) => (text.includes('hashtext') ? [{ sum: '0', objects: 0 }] : [])
+  const node = {
+    node: cluster.node('p'),
+    askBehindMonitor: (text: string) => (server.answers ? ask(text) : Promise.reject(new Error('silent'))),
+    async askMany(work: (ask: AskCatalog) => Promise<unknown>) {
+      server.lookUps++
+      await new Promise<void>(resolve => clock.setTimer(resolve, takesMs))
+      return work(ask as AskCatalog)
+    },
+  } as unknown as PostgresNode
+  const watch = new CatalogWatch({ cluster, clock, nodes: () => [node], tableScopes: false, warn() {} })
+  const learn = async (name: string, meanwhile = async () => {}) => {
+    watch.want(new NameList([name]))
+    const done = watch.hurry()
+    await clock.advance(takesMs / 2)
+    await meanwhile()
+    await clock.advance(takesMs / 2)
+    await done
+  }
+  return { clock, server, watch, learn }
+}
+
+test('a check does not vouch for names whose look-up began before the DDL, and ended after the check', async () => {
+  const { watch, learn } = watchWith(10)
+  await learn('first')
+  await learn('second', async () => {
+    watch.changed()
+    await watch.check()
+    expect(watch.isCertain()).toBe(true)
+  })
+  expect(watch.isCertain()).toBe(false)
+  await watch.check()
+  expect(watch.isCertain()).toBe(true)
+})
+
+test('knowledge that cannot be checked stops counting after a second', async () => {
+  const { clock, server, watch, learn } = watchWith(10)
+  await learn('first')
+  server.answers = false
+  await clock.advance(900)
+  expect(watch.isCertain()).toBe(true)
+  await clock.advance(100)
+  expect(watch.isCertain()).toBe(false)
+})
+
+test('a program that uses new names all the time keeps the server busy for a tenth of the time, and 3 seconds', async () => {
+  const { clock, server, watch } = watchWith(500)
+  while (clock.now() < 100_000) {
+    watch.want(new NameList([`at ${clock.now()}`]))
+    await clock.advance(100)
+  }
+  // The last look-up may go beyond the limit.
+  expect((server.lookUps - 1) * 500).toBeLessThanOrEqual(13_000)
+  expect(server.lookUps).toBeGreaterThan(2)
+})

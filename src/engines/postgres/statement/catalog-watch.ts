@@ -1,0 +1,264 @@
+/**
+ * Keeps Tidemark's knowledge of PostgreSQL's catalog: looks names up when statements first use them, and notices
+ * migrations. All of that happens in the background. Meanwhile the primary serves.
+ *
+ * **Migrations.** Behind the monitor's question, Tidemark asks for the fingerprint of the objects that it knows. If
+ * that has changed, it looks their names up again. Its knowledge is *certain* while a matching fingerprint is less
+ * than a second old, and was asked for after the last DDL that went through this process. So a late or failed check
+ * cannot make old knowledge count for longer.
+ */
+import type { Cluster } from '../../../core/cluster/cluster.js'
+import type { Clock, Timer } from '../../../core/support/clock.js'
+import { inBackground } from '../../../core/support/in-background.js'
+import type { PostgresNode } from '../connections/postgres-node.js'
+import { codeOf } from '../driver/driver-errors.js'
+import { type AskCatalog, Catalog, type FingerprintRow, fingerprintQuery, lookUp, NameList } from './index.js'
+
+/** The shortest time between two checks of the fingerprint. With more than 1,000 known objects it grows with their number. */
+const CHECK_EVERY_MS = 400
+const MS_PER_OBJECT = 0.4
+/** A check counts for this long after the next one is due. */
+const GRACE_MS = 600
+/** A look-up begins this long after the first new name. So it takes many names along, and the first answers come first. */
+const GATHER_MS = 50
+/** The share of the time that look-ups may take in the long run. A program may use a new name in each request. */
+const READING_SHARE = 0.1
+/** How much may go beyond that share: at the start, and after a migration. */
+const SPARE_READING_MS = 3_000
+const LOOK_UP_TIMEOUT_MS = 10_000
+/** The pauses after look-ups that have failed. The last one repeats. */
+const RETRY_PAUSES_MS = [0, 1_000, 2_000, 4_000]
+/** With more names, Tidemark forgets them all, and learns again those that are still in use. */
+const MAX_NAMES = 50_000
+const LOCK_NOT_AVAILABLE = '55P03'
+
+export interface CatalogWatchOptions {
+  readonly cluster: Cluster
+  readonly nodes: () => readonly PostgresNode[]
+  readonly clock: Clock
+  /** Whether to find out which tables each statement uses. That takes time. */
+  readonly tableScopes: boolean
+  readonly warn: (message: string, cause?: unknown) => void
+  /** Makes an idle process ask its servers again. Never rejects. */
+  readonly wake?: () => Promise<void>
+}
+
+/** A catalog, and the fingerprint of its names. */
+class Knowledge {
+  readonly catalog = new Catalog()
+  sum = 0n
+  objects = 0
+  isOutdated = false
+  /** When the last fingerprint that matched was asked for, how much DDL had been sent by then, and for how many names. */
+  checked = { at: Number.NEGATIVE_INFINITY, changes: 0, size: 0 }
+  /** Whether that fingerprint was the primary's. A replica may lack migrations. */
+  isPrimarys = false
+  /** How much DDL had been sent when the first look-up began whose names that fingerprint lacks. */
+  changesBeforeUnchecked = 0
+
+  get isAllChecked(): boolean {
+    return this.checked.size === this.catalog.names.size
+  }
+
+  /** How much of this process's DDL the catalog is certain to show. */
+  get changesSeen(): number {
+    return this.isAllChecked ? this.checked.changes : Math.min(this.checked.changes, this.changesBeforeUnchecked)
+  }
+}
+
+export class CatalogWatch {
+  readonly #options: CatalogWatchOptions
+  #known = new Knowledge()
+  #wanted = new NameList()
+  #changes = 0
+  #checking: Promise<void> | undefined
+  #askedAt = Number.NEGATIVE_INFINITY
+  #learning: { readonly done: Promise<void>; readonly stop: AbortController; readonly from: PostgresNode } | undefined
+  #timer: Timer | undefined
+  #failures = 0
+  /** How many of those failures were not caused by a lock. */
+  #refusals = 0
+  #retryAt = Number.NEGATIVE_INFINITY
+  /** The time at which the look-ups so far will be within their share again. */
+  #withinShareAt = 0
+  #isStopped = false
+
+  constructor(options: CatalogWatchOptions) {
+    this.#options = options
+    options.cluster.onChange(node => {
+      if (node === this.#learning?.from.node && !node.reachable) this.#learning.stop.abort(new Error('its server is silent'))
+      if (node === this.#sources()[0]?.node) this.#checkIfDue(options.clock.now())
+    })
+  }
+
+  get catalog(): Catalog {
+    return this.#known.catalog
+  }
+
+  /** Whether no migration can have changed the known objects, except within the last second. */
+  isCertain(): boolean {
+    const now = this.#options.clock.now()
+    const { isOutdated, checked, changesSeen } = this.#known
+    if (now - checked.at >= this.#everyMs || changesSeen !== this.#changes) this.#checkIfDue(now - GRACE_MS / 2)
+    return !isOutdated && changesSeen === this.#changes && now - checked.at < this.#everyMs + GRACE_MS
+  }
+
+  /** Whether the last word on the catalog was the primary's. */
+  get isPrimarys(): boolean {
+    return this.#known.isPrimarys
+  }
+
+  /** Has these names looked up soon. */
+  want(names: NameList): void {
+    if (this.#wanted.size < MAX_NAMES) this.#wanted.add(names)
+    this.#schedule()
+  }
+
+  /** To be called after DDL. */
+  changed(): void {
+    this.#changes++
+    void this.check()
+  }
+
+  /** Asks for the fingerprint, unless it is being asked for. Never rejects. */
+  check(): Promise<void> {
+    this.#checking ??= inBackground(() => this.#check()).finally(() => {
+      this.#checking = undefined
+    })
+    return this.#checking
+  }
+
+  /** Does now what is due: a look-up, or else a check. Never rejects. */
+  async hurry(): Promise<void> {
+    await this.#options.wake?.()
+    const isDue = this.#wanted.size > 0 || this.#known.isOutdated || this.#learning !== undefined
+    await (isDue && this.#options.clock.now() >= this.#retryAt ? this.#learn() : this.check())
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#learning?.stop.abort()
+    this.#timer?.cancel()
+  }
+
+  get #everyMs(): number {
+    return Math.max(CHECK_EVERY_MS, this.#known.objects * MS_PER_OBJECT)
+  }
+
+  /** The primary comes first, since it has the newest catalog. That of a replica is better than none. */
+  #sources(): PostgresNode[] {
+    const usable = this.#isStopped ? [] : this.#options.nodes().filter(({ node }) => node.usable)
+    const { primary } = this.#options.cluster
+    return usable.sort((a, b) => Number(b.node === primary) - Number(a.node === primary))
+  }
+
+  #checkIfDue(now: number): void {
+    if (now - this.#askedAt >= this.#everyMs || this.#known.changesSeen !== this.#changes) void this.check()
+  }
+
+  async #check(): Promise<void> {
+    const known = this.#known
+    const { sum, catalog } = known
+    const [source] = this.#sources()
+    const asked = { at: this.#options.clock.now(), changes: this.#changes, size: catalog.names.size }
+    this.#askedAt = asked.at
+    if (source === undefined || catalog.names.size === 0) return
+    if (!known.isOutdated) {
+      // The monitor waits behind this query. So it must end before the monitor gives the server up.
+      const text = `set local statement_timeout = 500; ${fingerprintQuery(catalog.names)}`
+      const [row] = await source.askBehindMonitor<FingerprintRow>(text).catch(() => [])
+      if (row === undefined) return
+      known.isOutdated = BigInt(row.sum) !== sum
+      known.checked = asked
+      known.isPrimarys = source.node.role === 'primary'
+    }
+    if (known.isOutdated) this.#schedule()
+  }
+
+  #schedule(): void {
+    if (this.#isStopped || this.#timer !== undefined || this.#learning !== undefined) return
+    const { clock } = this.#options
+    const allowedAt = Math.max(this.#retryAt, this.#withinShareAt - SPARE_READING_MS / READING_SHARE)
+    this.#timer = clock.setTimer(() => void this.#learn(), Math.max(GATHER_MS, allowedAt - clock.now()))
+  }
+
+  #learn(): Promise<void> {
+    this.#timer?.cancel()
+    this.#timer = undefined
+    // After a failure another server is tried: this one may be full.
+    const sources = this.#sources()
+    const from = sources[this.#refusals % sources.length]
+    if (this.#learning !== undefined || from === undefined) return this.#learning?.done ?? Promise.resolve()
+    const { clock } = this.#options
+    const begunAt = clock.now()
+    const stop = new AbortController()
+    const done = inBackground(() => this.#read(from, stop.signal))
+      .then(
+        () => {
+          this.#failures = this.#refusals = 0
+        },
+        cause => stop.signal.aborted || this.#failed(cause),
+      )
+      .then(() => {
+        this.#learning = undefined
+        this.#withinShareAt = Math.max(this.#withinShareAt, begunAt) + (clock.now() - begunAt) / READING_SHARE
+        this.#wanted = this.#wanted.without(this.catalog.names)
+        if (this.#wanted.size > 0) this.#schedule()
+      })
+    this.#learning = { done, stop, from }
+    return done
+  }
+
+  /** Looks up the wanted names. After a migration, also the known ones, for a new catalog. */
+  async #read(from: PostgresNode, signal: AbortSignal): Promise<void> {
+    const old = this.#known
+    const names = this.#wanted
+    this.#wanted = new NameList()
+    const isFull = old.catalog.names.size > MAX_NAMES
+    if (old.isOutdated && !isFull) names.add(old.catalog.names)
+    const known = old.isOutdated || isFull ? new Knowledge() : old
+    const isPrimary = from.node.role === 'primary'
+    if (known.catalog.names.size === 0) {
+      known.checked = { at: this.#options.clock.now(), changes: this.#changes, size: 0 }
+      known.isPrimarys = isPrimary
+    }
+    // What a replica says counts only after a check.
+    if (known.isAllChecked || !isPrimary) known.changesBeforeUnchecked = isPrimary ? this.#changes : -1
+    const hadObstacle = old.catalog.obstacle !== undefined
+    const options = { signal, keepAlive: false }
+    const [refusal] = await from.askMany(ask => this.#addOrSplit(names, known, ask), LOOK_UP_TIMEOUT_MS, options)
+    this.#known = known
+    // Statements may have run the new code in the second before it was noticed.
+    if (known !== old && known.catalog.hasMoreCodeThan(old.catalog))
+      for (const node of this.#options.nodes()) node.resetConnections()
+    const { obstacle } = known.catalog
+    if (obstacle !== undefined && !hadObstacle)
+      this.#options.warn(`every read runs on the primary, because the function ${obstacle}. Label it STABLE if it is`)
+    if (refusal !== undefined) throw refusal
+  }
+
+  /** A lock on one view must not keep other names unknown. Resolves to the errors of the names that were left out. */
+  async #addOrSplit(names: NameList, known: Knowledge, ask: AskCatalog): Promise<readonly unknown[]> {
+    try {
+      for (const { sum, objects } of await lookUp(names, known.catalog, ask, this.#options.tableScopes)) {
+        known.sum += BigInt(sum)
+        known.objects += objects
+      }
+      return []
+    } catch (error) {
+      // Class 22: the encoding of the database lacks a character of a name.
+      if (codeOf(error) !== LOCK_NOT_AVAILABLE && !codeOf(error).startsWith('22')) throw error
+      if (names.size === 1) return [error]
+      const [first, second] = names.halves()
+      return [...(await this.#addOrSplit(first, known, ask)), ...(await this.#addOrSplit(second, known, ask))]
+    }
+  }
+
+  #failed(cause: unknown): void {
+    if (codeOf(cause) !== LOCK_NOT_AVAILABLE) this.#refusals++
+    this.#retryAt = this.#options.clock.now() + RETRY_PAUSES_MS[Math.min(this.#failures++, RETRY_PAUSES_MS.length - 1)]!
+    if (this.#failures !== 2) return
+    const why = codeOf(cause) === LOCK_NOT_AVAILABLE ? 'a migration holds a lock on a view or a table' : (cause as Error).message
+    this.#options.warn(`statements with new names run on the primary, because the catalog cannot be read: ${why}`, cause)
+  }
+}
