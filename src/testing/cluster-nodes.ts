@@ -1,7 +1,7 @@
 import { ConfigurationError } from '../core/support/errors.js'
-import { type AdminConnection, withConnection } from './admin-connection.js'
-import type { Links } from './links.js'
-import type { PostgresServer, ServerEnvironment } from './postgres-server.js'
+import type { Links } from './network/links.js'
+import { type AdminConnection, withConnection } from './postgres/admin-connection.js'
+import type { PostgresServer, ServerEnvironment } from './postgres/postgres-server.js'
 import type { Workspace } from './workspace.js'
 
 /** What the nodes of a cluster share. */

@@ -1,6 +1,5 @@
 import { FLAG, NAME } from '../core/support/kinds.js'
 import { checkOptions } from '../core/support/options.js'
-import { catchUp } from './catching-up.js'
 import type { ClusterNodes } from './cluster-nodes.js'
 import {
   type AddReplicaOptions,
@@ -12,10 +11,11 @@ import {
   timeoutOf,
   type UrlOptions,
 } from './cluster-options.js'
-import type { Link } from './link.js'
-import { addReplica, promote, rejoin } from './membership.js'
-import { pauseReceiver, resumeReceiver } from './receiver-control.js'
-import { confirmDelay, pauseReplay, resumeReplay } from './replay-control.js'
+import type { Link } from './network/link.js'
+import { catchUp } from './postgres/catching-up.js'
+import { addReplica, promote, rejoin } from './postgres/membership.js'
+import { pauseReceiver, resumeReceiver } from './postgres/receiver-control.js'
+import { confirmDelay, pauseReplay, resumeReplay } from './postgres/replay-control.js'
 
 /**
  * A real PostgreSQL primary and its streaming replicas. Start one with `startCluster`.

@@ -46,7 +46,7 @@ export type {
 export type { HistoryCounts, HistoryReport, LostWrites, RuleReport, Verdict, Violation } from './history/report.js'
 export { RULE_NAMES, RULES, type RuleName } from './history/rules.js'
 export { formatRecord, writeHistory } from './history/write-history.js'
+export { CLUSTER_DEFAULTS, type StartClusterOptions, startCluster } from './postgres/start-cluster.js'
 export type { RegionAddresses, Regions } from './regions/regions.js'
 export { type StartRegionsOptions, startRegions } from './regions/start-regions.js'
 export type { ServerCluster } from './server-cluster.js'
-export { CLUSTER_DEFAULTS, type StartClusterOptions, startCluster } from './start-cluster.js'

@@ -4,7 +4,7 @@
  */
 import type pg from 'pg'
 import type { Driver } from '../engines/postgres/driver/driver.js'
-import { confirmDelay, pauseReplay, resumeReplay } from '../testing/replay-control.js'
+import { confirmDelay, pauseReplay, resumeReplay } from '../testing/postgres/replay-control.js'
 import { despiteConflicts } from './despite-conflicts.js'
 import { VerifyError } from './errors.js'
 import type { LagControl, VerifiedNode } from './target.js'

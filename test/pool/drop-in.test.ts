@@ -4,8 +4,8 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 import { ConfigurationError } from '../../src/core/support/errors.js'
 import { type PostgresSession, Tidemark, tidemark } from '../../src/engines/postgres/index.js'
 import { quorum } from '../../src/index.js'
-import { freePort } from '../../src/testing/free-port.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { freePort } from '../../src/testing/network/free-port.js'
 import { until } from '../../src/testing/until.js'
 import { withClient } from './setup.js'
 

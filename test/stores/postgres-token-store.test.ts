@@ -4,8 +4,8 @@ import { Position } from '../../src/core/position/position.js'
 import type { TokenStore } from '../../src/core/session/token-store.js'
 import { ConfigurationError } from '../../src/core/support/errors.js'
 import { type PrimaryQuery, postgresTokenStore } from '../../src/engines/postgres/index.js'
-import { freePort } from '../../src/testing/free-port.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { freePort } from '../../src/testing/network/free-port.js'
 import { describeTokenStore } from './token-store-contract.js'
 
 const A1 = Position.at('a', 1n)

@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { chmodSync, existsSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { delimiter, join } from 'node:path'
-import { freePort } from '../../src/testing/free-port.js'
+import { freePort } from '../../src/testing/network/free-port.js'
 import { createWorkspace } from '../../src/testing/workspace.js'
 import { until } from './database.js'
 

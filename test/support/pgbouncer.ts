@@ -4,7 +4,7 @@ import { chmodSync, existsSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { delimiter, join } from 'node:path'
 import pg from 'pg'
-import { freePort } from '../../src/testing/free-port.js'
+import { freePort } from '../../src/testing/network/free-port.js'
 import { createWorkspace } from '../../src/testing/workspace.js'
 import { portOf, until, withPort } from './database.js'
 

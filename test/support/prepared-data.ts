@@ -20,9 +20,9 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import type * as ClusterFiles from '../../src/testing/cluster-files.js'
 import { copyTree } from '../../src/testing/copy-tree.js'
-import { type ServerEnvironment, serverEnvironment } from '../../src/testing/postgres-server.js'
+import type * as ClusterFiles from '../../src/testing/postgres/cluster-files.js'
+import { type ServerEnvironment, serverEnvironment } from '../../src/testing/postgres/postgres-server.js'
 
 const TEMPORARY = join(import.meta.dirname, '..', '..', '.tmp')
 

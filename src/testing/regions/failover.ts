@@ -16,10 +16,11 @@
  * primary restarts. The restarted subscription does not wait, and confirms the write at once. So `replicasHaveLog` lets a
  * subscription connect only after the replicas have received the whole log.
  */
-import type { AdminConnection } from '../admin-connection.js'
+
 import type { Cluster } from '../cluster.js'
 import type { ClusterNodes, RolesListener } from '../cluster-nodes.js'
 import { OPERATION_TIMEOUT_MS } from '../cluster-options.js'
+import type { AdminConnection } from '../postgres/admin-connection.js'
 import { until } from '../until.js'
 
 /**

@@ -1,6 +1,6 @@
 import { ConfigurationError } from '../../core/support/errors.js'
 import type { Cluster } from '../cluster.js'
-import type { TargetPort } from '../link.js'
+import type { TargetPort } from '../network/link.js'
 import { Route } from './route.js'
 
 /** The regions of a test, and the network between them. */

@@ -1,6 +1,6 @@
-import { ConfigurationError } from '../core/support/errors.js'
+import { ConfigurationError } from '../../core/support/errors.js'
+import type { PostgresServer } from '../postgres/postgres-server.js'
 import { Link } from './link.js'
-import type { PostgresServer } from './postgres-server.js'
 
 /**
  * The network links of a cluster: one proxy in front of each node, which can delay or break connections. There are none

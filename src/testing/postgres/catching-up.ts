@@ -1,9 +1,10 @@
 /** Waits until replicas have applied everything that the primary had written before the call. */
+
+import type { ClusterNodes } from '../cluster-nodes.js'
+import { until } from '../until.js'
 import type { AdminConnection } from './admin-connection.js'
-import type { ClusterNodes } from './cluster-nodes.js'
 import { lastRecordEnd } from './last-record-end.js'
 import { hasReplayed, type LogPosition } from './replay-control.js'
-import { until } from './until.js'
 
 export async function catchUp(nodes: ClusterNodes, node: string | undefined, timeoutMs: number): Promise<void> {
   const deadline = performance.now() + timeoutMs

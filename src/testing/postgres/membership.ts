@@ -1,10 +1,10 @@
 /** Adds nodes to a cluster, and changes their roles. */
 import { rm } from 'node:fs/promises'
-import { ConfigurationError } from '../core/support/errors.js'
+import { ConfigurationError } from '../../core/support/errors.js'
+import { type ClusterNodes, follow } from '../cluster-nodes.js'
+import { until } from '../until.js'
 import { cloneRunning } from './cluster-files.js'
-import { type ClusterNodes, follow } from './cluster-nodes.js'
 import { PostgresServer } from './postgres-server.js'
-import { until } from './until.js'
 
 export async function promote(nodes: ClusterNodes, node: string, repoint: boolean, timeoutMs: number): Promise<void> {
   const promoted = nodes.replica(node)

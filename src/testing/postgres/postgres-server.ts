@@ -2,13 +2,13 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { chownSync, closeSync, fstatSync, openSync, readFileSync, readSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { ConfigurationError } from '../core/support/errors.js'
-import type { ServerUser } from './copy-tree.js'
-import { ClusterStartError } from './errors.js'
-import { freePort } from './free-port.js'
+import { ConfigurationError } from '../../core/support/errors.js'
+import type { ServerUser } from '../copy-tree.js'
+import { ClusterStartError } from '../errors.js'
+import { freePort } from '../network/free-port.js'
+import { childrenOf, isHalted, sendSignal } from '../process-info.js'
+import { until } from '../until.js'
 import type { PostgresBinaries } from './postgres-binaries.js'
-import { childrenOf, isHalted, sendSignal } from './process-info.js'
-import { until } from './until.js'
 
 const LOG_TAIL_BYTES = 4_000
 const PORT_ATTEMPTS = 20

@@ -1,8 +1,8 @@
 /** Chooses the PostgreSQL programs that the servers of a test cluster run. */
 import { readdir, realpath } from 'node:fs/promises'
 import { delimiter, dirname, isAbsolute, join, resolve } from 'node:path'
-import { ConfigurationError } from '../core/support/errors.js'
-import type { ServerUser } from './copy-tree.js'
+import { ConfigurationError } from '../../core/support/errors.js'
+import type { ServerUser } from '../copy-tree.js'
 import { packagedPrograms } from './packaged-programs.js'
 import { OLDEST_VERSION, whyUnusable } from './run-programs.js'
 

@@ -1,15 +1,15 @@
 import { randomBytes } from 'node:crypto'
-import { FLAG, number, object, SIGNAL, TIMEOUT } from '../core/support/kinds.js'
-import { checkOptions, type Kinds } from '../core/support/options.js'
-import { Cluster } from './cluster.js'
+import { FLAG, number, object, SIGNAL, TIMEOUT } from '../../core/support/kinds.js'
+import { checkOptions, type Kinds } from '../../core/support/options.js'
+import { Cluster } from '../cluster.js'
+import { ClusterNodes, type ClusterParts, follow, type RolesListener } from '../cluster-nodes.js'
+import type { ServerUser } from '../copy-tree.js'
+import { ClusterTimeoutError } from '../errors.js'
+import { Links } from '../network/links.js'
+import { createWorkspace } from '../workspace.js'
 import { cloneStopped, initialize } from './cluster-files.js'
-import { ClusterNodes, type ClusterParts, follow, type RolesListener } from './cluster-nodes.js'
-import type { ServerUser } from './copy-tree.js'
-import { ClusterTimeoutError } from './errors.js'
-import { Links } from './links.js'
 import { locateBinaries } from './postgres-binaries.js'
 import { checkSettings, PostgresServer, type ServerEnvironment } from './postgres-server.js'
-import { createWorkspace } from './workspace.js'
 
 const MAX_REPLICAS = 9
 /** The id of the user `nobody` on most systems. PostgreSQL refuses to run as root, so root's servers run as this user. */

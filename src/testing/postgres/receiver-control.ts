@@ -2,9 +2,9 @@
  * Pauses and resumes the receiver of a replica (the process that gets the log). Meanwhile the replica answers queries, but
  * gets no new log.
  */
-import type { ClusterNodes } from './cluster-nodes.js'
-import { sendSignal } from './process-info.js'
-import { until } from './until.js'
+import type { ClusterNodes } from '../cluster-nodes.js'
+import { sendSignal } from '../process-info.js'
+import { until } from '../until.js'
 
 /**
  * Stops a replica from receiving the log. Removes the address of the upstream server from the replica's settings, and

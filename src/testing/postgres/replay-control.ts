@@ -1,7 +1,8 @@
 /** Pauses and delays replay on a replica, waits until that is in effect, and tells how far replay is. */
+
+import { until } from '../until.js'
 import type { AdminConnection } from './admin-connection.js'
 import { parseLsn } from './last-record-end.js'
-import { until } from './until.js'
 
 /**
  * Pauses replay, and waits until the replica applies no more of the log. That is certain in each of these two states:

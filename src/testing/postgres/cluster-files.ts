@@ -4,9 +4,9 @@ import { chownSync, rmSync, writeFileSync } from 'node:fs'
 import { chown, mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
+import { copyTree } from '../copy-tree.js'
+import { ClusterStartError } from '../errors.js'
 import type { AdminConnection } from './admin-connection.js'
-import { copyTree } from './copy-tree.js'
-import { ClusterStartError } from './errors.js'
 import { type ServerEnvironment, serverEnvironment, writeAs } from './postgres-server.js'
 
 const MAX_OUTPUT_BYTES = 1_000_000

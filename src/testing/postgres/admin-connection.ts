@@ -1,6 +1,6 @@
 import { Socket } from 'node:net'
 import type pg from 'pg'
-import { MissingPeerError } from '../core/support/errors.js'
+import { MissingPeerError } from '../../core/support/errors.js'
 
 /** How long we wait until a server closes a connection. A frozen server never does, so we then close it from our side. */
 const GOODBYE_MS = 1_000
