@@ -13,14 +13,11 @@ import type { Cluster } from '../../../core/cluster/cluster.js'
 import type { Node } from '../../../core/cluster/node.js'
 import type { NodeViews } from '../../../core/cluster/node-view.js'
 import { codeOf } from '../driver/driver-errors.js'
+import { ServerReplacedError } from '../server/answerer.js'
 import { ConnectionView } from '../server/connection-view.js'
 import { identifyPlainly } from '../server/plain-questions.js'
 import { type CheckRow, isSameStart, startOf } from '../server/position-query.js'
-import { type IdentifiedServer, identifyServer, type Question } from '../server/questions.js'
-import { ServerReplacedError } from './pooler.js'
-
-/** Sends a question on one connection, and resolves to the row of its answer. */
-export type Ask = (question: Question) => Promise<CheckRow | undefined>
+import { type Ask, type IdentifiedServer, identifyServer } from '../server/questions.js'
 
 /** Identifies the server behind a pool's connection. `isNew`: nobody has used the connection yet. */
 export type Identify = (processID: number | undefined, ask: Ask, isNew: boolean) => Promise<IdentifiedServer>

@@ -22,18 +22,13 @@
  * connection is opened. A pooler gives an id of its own instead, which differs from the server's answer to
  * `pg_backend_pid()`.
  */
+
 import type { Socket } from 'node:net'
 import type pg from 'pg'
 import type { Clock } from '../../../core/support/clock.js'
 import type { Connection, Driver } from '../driver/driver.js'
+import { type Answerer, isSameLife } from '../server/answerer.js'
 import type { PositionRow, ServerIdentity } from '../server/position-query.js'
-
-/** The session on the server that has answered through the pooler. */
-export interface Answerer {
-  /** The id of the session's process. */
-  readonly pid: number
-  readonly incarnation: string
-}
 
 /** What Tidemark has learned about the pooler in front of one server. */
 export class Pooler {
@@ -68,22 +63,7 @@ export class Pooler {
 /** A server's answer through a pooler: which server it is, and its position if the question asked for that. */
 export type PooledRow = PositionRow & Answerer
 
-/** The statement reached another server than the expected one, or the same server after a restart. */
-export class ServerReplacedError extends Error {
-  constructor() {
-    super('another server answers behind the pooler, or the same one after a restart')
-    this.name = 'ServerReplacedError'
-  }
-}
-
-/**
- * Whether two incarnations (texts) name the same life of one server, from a start to the next restart. One text may
- * lack its last part, the start time of the checkpointer. A database session noted that text when its role could not
- * see this time yet. A session ends with the life of its server, so it is the same life.
- */
-export function isSameLife(one: string, other: string): boolean {
-  return one === other || one.startsWith(`${other}/`) || other.startsWith(`${one}/`)
-}
+export { ServerReplacedError } from '../server/answerer.js'
 
 /** The time limit of a cancel request. */
 const CANCEL_TIMEOUT_MS = 1_000

@@ -14,19 +14,7 @@ import type { Driver } from '../driver/driver.js'
 import { onOwnConnection } from '../driver/own-connection.js'
 import { FUNCTION_SCHEMA, type FunctionSchema, serverFunction } from '../server/grants.js'
 import { parseLsn } from '../server/lsn.js'
-import { ancestorFromWalDirectory } from '../server/wal-directory.js'
-
-/** One older timeline in a timeline's history. */
-export interface Ancestor {
-  readonly timeline: number
-  /** The newer history includes this timeline up to and including this LSN. */
-  readonly includedUpTo: bigint
-  /**
-   * Whether the newer history includes nothing beyond `includedUpTo`. False: it includes at least that much, and we
-   * do not know how much more.
-   */
-  readonly exact: boolean
-}
+import { type Ancestor, ancestorFromWalDirectory } from '../server/wal-directory.js'
 
 /** How a timeline's history was read. All but `wal-directory` give the complete history, with exact switch points. */
 export type HistorySource = 'replication-protocol' | 'history-file' | 'wal-directory'

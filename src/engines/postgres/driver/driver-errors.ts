@@ -1,14 +1,13 @@
 /** Decides what an error of the driver or the server means for routing. SQLSTATE codes: PostgreSQL manual, appendix A. */
+
 import type { RerouteReason } from '../../../core/events/events.js'
-import { ServerReplacedError } from '../connections/pooler.js'
+import { ServerReplacedError } from '../server/answerer.js'
+import { codeOf } from '../statement/error-code.js'
 
 export const UNDEFINED_TABLE = '42P01'
 export const INSUFFICIENT_PRIVILEGE = '42501'
 
-/** The SQLSTATE of a server's error. Empty for anything else. */
-export function codeOf(error: unknown): string {
-  return error instanceof Error ? String((error as CodedError).code) : ''
-}
+export { codeOf }
 
 interface CodedError {
   readonly code?: unknown

@@ -66,20 +66,7 @@ export type Connection = pg.PoolClient & {
   }
 }
 
-/**
- * Type parsers for the answers to Tidemark's own queries, such as that for a server's position. They do not depend on
- * parsers that the application has set.
- */
-export const OWN_TYPES = {
-  getTypeParser: (type: number) => (type === BOOL ? toBoolean : type === INT4 ? toInteger : String),
-} as unknown as pg.CustomTypesConfig
-
-const BOOL = 16
-const INT4 = 23
-
-/** Converts a value from the server to a boolean. The value is text, or bytes if the application has set its pool to binary values. */
-const toBoolean = (value: string | Buffer) => (typeof value === 'string' ? value === 't' : value[0] === 1)
-const toInteger = (value: string | Buffer) => (typeof value === 'string' ? Number(value) : value.readInt32BE(0))
+export { OWN_TYPES } from '../server/own-types.js'
 
 export type QueryCallback = (error: Error | null | undefined, result: pg.QueryResult) => void
 

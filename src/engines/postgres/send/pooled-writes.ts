@@ -14,11 +14,12 @@
  */
 
 import type { Lease } from '../connections/lease.js'
-import { type PooledRow, ServerReplacedError } from '../connections/pooler.js'
+import type { PooledRow } from '../connections/pooler.js'
 import type { Captured, WriteCallback } from '../driver/capture-query.js'
 import { type Answer, type QueryInput, send } from '../driver/driver.js'
 import { breaksConnection, isServerError } from '../driver/driver-errors.js'
 import { sendAsOne } from '../driver/send-as-one.js'
+import { ServerReplacedError } from '../server/answerer.js'
 import type { Statement } from '../statement/index.js'
 
 /** Sends a statement and asks for the position after its commit. Calls back once, with both answers. */

@@ -1,10 +1,9 @@
 /** The questions for a server that refuses those of `questions.ts`. `identifier.ts` says how such a server is used. */
 
-import type { Ask } from '../connections/identifier.js'
-import { OWN_TYPES } from '../driver/driver.js'
 import { searchPath } from '../statement/index.js'
 import { VIEW } from './connection-view.js'
-import type { IdentifiedServer, Question, Questions } from './questions.js'
+import { OWN_TYPES } from './own-types.js'
+import type { Ask, IdentifiedServer, Question, Questions } from './questions.js'
 
 /** Stands for the id of the system, which the server may refuse, too. No server has this id. */
 const SYSTEM = '0'

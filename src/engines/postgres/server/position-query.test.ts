@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { ConfigurationError } from '../../../core/support/errors.js'
-import { ServerReplacedError } from '../connections/pooler.js'
+import { ServerReplacedError } from './answerer.js'
 import { type CheckRow, identityOf, observationOf } from './position-query.js'
 import { upperBoundOf } from './read-bound.js'
 

@@ -1,8 +1,8 @@
 /** Reads a PostgreSQL server's answers about its identity and its position. `questions.ts` has the questions. */
 import type { Observation } from '../../../core/position/lineage.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
-import { type Answerer, isSameLife, ServerReplacedError } from '../connections/pooler.js'
 import type { SearchPath } from '../statement/index.js'
+import { type Answerer, isSameLife, ServerReplacedError } from './answerer.js'
 import type { ViewRow } from './connection-view.js'
 import { epochOf, learnEpochs, newestDecision } from './decisions.js'
 import type { FunctionSchema } from './grants.js'

@@ -17,11 +17,11 @@
  * Every name and operator is written with its schema. The application's search path could find other objects first.
  */
 
-import { OWN_TYPES } from '../driver/driver.js'
 import { searchPath } from '../statement/index.js'
 import { VIEW } from './connection-view.js'
 import { STORED } from './decisions.js'
 import { FUNCTION_SCHEMA, type FunctionSchema, serverFunction } from './grants.js'
+import { OWN_TYPES } from './own-types.js'
 import type { CheckRow } from './position-query.js'
 
 export interface Question {
@@ -175,3 +175,6 @@ export async function identifyServer(
   const questions = all[row.function_schema]
   return { row: (await ask(questions.check)) ?? row, questions, isPooled }
 }
+
+/** Sends a question on one connection, and resolves to the row of its answer. */
+export type Ask = (question: Question) => Promise<CheckRow | undefined>

@@ -21,7 +21,6 @@
  */
 import { lineageOf } from '../../../core/position/lineage.js'
 import { Position } from '../../../core/position/position.js'
-import type { Answer } from '../driver/driver.js'
 import { parseLsn } from './lsn.js'
 import { type CheckRow, identityOf, observationOf, type PositionRow, type ServerIdentity } from './position-query.js'
 
@@ -41,11 +40,15 @@ export function upperBoundOf(row: PositionRow, identity: ServerIdentity): Positi
  * Reads the upper bound of the data that a read has shown from the position that the server told right after the read.
  * `undefined` when the answer does not give one.
  */
-export function boundIn(answer: Answer | undefined, identity: ServerIdentity): Position | undefined {
+export function boundIn(answer: RowsAnswer | undefined, identity: ServerIdentity): Position | undefined {
   const row = answer?.result?.rows[0] as CheckRow | PositionRow | undefined
   try {
     return row && upperBoundOf(row, 'system' in row ? identityOf(row) : identity)
   } catch {
     return undefined
   }
+}
+
+interface RowsAnswer {
+  readonly result?: { readonly rows: readonly unknown[] } | undefined
 }

@@ -39,7 +39,6 @@
  * numbers than the current one, so they do not change m. A promotion may recycle a segment to a number just below the
  * switch point. Then m is too low, and the bound is weaker but true.
  */
-import type { Ancestor } from '../connections/timeline-history.js'
 
 /** Two listings of the primary's log directory (`pg_wal`), one after the other. */
 export interface WalDirectory {
@@ -145,4 +144,16 @@ function isUnbroken(numbers: readonly bigint[]): boolean {
 /** Whether the timelines only grow with the numbers. */
 function isInOrder(sorted: readonly Segment[]): boolean {
   return sorted.every((segment, index) => index === 0 || segment.timeline >= sorted[index - 1]!.timeline)
+}
+
+/** One older timeline in a timeline's history. */
+export interface Ancestor {
+  readonly timeline: number
+  /** The newer history includes this timeline up to and including this LSN. */
+  readonly includedUpTo: bigint
+  /**
+   * Whether the newer history includes nothing beyond `includedUpTo`. False: it includes at least that much, and we
+   * do not know how much more.
+   */
+  readonly exact: boolean
 }

@@ -8,10 +8,10 @@
  * cannot make old knowledge count for longer.
  */
 import type { Cluster } from '../../../core/cluster/cluster.js'
+import type { Node } from '../../../core/cluster/node.js'
 import type { Clock, Timer } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
-import type { PostgresNode } from '../connections/postgres-node.js'
-import { codeOf } from '../driver/driver-errors.js'
+import { codeOf } from './error-code.js'
 import { type AskCatalog, Catalog, type FingerprintRow, fingerprintQuery, lookUp, NameList } from './index.js'
 
 /** The shortest time between two checks of the fingerprint. With more than 1,000 known objects it grows with their number. */
@@ -32,9 +32,24 @@ const RETRY_PAUSES_MS = [0, 1_000, 2_000, 4_000]
 const MAX_NAMES = 50_000
 const LOCK_NOT_AVAILABLE = '55P03'
 
+/** A server whose catalog can be read. */
+export interface CatalogSource {
+  readonly node: Node
+  /** Runs a quick query, behind the monitor's question. Rejects if there is no connection for it. */
+  askBehindMonitor<R>(text: string): Promise<readonly R[]>
+  /** Runs `work` on a connection of its own. `keepAlive`: whether that keeps the process alive. */
+  askMany<T>(
+    work: (ask: AskCatalog) => Promise<T>,
+    timeoutMs: number,
+    options: { readonly signal?: AbortSignal; readonly keepAlive?: boolean },
+  ): Promise<T>
+  /** Makes the server's connections lose their state before their next use. */
+  resetConnections(): void
+}
+
 export interface CatalogWatchOptions {
   readonly cluster: Cluster
-  readonly nodes: () => readonly PostgresNode[]
+  readonly nodes: () => readonly CatalogSource[]
   readonly clock: Clock
   /** Whether to find out which tables each statement uses. That takes time. */
   readonly tableScopes: boolean
@@ -73,7 +88,7 @@ export class CatalogWatch {
   #changes = 0
   #checking: Promise<void> | undefined
   #askedAt = Number.NEGATIVE_INFINITY
-  #learning: { readonly done: Promise<void>; readonly stop: AbortController; readonly from: PostgresNode } | undefined
+  #learning: { readonly done: Promise<void>; readonly stop: AbortController; readonly from: CatalogSource } | undefined
   #timer: Timer | undefined
   #failures = 0
   /** How many of those failures were not caused by a lock. */
@@ -146,7 +161,7 @@ export class CatalogWatch {
   }
 
   /** The primary comes first, since it has the newest catalog. That of a replica is better than none. */
-  #sources(): PostgresNode[] {
+  #sources(): CatalogSource[] {
     const usable = this.#isStopped ? [] : this.#options.nodes().filter(({ node }) => node.usable)
     const { primary } = this.#options.cluster
     return usable.sort((a, b) => Number(b.node === primary) - Number(a.node === primary))
@@ -210,7 +225,7 @@ export class CatalogWatch {
   }
 
   /** Looks up the wanted names. After a migration, also the known ones, for a new catalog. */
-  async #read(from: PostgresNode, signal: AbortSignal): Promise<void> {
+  async #read(from: CatalogSource, signal: AbortSignal): Promise<void> {
     const old = this.#known
     const names = this.#wanted
     this.#wanted = new NameList()
