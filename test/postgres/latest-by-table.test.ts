@@ -2,6 +2,7 @@
  * The option `latestByTable`: a read waits only for commits to its own tables. The replica is paused in each test. So it
  * serves a read only if Tidemark takes the read's tables for unchanged, and then it would show old rows if they were not.
  */
+
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
@@ -9,6 +10,7 @@ import { grantsCommand } from '../../src/cli/grants/grants-command.js'
 import type { Terminal } from '../../src/cli/terminal.js'
 import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
 import { grantsFor } from '../../src/engines/postgres/server/grants.js'
+import { parseLsn } from '../../src/engines/postgres/server/lsn.js'
 import { type Outcome, primary, replica } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { until } from '../support/database.js'
@@ -231,10 +233,13 @@ describe('the right', () => {
 
   test('may be missing: then reads wait for all commits, and one line says what to do', async () => {
     const { db, warnings } = await open('stranger')
+    const applied = () => parseLsn(db.status().find(({ node }) => node === 'replica-1')!.applied ?? '0/0')
     await until(
       async () => {
         await outsider.query('INSERT INTO busy VALUES (1)')
-        await cluster.caughtUp()
+        const { at } = (await outsider.query('SELECT pg_current_wal_flush_lsn() AS at')).rows[0]
+        // The ladder does not wait. So it is not enough that the replica has the commit: a poll must have seen that.
+        await until(() => db.wake().then(() => applied() >= parseLsn(at)), 'the replica is known to have the commit', 20_000)
         return countOf(db.pool, 'busy').then(() => last?.node === 'replica-1')
       },
       'the replica serves',
