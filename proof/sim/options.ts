@@ -15,6 +15,7 @@ Usage: npm run sim -- [options]
   --keep LIST   With --seed: run only these steps of its schedule. A failure prints the list
   --mutants     Run deliberately broken versions of the core. The rules must catch each of them
   --only NAMES  With --mutants: run only these, separated by commas
+  --remember    With --mutants: note the seed that catches each, so that later runs try it first
   --json        Print one JSON object, and no progress
 
 Exit codes: 0 no violations, 1 violations, 2 the command line is wrong.`
@@ -47,6 +48,7 @@ export interface MutantSettings {
   readonly ops: number
   readonly jobs: number
   readonly only: string | undefined
+  readonly remember: boolean
   readonly json: boolean
 }
 
@@ -70,6 +72,7 @@ export function parseSimOptions(args: readonly string[]): SimSettings {
     regions: { type: 'boolean' },
     mutants: { type: 'boolean' },
     only: { type: 'string' },
+    remember: { type: 'boolean' },
     json: { type: 'boolean' },
     help: { type: 'boolean', short: 'h' },
   })
@@ -81,6 +84,8 @@ export function parseSimOptions(args: readonly string[]): SimSettings {
   if (values.keep !== undefined && values.seed === undefined)
     throw new UsageError('--keep needs --seed: it selects steps of one seed')
   if (values.only !== undefined && !values.mutants) throw new UsageError('--only needs --mutants: it selects some of them')
+  const remember = values.remember ?? false
+  if (remember && !values.mutants) throw new UsageError('--remember needs --mutants: it notes their seeds')
   if (regions && values.mutants) throw new UsageError('--regions and --mutants exclude each other')
   if (values.seed !== undefined) {
     if (values.mutants) throw new UsageError('--seed and --mutants exclude each other')
@@ -89,6 +94,7 @@ export function parseSimOptions(args: readonly string[]): SimSettings {
   const from = wholeNumber('--from', values.from, 1, 0, MAX_SEED)
   const jobs = wholeNumber('--jobs', values.jobs, availableParallelism(), 1, 256)
   const seeds = (fallback: number) => wholeNumber('--seeds', values.seeds, fallback, 1, MAX_SEED)
-  if (values.mutants) return { mode: 'mutants', seeds: seeds(DEFAULT_MUTANT_SEEDS), from, ops, jobs, only: values.only, json }
+  if (values.mutants)
+    return { mode: 'mutants', seeds: seeds(DEFAULT_MUTANT_SEEDS), from, ops, jobs, only: values.only, remember, json }
   return { mode: 'run', seeds: seeds(DEFAULT_SEEDS), from, ops, jobs, regions, json }
 }

@@ -1,3 +1,4 @@
+import { readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { EXIT } from '../../src/cli/command.js'
@@ -8,14 +9,18 @@ import { MUTANTS } from './mutants/index.js'
 import { runMutants } from './mutants/run-mutants.js'
 import type { MutantSettings } from './options.js'
 
+/** The seed that has caught each mutant. Some take hundreds of seeds to find. An outdated seed only costs that search. */
+const LIKELY_SEEDS = 'proof/sim/mutants/likely-seeds.json'
+
 /** Runs the mutants, and prints the rule that caught each. Fails if a mutant was not caught. */
 export async function runMutantsAndReport(settings: MutantSettings, terminal: Terminal): Promise<number> {
-  const { seeds, from, ops, jobs, only, json } = settings
+  const { seeds, from, ops, jobs, only, remember, json } = settings
   const chosen = only === undefined ? MUTANTS : MUTANTS.filter(({ name }) => only.split(',').includes(name))
   if (chosen.length === 0) {
     throw new UsageError(`there is no mutant '${only}'; there are ${MUTANTS.map(({ name }) => name).join(', ')}`)
   }
   const compiled = dirname(dirname(dirname(fileURLToPath(import.meta.url))))
+  const likely: Record<string, number> = JSON.parse(readFileSync(LIKELY_SEEDS, 'utf8'))
   let done = 0
   const reports = await runMutants(chosen, {
     compiled,
@@ -24,15 +29,21 @@ export async function runMutantsAndReport(settings: MutantSettings, terminal: Te
     maxSeeds: seeds,
     ops,
     jobs,
+    likely,
     signal: terminal.signal,
     onReport: (report, seed) => {
       done++
+      if (seed !== undefined) likely[report.name] = seed
       if (!json)
         terminal.progress(
           `${done} of ${chosen.length} mutants; ${report.name}: ${report.rule || 'not caught'}${seed === undefined ? '' : ` (seed ${seed})`}`,
         )
     },
   })
+  if (remember) {
+    const kept = Object.fromEntries(MUTANTS.map(({ name }) => [name, likely[name]]))
+    writeFileSync(LIKELY_SEEDS, `${JSON.stringify(kept, null, 2)}\n`)
+  }
   const uncaught = reports.filter(({ caught }) => !caught)
   if (json) terminal.print(JSON.stringify({ mutants: reports }))
   else {

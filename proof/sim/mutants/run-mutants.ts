@@ -27,6 +27,8 @@ export interface MutantOptions {
    * The number of mutants to run at once. Each has only one thread, so the number of needed seeds is the same on every machine.
    */
   readonly jobs: number
+  /** For each mutant, a seed that is likely to catch it. That seed is tried first. */
+  readonly likely?: Readonly<Record<string, number>>
   readonly signal?: AbortSignal
   /** Called with each result. `seed`: the seed that caught the mutant, if any. */
   readonly onReport?: (report: MutantReport, seed: number | undefined) => void
@@ -62,7 +64,19 @@ function plant(mutants: readonly Mutant[], { compiled, temporary }: MutantOption
   }
 }
 
-async function run({ name, focus }: Mutant, tree: MutatedTree, options: MutantOptions): Promise<MutantReport> {
+async function run(mutant: Mutant, tree: MutatedTree, options: MutantOptions): Promise<MutantReport> {
+  const { name } = mutant
+  const likely = options.likely?.[name]
+  let found = likely === undefined ? undefined : await search(mutant, tree, { ...options, from: likely, maxSeeds: 1 })
+  if (found?.failure === undefined) found = await search(mutant, tree, options)
+  const { failure, seeds } = found
+  const report = { name, rule: failure?.violations[0]?.rule ?? '', caught: failure !== undefined, seeds }
+  options.onReport?.(report, failure?.seed)
+  return report
+}
+
+/** Finds the first seed that fails with the mutant, and not without it. */
+async function search({ focus }: Mutant, tree: MutatedTree, options: MutantOptions) {
   const { maxSeeds, ops, signal } = options
   const worker = pathToFileURL(join(tree.directory, 'proof', 'sim', 'worker.js'))
   const common = { ops, jobs: 1, maxFailures: 1, ...(signal && { signal }) }
@@ -73,15 +87,9 @@ async function run({ name, focus }: Mutant, tree: MutatedTree, options: MutantOp
     played += seeds
     const [failure] = failures
     if (failure === undefined) break
-    // If the seed also fails without the mutant, it does not count.
     const control = await runSeeds({ ...common, from: failure.seed, seeds: 1, focus })
+    if (control.failures.length === 0) return { failure, seeds: played }
     from = failure.seed + 1
-    if (control.failures.length > 0) continue
-    const report = { name, rule: failure.violations[0]!.rule, caught: true, seeds: played }
-    options.onReport?.(report, failure.seed)
-    return report
   }
-  const report = { name, rule: '', caught: false, seeds: played }
-  options.onReport?.(report, undefined)
-  return report
+  return { failure: undefined, seeds: played }
 }
