@@ -6,7 +6,7 @@
 import type { Position } from '../../src/core/position/position.js'
 import type { Guarantee } from '../../src/core/token/history.js'
 import { isMark, listItems, TOKEN_HEADER } from '../../src/http/carrier.js'
-import type { HeaderReader } from '../../src/http/exchange.js'
+import type { HeaderReader } from '../../src/http/headers.js'
 import { act, type Overlooked } from './actions.js'
 import type { Device } from './device.js'
 import { forge } from './forged-token.js'

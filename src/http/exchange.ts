@@ -24,6 +24,7 @@ import {
 } from './carrier.js'
 import { type CookieOptions, TokenCookies } from './cookies.js'
 import { isStreamed, withMutableHeaders } from './fetch-response.js'
+import type { HeaderReader, HeaderWriter } from './headers.js'
 import { LateWrites, mayWrite } from './late-writes.js'
 import { combinedToken, isOfAnotherKey, tokensReplacedBy } from './replaced-tokens.js'
 
@@ -85,15 +86,6 @@ export interface ApplyOptions {
 
 /** The id of a user, as an application may have it. */
 export type UserId = string | number | bigint | null | undefined
-
-/** The Fetch API's `Headers`, or any object with the same method. */
-export interface HeaderReader {
-  get(name: string): string | null
-}
-export interface HeaderWriter extends HeaderReader {
-  set(name: string, value: string): void
-  append(name: string, value: string): void
-}
 
 const CLIENT: Kinds<Client> = { user: ANYTHING, overTls: FLAG, address: ANYTHING, method: TEXT, url: TEXT }
 const OPTIONS: Kinds<ExchangeOptions> = {

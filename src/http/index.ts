@@ -7,12 +7,11 @@ export {
   type Client,
   type Exchange,
   type ExchangeOptions,
-  type HeaderReader,
-  type HeaderWriter,
   type HttpDatabase,
   type HttpSession,
   tokenExchange,
   type UserId,
 } from './exchange.js'
+export type { HeaderReader, HeaderWriter } from './headers.js'
 export type { UserOf } from './request-session.js'
 export { betweenServices, type ServiceAnswer, type Services, type ServicesOptions } from './services.js'

@@ -2,7 +2,8 @@
 import type { ServerResponse } from 'node:http'
 import onHeaders from 'on-headers'
 import { keepFromSharedCaches } from './cache-control.js'
-import type { Exchange, HeaderWriter } from './exchange.js'
+import type { Exchange } from './exchange.js'
+import type { HeaderWriter } from './headers.js'
 
 /** What Node's HTTP/1 server keeps between `writeHead` and the first byte. Not documented, so it is checked before use. */
 interface UnsentHead {

@@ -1,31 +1,17 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import type { PresetName } from '../../core/routing/presets.js'
 import { APP_SCRIPT } from './assets/app-script.js'
 import type { Backend } from './backend.js'
-import type { FailoverState } from './failover.js'
+import type { DemoState } from './pages.js'
 import { demoPage } from './pages.js'
 import { photoRoutes } from './photo-app.js'
 import type { Policy } from './policies.js'
 import { PRESET_NAMES, presetNamed } from './presets.js'
 import { readForm, send, sendHtml, sendText } from './respond.js'
-import { POLICY_NAMES, type PolicyName, type Score, Scoreboard } from './scoreboard.js'
+import { POLICY_NAMES, type PolicyName, Scoreboard } from './scoreboard.js'
 import { authorOf } from './visitor.js'
 import { type Handler, type ListenOptions, routeOf, WebServer } from './web-server.js'
 
 export const MAX_LAG_MS = 60_000
-
-export interface DemoState {
-  readonly policy: PolicyName
-  readonly lagMs: number
-  /** The preset of the policy "Tidemark". */
-  readonly preset: PresetName
-  readonly nodes: readonly string[]
-  /** The name of the current primary. While there is none, the name of the last primary. */
-  readonly primary: string
-  readonly down: readonly string[]
-  readonly failover: FailoverState
-  readonly scores: readonly Score<PolicyName>[]
-}
 
 /**
  * The demo's web server. It serves the photo application, and a page that compares the policies. A policy decides which server

@@ -1,11 +1,11 @@
 import { SESSION_CACHE } from '../../core/routing/outcome-of.js'
 import type { PresetName } from '../../core/routing/presets.js'
 import { duration } from '../format.js'
-import type { DemoState } from './demo-server.js'
+import type { FailoverState } from './failover.js'
 import { type Html, html } from './html.js'
 import { photoPicture } from './photo-picture.js'
 import { ABOUT_PRESET, PRESET_NAMES } from './presets.js'
-import type { PolicyName } from './scoreboard.js'
+import type { PolicyName, Score } from './scoreboard.js'
 import { MAX_CAPTION_LENGTH } from './visitor.js'
 
 export interface Photo {
@@ -187,4 +187,17 @@ function replicas(count: number): string {
 
 function seconds(ms: number): string {
   return `${(ms / 1_000).toFixed(1)} s`
+}
+
+export interface DemoState {
+  readonly policy: PolicyName
+  readonly lagMs: number
+  /** The preset of the policy "Tidemark". */
+  readonly preset: PresetName
+  readonly nodes: readonly string[]
+  /** The name of the current primary. While there is none, the name of the last primary. */
+  readonly primary: string
+  readonly down: readonly string[]
+  readonly failover: FailoverState
+  readonly scores: readonly Score<PolicyName>[]
 }

@@ -69,15 +69,15 @@ function report(
 }
 
 function judge(history: History, findings: Findings): Findings {
-  history.build(operation => judgeSessionGuarantees(operation, findings))
+  history.build(operation => judgeSessionGuarantees(operation, history, findings))
   const isolation = new Isolation(history)
   // One pass over the operations: with millions of them, loading one from memory takes longer than checking it.
   for (const operation of history.operations) {
     judgePromises(operation, history, findings)
     if (!operation.acknowledged) continue
-    judgeSnapshot(operation, findings)
+    judgeSnapshot(operation, history, findings)
     isolation.judge(operation, findings)
-    judgeLostWrites(operation, findings)
+    judgeLostWrites(operation, history, findings)
   }
   judgeLatest(history, findings)
   judgeDeclarations(history, findings)

@@ -1,10 +1,10 @@
 import { HistoryError } from './history-error.js'
 import { KeyVersions } from './key-versions.js'
-import { Operation } from './operation.js'
 import { OperationCounts } from './operation-counts.js'
 import type { GaugeRecord, HistoryRecord, OperationRecord } from './record.js'
-import { SessionLog } from './session-log.js'
-import type { Version } from './version.js'
+import { type KeyLog, SessionLog } from './session-log.js'
+import type { Key, Version } from './version.js'
+import { Operation } from './version.js'
 
 /** A recorded history, with indexes for the checks. Use it in this order: add all records, call `build`, then read. */
 export class History {
@@ -47,6 +47,11 @@ export class History {
     for (const session of this.sessions.values()) session.build(each)
   }
 
+  /** What the session of `operation` wrote and read of `key`. */
+  logOf({ record }: Operation, key: Key): KeyLog | undefined {
+    return this.sessions.get(record.session)!.key(key)
+  }
+
   /** A written version with this value, of any key. */
   writtenTo(value: string): Version | undefined {
     this.#written ??= new Map(
@@ -82,7 +87,8 @@ export class History {
     this.#ids.add(id)
     this.#noteTime(record, end ?? start)
     this.counts.add(record)
-    const operation = new Operation(record, this.#session(record.session))
+    const session = this.#session(record.session)
+    const operation = new Operation(record, session)
     if (record.writes?.length) {
       operation.writes = record.writes.map(write => this.#key(write[0]).addWrite(write, operation))
     }
@@ -90,7 +96,7 @@ export class History {
       operation.reads = record.reads.map(read => this.#key(read[0]).addRead(read, operation))
     }
     this.operations.push(operation)
-    operation.session.add(operation)
+    session.add(operation)
   }
 
   #noteTime(record: OperationRecord, time: number): void {

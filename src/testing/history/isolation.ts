@@ -1,10 +1,8 @@
 import type { Findings } from './findings.js'
 import type { History } from './history.js'
-import type { Operation } from './operation.js'
 import type { HistoryRecord } from './record.js'
 import type { RuleName } from './rules.js'
-import type { SessionLog } from './session-log.js'
-import type { Version } from './version.js'
+import type { Operation, Session, Version } from './version.js'
 import { byOperation, quote } from './words.js'
 
 /**
@@ -98,10 +96,10 @@ function violated(
  * The values that a session's own cache has shown, for each session. The number is the time when the session first
  * read the value from another source. `Infinity`: never.
  */
-type Sights = ReadonlyMap<SessionLog, Map<Version, number>>
+type Sights = ReadonlyMap<Session, Map<Version, number>>
 
 function firstSeen({ operations }: History): Sights {
-  const seenAt = new Map<SessionLog, Map<Version, number>>()
+  const seenAt = new Map<Session, Map<Version, number>>()
   for (const { acknowledged, fromOwnCache, session, reads } of operations) {
     if (!acknowledged || !fromOwnCache) continue
     if (!seenAt.has(session)) seenAt.set(session, new Map())

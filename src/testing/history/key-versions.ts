@@ -1,5 +1,5 @@
-import type { Operation } from './operation.js'
 import type { FinalRecord, ReadValue, VersionRecord, WrittenValue } from './record.js'
+import type { Operation } from './version.js'
 import { includes, Version } from './version.js'
 import { quote } from './words.js'
 

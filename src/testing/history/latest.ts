@@ -1,8 +1,8 @@
 import type { Findings } from './findings.js'
 import type { History } from './history.js'
-import type { KeyVersions } from './key-versions.js'
 import { excuseOfWrites, judgeAgainst } from './session-guarantees.js'
 import { Timeline } from './timeline.js'
+import type { Key } from './version.js'
 
 /**
  * Checks the reads that claim the guarantee `latest`. Each must include all writes of its keys that were acknowledged
@@ -18,9 +18,9 @@ export function judgeLatest(history: History, findings: Findings): void {
 }
 
 /** For each key, the acknowledged writes of all sessions. */
-function acknowledgedWrites({ operations }: History): ReadonlyMap<KeyVersions, Timeline> {
+function acknowledgedWrites({ operations }: History): ReadonlyMap<Key, Timeline> {
   const writers = operations.filter(({ acknowledged, writes }) => acknowledged && writes.length > 0)
-  const timelines = new Map<KeyVersions, Timeline>()
+  const timelines = new Map<Key, Timeline>()
   for (const writer of writers.sort((a, b) => a.end - b.end || a.start - b.start)) {
     for (const version of writer.writes) {
       const timeline = timelines.get(version.of)

@@ -1,9 +1,9 @@
 import { relation } from './evidence.js'
 import type { Finding, Findings } from './findings.js'
 import type { History } from './history.js'
-import { type Operation, precedes } from './operation.js'
 import type { AskedGuarantee } from './record.js'
 import type { Version } from './version.js'
+import { type Operation, precedes } from './version.js'
 import { byOperation, quote, time } from './words.js'
 
 const STRENGTH: Readonly<Record<AskedGuarantee, number>> = { eventual: 0, 'read-your-writes': 1, 'monotonic-reads': 2, latest: 3 }
@@ -60,8 +60,8 @@ export function judgeBounds({ gauges }: History, findings: Findings): void {
  * Returns a read that the session made after its lost write, and that showed a value of the key that was not lost.
  * `undefined` if there was none.
  */
-function readAgain({ of }: Version, write: Operation): Operation | undefined {
-  const read = write.session.key(of)?.keptRead
+function readAgain({ of }: Version, write: Operation, history: History): Operation | undefined {
+  const read = history.logOf(write, of)?.keptRead
   return read !== undefined && precedes(write, read) ? read : undefined
 }
 
@@ -69,12 +69,12 @@ function readAgain({ of }: Version, write: Operation): Operation | undefined {
  * Checks that the session was told of each write that it lost. A write is lost if it was acknowledged, but did not lead to
  * the key's final value. A session that never reads the key again need not be told.
  */
-export function judgeLostWrites(write: Operation, findings: Findings): void {
+export function judgeLostWrites(write: Operation, history: History, findings: Findings): void {
   for (const version of write.writes) {
     if (version.fate !== 'lost') continue
     const { lostWrites } = findings
     lostWrites.total++
-    const read = readAgain(version, write)
+    const read = readAgain(version, write, history)
     if (write.session.wasTold(write.record)) {
       lostWrites.reported++
       findings.holds('lost-writes-reported')

@@ -1,9 +1,9 @@
 import { relation } from './evidence.js'
 import type { Findings } from './findings.js'
-import type { Operation } from './operation.js'
+import type { History } from './history.js'
 import type { RuleName } from './rules.js'
 import type { Entry, Excuse, Timeline } from './timeline.js'
-import type { Version } from './version.js'
+import type { Operation, Version } from './version.js'
 import { byOperation, quote } from './words.js'
 
 /**
@@ -11,18 +11,18 @@ import { byOperation, quote } from './words.js'
  * replaced, everything that the session wrote or read before. Call this for each acknowledged operation, when all
  * earlier operations of the session are in the session's log.
  */
-export function judgeSessionGuarantees(operation: Operation, findings: Findings): void {
-  const { session, achieved } = operation
+export function judgeSessionGuarantees(operation: Operation, history: History, findings: Findings): void {
+  const { achieved } = operation
   if (achieved !== 'eventual') {
     for (const shown of operation.reads) {
-      const log = session.key(shown.of)
+      const log = history.logOf(operation, shown.of)
       if (log === undefined) continue
       judgeAgainst('read-your-writes', log.written, shown, operation, excuseOfReads, findings)
       if (operation.isMonotonic) judgeAgainst('monotonic-reads', log.seenMonotonic, shown, operation, excuseOfReads, findings)
     }
   }
   for (const version of operation.writes) {
-    const log = session.key(version.of)
+    const log = history.logOf(operation, version.of)
     judgeAgainst('monotonic-writes', log?.written, version, operation, excuseOfWrites, findings)
     judgeAgainst('writes-follow-reads', log?.seen, version, operation, excuseOfWrites, findings)
   }

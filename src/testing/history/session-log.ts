@@ -1,8 +1,6 @@
-import type { KeyVersions } from './key-versions.js'
-import type { Operation } from './operation.js'
 import type { OperationRecord } from './record.js'
 import { Timeline } from './timeline.js'
-import type { Version } from './version.js'
+import type { Key, Operation, Version } from './version.js'
 
 /** What one session wrote and read of one key. */
 export class KeyLog {
@@ -27,14 +25,14 @@ interface LatestReports {
 
 /** The operations of one session, and the reports of lost writes that it got. */
 export class SessionLog {
-  readonly #keys = new Map<KeyVersions, KeyLog>()
+  readonly #keys = new Map<Key, KeyLog>()
   readonly #acknowledged: Operation[] = []
   readonly #reports: OperationRecord[] = []
   /** `#latest[i]` has the last two reports among `#reports[0]` to `#reports[i]`, by the time of their ends. */
   readonly #latest: LatestReports[] = []
 
   /** Returns what the session wrote and read of this key. `undefined` if the log has no acknowledged operation on the key. */
-  key(key: KeyVersions): KeyLog | undefined {
+  key(key: Key): KeyLog | undefined {
     return this.#keys.get(key)
   }
 
@@ -93,7 +91,7 @@ export class SessionLog {
     return timeline
   }
 
-  #keyLog(key: KeyVersions): KeyLog {
+  #keyLog(key: Key): KeyLog {
     let log = this.#keys.get(key)
     if (log === undefined) {
       log = new KeyLog()

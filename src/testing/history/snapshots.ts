@@ -1,9 +1,10 @@
 import { relation } from './evidence.js'
 import type { Findings } from './findings.js'
-import type { Operation } from './operation.js'
+import type { History } from './history.js'
 import type { RuleName } from './rules.js'
 import { excuseOfWrites } from './session-guarantees.js'
 import type { Missing } from './timeline.js'
+import type { Operation } from './version.js'
 import { includes, type Version } from './version.js'
 import { byOperation, quote } from './words.js'
 
@@ -19,12 +20,12 @@ const MAX_ASKED = 32
  *
  * A key is checked only if the recorded history has a write that led to another key's value in the snapshot.
  */
-export function judgeSnapshot(read: Operation, findings: Findings): void {
+export function judgeSnapshot(read: Operation, history: History, findings: Findings): void {
   if (read.reads.length < 2) return
   // If the operation read a key twice, the later read counts.
   const versions = [...new Map(read.reads.map(version => [version.of, version])).values()]
   versions.sort((a, b) => b.newestStart - a.newestStart)
-  for (const shown of versions) judgeShown({ read, shown, versions }, findings)
+  for (const shown of versions) judgeShown({ read, shown, versions }, history, findings)
 }
 
 /** One value that a read returned, together with everything else that the same read returned. */
@@ -35,16 +36,16 @@ interface Shown {
   readonly versions: readonly Version[]
 }
 
-function judgeShown(about: Shown, findings: Findings): void {
+function judgeShown(about: Shown, history: History, findings: Findings): void {
   const { shown, versions } = about
   const written = versions.some(version => version !== shown && version.newestStart !== Number.NEGATIVE_INFINITY)
   if (!written) return
   const effects = mayShowMore(about)
   judge('monotonic-writes', about, effects, findings, writer =>
-    writer.session.key(shown.of)?.written?.missing(shown, writer, excuseOfWrites),
+    history.logOf(writer, shown.of)?.written?.missing(shown, writer, excuseOfWrites),
   )
   judge('writes-follow-reads', about, effects, findings, writer =>
-    writer.session.key(shown.of)?.seen?.missing(shown, writer, excuseOfWrites),
+    history.logOf(writer, shown.of)?.seen?.missing(shown, writer, excuseOfWrites),
   )
   if (versions.some(version => version !== shown && version.together)) {
     judge('atomic-visibility', about, effects, findings, writer => missingOfTogether(shown, writer))

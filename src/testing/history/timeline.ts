@@ -1,5 +1,4 @@
-import { type Operation, precedes } from './operation.js'
-import { includes, type Version } from './version.js'
+import { includes, type Operation, precedes, type Version } from './version.js'
 
 /**
  * How many earlier versions one check looks at, at most. If that is not enough, the result is `undecided`. Many steps

@@ -1,6 +1,61 @@
-import type { KeyVersions } from './key-versions.js'
-import type { Operation } from './operation.js'
-import type { HistoryRecord, VersionRecord } from './record.js'
+/** Operations, and the versions that they read and write. */
+import type { AskedGuarantee, FinalRecord, HistoryRecord, OperationRecord, VersionRecord } from './record.js'
+
+/** What a version knows of its key. See `KeyVersions`. */
+export interface Key {
+  readonly key: string
+  readonly final: Version | undefined
+  readonly finalRecord: FinalRecord | undefined
+}
+
+/** What an operation knows of its session. See `SessionLog`. */
+export interface Session {
+  wasTold(did: OperationRecord, read?: OperationRecord): boolean
+}
+
+/**
+ * One read, write or transaction of a recorded history. Fields that its record lacks have their defaults. `reads` and
+ * `writes` have `Version` objects instead of values.
+ */
+export class Operation {
+  readonly record: OperationRecord
+  readonly session: Session
+  readonly start: number
+  /** `Infinity` if no answer came. */
+  readonly end: number
+  readonly acknowledged: boolean
+  readonly asked: AskedGuarantee
+  /** The guarantee that the answer claims. */
+  readonly achieved: AskedGuarantee
+  readonly fromOwnCache: boolean
+  readonly deadlineMs: number | undefined
+  reads: readonly Version[] = NONE
+  writes: readonly Version[] = NONE
+
+  constructor(record: OperationRecord, session: Session) {
+    this.record = record
+    this.session = session
+    this.start = record.start
+    this.end = record.end ?? Number.POSITIVE_INFINITY
+    this.acknowledged = record.status === 'ok'
+    this.asked = record.asked ?? 'read-your-writes'
+    this.achieved = record.achieved ?? this.asked
+    this.fromOwnCache = record.fromOwnCache === true
+    this.deadlineMs = record.deadlineMs
+  }
+
+  /** Whether the answer claims monotonic reads. An answer with `latest` does so only if the client asked for them. */
+  get isMonotonic(): boolean {
+    return (this.achieved === 'latest' ? this.asked : this.achieved) === 'monotonic-reads'
+  }
+}
+
+const NONE: readonly Version[] = []
+
+/** Whether `a` ended before `b` began. Two operations without duration at the same instant are concurrent. */
+export function precedes(a: Operation, b: Operation): boolean {
+  return a.end <= b.start && a.start !== b.end
+}
 
 /**
  * What became of a version. `kept`: it is the key's final value, or that value replaced it, directly or indirectly.
@@ -10,7 +65,7 @@ export type Fate = 'kept' | 'lost' | 'unknown'
 
 /** One version of a key: a value that the key had. The versions form a tree, by which version replaced which. */
 export class Version {
-  readonly of: KeyVersions
+  readonly of: Key
   /** `null`: the root, "never written". */
   readonly value: string | null
   /** The version that this one replaced. `undefined` for the root, and if it is not known. */
@@ -42,7 +97,7 @@ export class Version {
    */
   outgrown = Number.POSITIVE_INFINITY
 
-  constructor(of: KeyVersions, value: string | null) {
+  constructor(of: Key, value: string | null) {
     this.of = of
     this.value = value
   }

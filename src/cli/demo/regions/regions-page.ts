@@ -1,9 +1,9 @@
 import { type Html, html } from '../html.js'
 import { page } from '../pages.js'
+import type { Score } from '../scoreboard.js'
 import { MAX_CAPTION_LENGTH } from '../visitor.js'
 import { HOME, PLACES, REGIONS, type Region, ROUND_TRIPS } from './places.js'
 import type { PolicyName } from './region-policies.js'
-import type { RegionsState } from './regions-server.js'
 import { HEIGHT, landPath, pointOf, routeBetween, WIDTH } from './world.js'
 
 const ABOUT: Readonly<Record<PolicyName, { readonly title: string; readonly text: string }>> = {
@@ -92,4 +92,10 @@ function policyCard(name: PolicyName): Html {
     <span>failed: <span data-value="failedRequests">0</span></span> <span>told “not here yet”: <span data-value="lostWritesReported">0</span></span></p>
   <div data-profile></div>
 </section>`
+}
+
+export interface RegionsState {
+  /** The regions that are cut off from all others. */
+  readonly unplugged: readonly Region[]
+  readonly scores: readonly Score<PolicyName>[]
 }

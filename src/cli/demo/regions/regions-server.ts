@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { type PhotoAppContext, photoRoutes, type Route } from '../photo-app.js'
 import { readForm, send, sendHtml, sendText } from '../respond.js'
-import { type Score, Scoreboard } from '../scoreboard.js'
+import { Scoreboard } from '../scoreboard.js'
 import { type Handler, type ListenOptions, WebServer } from '../web-server.js'
 import { MAP_SCRIPT } from './assets/map-script.js'
 import { MAP_STYLE_SHEET } from './assets/map-style-sheet.js'
@@ -9,13 +9,8 @@ import { changeCaption } from './captions.js'
 import { PLACES, REGIONS, type Region } from './places.js'
 import { POLICIES, type PolicyName } from './region-policies.js'
 import { type RegionsBackend, tableOf } from './regions-backend.js'
+import type { RegionsState } from './regions-page.js'
 import { regionsPage } from './regions-page.js'
-
-export interface RegionsState {
-  /** The regions that are cut off from all others. */
-  readonly unplugged: readonly Region[]
-  readonly scores: readonly Score<PolicyName>[]
-}
 
 /**
  * The web server of the demo with three regions. It serves the photo application in each region, under each policy. A policy
