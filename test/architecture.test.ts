@@ -74,7 +74,9 @@ const isFile = (target: string) => target.endsWith('.ts')
 const MAY_USE: Record<string, { readonly layers: readonly string[]; readonly packages: readonly string[] }> = {
   core: { layers: [], packages: ['lru-cache'] },
   index: { layers: ['core'], packages: [] },
-  'engines/postgres': { layers: ['core'], packages: ['pg', 'libpg-query', 'lru-cache'] },
+  'engines/sql': { layers: ['core'], packages: [] },
+  'engines/mysql': { layers: ['core', 'engines/sql'], packages: ['mysql2', 'lru-cache'] },
+  'engines/postgres': { layers: ['core', 'engines/sql'], packages: ['pg', 'libpg-query', 'lru-cache'] },
   'engines/simulated': { layers: ['core'], packages: [] },
   http: { layers: ['core'], packages: ['on-headers', '@opentelemetry/api'] },
   orm: { layers: ['core'], packages: [] },

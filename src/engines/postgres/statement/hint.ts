@@ -1,23 +1,12 @@
 /** Finds the hints `tidemark: primary` and `tidemark: replica` in SQL comments. They say where a statement runs. */
+import { hintIn } from '../../sql/hint.js'
 import { comments } from './parser.js'
 
 const MENTION = /tidemark/i
-/** More text may follow in the comment, such as a reason. */
-const PRIMARY = /^(?:\/\*|--)\s*tidemark\s*:\s*primary\b/i
-const REPLICA = /^(?:\/\*|--)\s*tidemark\s*:\s*replica\s*(?:\*\/)?$/i
 
-/**
- * Returns the server that an SQL text asks for in a comment. A comment that begins with `tidemark: primary` asks for
- * the primary. A comment asks for a replica only if it is exactly `tidemark: replica`, at the very beginning of the
- * text. With both hints, or if the parser cannot find the comments, the function returns `primary`.
- *
- * The rule for replicas is strict for a reason. Many programs write a user's input into a comment, such as a search
- * term or a route. That input must not decide where the program reads.
- */
+/** See {@link hintIn}. If the parser cannot find the comments, the function returns `primary`. */
 export function hintOf(text: string): 'primary' | 'replica' | undefined {
   if (!MENTION.test(text)) return undefined
   const found = comments(text)
-  if (found === undefined || found.some(comment => PRIMARY.test(comment))) return 'primary'
-  const [first = ''] = found
-  return REPLICA.test(first) && text.trimStart().startsWith(first) ? 'replica' : undefined
+  return found === undefined ? 'primary' : hintIn(text, found)
 }

@@ -1,0 +1,244 @@
+/**
+ * Tells from its tokens what an SQL text does. This is an allow-list: a text goes to a replica only if each of its
+ * parts is known to be harmless. Connections to replicas are read-only, so the server refuses a write that a view hides.
+ */
+import { hintIn } from '../../sql/hint.js'
+import { DEFINITIONS, HARMLESS, LOOKS_BACK, READS_STATE, REPLICATED_LISTS, SERVER_SCHEMAS } from './builtins.js'
+import type { Statement } from './statement.js'
+import { type Token, tokenize } from './tokenize.js'
+
+const READ: Statement = Object.freeze({
+  kind: 'read',
+  replica: true,
+  reason: '',
+  mayWrite: false,
+  state: 'none',
+  leavesState: false,
+  looksBack: false,
+  setsNextTransaction: false,
+  readOnly: false,
+  needsPrimary: false,
+  commits: false,
+  mayCommit: false,
+  transactionAfter: 'unchanged',
+  callsCode: false,
+  words: undefined,
+  isMulti: false,
+  changesCatalog: false,
+  hint: undefined,
+})
+
+const onPrimary = (reason: string, facts?: Partial<Statement>): Statement => ({ ...READ, replica: false, reason, ...facts })
+const LEAVES = { state: 'leaves', leavesState: true } as const
+const STATES = ['none', 'reads', 'leaves'] as const
+
+/** A text that may do anything. */
+export function unknownStatement(reason: string): Statement {
+  return onPrimary(reason, { kind: 'unknown', mayWrite: true, state: 'leaves', mayCommit: true, callsCode: true })
+}
+
+/** The quotes within which a backslash escapes: by default, with ANSI_QUOTES, and with NO_BACKSLASH_ESCAPES. */
+const MODES = [`'"`, `'`, '']
+const ESCAPED_QUOTE = /\\['"]/
+
+/**
+ * Never throws. Where a string ends may depend on the connection's `sql_mode`, which is not known here. Then the text
+ * is read in each mode, and counts as the worst of the readings that a server would accept.
+ */
+export function analyse(text: string): Statement {
+  const readings = (ESCAPED_QUOTE.test(text) ? MODES : MODES.slice(0, 1)).map(mode => tokenize(text, mode))
+  if (readings.some(({ hasExecutableComment }) => hasExecutableComment)) return unknownStatement('it has an executable comment')
+  const accepted = readings.filter(({ statements }) => statements.length > 0)
+  if (accepted.length === 0) return unknownStatement('it holds no complete statement')
+  const statement = accepted.map(({ statements }) => statements.map(analyseOne).reduce(inSequence)).reduce(eitherOf)
+  const hints = accepted.map(({ comments }) => hintIn(text, comments))
+  const words = wordsOf(accepted.map(({ statements }) => statements))
+  return { ...statement, words, hint: hints.includes('primary') ? 'primary' : hints[0] }
+}
+
+function wordsOf(readings: readonly (readonly (readonly Token[])[])[]): readonly string[] | undefined {
+  const words = new Set<string>()
+  for (const tokens of readings.flat()) {
+    // The driver replaces `??` by a name.
+    if (tokens.some((token, at) => token === '?' && tokens[at + 1] === '?')) return undefined
+    for (const token of tokens) if (token !== '?' && NAME.test(token)) words.add(nameOf(token))
+  }
+  return [...words]
+}
+
+const nameOf = (token: Token) => (token[0] === '`' ? token.slice(1).replace(/(["`])\1/g, '$1') : token)
+
+function eitherOf(a: Statement, b: Statement): Statement {
+  const isAlike = a.kind === b.kind && a.transactionAfter === b.transactionAfter
+  return isAlike ? worstOf(a, b) : unknownStatement('its meaning depends on the sql_mode')
+}
+
+function inSequence(a: Statement, b: Statement): Statement {
+  const isAlike = a.kind === b.kind && a.kind !== 'begin' && a.kind !== 'end'
+  const both = worstOf(a, b)
+  return {
+    ...both,
+    ...(a.setsNextTransaction || b.setsNextTransaction ? LEAVES : undefined),
+    kind: isAlike ? a.kind : 'write',
+    mayWrite: both.mayWrite || !isAlike,
+    transactionAfter: b.transactionAfter === 'unchanged' ? a.transactionAfter : b.transactionAfter,
+    setsNextTransaction: false,
+    readOnly: false,
+    isMulti: true,
+  }
+}
+
+function worstOf(a: Statement, b: Statement): Statement {
+  return {
+    ...a,
+    replica: a.replica && b.replica,
+    reason: a.reason || b.reason,
+    mayWrite: a.mayWrite || b.mayWrite,
+    state: STATES.indexOf(a.state) > STATES.indexOf(b.state) ? a.state : b.state,
+    leavesState: a.leavesState || b.leavesState,
+    looksBack: a.looksBack || b.looksBack,
+    mayCommit: a.mayCommit || b.mayCommit,
+    callsCode: a.callsCode || b.callsCode,
+    isMulti: a.isMulti || b.isMulti,
+    changesCatalog: a.changesCatalog || b.changesCatalog,
+  }
+}
+
+function analyseOne(tokens: readonly Token[]): Statement {
+  const first = tokens.find(token => token !== '(') ?? ''
+  const it = `it is ${first.toUpperCase()}`
+  switch (first) {
+    case 'select':
+    case 'with':
+    case 'values':
+    case 'table':
+    case 'insert':
+    case 'replace':
+    case 'update':
+    case 'delete':
+    case 'explain':
+    case 'describe':
+    case 'desc':
+      return analyseQuery(tokens)
+    case 'show':
+      return analyseShow(tokens)
+    case 'set':
+      return analyseSet(tokens)
+    case 'use':
+      return onPrimary(it, { kind: 'session', ...LEAVES })
+    case 'savepoint':
+    case 'release':
+      return onPrimary(it, { kind: 'session' })
+    case 'kill':
+      return onPrimary(it, { kind: 'session', state: 'reads' })
+    case 'get':
+      return { ...unknownStatement(it), looksBack: true }
+    case 'lock':
+    case 'prepare':
+    case 'handler':
+      return { ...unknownStatement(it), ...LEAVES }
+  }
+  if (!DEFINITIONS.has(first)) return analyseControl(tokens) ?? unknownStatement(it)
+  const isTemporary = tokens.slice(1, 4).includes('temporary')
+  const defines = { ...unknownStatement(it), kind: 'write', changesCatalog: true } as const
+  return isTemporary ? { ...defines, ...LEAVES } : { ...defines, transactionAfter: 'closed' }
+}
+
+const BEGIN = /^(?:begin(?: work)?|start transaction(?: (?:,|read only|read write|with consistent snapshot))*)$/
+const END = /^(commit|rollback)(?: work)?(?: and( no)? (chain))?(?: no release)?$/
+const ROLLBACK_TO = /^rollback(?: work)? to /
+
+function analyseControl(tokens: readonly Token[]): Statement | undefined {
+  const text = tokens.slice(0, 16).join(' ')
+  const reason = 'it controls a transaction'
+  if (BEGIN.test(text)) return onPrimary(reason, { kind: 'begin', transactionAfter: 'open', mayCommit: true, ...accessOf(text) })
+  if (ROLLBACK_TO.test(text)) return onPrimary(reason, { kind: 'session' })
+  const [, verb, no, chain] = END.exec(text) ?? []
+  if (verb === undefined) return undefined
+  const commits = verb === 'commit'
+  return onPrimary(reason, { kind: 'end', commits, mayCommit: commits, transactionAfter: chain && !no ? 'open' : 'closed' })
+}
+
+function accessOf(text: string): Pick<Statement, 'readOnly' | 'needsPrimary'> {
+  return { readOnly: text.includes('read only'), needsPrimary: /read write|serializable/.test(text) }
+}
+
+const MODE = '(?:read only|read write|isolation level (?:read committed|read uncommitted|repeatable read|serializable))'
+const SET_TRANSACTION = new RegExp(`^set transaction ${MODE}(?: , ${MODE})?$`)
+
+function analyseSet(tokens: readonly Token[]): Statement {
+  const text = tokens.slice(0, 16).join(' ')
+  const set = onPrimary('it is SET', { kind: 'session', ...LEAVES })
+  if (SET_TRANSACTION.test(text)) return { ...set, setsNextTransaction: true, ...accessOf(text) }
+  // These change accounts, or run another statement.
+  if (/^set (?:password|default|statement) /.test(text)) return unknownStatement('it is SET')
+  return { ...worstOf(set, analyseQuery(tokens)), mayCommit: tokens.some(token => token.endsWith('autocommit')) }
+}
+
+function analyseShow(tokens: readonly Token[]): Statement {
+  const list = tokens.find((token, at) => at > 0 && token !== 'full' && token !== 'extended') ?? ''
+  if (REPLICATED_LISTS.has(list)) return analyseQuery(tokens)
+  const looksBack = list === 'warnings' || list === 'errors' || list === 'count'
+  const show = onPrimary('it shows the state of its connection or its server', { state: 'reads', looksBack })
+  return worstOf(show, analyseQuery(tokens.slice(3)))
+}
+
+/** Looks at each token of a statement that reads or writes rows. */
+function analyseQuery(tokens: readonly Token[]): Statement {
+  let statement = READ
+  let isWrite = false
+  for (let at = 0; at < tokens.length; at++) {
+    const writes = beginsWrite(tokens, at)
+    isWrite ||= writes
+    const found = writes ? onPrimary('it writes', { mayWrite: true }) : obstacleAt(tokens, at, isWrite)
+    if (found !== undefined) statement = worstOf(statement, found)
+  }
+  return isWrite ? { ...statement, kind: 'write' } : statement
+}
+
+/** INSERT and REPLACE are functions, too. All four words are reserved, so they are no names. */
+function beginsWrite(tokens: readonly Token[], at: number): boolean {
+  const token = tokens[at]
+  if (token === 'insert' || token === 'replace') return tokens[at + 1] !== '('
+  return token === 'delete' || (token === 'update' && tokens[at - 1] !== 'for')
+}
+
+/** What keeps the statement from a replica, because of the token at `at`. */
+function obstacleAt(tokens: readonly Token[], at: number, isWrite: boolean): Statement | undefined {
+  const token = tokens[at]!
+  const next = tokens[at + 1]
+  if (token === ':=' || (token === 'into' && !isWrite)) return onPrimary('it sets a variable or writes a file', LEAVES)
+  if (token[0] === '@') return onPrimary('it reads a variable', { state: 'reads', looksBack: LOOKS_BACK.has(token) })
+  if (token === 'lock' || (token === 'for' && (next === 'update' || next === 'share'))) return onPrimary('it locks rows')
+  if (token === 'sql_calc_found_rows' || (token === 'for' && next === 'connection')) return usesState(token)
+  if ((token === 'value' && next === 'for') || token === '`nextval' || token === '`currval') return mayDoAnything('a sequence')
+  const name = nameOf(token)
+  const isSchema = next === '.' || tokens[0] === 'show'
+  if (isSchema && SERVER_SCHEMAS.has(name)) return usesState(name)
+  if (next !== '(' || !isCall(tokens, at)) return undefined
+  if (token === 'get_lock') return onPrimary('it takes a lock', LEAVES)
+  if (READS_STATE.has(token)) return { ...usesState(token), looksBack: LOOKS_BACK.has(token) }
+  return HARMLESS.has(token) ? undefined : mayDoAnything(`the function ${name}`)
+}
+
+const usesState = (name: string) => onPrimary(`${name} depends on the connection or the server`, { state: 'reads' })
+const mayDoAnything = (what: string) =>
+  onPrimary(`it uses ${what}, which may write`, { mayWrite: true, state: 'leaves', callsCode: true })
+
+/** After these tokens, a name and a bracket are a table or an alias with its columns. */
+const BEFORE_COLUMNS = new Set(['into', 'insert', 'replace', 'ignore', 'as', ')'])
+const NAME = /^[\w$`?\u0080-\uffff]/
+
+/** Whether the token at `at`, which stands before a bracket, may name a function. */
+function isCall(tokens: readonly Token[], at: number): boolean {
+  const token = tokens[at]!
+  if (HARMLESS.has(token) || !NAME.test(token)) return false
+  let start = at
+  while (tokens[start - 1] === '.' || (tokens[start - 1] === '?' && tokens[start] === '?'))
+    start -= tokens[start - 1] === '.' ? 2 : 1
+  if (BEFORE_COLUMNS.has(tokens[start - 1] ?? '')) return false
+  // `name (a, b) AS (` defines a common table expression.
+  let end = at + 2
+  while (tokens[end + 1] === ',') end += 2
+  return !(tokens[end + 1] === ')' && tokens[end + 2] === 'as' && tokens[end + 3] === '(')
+}

@@ -1,0 +1,70 @@
+/** Decides where statements run, and keeps its decisions. */
+import { LRUCache } from 'lru-cache'
+import { analyse, unknownStatement } from './analyse.js'
+import type { Statement, StateUse } from './statement.js'
+
+/** Everything that routing needs to know about a statement. */
+export interface Classified {
+  readonly statement: Statement
+  /** Whether it may run on a replica. */
+  readonly standby: boolean
+  readonly state: StateUse
+  /** Whether its text shows no way to write. */
+  readonly onlyReads: boolean
+  /** Whether it counts as a read only because the application says so. On the primary, it could write. */
+  readonly forced: boolean
+}
+
+const MAX_STATEMENTS = 5_000
+const MAX_TOTAL_CHARACTERS = 8 * 1024 * 1024
+/** A longer text holds values, and will hardly come again. */
+const MAX_KEPT_CHARACTERS = 64 * 1024
+/** Reading a longer text would hold up the event loop. */
+const MAX_CHARACTERS = 256 * 1024
+
+const NOT_READ = classified(unknownStatement(`it is no text of up to ${MAX_CHARACTERS} characters`))
+
+/**
+ * It knows only texts, and nothing of the schema. So it names no tables for scopes: an application's account can
+ * rarely see the triggers by which a write reaches other tables.
+ */
+export class Classifier {
+  readonly #known = new LRUCache<string, Classified>({
+    maxSize: MAX_TOTAL_CHARACTERS,
+    sizeCalculation: (_, text) => Math.max(Math.ceil(MAX_TOTAL_CHARACTERS / MAX_STATEMENTS), text.length),
+  })
+
+  /** How many texts are kept. */
+  get size(): number {
+    return this.#known.size
+  }
+
+  /** Never throws. */
+  classify(text: string | undefined): Classified {
+    if (typeof text !== 'string' || text.length > MAX_CHARACTERS) return NOT_READ
+    return this.#known.get(text) ?? this.#keep(text, classified(analyse(text)))
+  }
+
+  /** A replica has refused the text, and the primary has run it. From now on it counts as a write. */
+  rememberPrimary(text: string): void {
+    const { statement } = this.classify(text)
+    const refused = { replica: false, reason: 'a replica refused it before', mayWrite: true, state: 'leaves' } as const
+    this.#keep(text, classified({ ...statement, ...refused, hint: undefined }))
+  }
+
+  /** The schema may have changed, so a replica may accept what it has refused. */
+  invalidate(): void {
+    this.#known.clear()
+  }
+
+  #keep(text: string, result: Classified): Classified {
+    if (text.length <= MAX_KEPT_CHARACTERS) this.#known.set(text, result)
+    return result
+  }
+}
+
+function classified(statement: Statement): Classified {
+  const { kind, replica, hint, state, mayWrite } = statement
+  const standby = hint === undefined ? replica : hint === 'replica' && (kind === 'read' || kind === 'unknown')
+  return { statement, standby, state, onlyReads: kind === 'read' && !mayWrite, forced: standby && !replica }
+}
