@@ -46,6 +46,8 @@ if [[ ! -x $own_postgres-13/bin/postgres ]] && command -v micromamba >/dev/null;
     echo 'setup-servers: left out PostgreSQL 13 from conda-forge: micromamba failed.'
 fi
 
+bash "$(dirname "$0")/setup-clients.sh" || echo 'setup-servers: left out some clients of the proxy: their installation failed.'
+
 packages=(redis-server etcd-server patroni postgresql-15 prometheus chromium pgpool2 haproxy pgbouncer)
 
 nothing() {

@@ -83,6 +83,7 @@ const MAY_USE: Record<string, { readonly layers: readonly string[]; readonly pac
   stores: { layers: ['core'], packages: [] },
   observe: { layers: ['core'], packages: ['prom-client', '@opentelemetry/api'] },
   dashboard: { layers: ['core'], packages: [] },
+  proxy: { layers: ['core', 'engines/sql', 'engines/postgres'], packages: ['lru-cache'] },
   testing: { layers: ['core', 'engines/simulated'], packages: ['pg'] },
   // A run puts all of it to work, as an application and its users would.
   verify: { layers: ['core', 'engines/postgres', 'http', 'testing'], packages: [] },

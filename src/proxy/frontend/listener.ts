@@ -1,0 +1,178 @@
+/** Accepts clients, logs them in, and hands them to the backend. It keeps the limits and the keys of cancel requests. */
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { type AddressInfo, createServer, type Socket } from 'node:net'
+import { TLSSocket } from 'node:tls'
+import { Conversation } from '../login/conversation.js'
+import type { Login } from '../login/open-server.js'
+import * as wire from '../wire/index.js'
+import { Refusal } from '../wire/index.js'
+import { authenticate } from './authenticate.js'
+import { isLoopback } from './loopback.js'
+import { type Certificate, opening } from './opening.js'
+import type { Accounts } from './users.js'
+
+/** So many connections beyond `maxClients` may be opening, so that a full proxy still takes cancel requests. */
+const SPARE_OPENINGS = 100
+/** A socket that is closed with unread bytes is reset, and the client may lose the error. So it has this long to close first. */
+const LINGER_MS = 1_000
+const KEEP_ALIVE_MS = 60_000
+
+const TOO_MANY = new Refusal({
+  code: '53300',
+  message: 'sorry, too many clients already',
+  hint: "See the proxy's --max-clients.",
+})
+const TOO_SLOW = new Refusal({ code: '57014', message: 'canceling authentication due to timeout' })
+const STOPPING = new Refusal({ code: '57P03', message: 'the proxy is shutting down' })
+const NO_TLS = new Refusal({
+  code: '28000',
+  message: 'the proxy accepts only TLS from other machines',
+  hint: 'Set sslmode=require.',
+})
+
+/** What the listener needs of a client that has a server connection. */
+export interface Served {
+  readonly parameters: ReadonlyMap<string, string>
+  readonly processId: number
+  start(socket: Socket): void
+  cancel(): unknown
+  drain(): void
+  destroy(): void
+}
+
+export interface ListenerParts {
+  readonly accounts: Accounts
+  readonly certificate: Certificate | undefined
+  /** Whether clients of other machines may do without TLS. */
+  readonly allowPlaintext: boolean
+  readonly maxClients: number
+  readonly loginTimeoutMs: number
+  connect(login: Login, signal: AbortSignal): Promise<Served>
+}
+
+export class Listener {
+  /** How many connections were refused, by SQLSTATE. */
+  readonly refusals = new Map<string, number>()
+  readonly #parts: ListenerParts
+  readonly #server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS })
+  /** Connections that have not proved a password, the oldest first. They take no client's place. */
+  readonly #strangers = new Set<AbortController>()
+  /** Clients that wait for their server connection. */
+  readonly #connecting = new Set<AbortController>()
+  /** By their cancel key, in hex. */
+  readonly #clients = new Map<string, { readonly served: Served; readonly socket: Socket }>()
+
+  constructor(parts: ListenerParts) {
+    this.#parts = parts
+    this.#server.on('connection', socket => void this.#accept(socket))
+  }
+
+  get clients(): number {
+    return this.#clients.size + this.#connecting.size
+  }
+
+  async listen(host: string, port: number): Promise<AddressInfo> {
+    await once(this.#server.listen({ host, port, backlog: 4_096 }), 'listening')
+    // A connection that cannot be accepted, as without free file descriptors, ends nobody else's.
+    this.#server.on('error', () => {})
+    return this.#server.address() as AddressInfo
+  }
+
+  /** Takes no more clients. Ends each one once it is outside a transaction, and all after `drainMs`. */
+  async close(drainMs: number): Promise<void> {
+    const closed = new Promise(resolve => this.#server.close(resolve))
+    for (const login of [...this.#strangers, ...this.#connecting]) login.abort(STOPPING)
+    for (const { served } of this.#clients.values()) served.drain()
+    const deadline = setTimeout(() => {
+      for (const { served, socket } of this.#clients.values()) {
+        served.destroy()
+        socket.destroy()
+      }
+    }, drainMs)
+    await closed
+    clearTimeout(deadline)
+  }
+
+  async #accept(socket: Socket): Promise<void> {
+    const login = new AbortController()
+    const talk = new Conversation(socket, login.signal)
+    const timer = setTimeout(() => login.abort(TOO_SLOW), this.#parts.loginTimeoutMs)
+    const leave = () => login.abort()
+    socket.on('close', leave)
+    // Refusing the newest would let silent connections lock everybody out. An honest login is quick, so the oldest goes.
+    if (this.#strangers.size >= this.#parts.maxClients + SPARE_OPENINGS) {
+      const [oldest] = this.#strangers
+      this.#strangers.delete(oldest!)
+      oldest!.abort(TOO_MANY)
+    }
+    this.#strangers.add(login)
+    try {
+      const first = await opening(talk, this.#parts.certificate)
+      if (first.kind === 'startup') return await this.#logIn(talk, first, login)
+      // A client takes the end of this connection to mean that the server has its request.
+      await this.#clients.get(first.key.toString('hex'))?.served.cancel()
+      dismiss(talk.socket)
+    } catch (error) {
+      this.#refuse(talk.socket, login.signal.aborted ? login.signal.reason : error)
+    } finally {
+      clearTimeout(timer)
+      socket.off('close', leave)
+      this.#strangers.delete(login)
+      this.#connecting.delete(login)
+    }
+  }
+
+  async #logIn(talk: Conversation, { parameters, negotiation, secretBytes }: wire.Startup, login: AbortController) {
+    const { accounts, certificate, allowPlaintext, connect } = this.#parts
+    const isEncrypted = talk.socket instanceof TLSSocket
+    if (negotiation !== undefined) talk.send(negotiation)
+    const user = parameters.get('user')
+    if (!user) throw new Refusal({ code: '28000', message: 'no PostgreSQL user name specified in startup packet' })
+    if (!isEncrypted && !allowPlaintext && !isLoopback(talk.socket.remoteAddress ?? '')) throw NO_TLS
+    const database = parameters.get('database') || user
+    for (const name of ['user', 'database']) parameters.delete(name)
+    this.#needRoom()
+    const credential = await authenticate(talk, user, accounts(user), isEncrypted ? certificate?.binding : undefined)
+    this.#needRoom()
+    this.#strangers.delete(login)
+    this.#connecting.add(login)
+    talk.send(wire.authentication(wire.AUTH.ok))
+    const served = await connect({ user, database, parameters, credential }, login.signal)
+    if (login.signal.aborted || talk.socket.destroyed) {
+      served.destroy()
+      throw login.signal.reason
+    }
+    // The process id is the server's, as in notifications. The secret is ours: a request may have to reach a replica.
+    const key = randomBytes(4 + secretBytes)
+    key.writeInt32BE(served.processId)
+    const statuses = [...served.parameters].map(([name, value]) => wire.parameterStatus(name, value))
+    talk.send(...statuses, wire.backendKey(key), wire.readyForQuery(wire.STATUS.idle))
+    this.#serve(key.toString('hex'), served, talk.release())
+  }
+
+  #serve(id: string, served: Served, socket: Socket): void {
+    this.#clients.set(id, { served, socket })
+    socket.on('close', () => this.#clients.delete(id))
+    served.start(socket)
+  }
+
+  #needRoom(): void {
+    if (this.clients >= this.#parts.maxClients) throw TOO_MANY
+  }
+
+  #refuse(socket: Socket, error: unknown): void {
+    if (socket.destroyed) return
+    const message = wire.wireText(`the proxy cannot connect to the server: ${(error as Error | undefined)?.message}`)
+    const { code, bytes } = error instanceof Refusal ? error : new Refusal({ code: '08006', message })
+    this.refusals.set(code, (this.refusals.get(code) ?? 0) + 1)
+    socket.write(bytes)
+    dismiss(socket)
+  }
+}
+
+function dismiss(socket: Socket): void {
+  const timer = setTimeout(() => socket.destroy(), LINGER_MS).unref()
+  socket.on('close', () => clearTimeout(timer))
+  socket.end().resume()
+}

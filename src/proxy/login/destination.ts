@@ -1,0 +1,58 @@
+import { isIP, type NetConnectOpts } from 'node:net'
+import { join } from 'node:path'
+import { type ConnectionOptions, createSecureContext } from 'node:tls'
+import { LRUCache } from 'lru-cache'
+import { ConfigurationError } from '../../core/support/errors.js'
+import { requireDriver } from '../../engines/postgres/driver/driver.js'
+
+/** How a server's URL is reached, and whom it names. */
+export interface Destination {
+  readonly host: string
+  readonly address: NetConnectOpts
+  /** `undefined`: without TLS. */
+  readonly tls: ConnectionOptions | undefined
+  readonly isTlsDirect: boolean
+  readonly channelBinding: string | undefined
+  readonly user: string
+  readonly password: string | undefined
+}
+
+const optionOf = (url: string, name: string) => new URLSearchParams(url.split('?')[1]).get(name) ?? undefined
+
+/** Makes `pg` read `sslmode` as libpq does: `require` then encrypts, and only `verify-ca` and `verify-full` verify. */
+export function withLibpqModes(url: string): string {
+  const isMeant = !['no-verify', undefined].includes(optionOf(url, 'sslmode')) && optionOf(url, 'uselibpqcompat') === undefined
+  return isMeant ? `${url}&uselibpqcompat=true` : url
+}
+
+// Certificates are read again after a minute, since they may have been renewed.
+const known = new LRUCache<string, Destination>({ max: 100, ttl: 60_000, memoMethod: read })
+
+/**
+ * The monitor connects by `pg`. So `pg` reads the URL and the `PG…` variables here, too, and clients reach the server that
+ * the monitor has seen. Throws {@link ConfigurationError}.
+ */
+export const destinationOf = (url: string): Destination => known.memo(url)
+
+function read(url: string): Destination {
+  const { Client } = requireDriver()
+  try {
+    const { host, port, user = '', password, ssl } = new Client({ connectionString: url })
+    const isSocket = host.startsWith('/')
+    const options: ConnectionOptions = typeof ssl === 'object' ? ssl : {}
+    const tls = { ...options, host, ...(isIP(host) === 0 && { servername: host }), ALPNProtocols: ['postgresql'] }
+    return {
+      host,
+      address: isSocket ? { path: join(host, `.s.PGSQL.${port}`) } : { host: host.replace(/^\[(.*)\]$/, '$1'), port },
+      tls: ssl && !isSocket ? { ...tls, secureContext: createSecureContext({ ...tls, key: options.key }) } : undefined,
+      isTlsDirect: optionOf(url, 'sslnegotiation') === 'direct',
+      channelBinding: optionOf(url, 'channel_binding'),
+      user,
+      password: password || undefined,
+    }
+  } catch (error) {
+    // The error of a URL that cannot be parsed may quote it, with its password.
+    const reason = error instanceof TypeError || error instanceof URIError ? 'it is no valid URL' : (error as Error).message
+    throw new ConfigurationError(`a server's URL cannot be used: ${reason}`)
+  }
+}
