@@ -99,6 +99,7 @@ const ROOMS = [
   'token',
   'events',
   'cluster',
+  'fairness',
   'routing',
   'session',
   'regions',

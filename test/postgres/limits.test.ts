@@ -166,8 +166,7 @@ describe('while replicas are paused, and reads on the primary are slow', () => {
     const naps = sleep(Array.from({ length: 64 }, () => eve))
     await until(async () => (await sleeping()) >= 2, 'she has what she may have')
     const ann = narrow.session(token)
-    // With a signal it has a connection to itself, as a slow one has.
-    await ann.query(READ, [], { signal: new AbortController().signal })
+    await ann.query(READ)
     expect(ann.lastOutcome).toMatchObject({ node: 'primary', guarantee: 'read-your-writes' })
     expect([naps.ended, await sleeping()]).toEqual([0, 2])
     flood.abort()

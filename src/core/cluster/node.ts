@@ -29,10 +29,7 @@ export interface NodeProblem {
 /** The weight of the newest sample in moving averages. */
 const SMOOTHING = 0.2
 
-/**
- * A kind of reads that were answered quickly until now, for example all reads with the same SQL text. All reads of
- * one kind share one `QuickKind` object.
- */
+/** @deprecated Has no effect: each read has a connection to itself. */
 export interface QuickKind {
   /** How long they take, in milliseconds. */
   readonly tookMs: number
@@ -90,18 +87,14 @@ export class Node {
 
   /** The number of statements that this process has sent to the node, and that are not answered yet. */
   inFlight = 0
-  /**
-   * The kind of quick reads that are being collected for this node, to be sent together. At least one more may join
-   * them. `undefined`: none are being collected.
-   */
+  /** @deprecated Has no effect: each read has a connection to itself. */
   gathers: QuickKind | undefined
   /**
-   * Returns the size of the node's connection pool, if each read of this kind needs a connection of its own.
-   * `undefined`: the reads share connections, or there is no limit.
+   * Returns the size of the node's connection pool. `undefined`: there is no limit. `quick` is deprecated, and never given.
    *
-   * An engine may set this function, so that slow reads leave one connection free for writes. Then the `attempt` passed
+   * An engine may set this function, so that reads leave one connection free for writes. Then the `attempt` passed
    * to `Executor.route` must settle as soon as its transaction has a connection, not when the transaction ends:
-   * `turns.ts` says why.
+   * `routing/primary.ts` says why.
    */
   connectionsFor: (quick: QuickKind | undefined) => number | undefined = () => undefined
   /**

@@ -8,8 +8,8 @@ import type { Authority } from '../cluster/authority.js'
 import type { Cluster, Decision } from '../cluster/cluster.js'
 import type { Node, NodeConfig, QuickKind } from '../cluster/node.js'
 import type { RerouteReason } from '../events/events.js'
+import type { Caller } from '../fairness/fair-queue.js'
 import type { Observation } from '../position/lineage.js'
-import type { Caller } from '../routing/turns.js'
 import type { LogPart } from './table-marks.js'
 
 /** The configuration of a node. Each engine adds its own options, such as the server's address. */
@@ -70,14 +70,13 @@ export interface EngineNode<L extends Lease = Lease> {
   readonly node: Node
   /**
    * Returns a free connection, or `undefined` if there is none now. The server must not have restarted or changed its
-   * role since the connection was opened, as far as `node` knows. `quick`: the connection is for one short read of that
-   * kind, so several such reads may share it.
+   * role since the connection was opened, as far as `node` knows. `quick` is deprecated, and never given.
    */
   take(quick?: QuickKind): L | undefined
   /**
    * Waits for a connection. A new connection is checked first: see {@link Lease}. Rejects within the engine's own time
    * limit, or with the signal's reason when the signal aborts. `caller`: the user or the address that wants to write.
-   * While all connections are in use, callers should take turns.
+   * While all connections are in use, callers should take turns. `quick` is deprecated, and never given.
    */
   acquired(quick?: QuickKind, signal?: AbortSignal, caller?: Caller): Promise<L>
   /**

@@ -2,12 +2,12 @@
 
 import type { Node } from '../cluster/node.js'
 import type { Served } from '../events/outcome.js'
+import { Admission } from '../fairness/admission.js'
 import type { Position } from '../position/position.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import type { Session } from '../session/session.js'
 import { untilAborted } from '../support/until-aborted.js'
 import type { ScopeId } from '../token/scope.js'
-import { Admission } from './admission.js'
 import { Commits, type SentCommit } from './commits.js'
 import type { EngineNode, Lease } from './engine.js'
 import { type ExecutionContext, isLatest, type NodeLease, type ReadScope, type Scope } from './execution-context.js'
@@ -166,7 +166,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    * Runs `work` as soon as the request may start. Normally that is at once. In three cases the request waits first:
    *
    * - The process was idle: until all servers have been asked for their state (`database/watch.ts`).
-   * - The session's caller floods this process: until it is his turn (`admission.ts`).
+   * - The session's caller floods this process: until it is his turn (`fairness/admission.ts`).
    * - The session has written in another region: until the write has arrived here, or a time limit ends
    *   (`regions/regions.ts`).
    *

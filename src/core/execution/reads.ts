@@ -31,7 +31,7 @@ export interface RouteOptions {
    * sends the statement must do that.
    */
   readonly signal?: AbortSignal | undefined
-  /** The kind of short reads that may share a connection with this read. Default: it has a connection to itself. */
+  /** @deprecated Has no effect: each read has a connection to itself. */
   readonly quick?: QuickKind | undefined
   /**
    * For the option `latestByTable`: returns the only tables that the read may show, by the names of `Engine.readLog`. It
@@ -110,7 +110,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
         else if (to.kind === 'gather') ({ node, result } = await this.#fromFreshest(read, to, rung, fence))
         else {
           node = to
-          const lease = nodes.get(node)!.take(options.quick) ?? (await this.#connect(node, options))
+          const lease = nodes.get(node)!.take() ?? (await this.#connect(node, options.signal))
           if (!stillServes(cluster, node, lease, rung, fence)) throw this.#changed(lease)
           result = await this.#ask(read, node, lease, fence, rung)
         }
@@ -159,17 +159,16 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
       signal: options.signal,
       by: session,
       quiet: session?.quiet,
-      quick: options.quick,
       cached,
     }
   }
 
   /** Waits for a connection to the node. */
-  async #connect(node: Node, { quick, signal }: RouteOptions): Promise<L> {
+  async #connect(node: Node, signal: AbortSignal | undefined): Promise<L> {
     const target = this.#context.nodes.get(node)!
     let lease: L | undefined
     try {
-      lease = await this.#inFlight.arrival(node, target.acquired(quick, signal))
+      lease = await this.#inFlight.arrival(node, target.acquired(undefined, signal))
     } catch (error) {
       throw signal?.aborted ? error : rerouted(error, node, true, this.#context)
     }

@@ -47,10 +47,7 @@ export interface Situation {
   readonly fallbacksInFlight: number
   /** How many reads of the same caller (a user or an address) are on the primary now. */
   readonly ownInFlight: number
-  /**
-   * This read needs a connection of its own to the primary, but reads already use as many connections as they
-   * may. See `turns.ts`.
-   */
+  /** Reads already use as many of the primary's connections as they may. */
   readonly lacksConnection?: boolean | undefined
   /** This read has waited for its turn and has a place on the primary. */
   readonly hasTurn?: boolean | undefined
@@ -67,7 +64,7 @@ export interface Situation {
   readonly writeQuorum: number
   /** The user's own value from the session cache, if it is new enough for the fence. */
   readonly cached: CacheEntry | undefined
-  /** Set when the same statement was quick before. All quick reads of one statement are one kind, and may be sent together. */
+  /** @deprecated Never set: each read has a connection to itself. */
   readonly quick?: QuickKind | undefined
   /** A number that changes from read to read. It spreads reads over nodes that are otherwise equal. */
   readonly turn: number

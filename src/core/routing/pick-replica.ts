@@ -1,7 +1,7 @@
 /** Chooses the replica that serves a read. */
 
 import type { Cluster } from '../cluster/cluster.js'
-import type { Node, QuickKind } from '../cluster/node.js'
+import type { Node } from '../cluster/node.js'
 import { type Fence, opens } from './fence.js'
 import type { Situation } from './ladder.js'
 
@@ -18,7 +18,7 @@ export interface Choice {
 
 /** The best replica that satisfies the fence now, or `undefined`. */
 export function pickReplica(
-  { cluster, excluded, quick, turn }: Situation,
+  { cluster, excluded, turn }: Situation,
   fence: Fence,
   { region, maxLagMs = Number.POSITIVE_INFINITY }: Choice = {},
 ): Node | undefined {
@@ -40,7 +40,7 @@ export function pickReplica(
     if (!opens(fence, node)) continue
     if (isTooOld(node, maxLagMs, cluster)) {
       if (freshest === undefined || node.lagMs < freshest.lagMs) freshest = node
-    } else if (best === undefined || isBetter(node, best, cluster.region, quick)) best = node
+    } else if (best === undefined || isBetter(node, best, cluster.region)) best = node
   }
   return best ?? unproven ?? freshest
 }
@@ -59,13 +59,11 @@ export function isTooOld(node: Node, maxLagMs: number, cluster: Cluster): boolea
  * Whether `a` should serve rather than `b`, when both can. The criteria, in this order:
  *
  * 1. It is in the router's own region.
- * 2. It is about to get other quick reads of the same statement, so that they can be sent together.
- * 3. It is less busy, relative to its weight.
- * 4. It is nearer, by the measured round trip.
+ * 2. It is less busy, relative to its weight.
+ * 3. It is nearer, by the measured round trip.
  */
-export function isBetter(a: Node, b: Node, region: string | undefined, quick?: QuickKind): boolean {
+export function isBetter(a: Node, b: Node, region: string | undefined): boolean {
   if (region !== undefined && (a.region === region) !== (b.region === region)) return a.region === region
-  if (quick !== undefined && (a.gathers === quick) !== (b.gathers === quick)) return a.gathers === quick
   const loadA = (a.inFlight + 1) / a.weight
   const loadB = (b.inFlight + 1) / b.weight
   if (loadA !== loadB) return loadA < loadB

@@ -1,18 +1,29 @@
-/** The rung `primary()`, which reads from the primary within limits, and helpers for other rungs that use the primary. */
+/**
+ * The rung `primary()`, which reads from the primary within limits, and helpers for other rungs that use the primary.
+ *
+ * A read on the primary has a place in the router's `FairQueue`. No caller can take all places (`hasFairShare`).
+ *
+ * **Writes do not wait behind reads.** So there is a second limit: one place fewer than the pool has connections. A pool
+ * with a single connection cannot spare one. Then reads use it one at a time, and a write waits for one read at most.
+ *
+ * **No read waits here for a transaction.** The application may wait for a read before it ends its transaction. If that
+ * read waited for the transaction's place, neither would ever end. So a transaction that may write takes no place, and
+ * one that only reads gives its place back as soon as it has its connection. A single read may wait on the server for a
+ * transaction's lock. Then the reads behind it wait, too, but no longer than `turnMs`.
+ */
 import type { Node } from '../cluster/node.js'
+import { hasFairShare } from '../fairness/fair-queue.js'
 import { isLater } from '../position/lineage.js'
 import { MAX_TIMER_MS, number } from '../support/kinds.js'
 import { checkOptions, type Kinds } from '../support/options.js'
 import type { Rung, Situation, Step } from './ladder.js'
-import { hasRoom } from './turns.js'
 
 export interface PrimaryOptions {
   /**
    * The greatest number of reads of this router on the primary at the same time. Further reads wait for their
    * turn. Default 64.
    *
-   * Apart from this limit, reads that need a connection of their own leave one connection to writes, if the
-   * pool has two or more.
+   * Apart from this limit, reads leave one connection to writes, if the pool has two or more.
    */
   readonly maxInFlight?: number
   /** How long a read waits for its turn. After that, the next rung is tried. Milliseconds, default 10 000. */
@@ -58,7 +69,7 @@ export function serveInTurn(
 /** Whether this read may go to the primary now. */
 export function hasRoomOnPrimary(situation: Situation, maxInFlight: number): boolean {
   const { hasTurn, lacksConnection, fallbacksInFlight, ownInFlight } = situation
-  return hasTurn === true || (lacksConnection !== true && hasRoom(fallbacksInFlight, ownInFlight, maxInFlight))
+  return hasTurn === true || (lacksConnection !== true && hasFairShare(fallbacksInFlight, ownInFlight, maxInFlight))
 }
 
 /**

@@ -243,21 +243,18 @@ describe('down the ladder', () => {
     [4, 3],
   ])('of %i connections to the primary, reads have %i at once', async (connections, expected) => {
     const bench = new Bench(clusterAt(100, 50))
-    const quick = { tookMs: 1 }
-    bench.cluster.node('p').connectionsFor = kind => (kind === quick ? undefined : connections)
+    bench.cluster.node('p').connectionsFor = () => connections
     const ladder = [replica(), primary()]
     const { attempt, release } = gate()
     const callers = ['ann', 'bob', 'cem', 'dot', 'eve'].map(caller => ({ caller }))
     const slow = callers.map(by => bench.read({ fence: at(95), ladder, by }, attempt))
     await bench.clock.advance(5)
     expect(bench.tried).toHaveLength(expected)
-    const sharing = callers.map(by => bench.read({ fence: at(95), ladder, by, quick }, attempt))
-    expect(bench.tried).toHaveLength(expected + callers.length)
     for (let i = 0; i < callers.length; i++) {
       release()
       await bench.clock.advance(0)
     }
-    const waitedMs = (await Promise.all([...slow, ...sharing])).map(({ outcome }) => outcome.waitedMs)
+    const waitedMs = (await Promise.all(slow)).map(({ outcome }) => outcome.waitedMs)
     expect(waitedMs.filter(ms => ms > 0)).toHaveLength(callers.length - expected)
     await bench.expectIdle()
   })

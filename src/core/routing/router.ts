@@ -8,13 +8,13 @@ import type { Target } from '../cluster/target.js'
 import type { WaitingRoom, Woken } from '../cluster/waiting-room.js'
 import { publish } from '../events/events.js'
 import type { Outcome } from '../events/outcome.js'
+import { type Caller, FairQueue, hasFairShare, type Leave } from '../fairness/fair-queue.js'
 import type { Clock } from '../support/clock.js'
 import type { TidemarkError } from '../support/errors.js'
 import type { Cached, Gather, Rung, Situation, Step, Turn, Vain, Wait } from './ladder.js'
 import { notServed } from './not-served-error.js'
 import { outcomeOf } from './outcome-of.js'
 import { Reroute } from './reroute.js'
-import { type Caller, type Leave, Turns } from './turns.js'
 import type { ReadRequest, Walk } from './walk.js'
 
 /** The next destination of a read: a node, the freshest of several nodes, or the user's own cached value. */
@@ -43,7 +43,7 @@ export class Router {
   readonly waitingRoom: WaitingRoom
   readonly #clock: Clock
   /** Limits how many reads use the primary at the same time. */
-  readonly #turns: Turns
+  readonly #turns: FairQueue
   #pinShare = 0
   #turn = 0
   /** The minimum number of nodes, including the primary, that have applied a write when it is acknowledged. */
@@ -53,7 +53,7 @@ export class Router {
     this.cluster = cluster
     this.waitingRoom = waitingRoom
     this.#clock = clock
-    this.#turns = new Turns(clock)
+    this.#turns = new FairQueue(clock)
   }
 
   /**
@@ -104,13 +104,9 @@ export class Router {
     walk.index = reason === 'needs-primary' ? primaryRung(walk) : 0
   }
 
-  /**
-   * How many of the primary's connections may serve slow reads at the same time. One connection is left to writes, if
-   * there are two or more. `undefined`: this read shares a connection, or there is no limit.
-   */
-  #connectionsFor({ quick }: ReadRequest): number | undefined {
-    const connections = this.cluster.primary?.connectionsFor(quick)
-    return connections ? Math.max(1, connections - 1) : undefined
+  /** How many of the primary's connections may serve reads at the same time. One is left to writes, if there are several. */
+  get #connections(): number {
+    return Math.max(1, (this.cluster.primary?.connectionsFor(undefined) || Number.POSITIVE_INFINITY) - 1)
   }
 
   /**
@@ -131,22 +127,22 @@ export class Router {
 
   /** Everything that a rung may base its decision on. */
   situation(request: ReadRequest, walk?: Walk, turn = 0): Situation {
-    const caller = this.#turns.taken === 0 ? undefined : callerOf(request)
+    const { taken } = this.#turns
+    const own = taken === 0 ? 0 : this.#turns.takenBy(callerOf(request))
     return {
       cluster: this.cluster,
       fence: request.fence,
       now: this.#clock.now(),
       excluded: walk?.excluded,
-      fallbacksInFlight: this.#turns.taken,
-      ownInFlight: caller === undefined ? 0 : this.#turns.takenBy(caller),
-      lacksConnection: caller !== undefined && !this.#turns.hasConnection(caller, this.#connectionsFor(request)),
+      fallbacksInFlight: taken,
+      ownInFlight: own,
+      lacksConnection: taken > 0 && !hasFairShare(taken, own, this.#connections),
       hasTurn: walk?.place !== undefined,
       hasWaited: walk?.wait === 'timed-out',
       needsPrimary: walk?.needsPrimary,
       pinShare: this.#pinShare,
       writeQuorum: this.writeQuorum(),
       cached: request.cached,
-      quick: request.quick,
       turn,
     }
   }
@@ -200,8 +196,8 @@ export class Router {
     const ended = new AbortController()
     const onAbort = () => ended.abort(request.signal?.reason)
     request.signal?.addEventListener('abort', onAbort, { once: true })
-    const limits = { reads: maxInFlight, connections: this.#connectionsFor(request) }
-    const turn = this.#turns.wait(callerOf(request), limits, leftMs, ended.signal)
+    const limit = Math.min(maxInFlight, this.#connections)
+    const turn = this.#turns.wait(callerOf(request), (taken, own) => hasFairShare(taken, own, limit), leftMs, ended.signal)
     const isWelcome =
       !walk.needsPrimary && walk.wakes < MAX_REROUTES && request.ladder.slice(0, walk.index + 1).some(takesReplicas)
     const replica = isWelcome && request.fence.kind === 'at' ? [this.#waitForReplica(request, leftMs, ended.signal)] : []
@@ -230,7 +226,7 @@ export class Router {
     const onPrimary = node === this.cluster.primary
     if (!onPrimary) walk.leavePlace()
     else if (couldUseReplica(walk)) this.waitingRoom.passedBy()
-    const place = onPrimary ? (walk.place ?? this.#takePlace(walk.request)) : undefined
+    const place = onPrimary ? (walk.place ?? this.#turns.enter(callerOf(walk.request))) : undefined
     walk.place = undefined
     node.inFlight++
     this.#pinShare += (Number(rung.pins === true && onPrimary) - this.#pinShare) / PIN_WINDOW
@@ -238,10 +234,6 @@ export class Router {
       node.inFlight--
       place?.()
     }
-  }
-
-  #takePlace(request: ReadRequest): Leave {
-    return this.#turns.enter(callerOf(request), this.#connectionsFor(request) !== undefined)
   }
 
   #refused(walk: Walk, error: TidemarkError): TidemarkError {

@@ -1,10 +1,10 @@
 /** The state of one read on its way down the ladder. */
-import type { Node, QuickKind } from '../cluster/node.js'
+import type { Node } from '../cluster/node.js'
 import type { Outcome } from '../events/outcome.js'
+import type { Caller, Leave } from '../fairness/fair-queue.js'
 import type { Guarantee } from '../token/history.js'
 import type { Fence } from './fence.js'
 import type { CacheEntry, Ladder, Rung } from './ladder.js'
-import type { Caller, Leave } from './turns.js'
 
 /** A read as the router sees it. */
 export interface ReadRequest {
@@ -19,8 +19,6 @@ export interface ReadRequest {
   readonly quiet?: boolean | undefined
   /** The user's own value from the session cache, if it is new enough for the fence. */
   readonly cached?: CacheEntry | undefined
-  /** Set when the same statement was quick before. All quick reads of one statement are one kind, and may be sent together. */
-  readonly quick?: QuickKind | undefined
 }
 
 /** Where a read stands on its ladder, and what has happened to it so far. */

@@ -2,10 +2,10 @@
 
 import { DEFAULT_NAME, publish } from '../events/events.js'
 import type { Outcome } from '../events/outcome.js'
+import type { Caller } from '../fairness/fair-queue.js'
 import { Position } from '../position/position.js'
 import type { Ladder } from '../routing/ladder.js'
 import type { Author } from '../routing/session-cache.js'
-import type { Caller } from '../routing/turns.js'
 import { checkOptions } from '../support/options.js'
 import type { ConsistencyToken, TokenCodec } from '../token/codec.js'
 import {
@@ -48,7 +48,7 @@ export class Session extends CausalHistory {
   /** The session's last write that did not fail. Of concurrent writes, the one that was answered last. */
   lastWrite: LastWrite | undefined
   /** @internal Whether this session may send statements yet: see `Admission`. */
-  admitted: true | Promise<void> | undefined
+  admitted: true | Promise<unknown> | undefined
   /** @internal Called when the session has got the position of a statement, also in a fork or in another service. See {@link wrote}. */
   onWrite: ((isWrite: boolean) => void) | undefined
   /** @internal Whether the present work is not this session's, although it runs within `run`. Default: it always is. */

@@ -9,6 +9,7 @@
 import type { Cluster } from '../../core/cluster/cluster.js'
 import type { Node } from '../../core/cluster/node.js'
 import type { Lease } from '../../core/execution/engine.js'
+import { PoolTurns } from '../../core/fairness/pool-turns.js'
 import type { Observation, Role } from '../../core/position/lineage.js'
 import type { Clock, Timer } from '../../core/support/clock.js'
 import type { Connection } from './connection.js'
@@ -44,10 +45,8 @@ export class SimulatedLease implements Lease {
 }
 
 interface Waiting {
-  readonly resolve: (lease: SimulatedLease) => void
-  readonly reject: (error: unknown) => void
+  readonly callback: (error: unknown, lease: SimulatedLease | undefined) => void
   readonly timer: Timer
-  readonly leave: () => void
 }
 
 export interface PoolOptions {
@@ -60,6 +59,8 @@ export interface PoolOptions {
 }
 
 export class ConnectionPool {
+  /** Callers get their connections here. */
+  readonly turns: PoolTurns<SimulatedLease>
   readonly #options: PoolOptions
   /** The free connections. The one that was used last is at the end, and is taken first. */
   readonly #idle: SimulatedLease[] = []
@@ -71,6 +72,12 @@ export class ConnectionPool {
 
   constructor(options: PoolOptions) {
     this.#options = options
+    this.turns = new PoolTurns(options.clock, {
+      timeoutMs: options.connectTimeoutMs,
+      timedOut: () => this.#timedOut(),
+      hasFree: () => this.#inUse.size + this.#waiting.length < options.maxConnections,
+      acquire: callback => this.#acquire(callback),
+    })
   }
 
   /** Returns a free connection that leads to the node's present server. `undefined` if there is none. */
@@ -83,31 +90,25 @@ export class ConnectionPool {
   }
 
   /**
-   * Resolves to a connection whose server is known: a free one, a new one, or the next one that another caller gives
-   * back. Rejects after `connectTimeoutMs`, or when the signal aborts.
+   * Calls back with a connection whose server is known: a free one, a new one, or the next one that another caller gives
+   * back. Fails after `connectTimeoutMs`.
    */
-  acquire(signal?: AbortSignal): Promise<SimulatedLease> {
-    if (signal?.aborted) return Promise.reject(signal.reason)
-    return new Promise((resolve, reject) => {
-      const { clock, connectTimeoutMs, node } = this.#options
-      const give = (error: unknown) => {
-        const at = this.#waiting.indexOf(waiting)
-        if (at >= 0) this.#waiting.splice(at, 1)
-        waiting.timer.cancel()
-        waiting.leave()
-        reject(error)
-      }
-      const abort = () => give(signal?.reason)
-      signal?.addEventListener('abort', abort, { once: true })
-      const waiting: Waiting = {
-        resolve,
-        reject,
-        timer: clock.setTimer(() => give(new PoolTimeoutError(`no connection to ${node.id} in time`)), connectTimeoutMs),
-        leave: () => signal?.removeEventListener('abort', abort),
-      }
-      this.#waiting.push(waiting)
-      this.#serve()
-    })
+  #acquire(callback: Waiting['callback']): void {
+    if (this.#closed) {
+      callback(new ConnectionLostError('the pool is closed'), undefined)
+      return
+    }
+    const giveUp = () => {
+      this.#waiting.splice(this.#waiting.indexOf(waiting), 1)
+      callback(this.#timedOut(), undefined)
+    }
+    const waiting = { callback, timer: this.#options.clock.setTimer(giveUp, this.#options.connectTimeoutMs) }
+    this.#waiting.push(waiting)
+    this.#serve()
+  }
+
+  #timedOut(): Error {
+    return new PoolTimeoutError(`no connection to ${this.#options.node.id} in time`)
   }
 
   /** Closes all connections. Running statements may go on for at most `graceMs` milliseconds. */
@@ -192,6 +193,7 @@ export class ConnectionPool {
     if (discard || this.#closed) lease.connection.destroy()
     else if (lease.connection.broken === undefined) this.#idle.push(lease)
     this.#serve()
+    this.turns.onGivenBack()
   }
 
   #hand(lease: SimulatedLease): void {
@@ -201,13 +203,11 @@ export class ConnectionPool {
       return
     }
     waiting.timer.cancel()
-    waiting.leave()
-    waiting.resolve(lease)
+    waiting.callback(undefined, lease)
   }
 
-  #fail({ reject, timer, leave }: Waiting, error: unknown): void {
+  #fail({ callback, timer }: Waiting, error: unknown): void {
     timer.cancel()
-    leave()
-    reject(error)
+    callback(error, undefined)
   }
 }

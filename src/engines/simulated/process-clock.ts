@@ -67,6 +67,10 @@ export class ProcessClock implements Clock {
     return timer
   }
 
+  afterTurn(callback: () => void): void {
+    this.setTimer(callback, 0)
+  }
+
   random(): number {
     return this.#random.next()
   }

@@ -399,3 +399,26 @@ test('whatever happens, a fenced read misses nothing, and the same seed gives th
   expect(sums.failed).toBeGreaterThan(10)
   expect(sums.lost).toBeGreaterThan(0)
 })
+
+describe("an author who comes just behind another client's 40 writes", () => {
+  async function aheadOfAuthor(isOneSession: boolean, maxConnections: number): Promise<number> {
+    const { db, during } = await opened(physical, { maxConnections })
+    const of = (address: string) => db.session(undefined, { address })
+    await during(() => of('author').write([['k', 'first']]))
+    const one = of('flood')
+    const ended: string[] = []
+    const write = (session: typeof one, key: string) => session.write([[key, 'v']]).then(() => ended.push(key))
+    const flood = () => Array.from({ length: 40 }, (_, i) => write(isOneSession ? one : of('flood'), `flood ${i}`))
+    await during(() => Promise.all([...flood(), write(of('author'), 'author')]))
+    await during(() => db.close())
+    return ended.indexOf('author')
+  }
+
+  test.each([true, false])('waits for one or two of them: { isOneSession: %s }', async isOneSession => {
+    expect([1, 2]).toContain(await aheadOfAuthor(isOneSession, 1))
+  })
+
+  test('gets one of the free connections, if they are 40 requests', async () => {
+    expect(await aheadOfAuthor(false, 9)).toBeLessThan(9)
+  })
+})

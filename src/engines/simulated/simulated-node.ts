@@ -6,6 +6,7 @@
 import type { Cluster } from '../../core/cluster/cluster.js'
 import type { Node } from '../../core/cluster/node.js'
 import type { EngineNode, LatestAnswer, LogAnswer, NodeSpec, OlderEpoch } from '../../core/execution/engine.js'
+import type { Caller } from '../../core/fairness/fair-queue.js'
 import type { Observation } from '../../core/position/lineage.js'
 import type { Clock } from '../../core/support/clock.js'
 import type { Connection } from './connection.js'
@@ -57,8 +58,8 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
     return this.#pool.take()
   }
 
-  acquired(_quick?: unknown, signal?: AbortSignal): Promise<SimulatedLease> {
-    return this.#pool.acquire(signal)
+  acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller): Promise<SimulatedLease> {
+    return this.#pool.turns.acquire(signal, caller)
   }
 
   async probe(timeoutMs: number): Promise<Observation> {

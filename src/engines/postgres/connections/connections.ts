@@ -24,7 +24,7 @@ import type { Clock } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import type { PostgresNodeSpec } from '../config.js'
 import { type Connection, type Driver, destroy } from '../driver/driver.js'
-import { timeoutOf } from '../driver/query-timeout.js'
+import { connectTimedOut } from '../driver/driver-errors.js'
 import type { ServerIdentity } from '../server/position-query.js'
 import { ConnectionCheck } from './connection-check.js'
 import type { Identify } from './identifier.js'
@@ -46,8 +46,6 @@ export class Connections {
   readonly pool: pg.Pool
   /** Called when a caller has given a connection back. */
   onGivenBack: (() => void) | undefined
-  /** Whether the pool has a `query_timeout`. One in the address shows only with the first connection. */
-  hasTimeout: boolean
   readonly #owned: boolean
   /**
    * Whether a connection may stay out of the pool for a moment after its use. False for a pool that the application
@@ -83,7 +81,6 @@ export class Connections {
     this.#timeoutMs = timeoutMs
     this.#owned = spec.pool === undefined
     this.pool = spec.pool ?? new driver.Pool({ ...spec.clientConfig, ...PIPELINED })
-    this.hasTimeout = Boolean(this.pool.options.query_timeout)
     this.#setUps = new SetUps(this.pool)
     this.#resets = new Resets(this.#setUps, clock, timeoutMs)
     this.#check = new ConnectionCheck(clock, timeoutMs, identify, (seen, identity) => {
@@ -128,7 +125,7 @@ export class Connections {
   /** Returns a connection that was used a moment ago and is free now. `undefined` if there is none. Opens no new one. */
   take(): PooledLease | undefined {
     for (let lease = this.#recent.take(); lease !== undefined; lease = this.#recent.take()) {
-      if (this.isCurrent(lease)) return lease
+      if (this.#isCurrent(lease.tag)) return lease
       this.#toPool(lease, lease.tag.broken)
     }
     return undefined
@@ -144,7 +141,7 @@ export class Connections {
   }
 
   /** Whether a connection works, and its last check is still true: the same server is at this address, in the same role. */
-  isCurrent({ tag }: Pick<PooledLease, 'tag'>): boolean {
+  #isCurrent(tag: Tag): boolean {
     const { incarnation, role, lineage } = this.#node
     if (this.#needsReset(tag)) return false
     if (tag.broken || tag.pooler?.isMoved || tag.identity.incarnation !== incarnation || tag.role !== role) return false
@@ -183,7 +180,7 @@ export class Connections {
     this.#connect((error, connection) => {
       if (connection === undefined) return callback(error, undefined)
       const tag = this.#check.tagOf(connection)
-      if (tag !== undefined && this.isCurrent({ tag })) return callback(undefined, this.#lease(connection, tag))
+      if (tag !== undefined && this.#isCurrent(tag)) return callback(undefined, this.#lease(connection, tag))
       if (tag !== undefined && this.#leadsToEarlierPrimary(tag)) {
         connection.release(true)
         return this.#acquire(callback)
@@ -203,7 +200,7 @@ export class Connections {
   }
 
   /** Takes a connection back from a caller. Keeps it for the next caller for a moment, or gives it to the pool. */
-  readonly giveBack = (lease: PooledLease, discard: boolean): void => {
+  giveBack(lease: PooledLease, discard: boolean): void {
     const { tag } = lease
     if (this.#needsReset(tag)) tag.leftState = 'any'
     if (tag.leftState === 'any') tag.cleanAt = this.#clock.now()
@@ -288,7 +285,7 @@ export class Connections {
       : this.#clock.setTimer(
           () => {
             expired = true
-            callback(new Error('timeout exceeded when trying to connect'), undefined)
+            callback(connectTimedOut(), undefined)
           },
           this.#timeoutMs,
           { keepAlive: true },
@@ -306,7 +303,6 @@ export class Connections {
   /** Asks which server answers on a connection, and for its position. Rejects when there is no answer in time. */
   check(connection: Connection): Promise<Tag> {
     this.#setUps.hooksCalled(connection)
-    this.hasTimeout ||= timeoutOf(connection) !== undefined
     if (this.#check.tagOf(connection) === undefined) {
       // Besides failing the query, the driver emits "error". Without a listener that would end the process.
       connection.on('error', error => this.#onBroken(connection, error))

@@ -75,14 +75,12 @@ export class PooledLease implements Lease {
   isSpoiled = false
   readonly #home: Connections
   #pipelined: boolean | undefined
-  returnTo: (lease: PooledLease, discard: boolean) => void
 
   constructor(connection: Connection, tag: Tag, leasedAt: number, home: Connections) {
     this.connection = connection
     this.tag = tag
     this.leasedAt = leasedAt
     this.#home = home
-    this.returnTo = home.giveBack
   }
   get identity(): ServerIdentity {
     return this.tag.identity
@@ -122,7 +120,7 @@ export class PooledLease implements Lease {
     // closes it.
     if (!discard && this.#pipelined !== undefined) this.connection.pipeline = this.#pipelined
     this.#pipelined = undefined
-    this.returnTo(this, discard || this.isSpoiled)
+    this.#home.giveBack(this, discard || this.isSpoiled)
   }
 }
 

@@ -1,26 +1,26 @@
 /** One server: the application's connections, the monitor's connection, and the requests that end a running statement. */
 import type pg from 'pg'
 import type { Cluster, Decision } from '../../../core/cluster/cluster.js'
-import type { Node, QuickKind } from '../../../core/cluster/node.js'
+import type { Node } from '../../../core/cluster/node.js'
 import type { EngineNode, LatestAnswer } from '../../../core/execution/engine.js'
+import type { Caller } from '../../../core/fairness/fair-queue.js'
+import { PoolTurns } from '../../../core/fairness/pool-turns.js'
 import type { Observation } from '../../../core/position/lineage.js'
-import type { Caller } from '../../../core/routing/turns.js'
 import type { Clock } from '../../../core/support/clock.js'
 import type { PostgresNodeSpec } from '../config.js'
 import { type Driver, destroy, OWN_TYPES, send } from '../driver/driver.js'
+import { connectTimedOut } from '../driver/driver-errors.js'
 import { type OwnQueryOptions, onOwnConnection } from '../driver/own-connection.js'
 import { observationOf, type PositionRow } from '../server/position-query.js'
 import type { AskCatalog } from '../statement/index.js'
-import { CallerQueues } from './caller-queues.js'
 import { Connections } from './connections.js'
 import { DecisionKeeper } from './decision-keeper.js'
 import { type AsMonitor, Identifier } from './identifier.js'
 import { askLatest, withinOn } from './latest-question.js'
-import type { Lease, LeaseCallback } from './lease.js'
+import type { Lease } from './lease.js'
 import { MonitorConnection } from './monitor-connection.js'
 import { requestCancel } from './pooler.js'
 import { Prober } from './prober.js'
-import { ReadLanes } from './read-lanes.js'
 
 const SYNC_WAIT_TIMEOUT_MS = 1_000
 const END_SYNC_WAIT = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = $1 AND wait_event = 'SyncRep'"
@@ -37,16 +37,11 @@ export class PostgresNode implements EngineNode<Lease> {
   readonly #clock: Clock
   readonly #cluster: Cluster
   readonly #connections: Connections
-  readonly #callers: CallerQueues
+  readonly #turns: PoolTurns<Lease>
   /** Tidemark's own connections, by their purpose. Each kind is opened when it is first needed. */
   readonly #own = new Map<'store' | 'latest', Connections>()
   readonly #connectTimeoutMs: number
   readonly #identifier: Identifier
-  /**
-   * The connections that quick reads share. `undefined` for the application's own pool, and for an address that leads
-   * to several servers.
-   */
-  readonly #lanes: ReadLanes | undefined
   #closed: Promise<void> | undefined
   readonly #monitor: MonitorConnection
   readonly #decisions: DecisionKeeper
@@ -65,13 +60,18 @@ export class PostgresNode implements EngineNode<Lease> {
     const identifier = new Identifier(node, cluster, hasMonitorUser ? asMonitor : undefined)
     this.#identifier = identifier
     this.#connections = new Connections(spec, node, cluster, driver, clock, connectTimeoutMs, identifier.ofApplication)
-    this.#callers = new CallerQueues(this.#connections, clock, this.connectTimeoutMs)
+    this.#turns = new PoolTurns<Lease>(clock, {
+      timeoutMs: this.connectTimeoutMs,
+      timedOut: connectTimedOut,
+      hasFree: () => this.#connections.freeCount > 0,
+      acquire: callback => this.#connections.acquire(callback),
+    })
+    this.#connections.onGivenBack = this.#turns.onGivenBack
     const context = { node, cluster, clock, connections: this.#connections, identifier, connectTimeoutMs: this.connectTimeoutMs }
     this.#decisions = new DecisionKeeper(this.node, cluster, driver, spec.clientConfig, clock)
     this.#monitor = new MonitorConnection(spec, driver, context)
     this.#prober = new Prober({ ...context, monitor: this.#monitor, hasMonitorUser })
-    if (this.owned && !spec.balanced) this.#lanes = new ReadLanes(this.node, cluster, this.#connections, clock, connectTimeoutMs)
-    this.node.connectionsFor = quick => (this.#lanesFor(quick) === undefined ? this.pool.options.max : undefined)
+    this.node.connectionsFor = () => this.pool.options.max
   }
 
   get owned(): boolean {
@@ -94,44 +94,17 @@ export class PostgresNode implements EngineNode<Lease> {
 
   /** Requests that wait for a connection of their own. */
   get waitingCount(): number {
-    return this.pool.waitingCount + this.#callers.waitingCount
+    return this.pool.waitingCount + this.#turns.waitingCount
   }
 
-  /**
-   * Returns a checked connection at once, if one is free. `quick`: for one short read, which may share the connection
-   * with others. See {@link acquired}.
-   */
-  take(quick?: QuickKind): Lease | undefined {
-    const lanes = this.#lanesFor(quick)
-    return lanes === undefined ? this.#connections.take() : lanes.take(quick!)
+  /** Returns a checked connection at once, if one is free. */
+  take(): Lease | undefined {
+    return this.#connections.take()
   }
 
-  /**
-   * Resolves to a checked connection. Rejects with the driver's error when there is none within the deadline, or with
-   * the signal's reason.
-   *
-   * With `quick` the connection may be shared with other reads. Then the caller may send only one read that uses no
-   * connection state, and a question for the position behind it. The read cannot be cancelled.
-   */
-  acquired(quick?: QuickKind, signal?: AbortSignal, caller?: Caller): Promise<Lease> {
-    if (signal?.aborted) return Promise.reject(signal.reason)
-    return new Promise((resolve, reject) => {
-      const abort = () => reject(signal?.reason)
-      signal?.addEventListener('abort', abort, { once: true })
-      const callback: LeaseCallback = (error, lease) => {
-        signal?.removeEventListener('abort', abort)
-        if (lease === undefined) reject(error)
-        // The caller has stopped waiting.
-        else if (signal?.aborted) {
-          lease.release()
-          reject(signal.reason)
-        } else resolve(lease)
-      }
-      const lanes = this.#lanesFor(quick)
-      if (lanes !== undefined) lanes.acquire(quick!, callback)
-      else if (caller !== undefined) this.#callers.acquire(caller, callback)
-      else this.#connections.acquire(callback)
-    })
+  /** Resolves to a checked connection. Rejects with the driver's error, also at the deadline, or with the signal's reason. */
+  acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller): Promise<Lease> {
+    return this.#turns.acquire(signal, caller)
   }
 
   /**
@@ -165,15 +138,6 @@ export class PostgresNode implements EngineNode<Lease> {
     const spec = { ...this.spec, pool: undefined, clientConfig }
     const { ofOwnPool } = this.#identifier
     return new Connections(spec, this.node, this.#cluster, this.#driver, this.#clock, this.#connectTimeoutMs, ofOwnPool)
-  }
-
-  /**
-   * Returns the connections that quick reads share. `undefined` if the read needs a connection of its own, as it does
-   * through a pooler (`send-as-one.ts` says why). Also with a time-out: one read's time-out would fail the others.
-   */
-  #lanesFor(quick: QuickKind | undefined): ReadLanes | undefined {
-    const { pooler, hasTimeout } = this.#connections
-    return quick === undefined || pooler !== undefined || hasTimeout ? undefined : this.#lanes
   }
 
   async probe(timeoutMs: number): Promise<Observation> {

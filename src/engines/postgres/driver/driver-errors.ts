@@ -176,3 +176,8 @@ export function withCallersStack(error: unknown): unknown {
     Error.captureStackTrace(error as Error, withCallersStack)
   return error
 }
+
+/** The error of the driver's pool for a caller who has got no connection in time. */
+export function connectTimedOut(): Error {
+  return new Error('timeout exceeded when trying to connect')
+}

@@ -1,16 +1,16 @@
 /** Does the work of `connect()`, `query()` and `end()` for the pool that applications use (`RoutedPool`). */
 import type pg from 'pg'
 import type { Scope } from '../../../core/execution/execution-context.js'
-import type { Leave } from '../../../core/routing/turns.js'
+import { FairQueue, type Leave } from '../../../core/fairness/fair-queue.js'
 import { lendClient } from '../connections/lent-client.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
 import { type Driver, type QueryInput, statementText } from '../driver/driver.js'
+import { connectTimedOut } from '../driver/driver-errors.js'
 import type { Statements } from '../send/statements.js'
 import { type Callback, callBack } from './callback.js'
 import { inThisContext } from './callers-context.js'
 import { Checkout } from './checkout.js'
 import type { CheckoutOptions } from './checkout-options.js'
-import { OneAtATime } from './one-at-a-time.js'
 import { RoutedClient } from './routed-client.js'
 import { isSubmittable, type Submittable } from './submittable.js'
 
@@ -37,7 +37,7 @@ export class PoolRequests {
   readonly #options: RoutedPoolOptions
   readonly #pool: pg.Pool
   readonly #connect: pg.Pool['connect']
-  #oneAtATime: OneAtATime | undefined
+  #oneAtATime: FairQueue | undefined
 
   constructor(options: RoutedPoolOptions, pool: pg.Pool) {
     this.#options = options
@@ -66,7 +66,7 @@ export class PoolRequests {
   async checkOut(): Promise<{ readonly release: Release }> {
     const { statements, scope } = this.#options
     if (this.#pool.ending) throw poolEnded()
-    const leave = this.#keepsOrder ? (this.#queue.enterNow() ?? (await this.#waitForTurn())) : undefined
+    const leave = this.#keepsOrder ? (this.#enterNow() ?? (await this.#waitForTurn())) : undefined
     try {
       const opening = statements.readyFor(scope())
       if (opening !== undefined) await opening
@@ -119,7 +119,7 @@ export class PoolRequests {
     const { statements, scope } = this.#options
     const bound = values ?? (input as pg.QueryConfig).values
     if (!this.#mustCheckOut) {
-      const leave = this.#keepsOrder ? (this.#queue.enterNow() ?? (await this.#waitForTurn())) : undefined
+      const leave = this.#keepsOrder ? (this.#enterNow() ?? (await this.#waitForTurn())) : undefined
       try {
         return await statements.run(scope(statementText(input)), input, bound)
       } finally {
@@ -143,19 +143,27 @@ export class PoolRequests {
     return pool.listenerCount('acquire') + pool.listenerCount('release') > 0 || pool.connect !== this.#connect
   }
 
-  /** Whether callers go one after the other: see {@link OneAtATime}. With one node, its own pool sees to that. */
+  /**
+   * Whether callers go one after the other. Programs choose `max: 1` for that order: they send a write and a read without
+   * waiting in between. But each server has a pool of its own, so the read would overtake the write on a replica.
+   * Statements of different users or addresses have no order to keep, and take turns.
+   */
   get #keepsOrder(): boolean {
     return this.#options.nodes().length > 1 && this.primary.pool.options.max === 1
   }
 
-  get #queue(): OneAtATime {
-    this.#oneAtATime ??= new OneAtATime(this.#options.statements.executor.context.clock)
-    return this.#oneAtATime
+  /** Takes the turn if it is free. So the first caller's connection is under way when his call returns. */
+  #enterNow(): Leave | undefined {
+    this.#oneAtATime ??= new FairQueue(this.#options.statements.executor.context.clock)
+    return this.#oneAtATime.taken === 0 ? this.#oneAtATime.enter(this) : undefined
   }
 
-  #waitForTurn(): Promise<Leave> {
+  async #waitForTurn(): Promise<Leave> {
     const scope = this.#options.scope()
-    return this.#queue.enter(this.primary.connectTimeoutMs, typeof scope === 'object' ? scope.caller : undefined)
+    const caller = typeof scope === 'object' && typeof scope.caller === 'string' ? scope.caller : this
+    const leave = await this.#oneAtATime!.wait(caller, taken => taken === 0, this.primary.connectTimeoutMs)
+    if (leave === undefined) throw connectTimedOut()
+    return leave
   }
 
   #submit(submittable: Submittable): Promise<unknown> {
@@ -179,7 +187,7 @@ export class PoolRequests {
     let leave: Leave | undefined
     try {
       if (this.#pool.ending) throw poolEnded()
-      if (this.#keepsOrder) leave = this.#queue.enterNow() ?? (await this.#waitForTurn())
+      if (this.#keepsOrder) leave = this.#enterNow() ?? (await this.#waitForTurn())
     } catch (error) {
       process.nextTick(() => submittable.handleError(error, undefined))
       return error

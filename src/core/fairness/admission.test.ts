@@ -1,8 +1,7 @@
 import { expect, test } from 'vitest'
 import { DATABASE_DEFAULTS } from '../database/database-config.js'
-import type { Session } from '../session/session.js'
 import { systemClock } from '../support/clock.js'
-import { Admission, ALONE_AFTER_MS, BURST, MAX_WAIT_MS } from './admission.js'
+import { Admission, ALONE_AFTER_MS, BURST, type Entrant, MAX_WAIT_MS } from './admission.js'
 import { FLOOD, LATELY_MS } from './flood-brake.js'
 
 /** An admission whose turns the test ends. Ann has just been there. */
@@ -18,7 +17,7 @@ function setUp(floodPerSecond = 200) {
   const admission = new Admission({ clock, floodPerSecond, warn: message => warnings.push(message) })
   /** Begins sessions that get no answer. Returns a function that counts the admitted ones. */
   const begin = (caller: string, length: number) => {
-    const sessions = Array.from({ length }, () => ({ caller }) as Session)
+    const sessions = Array.from({ length }, () => ({ caller }) as Entrant)
     for (const session of sessions) void admission.admit(session, undefined, () => new Promise(() => {}))
     return () => sessions.filter(({ admitted }) => admitted === true).length
   }
@@ -29,7 +28,7 @@ function setUp(floodPerSecond = 200) {
   const eve = { connections: 0, open: 0, answered: 0 }
   const ask = async () => {
     eve.open++
-    await admission.admit({ caller: 'user eve' } as Session, undefined, () => new Promise<void>(afterTurn))
+    await admission.admit({ caller: 'user eve' } as Entrant, undefined, () => new Promise<void>(afterTurn))
     eve.open--
     eve.answered++
   }
@@ -109,10 +108,22 @@ test("slow statements are no flood: they do not slow down their caller's quick o
   expect([await pass(500, 10), warnings]).toEqual([expect.closeTo(4, 1), []])
 })
 
+test('slow statements that began long ago are no backlog, even if their caller has sent nothing since', async () => {
+  const { pass, begin, endTurn } = setUp(1)
+  const admitted = begin('user eve', 2 * FLOOD)
+  for (let turn = 0; turn < FLOOD; turn++) endTurn()
+  expect(admitted()).toBe(BURST + FLOOD)
+  begin('ann', BURST)
+  endTurn(LATELY_MS)
+  for (let i = 0; i < 20; i++) begin(`visitor ${i}`, 1)
+  await pass(10, 1)
+  expect(admitted()).toBe(2 * FLOOD)
+})
+
 test('a statement that is aborted in the line is never sent, and its session can go on', async () => {
   const { admission, begin, endTurn } = setUp()
   begin('eve', BURST)
-  const session = { caller: 'eve' } as Session
+  const session = { caller: 'eve' } as Entrant
   const sent: string[] = []
   await expect(admission.admit(session, AbortSignal.abort('gone'), async () => sent.push('first'))).rejects.toBe('gone')
   const second = admission.admit(session, undefined, async () => sent.push('second'))

@@ -1,23 +1,25 @@
 import { describe, expect, test } from 'vitest'
 import { VirtualClock } from '../support/virtual-clock.js'
-import { type Leave, Turns } from './turns.js'
+import { FairQueue, hasFairShare, type Leave } from './fair-queue.js'
 
 const LIMIT = 8
 
 function bench() {
   const clock = new VirtualClock()
-  const turns = new Turns(clock)
+  const turns = new FairQueue(clock)
   const served: string[] = []
   const leaves: Leave[] = []
-  const come = (caller: string, budgetMs = 1_000, signal?: AbortSignal, connections?: number) =>
-    turns.wait(caller, { reads: LIMIT, connections }, budgetMs, signal).then(leave => {
-      served.push(leave === undefined ? `${caller} gave up` : caller)
-      if (leave !== undefined) leaves.push(leave)
-    })
+  const come = (caller: string, budgetMs = 1_000, signal?: AbortSignal) =>
+    turns
+      .wait(caller, (taken, own) => hasFairShare(taken, own, LIMIT), budgetMs, signal)
+      .then(leave => {
+        served.push(leave === undefined ? `${caller} gave up` : caller)
+        if (leave !== undefined) leaves.push(leave)
+      })
   return { clock, turns, served, leaves, come }
 }
 
-describe('turns on the primary', () => {
+describe('a fair share of places', () => {
   test('a single caller gets half of the places, however many reads it has', async () => {
     const { clock, turns, served, come } = bench()
     for (let i = 0; i < 100; i++) void come('eve')
@@ -40,26 +42,6 @@ describe('turns on the primary', () => {
     expect(served.slice(LIMIT)).toEqual(['eve', 'ann', 'bob', 'eve', 'eve'])
   })
 
-  test('reads that need a connection leave room for reads that share one', async () => {
-    const { clock, served, leaves, come } = bench()
-    const needsConnection = (caller: string) => void come(caller, 1_000, undefined, 2)
-    for (const caller of ['ann', 'bob', 'eve', 'eve']) needsConnection(caller)
-    await clock.advance(0)
-    expect(served).toEqual(['ann', 'bob'])
-    for (const caller of ['c1', 'c2', 'c3', 'c4', 'c5', 'c6', 'eve']) void come(caller)
-    await clock.advance(0)
-    expect(served.splice(0)).toEqual(['ann', 'bob', 'c1', 'c2', 'c3', 'c4', 'c5', 'c6'])
-    // Of eve's three reads the last one comes first, because it needs no connection of its own.
-    leaves.pop()?.()
-    await clock.advance(0)
-    expect(served.splice(0)).toEqual(['eve'])
-    for (let i = 0; i < 2; i++) {
-      leaves.shift()?.()
-      await clock.advance(0)
-    }
-    expect(served).toEqual(['eve'])
-  })
-
   test('no read waits beyond its budget, and an aborted read takes no place', async () => {
     const { clock, turns, served, leaves, come } = bench()
     for (const caller of 'abcdefgh') void come(caller)
@@ -73,6 +55,19 @@ describe('turns on the primary', () => {
     for (const leave of leaves) leave()
     await clock.advance(0)
     expect(served.slice(LIMIT)).toEqual(['short gave up'])
-    expect([turns.taken, clock.pendingTimers]).toEqual([0, 0])
+    expect([turns.taken, turns.waitingCount, clock.pendingTimers]).toEqual([0, 0, 0])
   })
+})
+
+test('a long line whose requests leave at once does not overflow the stack', () => {
+  const queue = new FairQueue(new VirtualClock())
+  const leave = queue.enter('ann')
+  for (let i = 0; i < 20_000; i++)
+    queue.join(
+      'eve',
+      taken => taken === 0,
+      each => each(),
+    )
+  leave()
+  expect([queue.taken, queue.waitingCount]).toEqual([0, 0])
 })

@@ -1,0 +1,82 @@
+/**
+ * Lets callers take turns while all connections of a pool are in use.
+ *
+ * A driver's pool serves in the order of arrival. So only one request of each caller waits there, and his others wait
+ * in a {@link FairQueue}. A place is a request that the pool has not answered yet.
+ *
+ * This changes only the order. A caller may still use every connection that is free. So it cannot cause a deadlock
+ * when a transaction waits for another statement of the same caller, as a limit for each caller could.
+ */
+import type { Clock, Timer } from '../support/clock.js'
+import { type Caller, FairQueue, type HasRoom, type Leave } from './fair-queue.js'
+
+/** An engine's pool of connections to one server. */
+export interface PoolInTurns<L> {
+  /** How long a request may wait, here and in the pool together. */
+  readonly timeoutMs: number
+  /** Makes the error for a request that has waited that long. */
+  timedOut(): Error
+  /** Whether one more request would get a connection, also a new one, without waiting for another caller's. */
+  hasFree(): boolean
+  /** Calls back once, with a connection or with an error, within the pool's own deadline. Never throws. */
+  acquire(callback: (error: unknown, lease: L | undefined) => void): void
+}
+
+export class PoolTurns<L extends { release(): void }> {
+  readonly #clock: Clock
+  readonly #pool: PoolInTurns<L>
+  readonly #queue: FairQueue
+  readonly #hasRoom: HasRoom = (_, own) => own === 0 || this.#pool.hasFree()
+
+  constructor(clock: Clock, pool: PoolInTurns<L>) {
+    this.#clock = clock
+    this.#pool = pool
+    this.#queue = new FairQueue(clock)
+  }
+
+  /** How many requests wait here. The pool's own count does not include them. */
+  get waitingCount(): number {
+    return this.#queue.waitingCount
+  }
+
+  /** Call this when a connection has become free. A caller's first request may still wait for a new one to open. */
+  readonly onGivenBack = (): void => {
+    if (this.#queue.waitingCount > 0) queueMicrotask(() => this.#queue.move())
+  }
+
+  /**
+   * Resolves to a connection. Rejects with the pool's error, at the deadline, or with the signal's reason. Without a
+   * `caller`, the request goes straight to the pool.
+   */
+  acquire(signal?: AbortSignal, caller?: Caller): Promise<L> {
+    if (signal?.aborted) return Promise.reject(signal.reason)
+    return new Promise((resolve, reject) => {
+      let isOver = false
+      let timer: Timer | undefined
+      let withdraw: (() => void) | undefined
+      const end = (error: unknown, lease?: L) => {
+        if (isOver) return lease?.release()
+        isOver = true
+        timer?.cancel()
+        withdraw?.()
+        signal?.removeEventListener('abort', abort)
+        if (lease === undefined) reject(error)
+        else resolve(lease)
+      }
+      const abort = () => end(signal?.reason)
+      signal?.addEventListener('abort', abort)
+      if (caller === undefined) return this.#pool.acquire(end)
+      // The place is kept until the pool answers. Otherwise a caller could fill the pool's queue with aborted requests.
+      const ask = (leave: Leave) => {
+        withdraw = undefined
+        this.#pool.acquire((error, lease) => {
+          end(error, lease)
+          leave()
+        })
+      }
+      withdraw = this.#queue.join(caller, this.#hasRoom, ask)
+      if (withdraw === undefined) return
+      timer = this.#clock.setTimer(() => end(this.#pool.timedOut()), this.#pool.timeoutMs, { keepAlive: true })
+    })
+  }
+}
