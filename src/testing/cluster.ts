@@ -12,20 +12,16 @@ import {
   type UrlOptions,
 } from './cluster-options.js'
 import type { Link } from './network/link.js'
-import { catchUp } from './postgres/catching-up.js'
-import { addReplica, promote, rejoin } from './postgres/membership.js'
-import { pauseReceiver, resumeReceiver } from './postgres/receiver-control.js'
-import { confirmDelay, pauseReplay, resumeReplay } from './postgres/replay-control.js'
 
 /**
- * A real PostgreSQL primary and its streaming replicas. Start one with `startCluster`.
+ * A real primary and its replicas. Start one with `startCluster` (PostgreSQL) or `startMysqlCluster`.
  *
  * The nodes are called `primary`, `replica-1`, `replica-2` and so on. A node never changes its name or URL.
  *
  * Every method may throw:
  * - `ConfigurationError` if the node is unknown, stopped, or has the wrong role,
  * - `ClusterTimeoutError` after a time-out,
- * - the error of the driver `pg` if a server refuses a request.
+ * - the error of the driver (`pg` or `mysql2`) if a server refuses a request.
  */
 export class Cluster {
   readonly #nodes: ClusterNodes
@@ -56,8 +52,8 @@ export class Cluster {
   }
 
   /**
-   * `postgres://postgres:password@127.0.0.1:port/postgres`. The user is a superuser. In a cluster with `links`, the
-   * URL leads through a proxy that simulates network faults, unless `direct` is true.
+   * `postgres://postgres:password@127.0.0.1:port/postgres` or `mysql://root:password@127.0.0.1:port/app`. The user is a
+   * superuser. In a cluster with `links`, the URL leads through a proxy that simulates network faults, unless `direct` is true.
    */
   url(node: string, options: UrlOptions = {}): string {
     checkOptions('url()', options, { direct: FLAG })
@@ -88,14 +84,14 @@ export class Cluster {
    * PostgreSQL delays only commits. It applies the log in order, so everything after a delayed commit waits too. But
    * a change that needs no commit, such as a sequence's value, becomes visible as soon as the commits before it are
    * applied.
+   *
+   * With MySQL and MariaDB the log is delayed on its way to the replica, inside this process. So the lag holds for
+   * commits that the replica has not received yet. A lag of a minute or more holds them back until it is changed.
    */
   async lag(node: string, ms: number, options: TimeoutOption = {}): Promise<void> {
     checkWhole('lag', ms, 'milliseconds', [0, MAX_MS])
     const timeoutMs = timeoutOf('lag()', options)
-    const replica = this.#nodes.replica(node)
-    replica.settings.set('recovery_min_apply_delay', `${ms}ms`)
-    replica.reload()
-    await this.#nodes.connected(replica, timeoutMs, connection => confirmDelay(connection, node, ms, timeoutMs))
+    await this.#nodes.lag(this.#nodes.replica(node), ms, timeoutMs)
   }
 
   /**
@@ -104,12 +100,12 @@ export class Cluster {
    */
   async pause(node: string, options: TimeoutOption = {}): Promise<void> {
     const timeoutMs = timeoutOf('pause()', options)
-    await this.#nodes.connected(this.#nodes.replica(node), timeoutMs, connection => pauseReplay(connection, node, timeoutMs))
+    await this.#nodes.pause(this.#nodes.replica(node), timeoutMs)
   }
 
   /** Lets the replica apply the log again after `pause`. To wait until the replica has caught up, call `caughtUp`. */
   async resume(node: string, options: TimeoutOption = {}): Promise<void> {
-    await this.#nodes.connected(this.#nodes.replica(node), timeoutOf('resume()', options), resumeReplay)
+    await this.#nodes.resume(this.#nodes.replica(node), timeoutOf('resume()', options))
   }
 
   /**
@@ -117,7 +113,7 @@ export class Cluster {
    * has, and answers queries. This lasts until `resumeReceiver`, `promote` or `rejoin`, even across restarts.
    */
   async pauseReceiver(node: string, options: TimeoutOption = {}): Promise<void> {
-    await pauseReceiver(this.#nodes, node, timeoutOf('pauseReceiver()', options))
+    await this.#nodes.pauseReceiver(this.#nodes.replica(node), timeoutOf('pauseReceiver()', options))
   }
 
   /**
@@ -125,10 +121,11 @@ export class Cluster {
    * holding up its replay, the replica starts to receive only when replay goes on.
    */
   async resumeReceiver(node: string): Promise<void> {
-    resumeReceiver(this.#nodes, node)
+    this.#nodes.replica(node)
+    await this.#nodes.replicate(node, { ...this.#nodes.replication(node), receiving: true }, OPERATION_TIMEOUT_MS)
   }
 
-  /** Crashes PostgreSQL on the node, and waits until it is down. Only commits with `synchronous_commit = off` may be lost. */
+  /** Crashes the node's server, and waits until it is down. Only commits with `synchronous_commit = off` may be lost. */
   async kill(node: string, options: TimeoutOption = {}): Promise<void> {
     await this.#nodes.server(node).shutDown('immediate', { timeoutMs: timeoutOf('kill()', options) })
   }
@@ -147,7 +144,7 @@ export class Cluster {
    */
   async start(node: string, options: TimeoutOption = {}): Promise<void> {
     const server = this.#nodes.server(node)
-    if (!server.running) await server.start({ timeoutMs: timeoutOf('start()', options) })
+    if (!server.running) await this.#nodes.start(node, timeoutOf('start()', options))
   }
 
   /** `stop`, then `start`. */
@@ -206,7 +203,7 @@ export class Cluster {
   }
 
   /**
-   * Promotes the replica, and waits until it takes writes.
+   * Promotes the replica, and waits until it takes writes. The replica first applies the log that it has received.
    *
    * The other replicas then follow it, unless `repoint` is false. A replica that streams from another replica
    * continues to do so. To wait until all follow, call `caughtUp`.
@@ -215,7 +212,15 @@ export class Cluster {
    */
   async promote(node: string, options: PromoteOptions = {}): Promise<void> {
     const timeoutMs = timeoutOf('promote()', options, { repoint: FLAG })
-    await promote(this.#nodes, node, options.repoint !== false, timeoutMs)
+    await this.#nodes.promote(node, options.repoint !== false, timeoutMs)
+  }
+
+  /**
+   * Points a replica at the primary, as after `promote` with `repoint: false`. Unlike `rejoin`, the node keeps its data,
+   * also writes that the primary lacks. With MySQL and MariaDB the node may be a former primary.
+   */
+  async follow(node: string, options: TimeoutOption = {}): Promise<void> {
+    await this.#nodes.follow(node, timeoutOf('follow()', options))
   }
 
   /**
@@ -224,7 +229,7 @@ export class Cluster {
    */
   async addReplica(options: AddReplicaOptions = {}): Promise<string> {
     const timeoutMs = timeoutOf('addReplica()', options, { from: NAME })
-    return addReplica(this.#nodes, options.from, timeoutMs)
+    return this.#nodes.addReplica(options.from, timeoutMs)
   }
 
   /**
@@ -235,7 +240,7 @@ export class Cluster {
    * the node continue to do so. If this method fails, the node is down, and only another `rejoin` can start it.
    */
   async rejoin(node: string, options: TimeoutOption = {}): Promise<void> {
-    await rejoin(this.#nodes, node, timeoutOf('rejoin()', options))
+    await this.#nodes.rejoin(node, timeoutOf('rejoin()', options))
   }
 
   /**
@@ -243,7 +248,7 @@ export class Cluster {
    * directly or through another replica. Without a name, it waits for all replicas that are running and not frozen.
    */
   async caughtUp(node?: string, options: TimeoutOption = {}): Promise<void> {
-    await catchUp(this.#nodes, node, timeoutOf('caughtUp()', options))
+    await this.#nodes.catchUp(this.#nodes.replicasToWaitFor(node), timeoutOf('caughtUp()', options))
   }
 
   /** Stops all servers and links, and removes their files. Idempotent. */

@@ -1,6 +1,6 @@
 import { TidemarkError } from '../core/support/errors.js'
 
-/** A PostgreSQL server of the test cluster did not start, or `initdb` failed. The message ends with the program's log. */
+/** A server of the test cluster did not start, or its data could not be created. The message ends with the program's log. */
 export class ClusterStartError extends TidemarkError {
   declare readonly code: 'TIDEMARK_CLUSTER_START'
   /** The node that did not start. */

@@ -1,7 +1,7 @@
 /**
  * The public testing kit:
  *
- * - a real PostgreSQL cluster with faults on command: replicas that lag, servers that stop, a network that fails,
+ * - a real PostgreSQL, MySQL or MariaDB cluster with faults on command: replicas that lag, servers that stop, a network that fails,
  * - a simulated cluster in virtual time, which needs no server,
  * - a checker for recorded histories (what clients requested, what they got, and when),
  * - the tests that every engine has to pass. An engine connects Tidemark to one kind of database.
@@ -46,7 +46,10 @@ export type {
 export type { HistoryCounts, HistoryReport, LostWrites, RuleReport, Verdict, Violation } from './history/report.js'
 export { RULE_NAMES, RULES, type RuleName } from './history/rules.js'
 export { formatRecord, writeHistory } from './history/write-history.js'
-export { CLUSTER_DEFAULTS, type StartClusterOptions, startCluster } from './postgres/start-cluster.js'
+export type { MysqlFlavor } from './mysql/flavors.js'
+export { MYSQL_CLUSTER_DEFAULTS, type StartMysqlClusterOptions, startMysqlCluster } from './mysql/start-mysql-cluster.js'
+export { startCluster } from './postgres/start-cluster.js'
 export type { RegionAddresses, Regions } from './regions/regions.js'
 export { type StartRegionsOptions, startRegions } from './regions/start-regions.js'
 export type { ServerCluster } from './server-cluster.js'
+export { CLUSTER_DEFAULTS, type StartClusterOptions } from './start-in-workspace.js'

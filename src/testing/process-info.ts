@@ -56,10 +56,11 @@ export function sendSignal(pid: number, signal: NodeJS.Signals): boolean {
   }
 }
 
-/** Whether a process is halted: SIGSTOP has taken effect, or the process has ended. */
+/** Whether a process is halted: SIGSTOP has taken effect in all its threads, or the process has ended. */
 export function isHalted(pid: number): boolean {
-  const state = onLinux ? statFields(pid)[0] : ps('-o', 'state=', '-p', String(pid))
-  return /^[TZ]|^$/.test(state ?? '')
+  const threads = () => attempt(() => readdirSync(`/proc/${pid}/task`).join()).split(',')
+  const states = onLinux ? threads().map(id => statFields(Number(id))[0]) : [ps('-o', 'state=', '-p', String(pid))]
+  return states.every(state => /^[TZ]|^$/.test(state ?? ''))
 }
 
 /** The command line, with spaces between the arguments. Empty if the process does not exist or has ended. */

@@ -19,11 +19,12 @@ const SHUTDOWN_MS = 5_000
  */
 const UNFINISHED_MS = 3_600_000
 const POLL_MS = 5
+const MYSQL_DATA = ' --datadir='
 const REMOVAL = { recursive: true, force: true, maxRetries: 5, retryDelay: 50 } as const
 
 export interface Workspace {
   readonly directory: string
-  /** Stops every PostgreSQL server with data in the directory, and removes the directory. Idempotent. */
+  /** Stops every server with data in the directory, and removes the directory. Idempotent. */
   remove(): Promise<void>
 }
 
@@ -49,23 +50,25 @@ export async function createWorkspace(): Promise<Workspace> {
   }
 }
 
-/** The pids of all `postgres` and `initdb` processes with data below the directory. */
+/** The pids of all servers and `initdb` processes with data below the directory. */
 function serversBelow(directory: string): number[] {
   return allProcesses().filter(pid => isServerBelow(directory, pid))
 }
 
 /**
- * Whether the process is a PostgreSQL program with data below the directory. False for an ended process, even if its parent
+ * Whether the process is a database's program with data below the directory. False for an ended process, even if its parent
  * has not reaped it yet, since it has no command line.
  */
 function isServerBelow(directory: string, pid: number): boolean {
-  return commandLine(pid).includes(` -D ${join(directory, '/')}`)
+  const line = commandLine(pid)
+  return [' -D ', MYSQL_DATA].some(option => line.includes(`${option}${join(directory, '/')}`))
 }
 
-/** Tells PostgreSQL servers to shut down immediately. Wakes frozen processes, which would otherwise ignore it. */
+/** Tells servers to shut down immediately. Wakes frozen processes, which would otherwise ignore it. */
 function quit(pids: readonly number[]): void {
   for (const pid of pids) {
-    sendSignal(pid, 'SIGQUIT')
+    // MySQL takes SIGQUIT for a clean shutdown, which is slow. It has no children and no shared memory to leave behind.
+    sendSignal(pid, commandLine(pid).includes(MYSQL_DATA) ? 'SIGKILL' : 'SIGQUIT')
     for (const stopped of [pid, ...childrenOf(pid)]) sendSignal(stopped, 'SIGCONT')
   }
 }

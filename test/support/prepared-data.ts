@@ -21,8 +21,10 @@ import {
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { copyTree } from '../../src/testing/copy-tree.js'
+import type * as MysqlFiles from '../../src/testing/mysql/mysql-files.js'
 import type * as ClusterFiles from '../../src/testing/postgres/cluster-files.js'
-import { type ServerEnvironment, serverEnvironment } from '../../src/testing/postgres/postgres-server.js'
+import type { ServerEnvironment } from '../../src/testing/postgres/postgres-server.js'
+import { serverEnvironment } from '../../src/testing/test-server.js'
 
 const TEMPORARY = join(import.meta.dirname, '..', '..', '.tmp')
 
@@ -46,6 +48,17 @@ export function initializeByCopy({ initialize, limitArguments }: typeof ClusterF
       await initialize(dataDirectory, password, environment, signal)
       await keep(dataDirectory, prepared)
     }
+  }
+}
+
+/** The same for MySQL and MariaDB. Their new data holds no identity and no password, so a plain copy will do. */
+export function initializeMysqlByCopy({ initialize, initialArguments }: typeof MysqlFiles): typeof MysqlFiles.initialize {
+  return async (dataDirectory, environment, signal) => {
+    const { mtimeMs, size } = statSync(environment.program)
+    const prepared = join(TEMPORARY, `data-${size}-${Math.round(mtimeMs)}-${initialArguments(environment).join('')}`)
+    if (existsSync(prepared)) return copyTree(prepared, dataDirectory, { owner: environment.user })
+    await initialize(dataDirectory, environment, signal)
+    await keep(dataDirectory, prepared)
   }
 }
 

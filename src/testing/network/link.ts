@@ -12,6 +12,8 @@ const PORT_ATTEMPTS = 20
  */
 export type TargetPort = () => number | Promise<number>
 
+type BeginsDelay = (request: Buffer) => boolean
+
 /**
  * A proxy in front of one server, which simulates a slow or broken network. Clients connect to the link's own port, which
  * never changes. The link passes their data on to the server's port.
@@ -23,6 +25,7 @@ export class Link {
   readonly port: number
   readonly #server: Server
   readonly #targetPort: TargetPort
+  readonly #beginsDelay: BeginsDelay | undefined
   readonly #connections = new Set<LinkConnection>()
   /** Clients that wait for the target's port. */
   readonly #waiting = new Set<Socket>()
@@ -30,14 +33,15 @@ export class Link {
   #bytesPerSecond = Number.POSITIVE_INFINITY
   #state: 'whole' | 'cut' | 'half-open' = 'whole'
 
-  static async open(targetPort: TargetPort): Promise<Link> {
+  /** With `beginsDelay`, a connection has no delay until it has carried a request for which this returns true. */
+  static async open(targetPort: TargetPort, beginsDelay?: BeginsDelay): Promise<Link> {
     for (let attempt = 1; ; attempt++) {
       // `allowHalfOpen`: each direction ends by itself, after all data on its way.
       const server = createServer({ allowHalfOpen: true }).unref()
       const port = await freePort()
       try {
         await once(server.listen({ port, host: HOST, exclusive: true }), 'listening')
-        return new Link(server, port, targetPort)
+        return new Link(server, port, targetPort, beginsDelay)
       } catch (error) {
         // Another process may have taken the port since `freePort`.
         if ((error as NodeJS.ErrnoException).code !== 'EADDRINUSE' || attempt === PORT_ATTEMPTS) throw error
@@ -45,7 +49,8 @@ export class Link {
     }
   }
 
-  private constructor(server: Server, port: number, targetPort: TargetPort) {
+  private constructor(server: Server, port: number, targetPort: TargetPort, beginsDelay: BeginsDelay | undefined) {
+    this.#beginsDelay = beginsDelay
     this.port = port
     this.#server = server
     this.#targetPort = targetPort
@@ -99,9 +104,17 @@ export class Link {
       return
     }
     const server = this.#state === 'whole' ? connect({ port, host: HOST, allowHalfOpen: true }) : undefined
-    const conditions = () => this.#conditions()
+    const beginsDelay = this.#beginsDelay
+    let delayed = !beginsDelay
+    const conditions = () => this.#conditions(delayed)
     const connection = new LinkConnection(client, server, conditions, () => this.#connections.delete(connection))
     this.#connections.add(connection)
+    // This listener comes after the connection's, so the request itself is not delayed.
+    if (beginsDelay) {
+      client.on('data', request => {
+        delayed ||= beginsDelay(request)
+      })
+    }
   }
 
   async #findPort(): Promise<number | undefined> {
@@ -112,8 +125,8 @@ export class Link {
     }
   }
 
-  #conditions(): LinkConditions {
-    const common = { delayMs: this.#delayMs / 2, swallow: this.#state === 'half-open' }
+  #conditions(delayed: boolean): LinkConditions {
+    const common = { delayMs: delayed ? this.#delayMs / 2 : 0, swallow: this.#state === 'half-open' }
     const requests = { ...common, bytesPerSecond: Number.POSITIVE_INFINITY }
     return { requests, answers: { ...common, bytesPerSecond: this.#bytesPerSecond } }
   }

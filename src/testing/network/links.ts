@@ -1,5 +1,5 @@
 import { ConfigurationError } from '../../core/support/errors.js'
-import type { PostgresServer } from '../postgres/postgres-server.js'
+import type { TestServer } from '../test-server.js'
 import { Link } from './link.js'
 
 /**
@@ -15,17 +15,17 @@ export class Links {
   }
 
   /** Opens the link to a running server. */
-  async open(server: PostgresServer): Promise<void> {
+  async open(server: TestServer): Promise<void> {
     if (this.#enabled) this.#links.set(server.name, await Link.open(() => server.port))
   }
 
   /** The port for clients: the link's, or the server's if there is no link. */
-  portOf(server: PostgresServer): number {
+  portOf(server: TestServer): number {
     return this.#links.get(server.name)?.port ?? server.port
   }
 
   /** The link of a server. Throws if there is none. The error's message names `method`, which the caller has called. */
-  get(server: PostgresServer, method: string): Link {
+  get(server: TestServer, method: string): Link {
     const link = this.#links.get(server.name)
     if (link) return link
     throw new ConfigurationError(

@@ -1,13 +1,10 @@
 import { Socket } from 'node:net'
 import type pg from 'pg'
-import { MissingPeerError } from '../../core/support/errors.js'
+import { importDriver } from '../import-driver.js'
+import type { AdminConnection } from '../test-server.js'
 
 /** How long we wait until a server closes a connection. A frozen server never does, so we then close it from our side. */
 const GOODBYE_MS = 1_000
-
-export interface AdminConnection {
-  query<Row extends object>(sql: string, values?: readonly unknown[]): Promise<Row[]>
-}
 
 /**
  * Runs `action` on a new connection to a server, and then closes the connection. An open connection would keep this
@@ -70,7 +67,7 @@ class Connection {
   }
 
   async #connect() {
-    const { default: pg } = await importPg()
+    const { default: pg } = await importDriver('pg', () => import('pg'))
     const socket = new Socket()
     const client = new pg.Client({
       connectionString: this.#url,
@@ -100,14 +97,5 @@ class Connection {
     const giveUp = setTimeout(() => socket.destroy(), GOODBYE_MS)
     await client.end().catch(() => undefined)
     clearTimeout(giveUp)
-  }
-}
-
-async function importPg(): Promise<typeof import('pg')> {
-  try {
-    return await import('pg')
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'ERR_MODULE_NOT_FOUND') throw error
-    throw new MissingPeerError('pg', 'The test cluster of tidemark/testing', { cause: error })
   }
 }

@@ -1,15 +1,13 @@
 /** Waits until replicas have applied everything that the primary had written before the call. */
 
 import type { ClusterNodes } from '../cluster-nodes.js'
+import type { AdminConnection } from '../test-server.js'
 import { until } from '../until.js'
-import type { AdminConnection } from './admin-connection.js'
 import { lastRecordEnd } from './last-record-end.js'
 import { hasReplayed, type LogPosition } from './replay-control.js'
 
-export async function catchUp(nodes: ClusterNodes, node: string | undefined, timeoutMs: number): Promise<void> {
+export async function catchUp(nodes: ClusterNodes, replicas: readonly string[], timeoutMs: number): Promise<void> {
   const deadline = performance.now() + timeoutMs
-  const isAwake = (name: string) => nodes.server(name).running && !nodes.server(name).frozen
-  const replicas = node === undefined ? [...nodes.replicas.keys()].filter(isAwake) : [node]
   const primary = nodes.runningServer(nodes.primary)
   const target = await nodes.connected(primary, timeoutMs, endOfLog)
   for (const name of replicas) await reach(nodes, name, target, deadline)

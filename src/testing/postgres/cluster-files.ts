@@ -1,15 +1,11 @@
 /** Creates the data directories of a test cluster: the first by `initdb`, the others as copies. */
-import { execFile } from 'node:child_process'
-import { chownSync, rmSync, writeFileSync } from 'node:fs'
-import { chown, mkdir } from 'node:fs/promises'
+import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { promisify } from 'node:util'
 import { copyTree } from '../copy-tree.js'
-import { ClusterStartError } from '../errors.js'
-import type { AdminConnection } from './admin-connection.js'
-import { type ServerEnvironment, serverEnvironment, writeAs } from './postgres-server.js'
+import { createFirstDirectory } from '../first-directory.js'
+import { type AdminConnection, writeAs } from '../test-server.js'
+import type { ServerEnvironment } from './postgres-server.js'
 
-const MAX_OUTPUT_BYTES = 1_000_000
 /**
  * `initdb` records these settings in the control file, and a standby does not start with a lower value than its copy of
  * that file has. So `initdb` must know them.
@@ -24,31 +20,14 @@ export function limitArguments({ settings }: ServerEnvironment): string[] {
 /** Creates the data directory of a new primary. Does not start the server. */
 export async function initialize(dataDirectory: string, password: string, environment: ServerEnvironment, signal: AbortSignal) {
   const { binaries, directory, user } = environment
-  await mkdir(dataDirectory, { mode: 0o700 })
-  if (user) await chown(dataDirectory, user.uid, user.gid)
   const passwordFile = join(directory, 'password')
-  writeFileSync(passwordFile, password, { mode: 0o600 })
-  if (user) chownSync(passwordFile, user.uid, user.gid)
+  writeAs(user, passwordFile, password)
   const locale = ['--encoding=UTF8', '--locale=C', '--locale-provider=builtin', '--builtin-locale=C.UTF-8']
   // One iteration instead of 4096 makes logins fast. A password that lives for minutes needs no protection against slow guessing.
   const access = ['--username=postgres', '--auth=scram-sha-256', `--pwfile=${passwordFile}`, '-c', 'scram_iterations=1']
   const args = ['-D', dataDirectory, '--no-sync', '--no-instructions', ...locale, ...access, ...limitArguments(environment)]
   try {
-    await promisify(execFile)(binaries.initdb, args, {
-      ...user,
-      cwd: directory,
-      env: serverEnvironment(),
-      maxBuffer: MAX_OUTPUT_BYTES,
-      signal,
-      killSignal: 'SIGKILL',
-    })
-  } catch (error) {
-    signal.throwIfAborted()
-    const output = (error as { stderr?: string }).stderr || (error as Error).message
-    const problem = user
-      ? `could not be initialized by user ${user.uid}, who must be able to enter ${directory}`
-      : 'could not be initialized'
-    throw new ClusterStartError('primary', problem, output, { cause: error })
+    await createFirstDirectory(dataDirectory, [binaries.initdb, ...args], environment, signal)
   } finally {
     rmSync(passwordFile, { force: true })
   }

@@ -1,7 +1,7 @@
 /** Pauses and delays replay on a replica, waits until that is in effect, and tells how far replay is. */
 
+import type { AdminConnection } from '../test-server.js'
 import { until } from '../until.js'
-import type { AdminConnection } from './admin-connection.js'
 import { parseLsn } from './last-record-end.js'
 
 /**

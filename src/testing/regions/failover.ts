@@ -18,9 +18,9 @@
  */
 
 import type { Cluster } from '../cluster.js'
-import type { ClusterNodes, RolesListener } from '../cluster-nodes.js'
 import { OPERATION_TIMEOUT_MS } from '../cluster-options.js'
-import type { AdminConnection } from '../postgres/admin-connection.js'
+import type { PostgresNodes, RolesListener } from '../postgres/postgres-nodes.js'
+import type { AdminConnection } from '../test-server.js'
 import { until } from '../until.js'
 
 /**
@@ -45,14 +45,14 @@ export function keepSlots(protect: boolean): RolesListener {
 const CREATE_SLOT = `select pg_create_physical_replication_slot($1)
   where not exists (select from pg_replication_slots where slot_name = $1)`
 
-function useSlot(nodes: ClusterNodes, replica: string, follows: boolean): void {
+function useSlot(nodes: PostgresNodes, replica: string, follows: boolean): void {
   const server = nodes.server(replica)
   server.settings.set('primary_slot_name', follows ? slotOf(replica) : '')
   server.settings.set('sync_replication_slots', follows ? 'on' : 'off')
   server.reload()
 }
 
-function waitFor(nodes: ClusterNodes, replicas: readonly string[]): void {
+function waitFor(nodes: PostgresNodes, replicas: readonly string[]): void {
   const primary = nodes.server(nodes.primary)
   const names = replicas.map(name => `"${name}"`).join(', ')
   primary.settings.set('synchronized_standby_slots', replicas.map(slotOf).join(', '))
@@ -65,7 +65,7 @@ function waitFor(nodes: ClusterNodes, replicas: readonly string[]): void {
  * only after a new list of running transactions in the log. An idle server rarely writes one, so this function asks
  * for it.
  */
-async function slotsCopied(nodes: ClusterNodes, primary: AdminConnection, replica: string, timeoutMs: number): Promise<void> {
+async function slotsCopied(nodes: PostgresNodes, primary: AdminConnection, replica: string, timeoutMs: number): Promise<void> {
   const server = nodes.server(replica)
   if (!server.running || server.frozen || !nodes.replication(replica).receiving) return
   const names = async (connection: AdminConnection, condition: string) => {

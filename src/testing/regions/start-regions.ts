@@ -1,8 +1,9 @@
 import { FLAG } from '../../core/support/kinds.js'
 import { checkOptions, type Kind, type Kinds } from '../../core/support/options.js'
 import { Cluster } from '../cluster.js'
-import type { ClusterNodes, RolesListener } from '../cluster-nodes.js'
-import { CLUSTER_DEFAULTS, CLUSTER_OPTIONS, type StartClusterOptions, startNodes } from '../postgres/start-cluster.js'
+import type { PostgresNodes, RolesListener } from '../postgres/postgres-nodes.js'
+import { startNodes } from '../postgres/start-cluster.js'
+import { CLUSTER_DEFAULTS, CLUSTER_OPTIONS, type StartClusterOptions } from '../start-in-workspace.js'
 import { keepSlots } from './failover.js'
 import { RegionNetwork } from './network.js'
 import { Regions } from './regions.js'
@@ -109,7 +110,7 @@ export async function startRegions<Name extends string>(options: StartRegionsOpt
   }
 }
 
-async function startAll(options: StartRegionsOptions, listener: RolesListener): Promise<ReadonlyMap<string, ClusterNodes>> {
+async function startAll(options: StartRegionsOptions, listener: RolesListener): Promise<ReadonlyMap<string, PostgresNodes>> {
   const { regions, replicas = DEFAULTS.replicas } = options
   const each = { ...options, replicas, settings: { ...SETTINGS, ...options.settings } }
   const starts = await Promise.allSettled(regions.map(() => startNodes(each, listener)))

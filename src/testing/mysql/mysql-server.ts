@@ -1,0 +1,94 @@
+/** One MySQL or MariaDB server of a test cluster. */
+import { ConfigurationError } from '../../core/support/errors.js'
+import { type ServerHome, TestServer, writeAs } from '../test-server.js'
+import { FLAVORS, type MysqlFlavor } from './flavors.js'
+import type { LogRelay } from './log-relay.js'
+
+export const DATABASE = 'app'
+export const REPLICATION_USER = 'replicator'
+const WHOLE_LOG_BYTES = 1_000_000
+
+/** What all servers of a cluster share. */
+export interface MysqlEnvironment extends ServerHome {
+  readonly flavor: MysqlFlavor
+  readonly program: string
+  readonly settings: Readonly<Record<string, string>>
+  readonly password: string
+  /** Not `password`, since MySQL allows only 32 characters here. */
+  readonly replicationPassword: string
+}
+
+export class MysqlServer extends TestServer {
+  /** `server_id`. It stays when the node rejoins, as it does in most real clusters. */
+  readonly id: number
+  /** Whether the next start refuses writes. */
+  readOnly = false
+  /** Whether the data has no users yet. The next start creates them. */
+  empty = false
+  paused = false
+  /** The port that the server was told to replicate from. `undefined`: it has not been a replica since it had this data or role. */
+  sourcePort: number | undefined
+  /** Opened by the first `lag`. */
+  relay: LogRelay | undefined
+  protected readonly signals = { fast: 'SIGTERM', immediate: 'SIGKILL' } as const
+  readonly #environment: MysqlEnvironment
+
+  constructor(name: string, id: number, environment: MysqlEnvironment) {
+    super(name, environment)
+    this.id = id
+    this.#environment = environment
+  }
+
+  /** Forgets everything about the server's time as a replica. */
+  async forgetSource(): Promise<void> {
+    await this.relay?.close()
+    this.relay = this.sourcePort = undefined
+    this.paused = false
+  }
+
+  protected prepareStart() {
+    const { program, settings, user, flavor } = this.#environment
+    // The server runs this file before it accepts connections.
+    const file = `${this.dataDirectory}.sql`
+    const role = this.readOnly ? [`SET GLOBAL ${FLAVORS[flavor].readOnly} = ON`] : []
+    const statements = ['SET sql_log_bin = 0', ...(this.empty ? this.#createUsers() : []), ...role]
+    writeAs(user, file, statements.map(statement => `${statement};\n`).join(''))
+    const own = { datadir: this.dataDirectory, port: this.port, server_id: this.id, init_file: file, report_port: this.port }
+    return [program, '--no-defaults', ...asArguments(Object.entries({ ...settings, ...own }))] as const
+  }
+
+  protected isReady(): boolean {
+    const ready = this.log(WHOLE_LOG_BYTES).includes(': ready for connections')
+    if (ready) this.empty = false
+    return ready
+  }
+
+  #createUsers(): string[] {
+    const { password, replicationPassword } = this.#environment
+    return [
+      `SET sql_mode = 'NO_BACKSLASH_ESCAPES'`,
+      `ALTER USER root@localhost ACCOUNT LOCK`,
+      `CREATE USER root@'127.0.0.1' IDENTIFIED BY '${password.replaceAll("'", "''")}'`,
+      `GRANT ALL ON *.* TO root@'127.0.0.1' WITH GRANT OPTION`,
+      `CREATE USER ${REPLICATION_USER}@'127.0.0.1' IDENTIFIED BY '${replicationPassword}'`,
+      `GRANT REPLICATION SLAVE ON *.* TO ${REPLICATION_USER}@'127.0.0.1'`,
+      `CREATE DATABASE ${DATABASE}`,
+    ]
+  }
+}
+
+export function asArguments(settings: readonly (readonly [string, string | number])[]): string[] {
+  return settings.map(([name, value]) => `--${name.replaceAll('_', '-')}=${value}`)
+}
+
+/** Throws `ConfigurationError` for names that no setting can have, and for settings that the test cluster sets itself. */
+export function checkSettings(settings: Readonly<Record<string, string>>): void {
+  for (const name of Object.keys(settings)) {
+    if (!/^[a-z][a-z0-9_]*$/.test(name)) {
+      throw new ConfigurationError(`settings: "${name}" is not the name of a server variable, such as max_connections.`)
+    }
+    if (/^(port|bind_address|socket|datadir|server_id|init_file|user|log_error|skip_name_resolve)$/.test(name)) {
+      throw new ConfigurationError(`settings: ${name} is set by startMysqlCluster() itself. Leave it out.`)
+    }
+  }
+}

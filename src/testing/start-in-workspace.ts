@@ -1,0 +1,92 @@
+/** The part of a cluster's start that is the same for all databases: options, directory, time-out and clean-up. */
+import { randomBytes } from 'node:crypto'
+import { FLAG, number, object, SIGNAL, TIMEOUT } from '../core/support/kinds.js'
+import type { Kinds } from '../core/support/options.js'
+import type { ClusterParts } from './cluster-nodes.js'
+import type { ServerUser } from './copy-tree.js'
+import { ClusterTimeoutError } from './errors.js'
+import { Links } from './network/links.js'
+import type { Deadline, ServerHome, TestServer } from './test-server.js'
+import { createWorkspace } from './workspace.js'
+
+const MAX_REPLICAS = 9
+/** The id of the user `nobody` on most systems. Database servers refuse to run as root, so root's servers run as this user. */
+const NOBODY = 65_534
+
+/** The defaults of `startCluster` and `startMysqlCluster`. */
+export const CLUSTER_DEFAULTS = Object.freeze({ replicas: 2, links: false, durable: false, startTimeoutMs: 60_000 })
+
+export interface StartClusterOptions {
+  /** The number of streaming replicas, 0 to 9. Default: 2. */
+  readonly replicas?: number | undefined
+  /**
+   * Whether the nodes' URLs lead through network links (proxies that simulate a slow or broken network). The
+   * cluster's methods `delay`, `slow`, `cut` and `halfOpen` need them. Default: false. With links, a stopped node
+   * resets connections instead of refusing them.
+   */
+  readonly links?: boolean | undefined
+  /** The servers' settings, such as `{ max_connections: '200' }`, for all nodes. They override the cluster's defaults. */
+  readonly settings?: Readonly<Record<string, string>> | undefined
+  /** The password of the superuser (`postgres` or `root`). Default: a random one. The URLs contain it. */
+  readonly password?: string | undefined
+  /** Whether data survives a crash of the machine (`fsync`), and not only a crash of the server. Default: false. */
+  readonly durable?: boolean | undefined
+  /** The system's user that runs the servers if root starts them. Default: uid and gid 65534 (`nobody`). Ignored otherwise. */
+  readonly serverUser?: ServerUser | undefined
+  /** The time-out of the start. Default: 60000 milliseconds. */
+  readonly startTimeoutMs?: number | undefined
+  /** Aborts the start. No effect after the cluster has started. */
+  readonly signal?: AbortSignal | undefined
+}
+
+/** The values that each option of `startCluster` accepts. */
+export const CLUSTER_OPTIONS: Kinds<StartClusterOptions> = {
+  replicas: number({ integer: true, min: 0, max: MAX_REPLICAS }),
+  links: FLAG,
+  settings: object('an object of settings'),
+  password: {
+    expected: 'one line of at least one character, or left out for a random one',
+    fits: value => typeof value === 'string' && /^[^\r\n\0]+$/.test(value),
+    found: () => 'what was given',
+  },
+  durable: FLAG,
+  serverUser: object('an object with uid and gid'),
+  startTimeoutMs: TIMEOUT,
+  signal: SIGNAL,
+}
+
+/** What the start of a cluster builds on. */
+export interface Site {
+  readonly parts: ClusterParts
+  readonly home: ServerHome
+  readonly deadline: Deadline & { readonly signal: AbortSignal }
+}
+
+/** Runs `build` with a new directory. If it fails, stops its servers and removes the directory. */
+export async function startInWorkspace<Nodes>(
+  options: StartClusterOptions,
+  build: (site: Site) => Promise<Nodes>,
+): Promise<Nodes> {
+  options.signal?.throwIfAborted()
+  const timeoutMs = options.startTimeoutMs ?? CLUSTER_DEFAULTS.startTimeoutMs
+  const timeout = AbortSignal.timeout(timeoutMs)
+  const signal = options.signal ? AbortSignal.any([options.signal, timeout]) : timeout
+  const links = new Links(options.links ?? CLUSTER_DEFAULTS.links)
+  const user = process.geteuid?.() === 0 ? (options.serverUser ?? { uid: NOBODY, gid: NOBODY }) : undefined
+  const password = options.password ?? randomBytes(12).toString('hex')
+  const workspace = await createWorkspace()
+  try {
+    const home = { directory: workspace.directory, user }
+    return await build({ parts: { workspace, links, password }, home, deadline: { timeoutMs, signal } })
+  } catch (error) {
+    await Promise.all([links.close(), workspace.remove()])
+    if (error === timeout.reason) throw new ClusterTimeoutError('the cluster had started', timeoutMs, { cause: error })
+    throw error
+  }
+}
+
+/** Waits for all starts, even after a failure: the caller cleans up next, and no start may still be running. */
+export async function startAll(servers: readonly TestServer[], deadline: Deadline): Promise<void> {
+  const starts = await Promise.allSettled(servers.map(server => server.start(deadline)))
+  for (const start of starts) if (start.status === 'rejected') throw start.reason
+}
