@@ -124,13 +124,18 @@ test.each<unknown>([
 describe('a driver that lacks what Tidemark relies on is refused by name', () => {
   class Old extends pg.Client {}
   Object.assign(Old.prototype, { getTransactionStatus: undefined })
+  class Renamed extends pg.Client {
+    static Query = class extends pg.Query {}
+  }
+  Object.assign(Renamed.Query.prototype, { _getRows: undefined })
   // The native client cannot be loaded without libpq, but its class for queries can.
   class Native extends pg.Client {
     static Query = createRequire(import.meta.url)('pg/lib/native/query.js')
   }
 
   test.each([
-    [Old, /uses a pg that is too old.*npm install pg@latest/],
+    [Old, /too old.*lacks Client\.getTransactionStatus, so.*npm install pg@latest/],
+    [Renamed, /lacks Query\._getRows, so/],
     [Native, /uses pg-native/],
   ])('%o', (Client, message) => {
     expect(() => nodeSpecs({ primary: new pg.Pool({ Client }) })).toThrow(message)

@@ -5,7 +5,7 @@
 import { lineageOf, type Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { captureNothingOn } from '../driver/capture-query.js'
-import { type Connection, destroy, sendAndWait } from '../driver/driver.js'
+import { type Connection, destroy, processIdOf, sendAndWait, setPipelined } from '../driver/driver.js'
 import { rememberColumns } from '../driver/known-columns.js'
 import { type CheckRow, identityOf, observationOf, type ServerIdentity } from '../server/position-query.js'
 import type { Question } from '../server/questions.js'
@@ -50,7 +50,7 @@ export class ConnectionCheck {
     const timer = this.#clock.setTimer(() => destroy(connection), this.#timeoutMs, { keepAlive: true })
     try {
       const ask = async (question: Question) => (await sendAndWait(connection, question)).rows[0] as CheckRow | undefined
-      const { row, questions, isPooled } = await this.#identify(connection.processID, ask, !this.#tags.has(connection))
+      const { row, questions, isPooled } = await this.#identify(processIdOf(connection), ask, !this.#tags.has(connection))
       const identity = identityOf(row)
       const seen = observationOf(row, identity, sentAt, this.#clock.now())
       const writes = seen.role === 'primary' && seen.epoch !== undefined ? lineageOf(seen.system, seen.epoch) : undefined
@@ -61,12 +61,12 @@ export class ConnectionCheck {
       const known = this.#tags.get(connection) ?? { leftState: 'none' as StateUse, hasOldSequences: false, cleanAt: sentAt }
       const tag = Object.assign(known, found)
       this.#tags.set(connection, tag)
-      if (pooler === undefined) rememberColumns(connection.connection)
+      if (pooler === undefined) rememberColumns(connection)
       else {
         pooler.noteAnswer(row, identity)
         pooler.isMoved = false
         // `send-as-one.ts` says why nothing may be pipelined through a pooler.
-        if (connection.pipeline === true) connection.pipeline = false
+        setPipelined(connection, false)
       }
       this.#onAnswer(seen, identity)
       return tag

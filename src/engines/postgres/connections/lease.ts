@@ -2,11 +2,10 @@
 
 import type { Lease as EngineLease } from '../../../core/execution/engine.js'
 import type { Role } from '../../../core/position/lineage.js'
-import type { Connection } from '../driver/driver.js'
+import { type Connection, setPipelined } from '../driver/driver.js'
 import type { ServerIdentity } from '../server/position-query.js'
 import type { Questions } from '../server/questions.js'
 import type { SearchPath, StateUse } from '../statement/index.js'
-import type { Connections } from './connections.js'
 import type { Pooler } from './pooler.js'
 import { forgetSequences } from './reset-connection.js'
 
@@ -64,6 +63,12 @@ export interface Tag {
   cleanAt: number
 }
 
+/** The connections of one server, to which a lease belongs. */
+interface Home {
+  check(connection: Connection): Promise<Tag>
+  giveBack(lease: PooledLease, discard: boolean): void
+}
+
 export class PooledLease implements Lease {
   readonly connection: Connection
   readonly tag: Tag
@@ -73,10 +78,10 @@ export class PooledLease implements Lease {
   isLent = false
   /** Whether the connection is closed at its release, whatever its user says. */
   isSpoiled = false
-  readonly #home: Connections
+  readonly #home: Home
   #pipelined: boolean | undefined
 
-  constructor(connection: Connection, tag: Tag, leasedAt: number, home: Connections) {
+  constructor(connection: Connection, tag: Tag, leasedAt: number, home: Home) {
     this.connection = connection
     this.tag = tag
     this.leasedAt = leasedAt
@@ -112,13 +117,12 @@ export class PooledLease implements Lease {
   }
   lend(pipeline: boolean): void {
     this.isLent = true
-    this.#pipelined = this.connection.pipeline
-    if (this.#pipelined !== undefined) this.connection.pipeline = pipeline
+    this.#pipelined = setPipelined(this.connection, pipeline)
   }
   release(discard = false): void {
     // With `discard` the connection must not pipeline again: the driver would finish all pending work before it
     // closes it.
-    if (!discard && this.#pipelined !== undefined) this.connection.pipeline = this.#pipelined
+    if (!discard && this.#pipelined !== undefined) setPipelined(this.connection, this.#pipelined)
     this.#pipelined = undefined
     this.#home.giveBack(this, discard || this.isSpoiled)
   }

@@ -9,7 +9,7 @@ import { isLater, type Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import type { PostgresNodeSpec } from '../config.js'
 import { byDeadline, Dialer, LateError } from '../driver/dialer.js'
-import { type Connection, type Driver, destroy } from '../driver/driver.js'
+import { type Driver, destroy, processIdOf, setPipelined } from '../driver/driver.js'
 import { learnEpochs } from '../server/decisions.js'
 import { type CheckRow, identityOf, observationOf, type PositionRow, type ServerIdentity } from '../server/position-query.js'
 import type { Question, Questions } from '../server/questions.js'
@@ -123,10 +123,9 @@ export class MonitorConnection {
       const sentAt = this.#clock.now()
       const ask = async (question: Question) =>
         (await this.#within(deadline, client.query<CheckRow>({ ...question }), client)).rows[0]
-      const connection = client as unknown as Connection
-      const { row, questions, isPooled } = await this.#identifier.ofMonitor(connection.processID, ask)
+      const { row, questions, isPooled } = await this.#identifier.ofMonitor(processIdOf(client), ask)
       // `send-as-one.ts` says why nothing may be pipelined through a pooler.
-      if (isPooled && connection.pipeline === true) connection.pipeline = false
+      if (isPooled) setPipelined(client, false)
       const identity = identityOf(row)
       const record =
         row.recovering && row.timeline === null && row.refusal === undefined

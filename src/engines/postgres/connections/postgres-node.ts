@@ -8,9 +8,10 @@ import { PoolTurns } from '../../../core/fairness/pool-turns.js'
 import type { Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import type { PostgresNodeSpec } from '../config.js'
-import { type Driver, destroy, OWN_TYPES, send } from '../driver/driver.js'
+import { type Driver, destroy, OWN_TYPES, processIdOf, send } from '../driver/driver.js'
 import { connectTimedOut } from '../driver/driver-errors.js'
 import { type OwnQueryOptions, onOwnConnection } from '../driver/own-connection.js'
+import { requestCancel } from '../driver/request-cancel.js'
 import { observationOf, type PositionRow } from '../server/position-query.js'
 import type { AskCatalog } from '../statement/index.js'
 import { Connections } from './connections.js'
@@ -19,7 +20,6 @@ import { type AsMonitor, Identifier } from './identifier.js'
 import { askLatest, withinOn } from './latest-question.js'
 import type { Lease } from './lease.js'
 import { MonitorConnection } from './monitor-connection.js'
-import { requestCancel } from './pooler.js'
 import { Prober } from './prober.js'
 
 const SYNC_WAIT_TIMEOUT_MS = 1_000
@@ -251,7 +251,8 @@ export class PostgresNode implements EngineNode<Lease> {
    * unless the monitor's connection leads to the same server, without a restart in between: elsewhere the id may
    * belong to another connection.
    */
-  async #runWithProcessId({ connection: { processID }, incarnation }: Lease, text: string): Promise<void> {
+  async #runWithProcessId({ connection, incarnation }: Lease, text: string): Promise<void> {
+    const processID = processIdOf(connection)
     const monitor = this.#monitor.current
     if (this.spec.balanced || monitor?.identity.incarnation !== incarnation || processID === undefined) {
       throw new Error('the monitor has no connection to this server')

@@ -6,7 +6,7 @@
  * So Tidemark sends the other parts of `DISCARD ALL`.
  */
 import type pg from 'pg'
-import { type Connection, MAX_NAME_BYTES, OWN_TYPES, send, sendAndWait } from '../driver/driver.js'
+import { type Connection, forgetPrepared, OWN_TYPES, send, sendAndWait } from '../driver/driver.js'
 
 /**
  * The statements that reset a connection, in the order of the manual's page on DISCARD. The last statement lists the
@@ -46,11 +46,7 @@ interface PreparedStatement {
  * application has dropped one of the driver's (`DEALLOCATE`, `DISCARD ALL`), makes the driver prepare it again.
  */
 async function keepPrepared(connection: Connection, prepared: readonly PreparedStatement[]): Promise<void> {
-  const known = connection.connection?.parsedStatements ?? {}
-  const kept = new Set(prepared.filter(each => !each.from_sql).map(each => each.name))
-  for (const name of Object.keys(known)) {
-    if (!kept.has(name) && Buffer.byteLength(name) <= MAX_NAME_BYTES) delete known[name]
-  }
+  forgetPrepared(connection, new Set(prepared.filter(each => !each.from_sql).map(each => each.name)))
   for (const { name, from_sql } of prepared)
     if (from_sql) await sendAndWait(connection, `DEALLOCATE "${name.replaceAll('"', '""')}"`)
 }

@@ -44,29 +44,4 @@ export function withUser(
   return { ...config, ...connectionParameters, connectionString: undefined, user, password }
 }
 
-interface ClientClass {
-  readonly prototype?: { readonly query?: unknown; readonly getTransactionStatus?: unknown }
-  readonly Query?: { readonly prototype: { readonly handleDataRow?: unknown } }
-}
-
-/**
- * Throws {@link ConfigurationError} for a class of clients that lacks what Tidemark relies on. `whose` completes the
- * message.
- *
- * - Tidemark writes messages of the protocol itself. With `pg-native`, such a statement is never answered.
- * - Without `getTransactionStatus`, Tidemark would not notice a transaction that a caller has left open. The next
- *   caller's write would be acknowledged, and never committed.
- */
-export function checkDriver(Client: unknown, whose: string): void {
-  const { prototype, Query } = (Client ?? {}) as ClientClass
-  if (Query !== undefined && typeof Query.prototype.handleDataRow !== 'function') {
-    throw new ConfigurationError(
-      `${whose} uses pg-native, and Tidemark needs the JavaScript client of pg. Use pg.Pool in place of pg.native.Pool, and unset NODE_PG_FORCE_NATIVE`,
-    )
-  }
-  if (prototype?.query !== undefined && typeof prototype.getTransactionStatus !== 'function') {
-    throw new ConfigurationError(
-      `${whose} uses a pg that is too old: its clients lack getTransactionStatus(), so acknowledged writes could be lost. Run: npm install pg@latest. "npm ls pg" shows older copies`,
-    )
-  }
-}
+export { checkDriver } from './check-driver.js'

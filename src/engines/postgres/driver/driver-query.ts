@@ -1,5 +1,36 @@
-/** The driver's query objects, as far as Tidemark extends them. The driver's own types leave these members out. */
+/**
+ * The members of the driver that its own types leave out. Only files in this folder use them, and `check-driver.ts` makes
+ * sure at the start that they are there.
+ */
 import type pg from 'pg'
+
+/** A client from a `pg` pool, with fields that the driver has but does not declare in its types. */
+export type Connection = pg.PoolClient & {
+  /** Whether statements are sent before earlier ones have been answered. */
+  pipeline?: boolean
+  /**
+   * The state of the transaction. `I`: none is open. `T`: open. `E`: open and failed. `null`: not known before the
+   * first answer.
+   */
+  getTransactionStatus?(): 'I' | 'T' | 'E' | null
+  /** Whether the server has answered everything that was sent. */
+  readonly readyForQuery?: boolean
+  processID?: number
+  readonly connectionParameters?: { query_timeout?: number | string | false }
+  readonly connection?: {
+    readonly stream?: { readonly destroyed?: boolean; cork?(): void; uncork?(): void; destroy(reason?: Error): void }
+    /**
+     * The texts of named statements that the server has prepared. `submittedNamedStatements` has those that were
+     * sent, and that the server has not confirmed yet.
+     */
+    readonly parsedStatements?: Record<string, string | undefined>
+    readonly submittedNamedStatements?: Record<string, string | undefined>
+    close?(message: { type: 'S'; name: string }): void
+  }
+}
+
+/** What an application can pass to `query`. */
+export type QueryInput = string | pg.QueryConfig | pg.QueryArrayConfig
 
 /** The driver's class for queries. While a connection pipelines, the driver takes only instances of it. */
 export type QueryClass = new (

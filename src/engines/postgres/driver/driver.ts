@@ -4,7 +4,7 @@ import { createRequire } from 'node:module'
 import { setImmediate } from 'node:timers'
 import type pg from 'pg'
 import { MissingPeerError } from '../../../core/support/errors.js'
-import type { QueryClass } from './driver-query.js'
+import type { Connection, QueryClass, QueryInput } from './driver-query.js'
 import { rememberingClass } from './known-columns.js'
 import { type TimedQuery, timeoutOf, withTimeoutOf } from './query-timeout.js'
 import { withSettings } from './with-settings.js'
@@ -41,37 +41,10 @@ function installedDriver(): Driver {
   }
 }
 
-/** A client from a `pg` pool, with fields that the driver has but does not declare in its types. */
-export type Connection = pg.PoolClient & {
-  /** Whether statements are sent before earlier ones have been answered. Absent before pg 8.21. */
-  pipeline?: boolean
-  /**
-   * The state of the transaction. `I`: none is open. `T`: open. `E`: open and failed. `null`: not known before the
-   * first answer.
-   */
-  getTransactionStatus?(): 'I' | 'T' | 'E' | null
-  /** Whether the server has answered everything that was sent. */
-  readonly readyForQuery?: boolean
-  processID?: number
-  readonly connectionParameters?: { query_timeout?: number | string | false }
-  readonly connection?: {
-    readonly stream?: { readonly destroyed?: boolean; cork?(): void; uncork?(): void; destroy(reason?: Error): void }
-    /**
-     * The texts of named statements that the server has prepared. `submittedNamedStatements` has those that were
-     * sent, and that the server has not confirmed yet.
-     */
-    readonly parsedStatements?: Record<string, string | undefined>
-    readonly submittedNamedStatements?: Record<string, string | undefined>
-    close?(message: { type: 'S'; name: string }): void
-  }
-}
-
 export { OWN_TYPES } from '../server/own-types.js'
+export type { Connection, QueryInput }
 
 export type QueryCallback = (error: Error | null | undefined, result: pg.QueryResult) => void
-
-/** What an application can pass to `query`. */
-export type QueryInput = string | pg.QueryConfig | pg.QueryArrayConfig
 
 /**
  * Returns the SQL text of a statement. `undefined` if it has none: then the driver says what is wrong with it. Throws
@@ -129,7 +102,7 @@ function withWritableValues(input: QueryInput): QueryInput {
 }
 
 /** The server keeps only so many bytes of a prepared statement's name. */
-export const MAX_NAME_BYTES = 63
+const MAX_NAME_BYTES = 63
 
 /**
  * Removes the name of a statement if it is too long for the server. The server would cut it, and two statements could
@@ -200,25 +173,16 @@ export function sendTogether(
   statements: readonly (readonly [QueryInput, (readonly unknown[] | undefined)?])[],
   callback: (answers: readonly Answer[]) => void,
 ): void {
-  const wasPipelined = connection.pipeline
-  // The driver cannot pipeline.
-  if (wasPipelined === undefined) {
-    sendInTurn(connection, statements, callback)
-    return
-  }
   const answers: Answer[] = new Array(statements.length)
   let left = statements.length
-  const settle = (index: number, error: Error | null | undefined, result: pg.QueryResult) => {
-    // The driver may call back twice when it cannot serialise a value.
-    if (answers[index] !== undefined) return
-    answers[index] = error ? { error } : { result }
-    if (--left > 0) return
-    if (wasPipelined === false) connection.pipeline = false
-    callback(answers)
-  }
-  pipelined(connection, statements[0]![0], () => {
+  pipelined(connection, statements[0]![0], restore => {
     statements.forEach(([input, values], index) => {
-      send(connection, input, values, (error, result) => settle(index, error, result))
+      send(connection, input, values, (error, result) => {
+        answers[index] = error ? { error } : { result }
+        if (--left > 0) return
+        restore()
+        callback(answers)
+      })
     })
   })
 }
@@ -269,17 +233,25 @@ export function batchWrites(connection: Connection, written?: () => void): void 
 
 /**
  * Pipelines the statements that `sendAll` sends, and puts them into one write to the socket. All get the time-out of
- * the application's statement `input`.
+ * the application's statement `input`. At the last answer, call `restore`: it puts the connection back into its mode.
  */
-export function pipelined(connection: Connection, input: QueryInput, sendAll: () => void): void {
+export function pipelined(connection: Connection, input: QueryInput, sendAll: (restore: () => void) => void): void {
   const stream = connection.connection?.stream
-  connection.pipeline = true
+  const wasPipelined = setPipelined(connection, true)
   stream?.cork?.()
   try {
-    withTimeoutOf(input, connection, sendAll)
+    withTimeoutOf(input, connection, () => sendAll(() => void setPipelined(connection, wasPipelined)))
   } finally {
     stream?.uncork?.()
   }
+}
+
+/** Sets whether statements are sent before earlier ones have been answered. Returns the earlier setting. */
+export function setPipelined(client: pg.ClientBase, isOn: boolean): boolean {
+  const connection = client as Connection
+  const wasOn = connection.pipeline === true
+  connection.pipeline = isOn
+  return wasOn
 }
 
 export type Answer =
@@ -297,4 +269,22 @@ export function connectClient(client: pg.Client): Promise<void> {
 /** Closes the client's socket. Its pending queries and all later ones fail, with `reason` if there is one. */
 export function destroy(client: pg.ClientBase, reason?: Error): void {
   ;(client as Connection).connection?.stream?.destroy(reason)
+}
+
+/** Whether the client's socket is closed. */
+export function isDestroyed(client: pg.ClientBase): boolean {
+  return (client as Connection).connection?.stream?.destroyed === true
+}
+
+/** The id that the server, or a pooler, gave the connection when it was opened. */
+export function processIdOf(client: pg.ClientBase): number | undefined {
+  return (client as Connection).processID
+}
+
+/** Makes the driver prepare each of its named statements again, unless the server has it. `kept`: the names on the server. */
+export function forgetPrepared({ connection: wire }: Connection, kept: ReadonlySet<string>): void {
+  const known = wire?.parsedStatements ?? {}
+  for (const name of Object.keys(known)) {
+    if (!kept.has(name) && Buffer.byteLength(name) <= MAX_NAME_BYTES) delete known[name]
+  }
 }

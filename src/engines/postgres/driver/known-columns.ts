@@ -10,7 +10,7 @@
  * **Through a pooler** the next database session might prepare the statement anew, after a migration. So columns are
  * remembered only on connections that always lead to the same database session.
  */
-import { extendedOnce, type Field, type QueryClass, type Wire } from './driver-query.js'
+import { type Connection, extendedOnce, type Field, type QueryClass, type Wire } from './driver-query.js'
 
 /** One prepared statement on one connection. `columns` is missing until its first answer. */
 interface Prepared {
@@ -31,8 +31,8 @@ const sessions = new WeakMap<Wire, Session>()
  * Begins to remember the columns of prepared statements on this connection. Call it only if the connection always
  * leads to the same session on the server, so not through a pooler.
  */
-export function rememberColumns(connection: object | undefined): void {
-  const wire = connection as Wire | undefined
+export function rememberColumns({ connection }: Connection): void {
+  const wire = connection as unknown as Wire | undefined
   if (wire === undefined || sessions.has(wire)) return
   const prepared = new Map<string, Prepared>()
   const { parse, query } = wire

@@ -1,4 +1,4 @@
-import type { QueryInput } from './driver.js'
+import type { QueryInput } from './driver-query.js'
 
 /**
  * Copies the application's statement, with other values for some of its settings. It copies as the driver does, since

@@ -13,14 +13,14 @@
  */
 import { Position } from '../../../core/position/position.js'
 import type { Lease } from '../connections/lease.js'
+import { fitsOneRequest, writeInOneRequest } from '../driver/capture-in-request.js'
 import { type Captured, sendCapture, type WriteCallback } from '../driver/capture-query.js'
-import { type Answer, type Connection, pipelined, type QueryCallback, type QueryInput, send } from '../driver/driver.js'
+import { type Answer, type Connection, pipelined, type QueryInput, send } from '../driver/driver.js'
 import type { OneStatement } from '../driver/send-as-one.js'
 import { endOfLastRecord, parseLsn } from '../server/lsn.js'
 import type { PositionRow } from '../server/position-query.js'
 import type { Classified } from '../statement/classified.js'
 import type { Statement } from '../statement/index.js'
-import { fitsOneRequest, writeInOneRequest } from './capture-in-request.js'
 import { sendGuarded } from './guard.js'
 import { settle, writeThroughPooler } from './pooled-writes.js'
 
@@ -39,7 +39,7 @@ export function capturedPosition(captured: Captured, lease: Lease): Position | u
 
 /**
  * Sends a statement, and in the same round trip asks for the log position behind it. Calls back once, with both
- * answers. If the driver cannot pipeline, the question takes a second round trip. That is just as correct.
+ * answers.
  */
 export function sendWithCapture(
   connection: Connection,
@@ -47,21 +47,13 @@ export function sendWithCapture(
   values: readonly unknown[] | undefined,
   callback: WriteCallback,
 ): void {
-  const wasPipelined = connection.pipeline
   let answer: Answer | undefined
-  const answered: QueryCallback = (error, result) => {
-    // The driver may call back twice when it cannot serialise a value.
-    answer ??= error ? { error } : { result }
-    if (wasPipelined === undefined) sendCapture(connection, captured => callback(answer!, captured))
-  }
-  if (wasPipelined === undefined) {
-    send(connection, input, values, answered)
-    return
-  }
-  pipelined(connection, input, () => {
-    send(connection, input, values, answered)
+  pipelined(connection, input, restore => {
+    send(connection, input, values, (error, result) => {
+      answer = error ? { error } : { result }
+    })
     sendCapture(connection, captured => {
-      if (!wasPipelined) connection.pipeline = false
+      restore()
       // If the connection breaks, the driver fails the statement first, and then the question for the position.
       callback(answer ?? { error: new Error('the statement was not answered') }, captured)
     })

@@ -34,26 +34,23 @@ export function sendDurably(
   clock: Clock,
 ): Promise<{ readonly answer: Answer; readonly captured: Captured }> {
   const { connection } = lease
-  const wasPipelined = connection.pipeline
   const stopWatching = endLongCommit(lease, target, timeoutMs, clock)
   return new Promise(resolve => {
-    const around = () => {
+    pipelined(connection, input, restore => {
       send(connection, REMOTE_APPLY, undefined, () => {})
       sendWithCapture(connection, input, values, (answer, captured) => {
         // This is the last answer. The connection must not be given back earlier, nor while a request to stop waiting
         // is under way.
         const settle = async (error?: unknown) => {
           await stopWatching()
-          if (wasPipelined === false) connection.pipeline = false
+          restore()
           // With the setting still on, the next user's commits would wait for standbys, and nothing would end that.
           if (error) destroy(connection)
           resolve({ answer, captured })
         }
         send(connection, BACK, undefined, error => void settle(error))
       })
-    }
-    if (wasPipelined === undefined) around()
-    else pipelined(connection, input, around)
+    })
   })
 }
 

@@ -19,6 +19,8 @@
  * - In both cases Tidemark asks again, in a second round trip. A failed write needs a position, too: its author may
  *   look for the row that made it fail.
  */
+
+import type { Classified } from '../statement/classified.js'
 import {
   BIND_COMMIT,
   type Captured,
@@ -28,10 +30,9 @@ import {
   RUN_COMMIT_AND_ASK,
   sendCapture,
   type WriteCallback,
-} from '../driver/capture-query.js'
-import { type Connection, type QueryCallback, type QueryInput, send } from '../driver/driver.js'
-import { extendedOnce, type Wire } from '../driver/driver-query.js'
-import type { Classified } from '../statement/classified.js'
+} from './capture-query.js'
+import { type Connection, type QueryCallback, type QueryInput, send } from './driver.js'
+import { extendedOnce, type Wire } from './driver-query.js'
 
 /** The write, BEGIN and COMMIT. */
 const STATEMENTS_UNTIL_COMMIT = 3
