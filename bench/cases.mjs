@@ -4,7 +4,8 @@ import pg from 'pg'
 import { tidemark } from '../dist/engines/postgres/index.js'
 import { startCluster } from '../dist/testing/index.js'
 
-export const POOL = { max: 16, pipeline: true }
+/** As in the checklist of docs/production.md, with a connection for each operation in flight. */
+export const POOL = { max: 16, query_timeout: 10_000, pipeline: true }
 export const READ = { name: 'bench_read', text: 'SELECT id, author, caption FROM photos WHERE id = $1' }
 export const WRITE = { name: 'bench_write', text: 'UPDATE photos SET caption = $2 WHERE id = $1' }
 export const ROWS = 1_000
@@ -28,7 +29,7 @@ export async function withBench(use) {
 }
 
 /** Opens Tidemark and raw pools with the same settings, and calls `use` with them. */
-export async function withPools(cluster, pool, use) {
+async function withPools(cluster, pool, use) {
   const names = ['primary', ...cluster.replicas]
   const db = await tidemark({
     nodes: names.map(name => ({ name, url: cluster.url(name) })),

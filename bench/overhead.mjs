@@ -3,7 +3,7 @@ import { Cluster } from '../dist/core/cluster/cluster.js'
 import { Position } from '../dist/core/position/position.js'
 import { fenceOf } from '../dist/core/routing/fence.js'
 import { DEFAULT_LADDER, replica, TokenCodec, wait } from '../dist/index.js'
-import { fencedSession, id, POOL, pathsOf, READ, ROWS, WRITE, withBench, withPools } from './cases.mjs'
+import { fencedSession, id, pathsOf, READ, ROWS, WRITE, withBench } from './cases.mjs'
 import { measureHttpExchange } from './http-exchange.mjs'
 import { measureLibraries } from './library-reads.mjs'
 import { machine, postgresOf } from './machine.mjs'
@@ -21,12 +21,9 @@ export async function run({ quick, rounds, progress }) {
   return await withBench(async ({ cluster, db, raw }) => {
     const paths = await pathsOf({ db, raw })
     const ofPaths = await measureRatios(paths, { quick, rounds, progress })
-    const timed = await withPools(cluster, { ...POOL, query_timeout: 10_000 }, async pools =>
-      measureRatios({ timedRead: (await pathsOf(pools)).fencedRead }, { quick, rounds, progress }),
-    )
     const result = {
       machine: machine(await postgresOf(cluster)),
-      ratios: { ...ofPaths, ...timed, scopedRead: await measureScopes(db, { quick, rounds, progress }) },
+      ratios: { ...ofPaths, scopedRead: await measureScopes(db, { quick, rounds, progress }) },
       metrics: await measureMetrics(db, paths.fencedRead[1], { quick, rounds, progress }),
       httpExchange: await measureHttpExchange(db, { quick, rounds, progress }),
       libraries: await measureLibraries(db, progress),
@@ -126,7 +123,6 @@ function print({ ratios: byPath, metrics, httpExchange, libraries, ns, parked })
   for (const [name, byConcurrency] of Object.entries(byPath)) {
     for (const [inFlight, ratio] of Object.entries(byConcurrency)) add(name, inFlight, ratio)
   }
-  lines.push('timedRead is fencedRead with a query_timeout, for the raw driver too')
   lines.push('scopedRead is relative to fencedRead, not to the raw driver')
   lines.push('', 'the fenced read, relative to itself with db.stats(), which is always on')
   for (const [inFlight, variants] of Object.entries(metrics)) {

@@ -44,7 +44,6 @@ export function comparison({ runs }) {
 
 const PATHS = {
   fencedRead: 'fenced read',
-  timedRead: 'fenced read, with `query_timeout`',
   write: 'write, with its position',
   transaction: 'transaction',
 }
