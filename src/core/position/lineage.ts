@@ -46,6 +46,28 @@ export interface Observation {
    * primary serves everything, and such a replica nothing. Default: it answers them.
    */
   readonly refusal?: string | undefined
+  /**
+   * The numbered commits that the node has, for servers with GTIDs. Then `epoch` and `applied` are `undefined`, and
+   * `incarnation` must be the same text in all processes. Default: the server has one log.
+   */
+  readonly executed?: Executed | undefined
+}
+
+/** A number for each origin of commits, such as a server's UUID. A missing origin counts as 0. */
+export type Vector = ReadonlyMap<string, bigint>
+
+/** The numbered commits that a server has. `executed.ts` says how positions name them. */
+export interface Executed {
+  /** The server's own name. It stays the same when the server restarts. */
+  readonly server: string
+  /** The `server` from which this one replicates. Default: none, or not known. */
+  readonly source?: string | undefined
+  /** The origins under which this server numbers its own commits. The first is the usual one, and is always given. */
+  readonly own: readonly string[]
+  /** Readers see *every* commit up to these numbers. So a number after a gap does not count. */
+  readonly applied: Vector
+  /** Neither the server's readers nor its replicas have seen a greater number. A commit that is under way counts. */
+  readonly highest: Vector
 }
 
 /**
