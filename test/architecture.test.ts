@@ -84,9 +84,9 @@ const MAY_USE: Record<string, { readonly layers: readonly string[]; readonly pac
   observe: { layers: ['core'], packages: ['prom-client', '@opentelemetry/api'] },
   dashboard: { layers: ['core'], packages: [] },
   proxy: { layers: ['core', 'engines/sql', 'engines/postgres'], packages: ['lru-cache'] },
-  testing: { layers: ['core', 'engines/simulated'], packages: ['pg'] },
+  testing: { layers: ['core', 'engines/simulated'], packages: ['pg', 'mysql2'] },
   // A run puts all of it to work, as an application and its users would.
-  verify: { layers: ['core', 'engines/postgres', 'http', 'testing'], packages: [] },
+  verify: { layers: ['core', 'engines/postgres', 'engines/mysql', 'http', 'proxy', 'testing'], packages: [] },
 }
 /** The build puts it into the package: `scripts/embed-files.mjs`. */
 const EMBEDDED = 'libpg-query'

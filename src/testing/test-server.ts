@@ -41,6 +41,8 @@ export abstract class TestServer {
   /** Where the log of the last start begins, in bytes. */
   #logStart = 0
   #process: ChildProcess | undefined
+  /** The last call of `whileHalted`. The next one waits for it. */
+  #halted: Promise<void> = Promise.resolve()
 
   protected abstract readonly signals: Readonly<Record<Shutdown, NodeJS.Signals>>
   /** Writes the files that a start needs, and returns the program and its arguments. */
@@ -94,6 +96,21 @@ export abstract class TestServer {
     for (const pid of this.#children()) sendSignal(pid, 'SIGCONT')
     this.signal('SIGCONT')
     this.frozen = false
+  }
+
+  /** Runs `action` while the server's process stands still. Unlike with `freeze`, the cluster's own queries just wait. */
+  whileHalted(deadline: Deadline, action: () => Promise<void>): Promise<void> {
+    const done = this.#halted.then(async () => {
+      this.signal('SIGSTOP')
+      try {
+        await this.#untilHalted(deadline, () => [this.pid!])
+        await action()
+      } finally {
+        if (!this.frozen) this.signal('SIGCONT')
+      }
+    })
+    this.#halted = done.catch(() => undefined)
+    return done
   }
 
   protected get pid(): number | undefined {

@@ -31,14 +31,9 @@ export async function initialize(dataDirectory: string, environment: MysqlEnviro
 }
 
 /**
- * Copies the data of a running server, which is frozen meanwhile. The copy is what a crash would have left, so the new
+ * Copies the data of a running server, which stands still meanwhile. The copy is what a crash would have left, so the new
  * server recovers at its start.
  */
 export async function cloneRunning(from: MysqlServer, to: string, { user }: MysqlEnvironment, deadline: Deadline): Promise<void> {
-  try {
-    await from.freeze(deadline)
-    await copyTree(from.dataDirectory, to, { owner: user, skip: path => path === UUID_FILE })
-  } finally {
-    from.thaw()
-  }
+  await from.whileHalted(deadline, () => copyTree(from.dataDirectory, to, { owner: user, skip: path => path === UUID_FILE }))
 }
