@@ -24,7 +24,7 @@ export type {
   OlderEpoch,
 } from './core/execution/engine.js'
 export type { NodeLease, ReadScope } from './core/execution/execution-context.js'
-export type { Executor } from './core/execution/executor.js'
+export type { BeginOptions, Executor } from './core/execution/executor.js'
 export { NoPrimaryError } from './core/execution/no-primary-error.js'
 export { OutcomeUnknownError } from './core/execution/outcome-unknown-error.js'
 export type { OwnValue } from './core/execution/own-values.js'
@@ -32,6 +32,15 @@ export type { ReadAnswer, ReadForm } from './core/execution/read-form.js'
 export type { ReadAttempt, ReadOptions, RouteOptions, SendRead } from './core/execution/reads.js'
 export type { Sent } from './core/execution/sent.js'
 export type { LogPart, LogRecord } from './core/execution/table-marks.js'
+export type { Transaction } from './core/execution/transaction.js'
+export type {
+  StatementFacts,
+  Step,
+  StepAnswer,
+  StepOutcome,
+  StepPlan,
+  TransactionLink,
+} from './core/execution/transaction-steps.js'
 export type { SendWrite, WriteOptions, WritePlan } from './core/execution/writes.js'
 export {
   ClockDriftError,

@@ -4,14 +4,15 @@ import { promisify } from 'node:util'
 import pg from 'pg'
 import type { Executor } from '../../src/core/execution/executor.js'
 import { systemClock } from '../../src/core/support/clock.js'
-import { nodeSpecs, type PostgresNodeSpec } from '../../src/engines/postgres/config.js'
+import type { PostgresNodeSpec } from '../../src/engines/postgres/config.js'
 import type { Lease } from '../../src/engines/postgres/connections/lease.js'
 import type { PostgresNode } from '../../src/engines/postgres/connections/postgres-node.js'
-import { Opening } from '../../src/engines/postgres/opening.js'
+import { nodeSpecs } from '../../src/engines/postgres/node-specs.js'
 import { postgresEngine } from '../../src/engines/postgres/postgres-engine.js'
 import { Statements } from '../../src/engines/postgres/send/statements.js'
 import { CatalogClassifier } from '../../src/engines/postgres/statement/catalog-classifier.js'
 import { loadParser } from '../../src/engines/postgres/statement/index.js'
+import { Opening } from '../../src/engines/sql/opening.js'
 import {
   type Cluster,
   type ContractClient,
@@ -120,7 +121,6 @@ class PostgresContractCluster implements ContractCluster<Lease, PostgresNodeSpec
       opening: new Opening(systemClock, context.cluster, () => []),
       tableScopes: false,
       waitForCatalog: true,
-      warn: () => {},
     })
     return {
       async write(session, key, value, { asynchronous = false } = {}) {

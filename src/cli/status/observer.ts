@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ConfigurationError } from '../../core/support/errors.js'
-import { nodeSpecs, type PostgresNodeSpec } from '../../engines/postgres/config.js'
+import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
 import { authorityUrls } from '../../engines/postgres/connections/authority.js'
 import { loadDriver } from '../../engines/postgres/driver/driver.js'
 import {
@@ -11,6 +11,7 @@ import {
   type TidemarkConfig,
   tidemark,
 } from '../../engines/postgres/index.js'
+import { nodeSpecs } from '../../engines/postgres/node-specs.js'
 import { UsageError, usageErrorOf } from '../errors.js'
 import { type Finding, findingsOf, type RegionOfSeveral, silentServers, worstFirst } from './findings.js'
 import { type Group, groupByRegion, type Server } from './group-by-region.js'

@@ -1,12 +1,19 @@
 /** Runs every read, write and transaction on a cluster, whatever the engine. */
 
+import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../cluster/node.js'
+import type { RerouteReason } from '../events/events.js'
 import type { Served } from '../events/outcome.js'
 import { Admission } from '../fairness/admission.js'
 import type { Position } from '../position/position.js'
+import type { OtherRegion } from '../regions/regions.js'
+import type { Ladder } from '../routing/ladder.js'
+import { Reroute } from '../routing/reroute.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import type { Session } from '../session/session.js'
+import type { Clock } from '../support/clock.js'
 import { untilAborted } from '../support/until-aborted.js'
+import { allWrites } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
 import { Commits, type SentCommit } from './commits.js'
 import type { EngineNode, Lease } from './engine.js'
@@ -14,16 +21,24 @@ import { type ExecutionContext, isLatest, type NodeLease, type ReadScope, type S
 import { Fences } from './fences.js'
 import { InFlight } from './in-flight.js'
 import { LatestFences } from './latest-fences.js'
+import { keepWritten } from './own-values.js'
 import { PrimaryAccess } from './primary-access.js'
 import { checkArrived, PrimaryReplaced } from './primary-replaced.js'
 import { type ReadAttempt, type ReadOptions, Reads, type RouteOptions, type SendRead } from './reads.js'
+import { Transaction } from './transaction.js'
+import type { TransactionLink } from './transaction-steps.js'
 import { type SendWrite, type WriteOptions, Writes } from './writes.js'
+
+export interface BeginOptions extends RouteOptions {
+  /** The transaction only reads, so any node that has the session's writes may run it. Default false. */
+  readonly readOnly?: boolean | undefined
+}
 
 export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineNode<L>> {
   readonly context: ExecutionContext<L, N>
   /**
    * Knows all connections in use, and cuts those to the old primary when another server becomes the primary. A caller
-   * that keeps a connection for several statements must register it here.
+   * that keeps a connection for several statements must register it here, as {@link begin} does.
    */
   readonly inFlight: InFlight<L>
   readonly #admission: Admission
@@ -44,6 +59,54 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     this.#commits = new Commits(context)
     this.#reads = new Reads(context, this.#fences, this.#latest, this.inFlight)
     this.#writes = new Writes(context, this.#fences, this.#primary, this.inFlight, this.#commits)
+  }
+
+  get clock(): Clock {
+    return this.context.clock
+  }
+
+  get cluster(): Cluster {
+    return this.context.cluster
+  }
+
+  /** The database's ladder. */
+  get ladder(): Ladder {
+    return this.context.ladder
+  }
+
+  /** The database's write policy. */
+  get writePolicy(): WritePolicy | undefined {
+    return this.context.writePolicy
+  }
+
+  /** Whether other regions take writes, too. */
+  get hasRegions(): boolean {
+    return this.context.regions !== undefined
+  }
+
+  /** The engine's access to a node of the cluster. */
+  targetOf(node: Node): N {
+    return this.context.nodes.get(node)!
+  }
+
+  /** The other regions that have writes of the session which have not arrived here. `undefined` with one region. */
+  elsewhere(session: Session): readonly OtherRegion[] | undefined {
+    return this.context.regions?.elsewhere(session)
+  }
+
+  /** See `Engine.rerouteReasonOf`. */
+  rerouteReasonOf(error: unknown, onReplica: boolean): RerouteReason | undefined {
+    return this.context.engine.rerouteReasonOf(error, onReplica)
+  }
+
+  /** Writes a line to the operator's log. */
+  warn(message: string): void {
+    this.context.warn(message)
+  }
+
+  /** Keeps rows in the session cache, until a replica has applied all that the session has written so far. */
+  keepWritten({ author, here }: Session, key: string, rows: readonly Record<string, unknown>[]): void {
+    keepWritten({ author, key }, rows, here.uncertain ? undefined : allWrites(here), this.context)
   }
 
   /**
@@ -73,6 +136,28 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     if (needsAdmission(session)) return this.#admission.admit(session!, options.signal, () => this.write(scope, options, send))
     if (this.#isReady(session)) return this.#writes.write(scope, options, send)
     return this.#whenReady(session, options.signal, () => this.#writes.write(scope, options, send), options.isRead !== true)
+  }
+
+  /**
+   * Takes a connection for several statements, and sends nothing yet. With `readOnly`, the ladder chooses the node, and
+   * this rejects as {@link read} does. Otherwise it is the primary, and this rejects as {@link acquirePrimary} does.
+   */
+  async begin<K extends L>(scope: Scope, options: BeginOptions, link: TransactionLink<L, K>): Promise<Transaction<L, K>> {
+    const session = typeof scope === 'object' ? scope : undefined
+    if (!options.readOnly || scope === 'primary') {
+      return new Transaction(this, link, await this.acquirePrimary(options.signal, session))
+    }
+    const { result, outcome } = await this.route(scope, options, async (lease, node, fence) => {
+      // With several servers behind one address, the server's position would have to be checked inside the transaction.
+      // That is too late: the snapshot has been taken by then.
+      if (node.balanced && (fence.kind === 'at' || session?.guarantee === 'monotonic-reads')) {
+        lease.release()
+        throw new Reroute('not-caught-up')
+      }
+      return new Transaction(this, link, { lease, node })
+    })
+    result.needsLatest = outcome.guarantee === 'latest' && !result.onPrimary
+    return result
   }
 
   /** Runs a read-only transaction. Chooses the node; `attempt` sends the reads, and must release the connection. */

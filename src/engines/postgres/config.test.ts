@@ -13,7 +13,7 @@ import { ConfigurationError } from '../../core/support/errors.js'
 import { TokenCodec } from '../../core/token/codec.js'
 import { tokenExchange } from '../../http/exchange.js'
 import { withConsistency } from '../../http/fetch.js'
-import { nodeSpecs } from './config.js'
+import { nodeSpecs } from './node-specs.js'
 
 // Mistakes that plain JavaScript allows. Each gets an error message of its own. `npm run fuzz` found all of them, as
 // TypeErrors.

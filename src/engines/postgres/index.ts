@@ -2,7 +2,11 @@
 export type { AuthorityStatus } from '../../core/cluster/authority.js'
 export { NoPrimaryError } from '../../core/execution/no-primary-error.js'
 export { OutcomeUnknownError } from '../../core/execution/outcome-unknown-error.js'
-export { CANARY_DEFAULTS, type Canary, type CanaryOptions } from './canary.js'
+export { CANARY_DEFAULTS, type Canary, type CanaryOptions } from '../sql/canary.js'
+export { NeedsPrimaryError } from '../sql/needs-primary-error.js'
+export { RolledBackError } from '../sql/session.js'
+export type { QueryOptions, TransactionOptions } from '../sql/session-options.js'
+export { NoSessionError, type WritesWithoutSession } from '../sql/writes-without-session.js'
 export type {
   AuthorityFunction,
   AuthorityOption,
@@ -14,15 +18,13 @@ export type {
   TidemarkConfig,
 } from './config.js'
 export { type Background, type Eventual, Tidemark, tidemark } from './database.js'
-export { NeedsPrimaryError } from './pool/needs-primary-error.js'
 export type { RoutedPool } from './pool/routed-pool.js'
 export { endOfLastRecord, formatLsn, parseLsn } from './server/lsn.js'
 export type { NodeStatus } from './server/status.js'
-export { PostgresSession, type QueryOptions, RolledBackError, type Transaction, type TransactionOptions } from './session.js'
+export { PostgresSession, type Transaction } from './session.js'
 export {
   type PostgresTokenStoreFactory,
   type PostgresTokenStoreOptions,
   type PrimaryQuery,
   postgresTokenStore,
 } from './tables/postgres-token-store.js'
-export { NoSessionError, type WritesWithoutSession } from './writes-without-session.js'

@@ -1,7 +1,8 @@
 import { createRequire } from 'node:module'
 import pg from 'pg'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { joiningSpec, nodeSpecs, type TidemarkConfig } from './config.js'
+import type { TidemarkConfig } from './config.js'
+import { joiningSpec, nodeSpecs } from './node-specs.js'
 
 // No test here opens a connection.
 

@@ -39,7 +39,7 @@ export function storeQuery(
     await ready()
     const node = cluster.primary
     if (node === undefined) throw new NoPrimaryError(cluster)
-    const lease = await executor.context.nodes.get(node)!.acquiredForStore()
+    const lease = await executor.targetOf(node).acquiredForStore()
     if (node !== cluster.primary || lease.writes === undefined || lease.writes !== cluster.lineage) {
       lease.release()
       throw new NoPrimaryError(cluster)

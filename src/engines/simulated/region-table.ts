@@ -65,9 +65,8 @@ export function regionTable(
       const session = openSession()
       // The primary tells an uncertain session where it is, after the read. So that position includes what was read.
       session.doubt()
-      const { nodes } = database.executor.context
       const found = await database.executor.write(session, { isRead: true }, (lease, node, plan) =>
-        sendScan({ lease, target: nodes.get(node)!, signal: undefined }, `${TABLE} `, plan),
+        sendScan({ lease, target: database.executor.targetOf(node), signal: undefined }, `${TABLE} `, plan),
       )
       const rows = found.map(parseRow)
       // A history whose first row is missing counts for nothing.
@@ -95,7 +94,7 @@ async function onPrimary<T>(
 ): Promise<T> {
   const node = cluster.primary
   if (node === undefined) throw new NoPrimaryError(cluster)
-  const target = executor.context.nodes.get(node)!
+  const target = executor.targetOf(node)
   const lease = await target.acquired()
   const stop = target.watch(lease, undefined)
   try {

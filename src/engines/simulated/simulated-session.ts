@@ -58,12 +58,12 @@ export class SimulatedSession extends Session {
   /** Reads the keys in one snapshot. */
   read(keys: readonly string[], options: ReadOptions = {}): Promise<readonly Row[]> {
     const { executor } = this.#context
-    const elsewhere = isLatest(this, options) ? undefined : executor.context.regions?.elsewhere(this)
+    const elsewhere = isLatest(this, options) ? undefined : executor.elsewhere(this)
     if (elsewhere === undefined || elsewhere.length === 0) return readKeys(executor, this, keys, options)
     return readSoonest({
       session: this,
       signal: options.signal,
-      clock: executor.context.clock,
+      clock: executor.clock,
       elsewhere,
       here: (own, signal) => readKeys(executor, own, keys, { ...options, signal }),
       there: (own, signal) => (own as SimulatedSession).read(keys, { ...options, signal }),
@@ -100,12 +100,11 @@ export function readKeys(
 ): Promise<readonly Row[]> {
   checkOptions('read()', options, READ_OPTIONS)
   const { scope: scopes, cache, ladder, signal, guarantee } = options
-  const { nodes } = executor.context
   const tables = () => keys.map(tableOf)
   return executor.read(
     scope,
     { ladder, signal, guarantee, tables, scopes: scopeIds(scopes), own: ownRows(cache) },
-    (lease, node, form) => sendRead({ lease, target: nodes.get(node)!, signal }, keys, form),
+    (lease, node, form) => sendRead({ lease, target: executor.targetOf(node), signal }, keys, form),
   )
 }
 
@@ -117,9 +116,8 @@ export function writeValues(
 ): Promise<readonly Row[]> {
   checkOptions('write()', options, WRITE_OPTIONS)
   const { scope: scopes, cache, signal, writePolicy, asyncCommit = false } = options
-  const { nodes } = executor.context
   return executor.write(scope, { signal, writePolicy, scopes: scopeIds(scopes), own: ownRows(cache) }, (lease, node, plan) =>
-    sendWrite({ lease, target: nodes.get(node)!, signal }, values, asyncCommit, plan),
+    sendWrite({ lease, target: executor.targetOf(node), signal }, values, asyncCommit, plan),
   )
 }
 

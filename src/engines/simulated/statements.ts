@@ -84,15 +84,6 @@ export function sendScan(sending: Sending, prefix: string, plan: WritePlan): Pro
   })
 }
 
-/** Sends COMMIT for the open transaction. The caller must `release` the result, to free the connection. */
-export function sendCommit(sending: Sending): Promise<Sent<null>> {
-  const { lease } = sending
-  return sent(sending, () => {
-    const committed = lease.connection.request({ kind: 'commit' })
-    return { done: committed, captured: capture(lease) }
-  })
-}
-
 interface UnderWay<R> {
   readonly done: Promise<R>
   readonly captured: Promise<Position | undefined> | undefined
@@ -121,7 +112,7 @@ async function sent<R>({ lease, target, signal }: Sending, send: () => UnderWay<
   }
 }
 
-export async function rowsOf({ connection }: SimulatedLease, keys: readonly string[]): Promise<readonly Row[]> {
+async function rowsOf({ connection }: SimulatedLease, keys: readonly string[]): Promise<readonly Row[]> {
   return (await connection.request({ kind: 'read', keys })).rows
 }
 
@@ -130,7 +121,7 @@ export async function rowsOf({ connection }: SimulatedLease, keys: readonly stri
  * (rule 2 in ARCHITECTURE.md). The answer is the end of the log, not the part that is on disk: an asynchronous commit
  * is not on disk yet.
  */
-async function capture({ connection, writes, identity }: SimulatedLease): Promise<Position | undefined> {
+export async function capture({ connection, writes, identity }: SimulatedLease): Promise<Position | undefined> {
   const end = await connection.request({ kind: 'log-end' }).catch(() => undefined)
   return end && capturedPosition(end, writes, identity)
 }

@@ -4,11 +4,9 @@ import type { OwnValue } from '../../../core/execution/own-values.js'
 
 /**
  * Returns the functions by which the session cache reads the rows of a result, and makes a result from rows. The
- * cache holds rows that a user has written. `key`: the name of the rows in the cache. Without a key, returns
- * `undefined`.
+ * cache holds rows that a user has written. `key`: the name of the rows in the cache.
  */
-export function ownRows(key: string | undefined): OwnValue<pg.QueryResult> | undefined {
-  if (key === undefined) return undefined
+export function ownRows(key: string): OwnValue<pg.QueryResult> {
   return {
     key,
     rowsOf: ({ rows }) => rows,

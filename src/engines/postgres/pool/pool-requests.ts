@@ -1,34 +1,21 @@
 /** Does the work of `connect()`, `query()` and `end()` for the pool that applications use (`RoutedPool`). */
 import type pg from 'pg'
-import type { Scope } from '../../../core/execution/execution-context.js'
 import { FairQueue, type Leave } from '../../../core/fairness/fair-queue.js'
+import { type Callback, callBack } from '../../sql/callback.js'
+import { inThisContext } from '../../sql/callers-context.js'
+import type { PoolParts } from '../../sql/dialect.js'
 import { lendClient } from '../connections/lent-client.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
 import { type Driver, type QueryInput, statementText } from '../driver/driver.js'
 import { connectTimedOut } from '../driver/driver-errors.js'
 import type { Statements } from '../send/statements.js'
-import { type Callback, callBack } from './callback.js'
-import { inThisContext } from './callers-context.js'
 import { Checkout } from './checkout.js'
 import type { CheckoutOptions } from './checkout-options.js'
 import { RoutedClient } from './routed-client.js'
 import { isSubmittable, type Submittable } from './submittable.js'
 
-export interface RoutedPoolOptions {
-  readonly statements: Statements
+export interface RoutedPoolOptions extends PoolParts<Statements, PostgresNode> {
   readonly driver: Driver
-  /** Returns the present nodes. They change when a server is added or removed. */
-  readonly nodes: () => readonly PostgresNode[]
-  /**
-   * Returns the session that the next statement belongs to. Without a session, returns where the statement runs: on
-   * the `primary`, or on any replica (`eventual`). Called for every statement, with its `text`. Then it may throw, to
-   * refuse the statement.
-   */
-  readonly scope: (text?: string) => Scope
-  /** Told of a statement that the driver will send from a callback, when its caller has left the stack. Must not throw. */
-  readonly announce?: (text: string) => void
-  /** What `end()` does. For `db.pool`, it closes the whole Tidemark database object. For a session's pool, it does nothing. */
-  readonly onEnd: () => Promise<void>
 }
 
 export type Release = Checkout['release']
@@ -54,7 +41,7 @@ export class PoolRequests {
   /** The node whose settings count for the whole pool: the primary, or the first node while no primary is known. */
   get primary(): PostgresNode {
     const nodes = this.#options.nodes()
-    const { primary } = this.#options.statements.executor.context.cluster
+    const { primary } = this.#options.statements.executor.cluster
     return nodes.find(({ node }) => node === primary) ?? nodes[0]!
   }
 
@@ -154,7 +141,7 @@ export class PoolRequests {
 
   /** Takes the turn if it is free. So the first caller's connection is under way when his call returns. */
   #enterNow(): Leave | undefined {
-    this.#oneAtATime ??= new FairQueue(this.#options.statements.executor.context.clock)
+    this.#oneAtATime ??= new FairQueue(this.#options.statements.executor.clock)
     return this.#oneAtATime.taken === 0 ? this.#oneAtATime.enter(this) : undefined
   }
 
@@ -212,7 +199,7 @@ export class PoolRequests {
   /** With several regions, a node of another region may serve a traveller's read. */
   get #hasUsableNode(): boolean {
     const { nodes, statements } = this.#options
-    return statements.executor.context.regions !== undefined || nodes().some(({ node }) => node.usable)
+    return statements.executor.hasRegions || nodes().some(({ node }) => node.usable)
   }
 
   /**

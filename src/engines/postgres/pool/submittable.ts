@@ -1,7 +1,9 @@
 /** Cursors, streams and other objects that send themselves: the driver calls them submittables. */
+
+import type { EventEmitter } from 'node:events'
+import { hearInThisContext, inThisContext } from '../../sql/callers-context.js'
 import type { Connection } from '../driver/driver.js'
 import { isServerError } from '../driver/driver-errors.js'
-import { hearInThisContext } from './callers-context.js'
 
 /** The common methods of `pg-cursor`, `pg-query-stream`, `pg-copy-streams` and the driver's own `Query`. */
 export interface Submittable {
@@ -56,7 +58,7 @@ export async function sendSubmittable(connection: Connection, submittable: Submi
   })
   // On a connection that pipelines, the driver refuses cursors.
   if (wasPipelined) connection.pipeline = false
-  const stopHearing = hearInThisContext(connection)
+  const stopHearing = hearInThisContext(connection.connection?.stream as EventEmitter | undefined)
   try {
     const stopTimeout = handToDriver(connection, submittable)
     return await ending.finally(stopTimeout)
@@ -125,5 +127,15 @@ export function watchForClose(submittable: Submittable): () => boolean {
   return () => {
     cursor.close = close
     return closed
+  }
+}
+
+/** Makes `read` and `close` of a `pg-cursor` call back in the context of each call. */
+export function bindCursorCallbacks(cursor: object): void {
+  const methods = cursor as Record<'read' | 'close', (...args: unknown[]) => unknown>
+  if (typeof methods.read !== 'function' || typeof methods.close !== 'function') return
+  for (const name of ['read', 'close'] as const) {
+    const method = methods[name]
+    methods[name] = (...args) => method.apply(cursor, args.map(inThisContext))
   }
 }

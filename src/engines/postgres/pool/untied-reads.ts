@@ -4,9 +4,9 @@
  */
 import { setImmediate } from 'node:timers/promises'
 import type { Node } from '../../../core/cluster/node.js'
+import type { QueryOptions } from '../../sql/query-options.js'
 import { type Lease, PooledLease } from '../connections/lease.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
-import type { QueryOptions } from '../query-options.js'
 import type { PlannerSettings } from './planner-settings.js'
 
 /** A symbol, since the options of a read may go to another region as those of an application, and are checked there. */
@@ -44,9 +44,15 @@ export class UntiedReads {
 }
 
 /** Wraps the function that sends a statement, if that is a read of a client without a connection. */
-export function forClient<A, R>(options: Options, nodes: ReadonlyMap<Node, PostgresNode>, send: Send<A, R>): Send<A, R> {
+export function forClient<A, R>(
+  options: Options,
+  executor: { targetOf(node: Node): PostgresNode },
+  send: Send<A, R>,
+): Send<A, R> {
   const reads = options[READS]
-  return reads === undefined ? send : (lease, node, how) => reads.send(lease, nodes.get(node)!, () => send(lease, node, how))
+  return reads === undefined
+    ? send
+    : (lease, node, how) => reads.send(lease, executor.targetOf(node), () => send(lease, node, how))
 }
 
 /** Whether a read brings settings of its client. Then it cannot share a connection. */

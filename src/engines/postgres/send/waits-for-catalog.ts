@@ -1,16 +1,15 @@
 /** Decides whether a statement waits until its names have been looked up. Normally the primary serves it meanwhile. */
-import type { ExecutionContext, Scope } from '../../../core/execution/execution-context.js'
+import type { Scope } from '../../../core/execution/execution-context.js'
+import type { Executor } from '../../../core/execution/executor.js'
 import { COMMITTED } from '../../../core/routing/write-policy.js'
-import type { Lease } from '../connections/lease.js'
-import type { PostgresNode } from '../connections/postgres-node.js'
-import type { QueryOptions } from '../query-options.js'
+import type { QueryOptions } from '../../sql/query-options.js'
 import type { Statement } from '../statement/index.js'
 
-type Context = ExecutionContext<Lease, PostgresNode>
+type Context = Pick<Executor, 'cluster' | 'ladder' | 'writePolicy'>
 
 /** Whether knowing the statement could change more than the clean-up of its connection. */
 export function needsCatalog(scope: Scope, options: QueryOptions, context: Context): boolean {
-  const hasChoice = scope !== 'primary' && (context.nodes.size > 1 || context.cluster.primary === undefined)
+  const hasChoice = scope !== 'primary' && (context.cluster.nodes.length > 1 || context.cluster.primary === undefined)
   return hasChoice || holdsWrites(options, context)
 }
 

@@ -1,23 +1,7 @@
 /** The table of the canary (a regular test of the guarantees, see `canary.ts`), and the SQL for it. */
-import { quotedTable } from './table-name.js'
-
-/** The statements of a canary. */
-export interface CanaryTable {
-  readonly create: string
-  /**
-   * Writes a number into the row of one canary. $1 the id of the canary, $2 the number. Each canary has one row, so
-   * the table does not grow. Returns the same columns as `read`.
-   */
-  readonly write: string
-  /** $1 id. */
-  readonly read: string
-  /** Removes rows that were not written for a day. Their canaries ended without removing them. */
-  readonly prune: string
-  /** $1 id. */
-  readonly remove: string
-  /** For an error while the canary set up its table: returns a message that says how to repair it. */
-  advice(error: unknown): string
-}
+import type { CanaryTable } from '../../sql/canary.js'
+import { quotedTable } from '../../sql/table-name.js'
+import { codeOf, UNDEFINED_TABLE } from '../driver/driver-errors.js'
 
 export function canaryTable(table: string): CanaryTable {
   const name = quotedTable(table)
@@ -30,6 +14,8 @@ export function canaryTable(table: string): CanaryTable {
     read: `SELECT n FROM ${name} WHERE id = $1`,
     prune: `DELETE FROM ${name} WHERE written_at < now() - interval '1 day'`,
     remove: `DELETE FROM ${name} WHERE id = $1`,
+    numberIn: result => Number((result as { rows: { n: string }[] }).rows[0]?.n ?? 0),
+    isMissing: error => codeOf(error) === UNDEFINED_TABLE,
     advice: error =>
       `the canary could not set up its table ${name} (${error instanceof Error ? error.message : String(error)}), and tries again. ` +
       `If it has no right to create the table, run this as a user who has, with the application's user in place of "application":\n${create};\n` +

@@ -1,5 +1,5 @@
 /** The SQL of `postgresTokenStore`. `$1` and so on are the parameters of a statement. */
-import { quotedTable } from './table-name.js'
+import { quotedTable } from '../../sql/table-name.js'
 
 export interface PositionTable {
   /** The name of the table, quoted for SQL, with its schema if one was given. */

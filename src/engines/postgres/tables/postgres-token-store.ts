@@ -18,9 +18,9 @@ import { batched } from '../../../core/support/batched.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import { number } from '../../../core/support/kinds.js'
 import { checkOptions, type Kinds } from '../../../core/support/options.js'
+import { tableName } from '../../sql/table-name.js'
 import { codeOf, INSUFFICIENT_PRIVILEGE, UNDEFINED_TABLE } from '../driver/driver-errors.js'
 import { MISSING, type PositionTable, positionTable } from './position-table.js'
-import { tableName } from './table-name.js'
 
 /**
  * Runs one statement on the present primary, in a transaction of its own. The isolation level must be READ COMMITTED:

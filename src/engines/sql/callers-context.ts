@@ -1,17 +1,15 @@
 /** Makes the callbacks and events of a cursor or a stream run in the asynchronous context of its caller. */
 import { AsyncResource } from 'node:async_hooks'
 import type { EventEmitter } from 'node:events'
-import type { Connection } from '../driver/driver.js'
 
 /**
- * Runs all events of the connection's socket in the present context, until the returned function is called. The
+ * Runs all events of a connection's socket in the present context, until the returned function is called. The
  * connection must have no other user meanwhile.
  *
  * Binding the methods that the driver calls would not be enough: cursors listen to the connection themselves, and
  * streams of COPY listen to its socket.
  */
-export function hearInThisContext(connection: Connection): () => void {
-  const socket = connection.connection?.stream as EventEmitter | undefined
+export function hearInThisContext(socket: EventEmitter | undefined): () => void {
   if (socket === undefined) return () => {}
   const { emit } = socket
   const context = new AsyncResource('tidemark:cursor')
@@ -24,14 +22,4 @@ export function hearInThisContext(connection: Connection): () => void {
 /** Binds a callback to the present context. Returns any other value as it is. */
 export function inThisContext<T>(callback: T): T {
   return typeof callback === 'function' ? (AsyncResource.bind(callback as () => unknown) as T) : callback
-}
-
-/** Makes `read` and `close` of a `pg-cursor` call back in the context of each call. */
-export function bindCursorCallbacks(cursor: object): void {
-  const methods = cursor as Record<'read' | 'close', (...args: unknown[]) => unknown>
-  if (typeof methods.read !== 'function' || typeof methods.close !== 'function') return
-  for (const name of ['read', 'close'] as const) {
-    const method = methods[name]
-    methods[name] = (...args) => method.apply(cursor, args.map(inThisContext))
-  }
 }

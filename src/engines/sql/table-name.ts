@@ -1,9 +1,9 @@
 /** Checks and quotes the names of tables that an application configures. */
-import type { Kind } from '../../../core/support/options.js'
+import type { Kind } from '../../core/support/options.js'
 
 /**
  * The greatest length of a name. PostgreSQL shortens longer names, and the short name may belong to another table. It
- * counts bytes, and each character that we allow is one byte.
+ * counts bytes, and each character that we allow is one byte. MySQL allows 64.
  */
 const MAX_LENGTH = 63
 const NAME = /^[A-Za-z_][A-Za-z0-9_$]*$/
@@ -24,9 +24,9 @@ export function tableName(suffix = ''): Kind {
 }
 
 /** Quotes a checked name for SQL. */
-export function quotedTable(table: string): string {
+export function quotedTable(table: string, quote: '"' | '`' = '"'): string {
   return table
     .split('.')
-    .map(part => `"${part}"`)
+    .map(part => quote + part + quote)
     .join('.')
 }

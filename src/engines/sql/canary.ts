@@ -11,6 +11,7 @@
 import { randomBytes } from 'node:crypto'
 import { hostname } from 'node:os'
 import { publish } from '../../core/events/events.js'
+import type { Outcome } from '../../core/events/outcome.js'
 import type { Ladder } from '../../core/routing/ladder.js'
 import { primary } from '../../core/routing/primary.js'
 import { singleReplica } from '../../core/routing/single-replica.js'
@@ -19,10 +20,8 @@ import type { Clock, Timer } from '../../core/support/clock.js'
 import { inBackground } from '../../core/support/in-background.js'
 import { FLAG, number } from '../../core/support/kinds.js'
 import { checkOptions, type Kinds, withDefaults } from '../../core/support/options.js'
-import { codeOf, UNDEFINED_TABLE } from './driver/driver-errors.js'
-import type { PostgresSession } from './session.js'
-import { type CanaryTable, canaryTable } from './tables/canary-table.js'
-import { tableName } from './tables/table-name.js'
+import type { QueryOptions } from './query-options.js'
+import { tableName } from './table-name.js'
 
 export interface CanaryOptions {
   /**
@@ -53,23 +52,52 @@ export interface Canary extends AsyncDisposable {
   stop(): Promise<void>
 }
 
+/** The statements of a canary. */
+export interface CanaryTable {
+  readonly create: string
+  /**
+   * Writes a number into the row of one canary. $1 the id of the canary, $2 the number. Each canary has one row, so
+   * the table does not grow. If it returns rows, they have the columns of `read`.
+   */
+  readonly write: string
+  /** $1 id. */
+  readonly read: string
+  /** Removes rows that were not written for a day. Their canaries ended without removing them. */
+  readonly prune: string
+  /** $1 id. */
+  readonly remove: string
+  /** The number in the result of `read`. 0 without a row. */
+  numberIn(result: unknown): number
+  /** Whether an error says that the table does not exist. */
+  isMissing(error: unknown): boolean
+  /** For an error while the canary set up its table: returns a message that says how to repair it. */
+  advice(error: unknown): string
+}
+
+export interface CanarySession {
+  readonly lastOutcome: Outcome | undefined
+  query(text: string, values: (string | number)[], options: QueryOptions): Promise<unknown>
+  fork(): CanarySession
+}
+
 /** The parts of a database that a canary uses. */
 export interface CanaryHost {
   /** The name of the database in events. */
   readonly name: string
   readonly clock: Clock
+  readonly table: (name: string) => CanaryTable
   /**
    * Opens a session for the canary. Its reads are not counted in `db.stats()`: they wait for replicas on purpose, and
    * would spoil the numbers of the application.
    */
-  session(): PostgresSession
+  session(): CanarySession
   /**
    * The names of the usable replicas. Leaves out addresses that lead to several servers (`balanced`), since a read
    * cannot be sent to one particular server there.
    */
   replicas(): readonly string[]
   warn(message: string, cause?: unknown): void
-  ended(canary: PostgresCanary): void
+  ended(canary: RunningCanary): void
 }
 
 const STOP_MS = 1_000
@@ -79,7 +107,7 @@ const STOP_MS = 1_000
  */
 const VIOLATION_LOG_MS = 3_600_000
 
-export class PostgresCanary implements Canary {
+export class RunningCanary implements Canary {
   readonly #host: CanaryHost
   readonly #table: CanaryTable
   readonly #everyMs: number
@@ -102,7 +130,7 @@ export class PostgresCanary implements Canary {
     checkOptions('canary()', options, OPTIONS)
     const { everyMs, timeoutMs, table, create } = withDefaults(CANARY_DEFAULTS, options)
     this.#host = host
-    this.#table = canaryTable(table)
+    this.#table = host.table(table)
     this.#everyMs = everyMs
     this.#timeoutMs = timeoutMs
     this.#create = create
@@ -161,7 +189,7 @@ export class PostgresCanary implements Canary {
 
   async #readBack(
     { name, ladder, replica }: CanaryPath,
-    session: PostgresSession,
+    session: CanarySession,
     written: number,
     writtenAt: number,
     signal: AbortSignal,
@@ -171,11 +199,11 @@ export class PostgresCanary implements Canary {
     try {
       // The session cache belongs to the ladder's path only.
       const cache = ladder === undefined ? this.#id : undefined
-      const { rows } = await session.query<{ n: string }>(this.#table.read, [this.#id], { ladder, signal, cache })
+      const result = await session.query(this.#table.read, [this.#id], { ladder, signal, cache })
       const { node, guarantee, possiblyLost } = session.lastOutcome!
       if (possiblyLost) throw new Error('the write is possibly lost in a failover, and the answer said so')
       if (replica !== undefined && node !== replica) throw new Error(`${node} served it`)
-      const misses = Number(rows[0]?.n ?? 0) < written
+      const misses = this.#table.numberIn(result) < written
       // The application's ladder may allow old data. That is no violation if the outcome says `eventual`.
       const violated = misses && guarantee !== 'eventual'
       const waitedMs = clock.now() - startedAt
@@ -212,10 +240,10 @@ export class PostgresCanary implements Canary {
     const session = this.#host.session()
     const prune = () => session.query(this.#table.prune, [], { signal })
     try {
-      // A role that may use the table need not have the right to create it. PostgreSQL checks that right even for a table
+      // A role that may use the table need not have the right to create it. Servers check that right even for a table
       // that exists.
       await prune().catch(async error => {
-        if (!this.#create || codeOf(error) !== UNDEFINED_TABLE) throw error
+        if (!this.#create || !this.#table.isMissing(error)) throw error
         await session.query(this.#table.create, [], { signal })
         await prune()
       })

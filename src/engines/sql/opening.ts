@@ -8,10 +8,10 @@
  * Like a plain pool, this one does nothing in the background if it is never used, or if its server never answers.
  */
 import type { Cluster } from '../../core/cluster/cluster.js'
+import type { EngineNode } from '../../core/execution/engine.js'
 import type { Scope } from '../../core/execution/execution-context.js'
 import type { Clock, Timer } from '../../core/support/clock.js'
 import { keepAliveFor } from '../../core/support/keep-alive.js'
-import type { PostgresNode } from './connections/postgres-node.js'
 
 /** With one server, the application's first statements have this much time to themselves. A short program is over by then. */
 const FIRST_USE_MS = 250
@@ -21,14 +21,14 @@ export class Opening {
   isPending = false
   readonly #clock: Clock
   readonly #cluster: Cluster
-  readonly #nodes: () => readonly PostgresNode[]
+  readonly #nodes: () => readonly EngineNode[]
   #started: Promise<void> = Promise.resolve()
   #goAhead = false
   /** Ends the wait for the application's first statements. */
   #stopWaiting = () => {}
   #isClosed = false
 
-  constructor(clock: Clock, cluster: Cluster, nodes: () => readonly PostgresNode[]) {
+  constructor(clock: Clock, cluster: Cluster, nodes: () => readonly EngineNode[]) {
     this.#cluster = cluster
     this.#clock = clock
     this.#nodes = nodes

@@ -1,5 +1,5 @@
 /** The error for a statement that a replica cannot run. */
-import { TidemarkError } from '../../../core/support/errors.js'
+import { TidemarkError } from '../../core/support/errors.js'
 
 /** A read-only transaction runs on a replica, and one of its statements needs the primary. The statement was not sent. */
 export class NeedsPrimaryError extends TidemarkError {

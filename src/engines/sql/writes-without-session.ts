@@ -5,7 +5,7 @@
  */
 import { TidemarkError } from '../../core/support/errors.js'
 import { RecentMap } from '../../core/support/recent-map.js'
-import type { Statement } from './statement/index.js'
+import type { SqlStatement } from './classified.js'
 
 /** What happens to a write that belongs to no session. */
 export type WritesWithoutSession = 'warn' | 'error' | 'allow'
@@ -26,21 +26,21 @@ const MAX_PLACES = 100
 /** An ORM and Tidemark may stand between the application and the statement. */
 const STACK_DEPTH = 40
 /** The first words of a statement, which name its table. What follows may be somebody's data. */
-const BEGINNING = /^\s*(?:(?:insert|delete|merge)\s+\w+\s+[\w."]+|update\s+[\w."]+|\w*)/i
+const BEGINNING = /^\s*(?:(?:insert|replace|delete|merge)\s+\w+\s+[\w."`]+|update\s+[\w."`]+|\w*)/i
 /** Finds the folder of Tidemark's code in the path of this file, as a module or in the package's bundle. */
-const OWN_FOLDER = /^(.*[\\/])(?:engines.postgres.writes-without-session|bundle.(?:shared-[\w-]+|postgres))\.[jt]s:/
+const OWN_FOLDER = /^(.*[\\/])(?:engines.sql.writes-without-session|bundle.(?:shared-[\w-]+|postgres|mysql))\.[jt]s:/
 
 export class WriteGuard {
   /** Whether the application has opened a session. */
   usesSessions = false
   readonly #mode: WritesWithoutSession
-  readonly #analyse: (text: string) => Statement
+  readonly #analyse: (text: string) => SqlStatement
   readonly #warn: (message: string) => void
   readonly #logged = new Set<string>()
   /** The places of announced statements, by their text. */
   readonly #announced = new RecentMap<string, string>(MAX_PLACES)
 
-  constructor(mode: WritesWithoutSession | undefined, analyse: (text: string) => Statement, warn: (message: string) => void) {
+  constructor(mode: WritesWithoutSession | undefined, analyse: (text: string) => SqlStatement, warn: (message: string) => void) {
     this.#mode = mode ?? 'warn'
     this.#analyse = analyse
     this.#warn = warn
@@ -66,7 +66,7 @@ export class WriteGuard {
 }
 
 /** A change of the schema is no user's write. A procedure or a DO block may change both. */
-function changesRows({ kind, changesCatalog }: Statement, text: string): boolean {
+function changesRows({ kind, changesCatalog }: SqlStatement, text: string): boolean {
   return kind === 'write' && (!changesCatalog || /^\s*(call|do)\b/i.test(text))
 }
 

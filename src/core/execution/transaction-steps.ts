@@ -1,0 +1,97 @@
+/** What an engine and a `Transaction` tell each other about a kept connection and its statements. */
+import type { Position } from '../position/position.js'
+import type { WritePolicy } from '../routing/write-policy.js'
+import type { Session } from '../session/session.js'
+import type { ScopeId } from '../token/scope.js'
+import type { Lease } from './engine.js'
+
+/** What a transaction needs to know of an engine's connections. */
+export interface TransactionLink<L extends Lease, K extends L = L> {
+  /**
+   * Returns the lease under which the connection is registered, and by which it is cut after a failover. An engine
+   * that also sends single statements there (`WriteOptions.on`) returns a wrapper whose `release` keeps the connection.
+   */
+  keep(lease: L): K
+  /** Whether a transaction is open, by the server's last answer. `failed`: it is open, and can only be rolled back. */
+  statusOf(lease: L): 'idle' | 'open' | 'failed'
+  /** Asks whether all reads of the open transaction use its first snapshot. Without this method, each takes a new one. */
+  keepsSnapshot?(lease: L): Promise<boolean>
+}
+
+/** What a statement does, as far as its text can tell. */
+export interface StatementFacts {
+  /**
+   * `begin` and `end` begin or end a transaction, and do nothing else. `session` only concerns the state of the
+   * connection or of its open transaction: SET, SAVEPOINT, FETCH and the like.
+   */
+  readonly kind: 'read' | 'write' | 'begin' | 'end' | 'session' | 'unknown'
+  /** Whether a transaction is open after the statement has run without an error. `unchanged`: as before. */
+  readonly transactionAfter: 'unchanged' | 'open' | 'closed'
+  /** For a `begin`: whether a replica can run the transaction. */
+  readonly readOnly: boolean
+  /** For an `end`: whether it commits, and does not roll back. */
+  readonly commits: boolean
+  /** Whether it may commit the open transaction by the way, even if it fails, as DDL does in MySQL. Default false. */
+  readonly mayCommit?: boolean | undefined
+}
+
+/** One statement on a kept connection, before it is sent. */
+export interface Step {
+  readonly statement: StatementFacts
+  /** Whether a replica could run it, because it writes nothing. */
+  readonly standby: boolean
+  /** Its author. The statements of one transaction may have different ones. */
+  readonly session: Session | undefined
+  /** The only scopes that it writes. Default: it may write everything. */
+  readonly scopes?: readonly ScopeId[] | undefined
+  /** Overrides the database's write policy. */
+  readonly writePolicy?: WritePolicy | undefined
+  /** The key under which the session cache keeps the rows of a write, if the transaction commits. Default: none. */
+  readonly cache?: string | undefined
+}
+
+/** Tells the engine how to send a statement. It follows from the text: the server's answer may decide otherwise. */
+export interface StepPlan {
+  /** Whether {@link StepAnswer.position} will be called. Then the question can travel with the statement. */
+  readonly asks: boolean
+  /** The write policy, if the statement ends a transaction that may have written. For servers that can delay a COMMIT. */
+  readonly policy: WritePolicy | undefined
+}
+
+/** How the server has answered a statement. */
+export interface StepAnswer<R> {
+  readonly result?: R | undefined
+  readonly error?: unknown
+  /** The connection broke, so the statement may or may not have been done. Default false. */
+  readonly isLost?: boolean
+  /** The error is the server's own answer. Default false. */
+  readonly isRefused?: boolean
+  /** The statement succeeded, and undid writes: a ROLLBACK, also to a savepoint or in place of a COMMIT. Default false. */
+  readonly isRolledBack?: boolean
+  /** The rows of the result. Default: none. */
+  readonly rows?: readonly Record<string, unknown>[] | undefined
+  /**
+   * Finds a position on the same connection, after the statement. Called at most once. Resolves to `undefined` when the
+   * server does not tell. Never rejects.
+   *
+   * - `commit`: it includes what the statement has committed.
+   * - `shown`: it also includes all data that the connection has shown.
+   */
+  position(need: 'commit' | 'shown'): Promise<Position | undefined> | Position | undefined
+}
+
+/** A statement that has ended. Its sessions know what it did. */
+export interface StepOutcome<R> {
+  readonly result: R | undefined
+  /** The error for the caller. `undefined`: the statement has succeeded. */
+  readonly error: unknown
+  /** Whether a transaction is open afterwards. */
+  readonly isOpen: boolean
+  /** The sessions that took part in a transaction that has ended well with this statement. */
+  readonly authors: readonly Session[] | undefined
+  /**
+   * Set after a commit. Call it, and wait for it, before the caller gets the result: it waits for the write policy, and
+   * may reject with `NotAppliedError`. It needs no connection.
+   */
+  readonly acknowledge: ((signal?: AbortSignal) => Promise<void> | undefined) | undefined
+}

@@ -1,0 +1,304 @@
+/** The object that an application gets from `tidemark()`, as far as it is the same for all SQL engines. */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import type { AuthorityStatus } from '../../core/cluster/authority.js'
+import type { Node } from '../../core/cluster/node.js'
+import { Database, type ExplainOptions } from '../../core/database/database.js'
+import type { Stats } from '../../core/events/stats.js'
+import type { Scope } from '../../core/execution/execution-context.js'
+import type { Explanation } from '../../core/routing/explain.js'
+import type { SessionOptions, Tokens } from '../../core/session/session.js'
+import { systemClock } from '../../core/support/clock.js'
+import { ConfigurationError } from '../../core/support/errors.js'
+import { inBackground } from '../../core/support/in-background.js'
+import { keepAliveFor } from '../../core/support/keep-alive.js'
+import { type Canary, type CanaryOptions, RunningCanary } from './canary.js'
+import { hasUndefinedPrimary, type SqlConfig, UNDEFINED_PRIMARY } from './config.js'
+import type { Core, DatabaseTypes, SqlDialect, StatementsOf } from './dialect.js'
+import { Opening } from './opening.js'
+import { type SqlSessionContext, started } from './session.js'
+import { type QueryOptions, statementOptions } from './session-options.js'
+import type { Input, Values } from './sql-types.js'
+import { WriteGuard } from './writes-without-session.js'
+
+/**
+ * Work that belongs to no session on purpose, so its writes are not logged. No token covers them. Its reads go to the
+ * primary, unless the option `guarantee` is `latest`.
+ */
+export interface SqlBackground<Pool> {
+  /** For a library with timers of its own, such as a job queue. It has no session even within a request. */
+  readonly pool: Pool
+  /** Runs `work` so that `db.pool` has no session in it, also within a request. Returns the result of `work`. */
+  run<T>(work: () => T): T
+}
+
+/** Starts a database, and resolves to it when every node has been asked once. Closes it if that fails. */
+export async function whenStarted<D extends { start(): Promise<void>; close(): Promise<void> }>(db: D): Promise<D> {
+  try {
+    await keepAliveFor(systemClock, db.start())
+    return db
+  } catch (error) {
+    await db.close()
+    throw error
+  }
+}
+
+export abstract class SqlDatabase<T extends DatabaseTypes> {
+  /**
+   * Takes the place of the driver's pool. Its statements belong to the current session, which `session.run` or the HTTP
+   * middleware sets. Without a current session they go to the primary, unless the option `guarantee` is `latest`.
+   */
+  readonly pool: T['pool']
+  readonly name: string
+  /** For reads that may be stale: any healthy replica serves them. */
+  readonly eventual: T['eventual']
+  /** For jobs and other work that is meant to have no session. */
+  readonly background: SqlBackground<T['pool']>
+  readonly #config: SqlConfig<unknown>
+  readonly #dialect: SqlDialect<T>
+  readonly #database: Core<T>
+  readonly #statements: StatementsOf<T>
+  readonly #opening: Opening
+  readonly #context: SqlSessionContext<T>
+  readonly #scope = new AsyncLocalStorage<T['session'] | 'background'>()
+  readonly #writeGuard: WriteGuard
+  readonly #canaries = new Set<Canary>()
+  #closed: Promise<void> | undefined
+
+  /** @internal Opens no connection. `config` has been checked. */
+  constructor(config: SqlConfig<unknown>, dialect: SqlDialect<T>) {
+    this.#config = config
+    this.#dialect = dialect
+    const engine = dialect.engine([() => this.pool, () => eventual.pool])
+    const database: Core<T> = new Database(engine, dialect.specs, config, dialect.isAbroad)
+    this.#database = database
+    this.name = database.cluster.name
+    const nodes = () => database.nodes
+    const opening = new Opening(database.clock, database.cluster, nodes)
+    this.#opening = opening
+    const statements = dialect.statements(
+      { executor: database.executor, opening, tableScopes: config.scopes === 'tables' },
+      database,
+    )
+    this.#statements = statements
+    const store = dialect.store(database, statements, () => this.ready.then(() => database.wake()))
+    if (store !== undefined) database.keepPositionsIn(store)
+    const createPool = (scope: Scope) => dialect.createPool({ statements, nodes, scope: () => scope, onEnd: async () => {} })
+    this.#context = {
+      ...database.sessions,
+      hasRegions: dialect.hasRegions === true,
+      statements,
+      checkOut: scope => dialect.checkOut({ statements, scope: () => scope }),
+      createPool,
+      runInScope: (session, work) => this.#scope.run(session as T['session'], work),
+    }
+    const withoutSession = config.guarantee === 'latest' ? 'latest' : 'primary'
+    const mode = withoutSession === 'latest' ? 'allow' : config.writesWithoutSession
+    this.#writeGuard = new WriteGuard(
+      mode,
+      text => statements.classify(text).statement,
+      message => database.warn(message),
+    )
+    const scope = (text?: string, isAhead = false) => {
+      const session = this.currentSession
+      if (session === undefined && this.#scope.getStore() !== 'background') this.#writeGuard.check(text, isAhead)
+      return session ?? withoutSession
+    }
+    this.pool = dialect.createPool({ statements, nodes, scope, announce: text => scope(text, true), onEnd: () => this.close() })
+    this.background = { pool: createPool(withoutSession), run: work => this.#scope.run('background', () => started(work())) }
+    const eventual = {
+      pool: createPool('eventual'),
+      query: (input: Input<T>, values?: Values<T>, options?: QueryOptions) =>
+        statements.run('eventual', input, values, statementOptions(options)),
+    }
+    this.eventual = eventual
+  }
+
+  /**
+   * Opens a session that continues from the user's tokens: one token, several, or none. An invalid token counts as no
+   * token, and causes no error.
+   */
+  session(tokens?: Tokens, options: SessionOptions = {}): T['session'] {
+    const session = new this.#dialect.Session(this.#context, tokens, options)
+    this.#writeGuard.usesSessions ||= !session.quiet && session.guarantee !== 'latest'
+    return session
+  }
+
+  /** Resolves when every node has been asked once. Rejects when Tidemark cannot start: see {@link Tidemark.open}. */
+  get ready(): Promise<void> {
+    return this.#opening.ready
+  }
+
+  /** The current session, which `session.run` or the HTTP middleware has set. Statements of `db.pool` belong to it. */
+  get currentSession(): T['session'] | undefined {
+    const session = this.#scope.getStore()
+    return session === 'background' || session?.isSuspended?.() ? undefined : session
+  }
+
+  /**
+   * Adds a server while the application runs. Takes the same addresses as the configuration, and resolves when the
+   * node has been asked once.
+   *
+   * Rejects with {@link ConfigurationError} when the node is listed already, or when read and write quorums would no
+   * longer overlap with one more node. Then nothing has changed.
+   *
+   * Add the node in every process before you add or remove the next one.
+   */
+  async addNode(address: T['address']): Promise<void> {
+    const spec = this.#dialect.joiningSpec(address)
+    await this.ready
+    await this.#database.addNode(spec)
+  }
+
+  /**
+   * Removes a server while the application runs. No new statement goes there. Running statements can finish. Then the
+   * pool is closed if Tidemark made it.
+   *
+   * Rejects with {@link ConfigurationError} when there is no such node, when it is the primary in use, or when a
+   * quorum could no longer be reached. Then nothing has changed.
+   */
+  async removeNode(name: string): Promise<void> {
+    await this.ready
+    await this.#database.removeNode(name)
+  }
+
+  /**
+   * Sets the operator's decision on which node is the primary. It counts more than what Tidemark has seen. It does
+   * not promote the server.
+   *
+   * - All processes of the application follow as soon as the node takes writes. Until then this process writes
+   *   nowhere.
+   * - Later failovers are followed as usual.
+   * - `undefined` takes back a decision, as long as its node does not take writes.
+   * - With the option `authority`, the decision counts in this process only, until it is taken back.
+   *
+   * Throws {@link ConfigurationError} when there is no such node.
+   */
+  usePrimary(name: string | undefined): void {
+    this.#database.usePrimary(name)
+  }
+
+  /**
+   * Starts a canary, which tests the guarantees in production. At an interval it writes a row to a table of its own.
+   * Then it reads the row back through the ladder, from the primary, and from each usable replica. Each result is
+   * published as `tidemark:canary`.
+   *
+   * The canary never makes a query fail. It ends with `stop()`, or with the database. Throws
+   * {@link ConfigurationError} when an option cannot work.
+   */
+  canary(options: CanaryOptions = {}): Canary {
+    if (this.#closed !== undefined) throw new ConfigurationError('the database is closed; no canary can be started on it')
+    const database = this.#database
+    const canary = new RunningCanary(
+      {
+        name: this.name,
+        table: this.#dialect.canaryTable,
+        clock: database.clock,
+        session: () => this.session(undefined, { quiet: true }),
+        replicas: () => database.cluster.nodes.filter(isSingleReplica).map(({ id }) => id),
+        warn: (message, cause) => database.warn(message, cause),
+        ended: ended => this.#canaries.delete(ended),
+      },
+      options,
+    )
+    this.#canaries.add(canary)
+    return canary
+  }
+
+  /**
+   * The last known state of each node. Asks no server. In an idle process the state may be old (`ageMs`): call `await
+   * db.wake()` first.
+   */
+  status(): T['status'][] {
+    this.#opening.hurry()
+    return this.#database.status().map(this.#dialect.statusOf)
+  }
+
+  /**
+   * Makes an idle process ask its servers again, as the next request would. Resolves when `status()` is up to date,
+   * which is at once while requests run. Never rejects.
+   */
+  async wake(): Promise<void> {
+    await this.ready.catch(() => {})
+    await this.#database.wake()
+  }
+
+  /** The system that chooses the primary (option `authority`): its name and its last answer. */
+  get authority(): AuthorityStatus | undefined {
+    return this.#database.authority
+  }
+
+  /** Counts since this database was opened: reads, writes, failovers and more. Databases of the same `name` count together. */
+  stats(): Stats {
+    return this.#database.stats()
+  }
+
+  /** How many reads wait for a replica to catch up. */
+  get waiting(): number {
+    return this.#database.waiting
+  }
+
+  /** Tells which node would serve a read with this token now, and why. Asks no server and changes nothing. */
+  explain(token: string | undefined, options: ExplainOptions = {}): Explanation {
+    return this.#database.explain(token, options)
+  }
+
+  /**
+   * Closes all connections and pools that Tidemark opened. Waiting reads try the remaining rungs of their ladders.
+   * Idempotent.
+   */
+  close(): Promise<void> {
+    this.#closed ??= this.shutDown()
+    return this.#closed
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  /** @internal */
+  start(patient = false): Promise<void> {
+    return inBackground(async () => {
+      await Promise.all([this.#database.start(patient), this.load()])
+      // The application may have closed this database meanwhile.
+      if (this.#closed !== undefined) return
+      if (this.core.cluster.primary === undefined && hasUndefinedPrimary(this.#config)) this.core.warn(UNDEFINED_PRIMARY)
+      await this.afterStart()
+    })
+  }
+
+  protected get core(): Core<T> {
+    return this.#database
+  }
+
+  protected get statements(): StatementsOf<T> {
+    return this.#statements
+  }
+
+  /** Starts without waiting. With `goAhead`, a declared primary takes statements during the start. */
+  protected openNow(goAhead: boolean): this {
+    this.#database.beginCounting()
+    this.#opening.begin(() => this.start(true), goAhead)
+    // The servers of another region may never get a statement. But a traveller's read needs their positions.
+    if (this.#dialect.isAbroad) this.#opening.hurry()
+    return this
+  }
+
+  /** Loads what the engine needs, while the servers are asked for the first time. */
+  protected async load(): Promise<void> {}
+
+  /** Called when every node has been asked once. If it rejects, the start has failed. */
+  protected async afterStart(): Promise<void> {}
+
+  protected async shutDown(): Promise<void> {
+    // Queries may wait for the start. As with a plain pool, they are answered first.
+    if (!this.#dialect.isAbroad) await this.#opening.close()
+    await Promise.all([...this.#canaries].map(canary => canary.stop()))
+    await this.#database.close()
+    // On Node 20 an AsyncLocalStorage that is not disabled slows down every promise of the process.
+    this.#scope.disable()
+  }
+}
+
+function isSingleReplica({ usable, role, balanced }: Node): boolean {
+  return usable && role === 'replica' && !balanced
+}

@@ -1,0 +1,60 @@
+/** What an SQL engine gives to `SqlDatabase`. */
+import type { Database } from '../../core/database/database.js'
+import type { NodeStatus } from '../../core/database/node-status.js'
+import type { Engine } from '../../core/execution/engine.js'
+import type { Scope } from '../../core/execution/execution-context.js'
+import type { Session, SessionOptions, Tokens } from '../../core/session/session.js'
+import type { TokenStore } from '../../core/session/token-store.js'
+import type { CanarySession, CanaryTable } from './canary.js'
+import type { SqlCheckoutOptions } from './checkout.js'
+import type { SessionClient, SessionTypes, SqlSessionContext } from './session.js'
+import type { NodeOf } from './sql-types.js'
+import type { SqlStatements, SqlStatementsOptions } from './statements.js'
+
+export interface DatabaseTypes extends SessionTypes {
+  readonly session: Session & CanarySession
+  readonly statements: unknown
+  /** What `addNode` takes. */
+  readonly address: unknown
+  readonly status: unknown
+  /** `db.eventual`: a `pool` and a `query`, with the driver's own types. */
+  readonly eventual: unknown
+}
+
+export type Core<T extends DatabaseTypes> = Database<T['lease'], T['spec'], NodeOf<T>>
+export type StatementsOf<T extends DatabaseTypes> = T['statements'] & SqlStatements<T>
+
+/** What a pool for the application is made of. */
+export interface PoolParts<S, N> {
+  readonly statements: S
+  /** Returns the present nodes. They change when a server is added or removed. */
+  readonly nodes: () => readonly N[]
+  /** See `SqlCheckoutOptions.scope`. */
+  readonly scope: (text?: string) => Scope
+  /** Told of a statement that the driver will send from a callback, when its caller has left the stack. Must not throw. */
+  readonly announce?: (text: string) => void
+  /** What `end()` does. For `db.pool`, it closes the whole database. For other pools, it does nothing. */
+  readonly onEnd: () => Promise<void>
+}
+
+/** One object for each database. Its makers are called once each, in the order in which they stand here. */
+export interface SqlDialect<T extends DatabaseTypes> {
+  /** The nodes of the checked configuration. */
+  readonly specs: readonly T['spec'][]
+  /** The servers are in another region than this process. Default false. */
+  readonly isAbroad?: boolean
+  /** Other regions take writes, too. Default false. */
+  readonly hasRegions?: boolean
+  /** `pools` return the pools that emit the events of the nodes' connections. Call them only when there is an event. */
+  engine(pools: readonly (() => T['pool'])[]): Engine<T['spec'], NodeOf<T>>
+  statements(options: SqlStatementsOptions<T>, core: Core<T>): StatementsOf<T>
+  /** The configured token store, if any. A store in the database itself must wait for `ready` before each statement. */
+  store(core: Core<T>, statements: StatementsOf<T>, ready: () => Promise<void>): TokenStore | undefined
+  createPool(parts: PoolParts<StatementsOf<T>, NodeOf<T>>): T['pool']
+  checkOut(options: SqlCheckoutOptions<T> & { readonly statements: StatementsOf<T> }): SessionClient<T>
+  readonly Session: new (context: Readonly<SqlSessionContext<T>>, tokens: Tokens, options: SessionOptions) => T['session']
+  /** Checks the address of a node that the application adds while it runs. Throws `ConfigurationError`. */
+  joiningSpec(address: T['address']): T['spec']
+  readonly statusOf: (status: NodeStatus) => T['status']
+  readonly canaryTable: (name: string) => CanaryTable
+}

@@ -1,0 +1,176 @@
+/** Sessions of an SQL engine, with their pools and transactions. */
+import type { Scope } from '../../core/execution/execution-context.js'
+import { Session, type SessionContext, type SessionOptions, type Tokens } from '../../core/session/session.js'
+import { TidemarkError } from '../../core/support/errors.js'
+import { checkOptions } from '../../core/support/options.js'
+import type { SqlCheckout } from './checkout.js'
+import {
+  type QueryOptions,
+  STEP_OPTIONS,
+  type StepOptions,
+  statementOptions,
+  TRANSACTION_OPTIONS,
+  type TransactionOptions,
+  withDeadline,
+} from './session-options.js'
+import type { Input, SqlTypes, Values } from './sql-types.js'
+import type { SqlStatements } from './statements.js'
+
+export interface SessionTypes extends SqlTypes {
+  /** The driver's pool. */
+  readonly pool: unknown
+  /** {@link SqlTransaction}, with the driver's own types for rows. */
+  readonly transaction: unknown
+}
+
+/** An open transaction. All its statements run on one connection. */
+export interface SqlTransaction<T extends SqlTypes> {
+  query(input: Input<T>, values?: Values<T>, options?: StepOptions): Promise<T['result']>
+  put(key: string, value: CachedValue): void
+}
+
+/** A value in the session cache: the row or rows that a read with its key would return. */
+export type CachedValue = Record<string, unknown> | readonly Record<string, unknown>[]
+
+/** The server answered COMMIT with ROLLBACK, because an earlier statement had failed. Nothing was committed. */
+export class RolledBackError extends TidemarkError {
+  declare readonly code: 'TIDEMARK_ROLLED_BACK'
+  constructor() {
+    super(
+      'TIDEMARK_ROLLED_BACK',
+      'the transaction was rolled back, not committed: a statement in it had failed, and the code caught the error. Let the error reach transaction().',
+    )
+  }
+}
+
+/** The client on which a session runs a transaction. */
+export type SessionClient<T extends SqlTypes> = Pick<
+  SqlCheckout<T>,
+  'run' | 'keepWhenCommitted' | 'inTransaction' | 'giveBack' | 'settled'
+>
+
+/** The parts of a database that its sessions use. */
+export interface SqlSessionContext<T extends SessionTypes> extends SessionContext {
+  readonly statements: Pick<SqlStatements<T>, 'run' | 'executor'>
+  checkOut(scope: Scope): SessionClient<T>
+  createPool(scope: Scope): T['pool']
+  runInScope<R>(session: Session, work: () => R): R
+}
+
+/** An engine adds `query`, with its driver's types, by {@link SqlSession.send}. */
+export abstract class SqlSession<T extends SessionTypes> extends Session {
+  readonly #context: SqlSessionContext<T>
+  #pool: T['pool'] | undefined
+  /** Open transactions, the newest last. */
+  readonly #transactions: SqlTransaction<T>[] = []
+
+  constructor(context: SqlSessionContext<T>, tokens: Tokens, options: SessionOptions, origin?: Session) {
+    super(context, tokens, options, origin)
+    this.#context = context
+  }
+
+  /** The statements that begin a transaction. */
+  protected abstract beginTexts(options: TransactionOptions): readonly string[]
+
+  /** Whether the server has answered COMMIT with a rollback. */
+  protected abstract isRolledBack(result: T['result']): boolean
+
+  protected send(input: Input<T>, values: Values<T>, options: QueryOptions | undefined): Promise<T['result']> {
+    return this.#context.statements.run(this, input, values, statementOptions(options))
+  }
+
+  /** A pool like the driver's, whose statements belong to this session, wherever in the code they are sent. */
+  get pool(): T['pool'] {
+    this.#pool ??= this.#context.createPool(this)
+    return this.#pool
+  }
+
+  /**
+   * Keeps a value in the session cache: a memory for the user's own data. Reads of the same user with
+   * `{ cache: key }` may get it from a `sessionCache` rung, until a replica has applied all that this session has
+   * written so far.
+   *
+   * While a transaction of this session is open, the value is kept only if that transaction commits. No other user
+   * can read it. The cache is bounded.
+   */
+  put(key: string, value: CachedValue): void {
+    const transaction = this.#transactions.at(-1)
+    if (transaction !== undefined) transaction.put(key, value)
+    else this.#context.statements.executor.keepWritten(this, key, rowsOf(value))
+  }
+
+  /**
+   * Runs `work` in a transaction. Commits when `work` resolves, and rolls back when it rejects. `work` never runs
+   * twice.
+   *
+   * If the answer to COMMIT is lost, this rejects with the driver's error. The transaction may have committed then.
+   * So the next read of the session goes to the primary.
+   */
+  async transaction<R>(work: (transaction: T['transaction']) => Promise<R>, options: TransactionOptions = {}): Promise<R> {
+    checkOptions('transaction()', options, TRANSACTION_OPTIONS)
+    const query = withDeadline(options)
+    const client = this.#context.checkOut(this)
+    const transaction: SqlTransaction<T> = {
+      query: (input, values, own) => {
+        if (own !== undefined) checkOptions('query() of a transaction', own, STEP_OPTIONS)
+        return client.run(input, values, own === undefined ? query : { ...query, ...own })
+      },
+      put: (key, value) => {
+        client.keepWhenCommitted(this, key, rowsOf(value))
+      },
+    }
+    let result: R
+    try {
+      for (const text of this.beginTexts(options)) await client.run(text, undefined, query)
+      this.#transactions.push(transaction)
+      result = await work(transaction as T['transaction'])
+    } catch (error) {
+      if (client.inTransaction) void client.run('ROLLBACK').catch(() => {})
+      client.giveBack()
+      await client.settled
+      throw error
+    } finally {
+      const at = this.#transactions.indexOf(transaction)
+      if (at >= 0) this.#transactions.splice(at, 1)
+    }
+    const committing = client.run('COMMIT')
+    // The write policy may hold back the result for a while. The connection is free meanwhile.
+    client.giveBack()
+    if (this.isRolledBack(await committing)) throw new RolledBackError()
+    return result
+  }
+
+  /**
+   * Runs `work` with this as the current session. Statements that `work` sends by `db.pool` then belong to this
+   * session, and so do those of all functions that `work` awaits.
+   *
+   * If `work` returns an ORM's query without awaiting it, the query is started here, and its promise is returned.
+   */
+  run<R>(work: () => R): R {
+    return this.#context.runInScope(this, () => started(work()))
+  }
+
+  /**
+   * Opens a new session whose reads also see everything that this one has written. For parallel work: `merge` joins
+   * the two sessions again.
+   */
+  fork(): this {
+    const { guarantee, ladder, quiet } = this
+    const Same = this.constructor as new (...args: ConstructorParameters<typeof SqlSession<T>>) => this
+    return new Same(this.#context, undefined, { guarantee, ladder, quiet }, this)
+  }
+}
+
+function rowsOf(value: CachedValue): readonly Record<string, unknown>[] {
+  return Array.isArray(value) ? value : [value as Record<string, unknown>]
+}
+
+/**
+ * Starts a query that `work` has returned without awaiting it. Most ORMs start a query only when it is awaited. By
+ * then `run` has ended, and the query would not belong to the session.
+ */
+export function started<T>(result: T): T {
+  const { then } = (result ?? {}) as { then?: unknown }
+  if (typeof then !== 'function' || result instanceof Promise) return result
+  return new Promise((resolve, reject) => then.call(result, resolve, reject)) as T
+}

@@ -1,0 +1,57 @@
+/**
+ * Finds the connection strings in a text from an environment variable or a command line. Only the driver reads each
+ * string. No error quotes the text, since it may hold a password.
+ */
+import { ConfigurationError } from '../../core/support/errors.js'
+
+/** Separators count only in front of a scheme. Elsewhere they may belong to a password, or to a list of hosts. */
+const BETWEEN_URLS = /(?<![\s,;])[\s,;]+(?=[a-z][\w+.-]*:\/\/|socket:\/)/i
+export const SCHEME = /^([a-z][\w+.-]*):\/\//i
+/** Scheme and credentials, hosts, path, query. */
+const PARTS = /^([^/]*\/\/(?:[^/?#]*@)?)([^/?#]*)([^?]*)(?:\?(.*))?$/s
+/** Text behind the host that looks like the end of a password, followed by the real host. */
+const REST_OF_PASSWORD = /^(?:[?#][^=]*@|[^?]*@[^?]*[/:])/
+
+/** Splits a list of URLs at commas, semicolons, spaces and line breaks. An empty text holds no URL. */
+export function splitList(text: string): string[] {
+  return text
+    .split(BETWEEN_URLS)
+    .map(withoutEnding)
+    .filter(url => url !== '')
+}
+
+function withoutEnding(url: string): string {
+  if (/password=[^&]*$/.test(url)) return url.trim()
+  let end = url.length
+  while (end > 0 && /[\s,;]/.test(url[end - 1]!)) end--
+  return url.slice(0, end).trim()
+}
+
+/** Whether a driver would take a part of the password for the host. Messages name the host. */
+export function showsPassword(url: string): boolean {
+  const [, head = '', hosts = ''] = PARTS.exec(url) ?? []
+  return hosts !== '' && REST_OF_PASSWORD.test(url.slice(head.length + hosts.length))
+}
+
+/** Splits libpq's forms `//one:5432,two:5433/app` and `?host=one,two&port=5432,5433`. The drivers know neither. */
+export function splitHosts(url: string): string[] {
+  const [, head, authority = '', path, query] = PARTS.exec(url) ?? []
+  if (head === undefined) return [url]
+  const parameters = query?.split('&') ?? []
+  const listOf = (name: string) => {
+    const parameter = parameters.findLast(each => each.startsWith(`${name}=`))
+    return parameter?.slice(name.length + 1).split(/,|%2C/i) ?? []
+  }
+  const [addresses, hosts, ports] = [authority.split(','), listOf('host'), listOf('port')]
+  const count = hosts.length || addresses.length
+  if (ports.length > 1 && ports.length !== count) {
+    throw new ConfigurationError(`a node's URL has ${ports.length} ports for ${count} hosts; give one port, or one for each host`)
+  }
+  if (count === 1) return [url]
+  const others = parameters.filter(each => !/^(host|port)=/.test(each))
+  return Array.from({ length: count }, (_, index) => {
+    const own = (list: readonly string[]) => (list[index] ?? list[0])?.trim()
+    const all = [...others, ...(own(hosts) ? [`host=${own(hosts)}`] : []), ...(own(ports) ? [`port=${own(ports)}`] : [])]
+    return `${head}${own(addresses)}${path}${all.length === 0 ? '' : `?${all.join('&')}`}`
+  })
+}

@@ -1,0 +1,226 @@
+/** Runs single statements: decides whether each is a read or a write, and hands it to the executor (`core/execution`). */
+import type { Node } from '../../core/cluster/node.js'
+import { publish } from '../../core/events/events.js'
+import { isLatest, type NodeLease, type ReadScope, type Scope } from '../../core/execution/execution-context.js'
+import type { Executor } from '../../core/execution/executor.js'
+import { NoPrimaryError } from '../../core/execution/no-primary-error.js'
+import type { OwnValue } from '../../core/execution/own-values.js'
+import type { ReadOptions } from '../../core/execution/reads.js'
+import type { WriteOptions } from '../../core/execution/writes.js'
+import { readSoonest } from '../../core/regions/read-soonest.js'
+import type { Session } from '../../core/session/session.js'
+import { untilAborted } from '../../core/support/until-aborted.js'
+import { type ScopeId, scopeIds } from '../../core/token/scope.js'
+import type { Classifier } from './classified.js'
+import type { Opening } from './opening.js'
+import type { QueryOptions } from './query-options.js'
+import type { Input, NodeOf, SqlTypes, Values } from './sql-types.js'
+
+/** Thrown by an engine when a replica cannot run a read, so that the primary runs it. */
+export class PrimaryNeeded {
+  /** `needs-primary`: the statement is not a read after all. `behind`: it is a read, but the replica may lack a migration. */
+  readonly reason: 'needs-primary' | 'behind'
+  /** The replica that refused the read, and its error. */
+  readonly refusal: { readonly node: string; readonly cause: unknown } | undefined
+  constructor(reason: PrimaryNeeded['reason'], refusal?: PrimaryNeeded['refusal']) {
+    this.reason = reason
+    this.refusal = refusal
+  }
+}
+
+/** A statement that Tidemark is about to send, and what it knows of the statement. */
+export interface PendingStatement<T extends SqlTypes> {
+  readonly input: Input<T>
+  readonly values: Values<T>
+  readonly text: string | undefined
+  readonly classified: T['classified']
+  readonly options: QueryOptions
+  /** The caller's own connection to the primary, if he has one. */
+  readonly on?: NodeLease<T['lease']> | undefined
+  /** For the engine: when the statement was sent for the first time. */
+  firstSentAt: number | undefined
+}
+
+export interface SqlStatementsOptions<T extends SqlTypes> {
+  readonly executor: Executor<T['lease'], NodeOf<T>>
+  readonly opening: Opening
+  /** Whether only reads of the same tables need a server that has applied a write (`scopes: 'tables'`). */
+  readonly tableScopes: boolean
+}
+
+export const NO_OPTIONS: QueryOptions = Object.freeze({})
+
+export abstract class SqlStatements<T extends SqlTypes> {
+  readonly executor: Executor<T['lease'], NodeOf<T>>
+  abstract readonly classifier: Classifier<T['classified']>
+  protected readonly opening: Opening
+  readonly #tableScopes: boolean
+
+  constructor({ executor, opening, tableScopes }: SqlStatementsOptions<T>) {
+    this.executor = executor
+    this.opening = opening
+    this.#tableScopes = tableScopes
+  }
+
+  /** The SQL text of a statement. `undefined`: it has none. */
+  abstract textOf(input: Input<T>): string | undefined
+
+  /** Lets the session cache read and make the driver's results. */
+  protected abstract ownRows(key: string): OwnValue<T['result']>
+
+  /**
+   * Sends a read by `executor.read(scope, options, …)`. Rejects with {@link PrimaryNeeded} if a replica refuses it, or
+   * if {@link mayRead} says no.
+   */
+  protected abstract read(
+    scope: ReadScope,
+    statement: PendingStatement<T>,
+    options: ReadOptions<T['result']>,
+  ): Promise<T['result']>
+
+  /** Sends a statement to the primary by `executor.write(scope, options, …)`. */
+  protected abstract write(
+    scope: Scope,
+    statement: PendingStatement<T>,
+    options: WriteOptions<T['result'], T['lease']>,
+  ): Promise<T['result']>
+
+  /**
+   * Resolves when Tidemark knows the servers well enough to send a statement. `undefined`: it does now. An engine may
+   * also wait for its catalog here. `onReplica`: the statement's client is bound to a replica.
+   */
+  readyFor(scope: Scope, text?: string, options = NO_OPTIONS, _onReplica = false): Promise<void> | undefined {
+    return this.opening.isPending ? this.opening.readyFor(scope)?.then(() => this.readyFor(scope, text, options)) : undefined
+  }
+
+  /** Decides whether a statement may run on a replica. The option `on` overrides that. `lease`: its connection, if known. */
+  classify(text: string | undefined, options?: QueryOptions, lease?: T['lease']): T['classified'] {
+    const classified = this.classifyOn(text, lease)
+    if (options?.on === undefined || (options.on === 'replica') === classified.standby) return classified
+    const standby = options.on === 'replica' && !this.classifier.writesElsewhere?.(text)
+    return { ...classified, standby, forced: standby }
+  }
+
+  /** Runs one statement outside a transaction. `on`: the caller's own connection to the primary, if he has one. */
+  run(scope: Scope, input: Input<T>, values: Values<T>, options = NO_OPTIONS, on?: NodeLease<T['lease']>): Promise<T['result']> {
+    const text = this.textOf(input)
+    const ready = this.readyFor(scope, on === undefined ? text : undefined, options)
+    const now = () =>
+      this.route(scope, { input, values, text, classified: this.classify(text, options), options, on, firstSentAt: undefined })
+    return ready === undefined ? now() : untilAborted(ready, options.signal).then(now)
+  }
+
+  /**
+   * The scopes (names of data) that a statement reads or writes. `undefined`: everything. A write records its
+   * position for each of its scopes. A read needs the positions of its own scopes.
+   *
+   * With `scopes: 'tables'`, a scope that the application gives is a part of the statement's tables. Two such parts
+   * are independent. A statement without a given scope may touch any part of its tables. So there are two scopes for
+   * a table T:
+   *
+   * - A write with a scope records its position for this scope and for "T in part". Reads with another scope ignore
+   *   that position. Reads without a scope need it.
+   * - A write without a scope records its position for T. All reads of T need it.
+   */
+  scopesOf({ scopes, statement }: T['classified'], { scope }: QueryOptions): readonly ScopeId[] | undefined {
+    const own = scopeIds(scope)
+    if (!this.#tableScopes) return own
+    if (scopes === undefined || scopes.length === 0) return undefined
+    const inPart = scopes.map(table => `${table} in part`)
+    if (statement.kind === 'read') return own === undefined ? scopeIds([...scopes, ...inPart]) : [...own, ...scopeIds(scopes)!]
+    return own === undefined ? scopeIds(scopes) : [...own, ...scopeIds(inPart)!]
+  }
+
+  /** Judges a text. For engines where that depends on the connection. */
+  protected classifyOn(text: string | undefined, _lease: T['lease'] | undefined): T['classified'] {
+    return this.classifier.classify(text)
+  }
+
+  /** Returns the error that the application gets for a failed read. */
+  protected failed(error: unknown): unknown {
+    return error
+  }
+
+  /** Whether a statement may be sent to this node as a read. A forced one could write on the primary. */
+  protected mayRead({ standby, forced }: T['classified'], node: Node): boolean {
+    return standby && !(forced && node === this.executor.cluster.primary)
+  }
+
+  protected route(scope: Scope, statement: PendingStatement<T>): Promise<T['result']> {
+    const { input, values, classified, options, on } = statement
+    const isRead = classified.standby && on === undefined && scope !== 'primary' && !this.opening.isPending
+    if (!isRead) return this.#onPrimary(scope, statement)
+    // It might write after all, and would do so in each region. And another region may lack the latest commits of this one.
+    const mayLeave = typeof scope === 'object' && classified.forced !== true && !isLatest(scope, options)
+    const elsewhere = mayLeave ? this.executor.elsewhere(scope) : undefined
+    if (elsewhere === undefined || elsewhere.length === 0) return this.#read(scope, statement)
+    const there = (own: Session, signal: AbortSignal) => (own as Querying).query(input, values, { ...options, signal })
+    const here = (own: Session, signal: AbortSignal) => this.#read(own, { ...statement, options: { ...options, signal } })
+    const { clock } = this.executor
+    return readSoonest({ session: scope as Querying, signal: options.signal, clock, elsewhere, here, there })
+  }
+
+  /**
+   * Runs on the primary a statement that replicas could not run. It runs once. If it is not a read after all, it
+   * counts as a write.
+   */
+  protected async moveToPrimary(scope: Scope, statement: PendingStatement<T>, needed: PrimaryNeeded): Promise<T['result']> {
+    const { reason, refusal } = needed
+    const { classified, text } = statement
+    const moved =
+      reason === 'behind' ? statement : { ...statement, classified: { ...classified, onlyReads: false, scopes: undefined } }
+    const result = await this.#onPrimary(scope, moved, refusal && reason).catch(error => {
+      // Without a primary, the replica's error is the best answer.
+      const isUnanswered = error instanceof NoPrimaryError || this.executor.rerouteReasonOf(error, false) !== undefined
+      throw refusal !== undefined && reason === 'behind' && isUnanswered ? refusal.cause : error
+    })
+    if (refusal === undefined) return result
+    // Only after the primary has run it. If the primary refuses it too, the fault is in the caller's values, and says
+    // nothing of the text.
+    const db = this.executor.cluster.name
+    publish('tidemark:reroute', () => ({ db, ...refusal, reason: reason === 'behind' ? 'not-caught-up' : reason }))
+    if (reason === 'needs-primary' && text !== undefined) this.classifier.rememberPrimary(text)
+    return result
+  }
+
+  #read(scope: ReadScope, statement: PendingStatement<T>): Promise<T['result']> {
+    const { text, classified, options } = statement
+    const read = {
+      guarantee: options.guarantee,
+      ladder: options.ladder,
+      signal: options.signal,
+      scopes: this.scopesOf(classified, options),
+      tables: () => this.classifier.classify(text).scopes,
+      own: options.cache === undefined ? undefined : this.ownRows(options.cache),
+    }
+    return this.read(scope, statement, read).catch(error => {
+      if (error instanceof PrimaryNeeded) return this.moveToPrimary(scope, statement, error)
+      throw this.failed(error)
+    })
+  }
+
+  #onPrimary(scope: Scope, statement: PendingStatement<T>, fallback?: PrimaryNeeded['reason']): Promise<T['result']> {
+    const { classified, options, on } = statement
+    const isRead = classified.statement.kind === 'read'
+    return this.write(scope, statement, {
+      on,
+      signal: options.signal,
+      writePolicy: options.writePolicy,
+      // The caller declared this statement a read, but a replica refused it. So we do not know which tables it writes.
+      scopes: fallback === 'needs-primary' ? undefined : this.scopesOf(classified, options),
+      isRead,
+      guarantee: options.guarantee,
+      // A SELECT that calls a function may write. So may a statement that a replica has refused.
+      mayWrite: !isRead || classified.onlyReads !== true,
+      isPending: isRead && classified.isPending,
+      fallback,
+      own: options.cache === undefined ? undefined : this.ownRows(options.cache),
+    })
+  }
+}
+
+/** A session of an SQL engine, here or in another region. */
+interface Querying extends Session {
+  query(input: unknown, values: unknown, options: QueryOptions): Promise<unknown>
+  fork(): Querying
+}
