@@ -1,7 +1,7 @@
 /** `npm run chaos`: see docs/proof.md. */
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { parse, refusePositionals, wholeNumber } from '../../src/cli/command.js'
+import { oneOf, parse, refusePositionals, wholeNumber } from '../../src/cli/command.js'
 import { describeError, UsageError } from '../../src/cli/errors.js'
 import { duration } from '../../src/cli/format.js'
 import { Terminal } from '../../src/cli/terminal.js'
@@ -76,12 +76,6 @@ function start(args: readonly string[], terminal: Terminal): Promise<number> {
 
 function faultsOf<T extends string>(list: string | undefined, known: readonly T[]): readonly T[] {
   return list === undefined ? known : list.split(',').map(kind => oneOf('--faults', kind, known))
-}
-
-function oneOf<T extends string>(option: string, value: string, known: readonly T[]): T {
-  const found = known.find(each => each === value.trim())
-  if (found === undefined) throw new UsageError(`${option}: there is no '${value}'; expected one of ${known.join(', ')}`)
-  return found
 }
 
 async function run(settings: Settings, terminal: Terminal): Promise<number> {

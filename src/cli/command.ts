@@ -46,3 +46,10 @@ export function wholeNumber(option: string, value: string | undefined, fallback:
   }
   return number
 }
+
+/** The value of an option that has a list of known values. Throws {@link UsageError} for any other. */
+export function oneOf<T extends string>(option: string, value: string, known: readonly T[]): T {
+  const found = known.find(each => each === value.trim())
+  if (found === undefined) throw new UsageError(`${option}: there is no '${value}'; expected one of ${known.join(', ')}`)
+  return found
+}

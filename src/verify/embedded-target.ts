@@ -1,22 +1,25 @@
-import type { Cluster } from '../testing/index.js'
+import type { Cluster, StartMysqlClusterOptions } from '../testing/index.js'
 import { Balancer } from './balancer.js'
 import { despiteConflicts } from './despite-conflicts.js'
+import type { ToolEngine } from './engines/tool-engine.js'
 import { mostAdvancedReplica } from './most-advanced-replica.js'
 import type { Target } from './target.js'
 
 /**
  * Starts a new cluster for this run: a primary, two replicas, and a balancer in front of the replicas.
- * Throws the errors of `startCluster`.
+ * Throws the errors of `startCluster` or `startMysqlCluster`.
  */
-export async function embeddedTarget(signal: AbortSignal): Promise<Target> {
-  // A lazy import: runs on a cluster of your own do not load the testing kit.
-  const { startCluster } = await import('../testing/index.js')
-  const cluster = await startCluster({ replicas: 2, signal })
+export async function embeddedTarget(
+  engine: ToolEngine,
+  options: Pick<StartMysqlClusterOptions, 'signal' | 'apply'>,
+): Promise<Target> {
+  const cluster = await engine.startCluster({ ...options, replicas: 2 })
   try {
     const balancer = await Balancer.listen(cluster.replicas.map(node => Number(new URL(cluster.url(node)).port)))
     const balancedUrl = new URL(cluster.url('replica-1'))
     balancedUrl.port = String(balancer.port)
     return {
+      engine,
       nodes: cluster.nodes.map(name => ({ name, url: cluster.url(name) })),
       balancedUrl: balancedUrl.href,
       lag: {

@@ -1,6 +1,6 @@
-import type { Driver } from '../engines/postgres/driver/driver.js'
+import type { ToolEngine, VerifiedNode } from './engines/tool-engine.js'
 import { LagInjector } from './lag-injector.js'
-import type { Target, VerifiedNode } from './target.js'
+import type { Target } from './target.js'
 
 export interface GivenCluster {
   readonly nodes: readonly VerifiedNode[]
@@ -13,9 +13,10 @@ export interface GivenCluster {
  * Prepares an existing cluster for a verification run. The run changes the servers only with `inject`. Throws `VerifyError`
  * if the database user lacks the rights for that.
  */
-export async function givenTarget({ nodes, balancedUrl, inject }: GivenCluster, driver: Driver): Promise<Target> {
-  const injector = inject ? await LagInjector.open(nodes, driver) : undefined
+export async function givenTarget({ nodes, balancedUrl, inject }: GivenCluster, engine: ToolEngine): Promise<Target> {
+  const injector = inject ? await LagInjector.open(nodes, engine) : undefined
   return {
+    engine,
     nodes,
     balancedUrl,
     lag: injector,

@@ -1,182 +1,66 @@
-/**
- * Makes the replicas of a running cluster lag, and restores them. It changes two things: the setting
- * `recovery_min_apply_delay`, by ALTER SYSTEM and a reload; and replay, which it pauses and resumes.
- */
-import type pg from 'pg'
-import type { Driver } from '../engines/postgres/driver/driver.js'
-import { confirmDelay, pauseReplay, resumeReplay } from '../testing/postgres/replay-control.js'
-import { despiteConflicts } from './despite-conflicts.js'
+/** Makes the replicas of a running cluster lag, and restores them. */
+import type { ReplicaControl, ToolEngine, VerifiedNode } from './engines/tool-engine.js'
 import { VerifyError } from './errors.js'
-import type { LagControl, VerifiedNode } from './target.js'
-
-const TIMEOUT_MS = 15_000
-
-/** A replica and its state before the run. */
-interface Replica {
-  readonly name: string
-  readonly url: string
-  /** Replay was already paused before the run. It stays paused. */
-  readonly paused: boolean
-  /** The value of `recovery_min_apply_delay` before the run, if ALTER SYSTEM had set it. Otherwise `undefined`. */
-  readonly setByAlterSystem: string | undefined
-  touched: boolean
-}
-
-interface StateRow {
-  readonly user: string
-  readonly recovering: boolean
-  readonly paused: boolean | null
-  readonly may_pause: boolean
-  readonly may_set: boolean
-  /** Whether the user may see where a setting comes from. Without this right, the value before the run could not be restored. */
-  readonly may_see: boolean
-  readonly setting: string
-  readonly unit: string
-  readonly auto: boolean
-}
-
-/** SQL: may the user set `recovery_min_apply_delay`? Before PostgreSQL 15, only a superuser could run ALTER SYSTEM. */
-const MAY_SET = `case when current_setting('server_version_num')::int >= 150000
-  then has_parameter_privilege('recovery_min_apply_delay', 'alter system') else usesuper end`
-const FUNCTIONS = ['pg_wal_replay_pause()', 'pg_wal_replay_resume()', 'pg_reload_conf()']
-const STATE = `select current_user::text as user, pg_is_in_recovery() as recovering,
-  case when pg_is_in_recovery() then pg_get_wal_replay_pause_state() <> 'not paused' end as paused,
-  ${FUNCTIONS.map(each => `has_function_privilege('${each}', 'execute')`).join(' and ')} as may_pause,
-  SET as may_set, pg_has_role('pg_read_all_settings', 'usage') as may_see, setting, coalesce(unit, '') as unit, coalesce(sourcefile, '') like '%postgresql.auto.conf' as auto
-  from pg_settings, pg_user where name = 'recovery_min_apply_delay' and usename = current_user`
+import type { LagControl } from './target.js'
 
 export class LagInjector implements LagControl {
-  readonly #driver: Driver
-  readonly #replicas: readonly Replica[]
+  readonly #replicas: ReadonlyMap<string, ReplicaControl>
+  readonly #touched = new Set<string>()
 
   /**
    * Reads the state of the replicas, and changes nothing yet. Throws {@link VerifyError} if the database user may not
    * make them lag.
    */
-  static async open(nodes: readonly VerifiedNode[], driver: Driver): Promise<LagInjector> {
-    const replicas: Replica[] = []
+  static async open(nodes: readonly VerifiedNode[], engine: ToolEngine): Promise<LagInjector> {
+    const replicas = new Map<string, ReplicaControl>()
     for (const node of nodes) {
-      const replica = await connected(node.url, driver, client => stateOf(client, node))
-      if (replica !== undefined) replicas.push(replica)
+      const replica = await engine.replicaControl(node)
+      // A replica that was already paused stays paused: that is more lag than any delay.
+      if (replica !== undefined && !replica.wasPaused) replicas.set(node.name, replica)
     }
-    return new LagInjector(replicas, driver)
+    return new LagInjector(replicas)
   }
 
-  private constructor(replicas: readonly Replica[], driver: Driver) {
+  private constructor(replicas: ReadonlyMap<string, ReplicaControl>) {
     this.#replicas = replicas
-    this.#driver = driver
   }
 
   async delay(node: string, ms: number): Promise<void> {
-    await this.#change(node, client => setDelay(client, node, `'${ms}ms'`, ms))
+    await this.#touch(node)?.delay(ms)
   }
 
   async pause(node: string): Promise<void> {
-    await this.#change(node, client => pauseReplay(adminOf(client), node, TIMEOUT_MS))
+    await this.#touch(node)?.pause()
   }
 
   async resume(node: string): Promise<void> {
-    await this.#change(node, client => resumeReplay(adminOf(client)))
+    await this.#touch(node)?.resume()
   }
 
   get changed(): readonly string[] {
-    return this.#replicas
-      .filter(({ touched }) => touched)
-      .map(({ name, setByAlterSystem: before }) => {
-        return `${name}: replay was paused and resumed, and recovery_min_apply_delay set (${before === undefined ? 'before: not by ALTER SYSTEM' : `before: ${before}`})`
-      })
+    return this.#changedReplicas().map(([name, { changes }]) => `${name}: ${changes}`)
   }
 
   /** Restores all replicas. If it cannot, it throws {@link VerifyError} with the statements to run by hand. */
   async close(): Promise<void> {
-    const problems = await Promise.all(this.#replicas.filter(({ touched }) => touched).map(each => this.#restore(each)))
+    const problems = await Promise.all(
+      this.#changedReplicas().map(([name, replica]) =>
+        replica.restore().catch((error: unknown) => {
+          const reason = error instanceof Error ? error.message : String(error)
+          return `${name} could not be restored (${reason}). Run there, as a superuser: ${replica.byHand}`
+        }),
+      ),
+    )
     const left = problems.filter(problem => problem !== undefined)
     if (left.length > 0) throw new VerifyError(left.join(' '))
   }
 
-  async #change(node: string, action: (client: pg.Client) => Promise<void>): Promise<void> {
-    const replica = this.#replicas.find(({ name }) => name === node)
-    // A replica that was already paused stays paused: that is more lag than any delay.
-    if (replica === undefined || replica.paused) return
-    replica.touched = true
-    await connected(replica.url, this.#driver, action)
+  #touch(node: string): ReplicaControl | undefined {
+    this.#touched.add(node)
+    return this.#replicas.get(node)
   }
 
-  async #restore(replica: Replica): Promise<string | undefined> {
-    const before = replica.setByAlterSystem
-    try {
-      await connected(replica.url, this.#driver, async client => {
-        // Replay comes first, so that it runs even if the rest fails. A replica that was promoted has no replay.
-        const { rows } = await client.query<{ standby: boolean }>('select pg_is_in_recovery() as standby')
-        if (rows[0]!.standby) await resumeReplay(adminOf(client))
-        await client.query(alterSystem(before))
-        await client.query('select pg_reload_conf()')
-      })
-      return undefined
-    } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error)
-      return (
-        `${replica.name} could not be restored (${reason}). Run there, as a superuser: ` +
-        `SELECT pg_wal_replay_resume(); ${alterSystem(before)}; SELECT pg_reload_conf();`
-      )
-    }
-  }
-}
-
-function alterSystem(value: string | undefined): string {
-  return value === undefined
-    ? 'ALTER SYSTEM RESET recovery_min_apply_delay'
-    : `ALTER SYSTEM SET recovery_min_apply_delay = ${value}`
-}
-
-async function setDelay(client: pg.Client, node: string, value: string, ms: number): Promise<void> {
-  await client.query(alterSystem(value))
-  await client.query('select pg_reload_conf()')
-  await confirmDelay(adminOf(client), node, ms, TIMEOUT_MS)
-}
-
-/** The state of a replica. `undefined` for the primary. */
-async function stateOf(client: pg.Client, { name, url }: VerifiedNode): Promise<Replica | undefined> {
-  const row = (await client.query<StateRow>(STATE.replace('SET', MAY_SET))).rows[0]!
-  if (!row.recovering) return undefined
-  if (!row.may_pause || !row.may_set || !row.may_see) {
-    const user = `"${row.user}"`
-    throw new VerifyError(
-      `--inject: the user ${row.user} may not make ${name} lag. Run on the primary, as a superuser: ` +
-        `GRANT EXECUTE ON FUNCTION ${FUNCTIONS.join(', ')} TO ${user}; ` +
-        `GRANT pg_read_all_settings TO ${user}; ` +
-        `GRANT ALTER SYSTEM ON PARAMETER recovery_min_apply_delay TO ${user}; (before PostgreSQL 15 only a superuser may do this). ` +
-        'Or leave out --inject: then the run relies on the lag that your replicas have.',
-    )
-  }
-  const setByAlterSystem = row.auto ? `'${row.setting}${row.unit}'` : undefined
-  return { name, url, paused: row.paused === true, setByAlterSystem, touched: false }
-}
-
-function adminOf(client: pg.Client) {
-  return {
-    query: async <Row extends object>(sql: string, values: readonly unknown[] = []) =>
-      (await client.query(sql, [...values])).rows as Row[],
-  }
-}
-
-/** Runs `action` on a connection of its own. Repeats it if a standby cancels it, so `action` must be safe to repeat. */
-function connected<R>(url: string, driver: Driver, action: (client: pg.Client) => Promise<R>): Promise<R> {
-  return despiteConflicts(() => connectedOnce(url, driver, action))
-}
-
-async function connectedOnce<R>(url: string, driver: Driver, action: (client: pg.Client) => Promise<R>): Promise<R> {
-  const client = new driver.Client({
-    connectionString: url,
-    application_name: 'tidemark verify',
-    connectionTimeoutMillis: TIMEOUT_MS,
-    query_timeout: TIMEOUT_MS,
-  })
-  client.on('error', () => {}) // A broken connection also fails the query.
-  try {
-    await client.connect()
-    return await action(client)
-  } finally {
-    client.end().catch(() => {})
+  #changedReplicas(): [string, ReplicaControl][] {
+    return [...this.#replicas].filter(([name]) => this.#touched.has(name))
   }
 }

@@ -1,6 +1,4 @@
-import type pg from 'pg'
-import type { Driver } from '../engines/postgres/driver/driver.js'
-import type { VerifiedNode } from './target.js'
+import type { PlainPool, ToolEngine, VerifiedNode } from './engines/tool-engine.js'
 
 /** The most connections to each node, for all reads and writes that bypass Tidemark. */
 const MAX_CONNECTIONS = 10
@@ -10,31 +8,23 @@ export const QUERY_TIMEOUT_MS = 10_000
 /** Access to the nodes without Tidemark (by the plain driver), to compare the latency and to see how far replicas lag. */
 export class RawNodes {
   readonly names: readonly string[]
-  readonly #pools: ReadonlyMap<string, pg.Pool>
+  readonly engine: ToolEngine
+  readonly #pools: ReadonlyMap<string, PlainPool>
 
-  constructor(nodes: readonly VerifiedNode[], driver: Driver, applicationName: string) {
-    this.names = nodes.map(({ name }) => name)
-    this.#pools = new Map(
-      nodes.map(({ name, url }) => {
-        const pool = new driver.Pool({
-          connectionString: url,
-          max: MAX_CONNECTIONS,
-          application_name: applicationName,
-          connectionTimeoutMillis: QUERY_TIMEOUT_MS,
-          query_timeout: QUERY_TIMEOUT_MS,
-        })
-        pool.on('error', () => {}) // The pool replaces a broken idle connection.
-        return [name, pool]
-      }),
-    )
+  static async open(nodes: readonly VerifiedNode[], engine: ToolEngine, applicationName: string): Promise<RawNodes> {
+    const limits = { max: MAX_CONNECTIONS, name: applicationName, timeoutMs: QUERY_TIMEOUT_MS }
+    const pools = await Promise.all(nodes.map(async ({ name, url }) => [name, await engine.plainPool(url, limits)] as const))
+    return new RawNodes(new Map(pools), engine)
   }
 
-  async query<Row extends pg.QueryResultRow>(
-    node: string,
-    sql: string,
-    values: readonly unknown[] = [],
-  ): Promise<readonly Row[]> {
-    return (await this.#pools.get(node)!.query<Row>(sql, [...values])).rows
+  private constructor(pools: ReadonlyMap<string, PlainPool>, engine: ToolEngine) {
+    this.names = [...pools.keys()]
+    this.engine = engine
+    this.#pools = pools
+  }
+
+  query<Row extends object>(node: string, sql: string, values: readonly unknown[] = []): Promise<readonly Row[]> {
+    return this.#pools.get(node)!.query<Row>(sql, values)
   }
 
   /** How many milliseconds a statement takes without Tidemark. `undefined` if the node is unknown or the statement fails. */
@@ -43,18 +33,18 @@ export class RawNodes {
     if (pool === undefined) return undefined
     const startedAt = performance.now()
     try {
-      await pool.query(sql, [...values])
+      await pool.query(sql, values)
       return performance.now() - startedAt
     } catch {
       return undefined
     }
   }
 
-  /** The name of the primary: the node that is not in recovery. Rejects if there is none. */
+  /** The name of the primary: the node that takes writes. Rejects if there is none. */
   async primary(): Promise<string> {
     const asked = this.names.map(async node => {
-      const [row] = await this.query<{ standby: boolean }>(node, 'select pg_is_in_recovery() as standby')
-      if (row!.standby) throw new Error(`${node} is a standby`)
+      const [row] = await this.query<{ replica: unknown }>(node, this.engine.isReplicaSql)
+      if (row!.replica) throw new Error(`${node} is a replica`)
       return node
     })
     return Promise.any(asked).catch((error: AggregateError) => {
@@ -64,6 +54,6 @@ export class RawNodes {
   }
 
   async close(): Promise<void> {
-    await Promise.all([...this.#pools.values()].map(pool => pool.end()))
+    await Promise.all([...this.#pools.values()].map(pool => pool.close()))
   }
 }

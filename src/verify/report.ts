@@ -105,7 +105,7 @@ export async function reportOf({ fenced, control, finals, versions = [], skipped
     [...fenced.paths].map(async ([path, measured]) => ({ path, measured, history: await check(fenced, path, finals, versions) })),
   )
   const paths = checked.map(({ path, measured, history }) => pathReport(path, measured, history))
-  const controlled = await controlReport(control, finals)
+  const controlled = await controlReport(control, finals, versions)
   const inconclusive = whyNot(controlled, paths)
   return {
     conclusive: inconclusive.length === 0,
@@ -170,10 +170,14 @@ function pathReport(path: string, measured: Measured, { violationCount, lostWrit
   }
 }
 
-async function controlReport(control: Recorder, finals: ReadonlyMap<string, string>): Promise<ControlReport> {
+async function controlReport(
+  control: Recorder,
+  finals: ReadonlyMap<string, string>,
+  versions: readonly VersionRecord[],
+): Promise<ControlReport> {
   const replicas = await Promise.all(
     [...control.paths].map(async ([path, { reads, stalenessMs }]) => {
-      const { rules } = await check(control, path, finals, [])
+      const { rules } = await check(control, path, finals, versions)
       const violations = rules['read-your-writes'].violations + rules.latest.violations
       return { path, reads, violations, stalenessMs: rounded(stalenessMs ?? 0) }
     }),

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { PRESET_NAMES, type PresetName } from '../core/routing/presets.js'
-import { type Tidemark, type TidemarkConfig, tidemark } from '../engines/postgres/index.js'
+import type { PoolLimits, ToolConfig, ToolDatabase } from './engines/tool-engine.js'
 import { QUERY_TIMEOUT_MS } from './raw-nodes.js'
 import type { Target } from './target.js'
 
@@ -19,8 +19,8 @@ export class Routers {
   readonly #target: Target
   readonly #applicationName: string
   readonly #secret = randomBytes(32).toString('base64url')
-  readonly #opened: Tidemark[] = []
-  readonly #presets = new Map<PresetName, Tidemark>()
+  readonly #opened: ToolDatabase[] = []
+  readonly #presets = new Map<PresetName, ToolDatabase>()
 
   /** Opens a `Tidemark` object for each preset. If one cannot be opened, closes the others and rejects. */
   static async open(target: Target, applicationName: string): Promise<Routers> {
@@ -42,18 +42,18 @@ export class Routers {
     this.#applicationName = applicationName
   }
 
-  of(preset: PresetName): Tidemark {
+  of(preset: PresetName): ToolDatabase {
     return this.#presets.get(preset)!
   }
 
   /** The `Tidemark` object with the default preset. Most paths share it. */
-  get shared(): Tidemark {
+  get shared(): ToolDatabase {
     return this.of('fastest')
   }
 
   /** Opens one more `Tidemark` object, on the same nodes unless `config` names others. */
-  async add(config: Partial<TidemarkConfig>): Promise<Tidemark> {
-    const db = await tidemark({
+  async add(config: Partial<Omit<ToolConfig, 'pool'>> & { readonly pool?: Partial<PoolLimits> }): Promise<ToolDatabase> {
+    const db = await this.#target.engine.open({
       waitForCatalog: true,
       nodes: this.#target.nodes,
       secret: this.#secret,
@@ -64,8 +64,8 @@ export class Routers {
       ...config,
       pool: {
         max: MAX_CONNECTIONS,
-        application_name: this.#applicationName,
-        query_timeout: QUERY_TIMEOUT_MS,
+        name: this.#applicationName,
+        timeoutMs: QUERY_TIMEOUT_MS,
         ...config.pool,
       },
     })

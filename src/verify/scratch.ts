@@ -1,6 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { VersionRecord } from '../testing/history/record.js'
 import { despiteConflicts } from './despite-conflicts.js'
+import type { KeyValueSql, ScratchSql } from './engines/tool-engine.js'
 import { VerifyError } from './errors.js'
 import type { RawNodes } from './raw-nodes.js'
 
@@ -9,87 +11,85 @@ const PREFIX = 'tidemark_verify_'
 const REPLICATED_WITHIN_MS = 30_000
 const POLL_MS = 50
 const DROP_ATTEMPTS = 3
-/** PostgreSQL manual, appendix A. */
-const INSUFFICIENT_PRIVILEGE = '42501'
 
-/**
- * The two SQL statements that test users send: one writes a key, one reads it. Both return the key's `value`, and `prev`, the
- * value before it.
- */
-export interface KeyValueSql {
-  /** $1 key, $2 value. A single statement, which replaces the value and returns the old one as `prev`. */
-  readonly write: string
-  /** $1 key. */
-  readonly read: string
+/** What the primary has in a run's table. */
+export interface Contents {
+  /** The value of every key. */
+  readonly finals: ReadonlyMap<string, string>
+  /** Which value replaced which. Empty if the answers to the writes have told that. */
+  readonly versions: readonly VersionRecord[]
 }
 
-/** The schema that a verification run creates for itself. It has one table, in which the test users write and read. */
+/** The schema or table that a verification run creates for itself. The test users write and read there. */
 export class Scratch implements KeyValueSql {
-  readonly schema = PREFIX + randomBytes(8).toString('hex')
+  readonly name = PREFIX + randomBytes(8).toString('hex')
   readonly write: string
   readonly read: string
+  readonly storeTable: string
+  readonly #sql: ScratchSql
   readonly #nodes: RawNodes
   #created = false
 
   constructor(nodes: RawNodes) {
     this.#nodes = nodes
-    const table = `${this.schema}.kv`
-    this.write = `INSERT INTO ${table} AS old (key, value) VALUES ($1, $2)
-      ON CONFLICT (key) DO UPDATE SET value = excluded.value, prev = old.value RETURNING value, prev`
-    this.read = `SELECT value, prev FROM ${table} WHERE key = $1`
+    this.#sql = nodes.engine.scratch(this.name)
+    this.write = this.#sql.write
+    this.read = this.#sql.read
+    this.storeTable = this.#sql.storeTable
   }
 
   /**
-   * Creates the schema, and waits until every node has it. Throws {@link VerifyError} after a time-out, or if the
-   * database user may not create schemas.
+   * Creates the table, and waits until every node has it. Throws {@link VerifyError} after a time-out, or if the
+   * database user may not create it.
    */
   async create(signal: AbortSignal): Promise<void> {
     const primary = await this.#nodes.primary()
-    // Set before the statement runs: if its answer is lost, the schema may still exist and must be dropped.
+    // Set before the statement runs: if its answer is lost, the table may still exist and must be dropped.
     this.#created = true
-    const { schema } = this
     try {
-      await this.#nodes.query(
-        primary,
-        `create schema ${schema}; create table ${schema}.kv (key text primary key, value text not null, prev text)`,
-      )
+      await this.#nodes.query(primary, this.#sql.create)
     } catch (cause) {
-      if ((cause as { readonly code?: unknown }).code !== INSUFFICIENT_PRIVILEGE) throw cause
-      throw new VerifyError(
-        'the run needs its own schema, and this user may not create one. Run as the owner of the database: GRANT CREATE ON DATABASE … TO …;',
-        { cause },
-      )
+      const why = this.#sql.whyNotCreated(cause)
+      if (why === undefined) throw cause
+      this.#created = false
+      throw new VerifyError(why, { cause })
     }
     await this.#replicated(signal)
   }
 
-  /** Schemas that killed runs have left behind. */
+  /** A warning for each schema or table that a killed run has left behind. */
   async leftOvers(): Promise<readonly string[]> {
-    const sql = `select nspname::text as name from pg_namespace where starts_with(nspname::text, $1) and nspname <> $2 order by 1`
-    return (await this.#nodes.query<{ name: string }>(await this.#nodes.primary(), sql, [PREFIX, this.schema])).map(
-      ({ name }) => name,
-    )
+    const { kind, named } = this.#sql
+    const rows = await this.#nodes.query<{ name: string }>(await this.#nodes.primary(), named, [`^${PREFIX}[0-9a-f]{16}$`])
+    return rows.map(({ name }) => {
+      const statement = this.#nodes.engine.scratch(name).drop
+      return `an earlier run was killed and left a ${kind}. If no other run is active, run on the primary: ${statement};`
+    })
   }
 
-  /** The value of every key. */
-  async everything(): Promise<ReadonlyMap<string, string>> {
-    const sql = `select key, value from ${this.schema}.kv`
-    const rows = await this.#nodes.query<{ key: string; value: string }>(await this.#nodes.primary(), sql)
-    return new Map(rows.map(({ key, value }) => [key, value]))
+  async everything(): Promise<Contents> {
+    const rows = await this.#nodes.query<{ key: string; value: string }>(await this.#nodes.primary(), this.#sql.everything)
+    const finals = new Map<string, string>()
+    const versions: VersionRecord[] = []
+    for (const { key, value } of rows) {
+      if (!this.#sql.returnsPrev) versions.push({ type: 'version', key, value, prev: finals.get(key) ?? null })
+      finals.set(key, value)
+    }
+    return { finals, versions }
   }
 
-  /** Drops the schema on the current primary, if it was created. Throws {@link VerifyError} if that fails. */
+  /** Drops the schema or table on the current primary, if it was created. Throws {@link VerifyError} if that fails. */
   async drop(): Promise<void> {
     if (!this.#created) return
-    const statement = `drop schema if exists ${this.schema} cascade`
+    const { kind, drop } = this.#sql
     for (let attempt = 1; ; attempt++) {
       try {
-        await this.#nodes.query(await this.#nodes.primary(), statement)
+        await this.#nodes.query(await this.#nodes.primary(), drop)
         return
       } catch (cause) {
         if (attempt < DROP_ATTEMPTS) continue
         const reason = cause instanceof Error ? cause.message : String(cause)
-        throw new VerifyError(`the schema ${this.schema} could not be dropped (${reason}). Run on the primary: ${statement};`, {
+        throw new VerifyError(`the ${kind} ${this.name} could not be dropped (${reason}). Run on the primary: ${drop};`, {
           cause,
         })
       }
@@ -98,11 +98,9 @@ export class Scratch implements KeyValueSql {
 
   async #replicated(signal: AbortSignal): Promise<void> {
     const deadline = performance.now() + REPLICATED_WITHIN_MS
-    const sql = 'select to_regclass($1) is not null as there'
     for (const node of this.#nodes.names) {
       for (;;) {
-        const [row] = await despiteConflicts(() => this.#nodes.query<{ there: boolean }>(node, sql, [`${this.schema}.kv`]))
-        if (row!.there) break
+        if ((await despiteConflicts(() => this.#nodes.query(node, this.#sql.exists))).length > 0) break
         signal.throwIfAborted()
         if (performance.now() > deadline) {
           throw new VerifyError(

@@ -1,12 +1,8 @@
-/** One server of the cluster to verify. */
-export interface VerifiedNode {
-  /** The node's name in outcomes. */
-  readonly name: string
-  readonly url: string
-}
+import type { ToolEngine, VerifiedNode } from './engines/tool-engine.js'
 
 /** The cluster to verify, and what the run may do to it. */
 export interface Target {
+  readonly engine: ToolEngine
   /** All nodes, the primary first. */
   readonly nodes: readonly VerifiedNode[]
   /** The URL of a load balancer in front of all replicas. `undefined`: there is none. */

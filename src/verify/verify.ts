@@ -3,7 +3,6 @@
  * replicas lag. They reach their data on many paths, for example by `db.pool` or over HTTP. Then a checker looks for
  * missing writes in the recorded operations. It does not know how Tidemark chose the servers.
  */
-import { loadDriver } from '../engines/postgres/driver/driver.js'
 import { withCleanUp } from './clean-up.js'
 import { runLagSchedule } from './lag-schedule.js'
 import { Pace } from './pace.js'
@@ -50,19 +49,15 @@ const PROMOTION_SHARE = 0.1
 
 /**
  * Runs the verification and returns its report. Rejects with the signal's reason if it aborts, with `VerifyError` if
- * a run is not possible, and with the driver's errors. In each case it first drops the schema that it created. It
+ * a run is not possible, and with the driver's errors. In each case it first drops the schema or table that it created. It
  * does not close `target`.
  */
 export async function verify(target: Target, options: VerifyOptions): Promise<VerifyReport> {
   const { signal, onWarning } = options
-  const raw = new RawNodes(target.nodes, await loadDriver(), APPLICATION_NAME)
+  const raw = await RawNodes.open(target.nodes, target.engine, APPLICATION_NAME)
   const scratch = new Scratch(raw)
   const onSchema = async () => {
-    for (const schema of await scratch.leftOvers()) {
-      onWarning(
-        `an earlier run was killed and left a schema. If no other run is active, run on the primary: drop schema ${schema} cascade;`,
-      )
-    }
+    for (const warning of await scratch.leftOvers()) onWarning(warning)
     await scratch.create(signal)
     const routers = await Routers.open(target, APPLICATION_NAME)
     return withCleanUp(
@@ -131,18 +126,20 @@ async function run(context: PathContext, { fenced, control, skipped }: Paths, op
     })
     // Read before the failover: it may lose writes of users who never read again, and the checker must not count those as
     // missing.
-    let finals = await scratch.everything()
+    let { finals, versions } = await scratch.everything()
     if (failOver !== undefined) {
       const { rate, sessions } = options
       const signal = sharedSignal(options.signal)
       const paced = () => new Pace(rate, promotionMs, signal)
       const after = { ...workload, recorder: recorders.fenced }
       await runPromotion({ ...context, failOver, sessions, signal, paced }, after)
-      finals = new Map([...(await scratch.everything()), ...finals])
+      const atEnd = await scratch.everything()
+      versions = [...versions, ...atEnd.versions.filter(({ key }) => !finals.has(key))]
+      finals = new Map([...atEnd.finals, ...finals])
     }
     if (recorders.fenced.full) options.onWarning(`the run ended early: a history can have ${MAX_OPERATIONS} operations`)
     const seconds = (performance.now() - startedAt) / 1_000
-    return reportOf({ ...recorders, finals, skipped, seconds, lag: lag === undefined ? 'found' : 'injected' })
+    return reportOf({ ...recorders, finals, versions, skipped, seconds, lag: lag === undefined ? 'found' : 'injected' })
   } finally {
     clearInterval(progress)
   }

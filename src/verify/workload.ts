@@ -1,14 +1,13 @@
 /** The test users of one path (one way from an application to its data). They write and immediately read back. */
 import { LostWriteError } from '../core/execution/lost-write-error.js'
+import { NoPrimaryError } from '../core/execution/no-primary-error.js'
 import { SESSION_CACHE } from '../core/routing/outcome-of.js'
 import { NotAppliedError } from '../core/routing/write-policy.js'
-import { breaksConnection, isServerError } from '../engines/postgres/driver/driver-errors.js'
-import { NoPrimaryError } from '../engines/postgres/index.js'
+import type { KeyValueSql, ToolEngine } from './engines/tool-engine.js'
 import type { Pace } from './pace.js'
 import type { Client, Path, Seen } from './path.js'
 import type { RawNodes } from './raw-nodes.js'
 import type { Operation, Recorder } from './recorder.js'
-import type { KeyValueSql } from './scratch.js'
 
 /** Reads that follow each write. */
 const READS = 4
@@ -138,7 +137,13 @@ export class User {
       else recorder.add({ ...operation, status: 'ok', writes: [prev === undefined ? [key, value] : [key, value, prev]] })
     } catch (error) {
       const reportsLoss = error instanceof LostWriteError
-      recorder.add({ ...operation, status: afterError(error), writes: [[key, value]], error: wordsOf(error), reportsLoss })
+      recorder.add({
+        ...operation,
+        status: afterError(error, this.#context.raw.engine),
+        writes: [[key, value]],
+        error: wordsOf(error),
+        reportsLoss,
+      })
       if (reportsLoss) this.#wasTold()
     }
   }
@@ -218,10 +223,9 @@ export class User {
 }
 
 /** Whether a write that failed with this error took effect. */
-function afterError(error: unknown): 'ok' | 'failed' | 'unknown' {
+function afterError(error: unknown, engine: ToolEngine): 'ok' | 'failed' | 'unknown' {
   if (error instanceof NotAppliedError) return 'ok'
-  if (error instanceof NoPrimaryError || error instanceof LostWriteError || (isServerError(error) && !breaksConnection(error)))
-    return 'failed'
+  if (error instanceof NoPrimaryError || error instanceof LostWriteError || engine.isRefusal(error)) return 'failed'
   return 'unknown'
 }
 

@@ -2,9 +2,9 @@
 import { once } from 'node:events'
 import { text } from 'node:stream/consumers'
 import { isDeepStrictEqual } from 'node:util'
-import pg from 'pg'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { postgres } from '../../src/verify/engines/postgres.js'
 import { LagInjector } from '../../src/verify/lag-injector.js'
 import type { VerifyReport } from '../../src/verify/verify.js'
 import { until } from '../support/database.js'
@@ -229,7 +229,7 @@ describe('on a cluster that was there before', () => {
 
   test('restores every setting at its end, and does not touch a replica that was already paused', async () => {
     const nodes = cluster.nodes.map(name => ({ name, url: cluster.url(name) }))
-    const injector = await LagInjector.open(nodes, pg)
+    const injector = await LagInjector.open(nodes, postgres)
     for (const node of cluster.replicas) {
       await injector.delay(node, 400)
       await injector.pause(node)
@@ -239,7 +239,7 @@ describe('on a cluster that was there before', () => {
     await injector.close()
     await until(async () => isDeepStrictEqual(await states(), AS_BEFORE), 'everything is as before', HANGS_MS)
     await cluster.pause('replica-1')
-    const careful = await LagInjector.open(nodes, pg)
+    const careful = await LagInjector.open(nodes, postgres)
     await careful.delay('replica-1', 400)
     await careful.resume('replica-1')
     await careful.close()
@@ -318,7 +318,7 @@ describe('on a cluster that was there before', () => {
     await cluster.query('primary', 'create schema tidemark_verify_00000000deadbeef')
     const { code, stderr } = await cli.run(['verify', ...urls(), '--duration', '3'])
     expect(stderr).toMatch(
-      /^warning: an earlier run was killed and left a schema\. .* drop schema tidemark_verify_00000000deadbeef cascade;\n$/,
+      /^warning: an earlier run was killed and left a schema\. .* drop schema if exists tidemark_verify_00000000deadbeef cascade;\n$/,
     )
     expect(code).toBe(0)
     expect(await schemas()).toEqual(['tidemark_verify_00000000deadbeef'])

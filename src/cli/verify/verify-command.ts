@@ -1,12 +1,12 @@
-import { nodeSpecs, type PostgresNodeSpec } from '../../engines/postgres/config.js'
-import { loadDriver } from '../../engines/postgres/driver/driver.js'
 import { withCleanUp } from '../../verify/clean-up.js'
 import { embeddedTarget } from '../../verify/embedded-target.js'
+import { engineOf } from '../../verify/engines/index.js'
 import { givenTarget } from '../../verify/given-target.js'
 import { verifyRegions } from '../../verify/regions/verify-regions.js'
 import type { Target } from '../../verify/target.js'
 import { type Progress, type VerifyOptions, type VerifyReport, verify } from '../../verify/verify.js'
 import { type Command, EXIT, parse, refusePositionals, wholeNumber } from '../command.js'
+import { applyOption, engineOption } from '../engine-option.js'
 import { UsageError, usageErrorOf } from '../errors.js'
 import type { Terminal } from '../terminal.js'
 import { describeReport, verdictOf } from './describe-report.js'
@@ -49,6 +49,8 @@ Exit codes: 0 no read missed a write, 1 a read missed a write or the run failed,
 const OPTIONS = {
   embedded: { type: 'boolean' },
   regions: { type: 'boolean' },
+  engine: { type: 'string' },
+  apply: { type: 'string' },
   primary: { type: 'string' },
   replica: { type: 'string', multiple: true },
   balanced: { type: 'string' },
@@ -119,19 +121,25 @@ function targetOf(values: Values): (signal: AbortSignal) => Promise<Target> {
   const { embedded, regions, primary, replica = [], balanced, inject = false } = values
   if (embedded) {
     refuseAddresses(values)
-    return embeddedTarget
+    const engine = engineOption(values.engine)
+    const apply = applyOption(values.apply, engine)
+    if (regions && engine.name !== 'postgres') throw new UsageError('--regions needs PostgreSQL; leave out --engine')
+    return signal => embeddedTarget(engine, { signal, apply })
+  }
+  for (const option of ['engine', 'apply'] as const) {
+    if (values[option] !== undefined)
+      throw new UsageError(`--${option} needs --embedded. For your own cluster, the URLs tell the engine`)
   }
   if (regions) throw new UsageError('--regions needs --embedded: it starts regions of its own')
   if (primary === undefined || replica.length === 0) {
     throw new UsageError('Expected --embedded, or --primary URL and --replica URL for each replica')
   }
   try {
-    // Checks the URLs as `tidemark()` would, and gives the nodes the names that outcomes will have.
-    const urlOf = ({ clientConfig }: PostgresNodeSpec) => clientConfig.connectionString ?? ''
-    const nodes = nodeSpecs({ primary, replicas: replica }).map(spec => ({ name: spec.id, url: urlOf(spec) }))
+    const engine = engineOf(primary)
+    const nodes = engine.nodesOf([primary, ...replica])
     if (nodes.length < 2) throw new UsageError('Expected --replica URL with another server than the primary')
-    const balancedUrl = balanced === undefined ? undefined : urlOf(nodeSpecs({ nodes: balanced })[0]!)
-    return async () => givenTarget({ nodes, balancedUrl, inject }, await loadDriver())
+    const balancedUrl = balanced === undefined ? undefined : engine.nodesOf([balanced])[0]!.url
+    return () => givenTarget({ nodes, balancedUrl, inject }, engine)
   } catch (error) {
     throw usageErrorOf(error)
   }

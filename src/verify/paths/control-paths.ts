@@ -1,7 +1,7 @@
 import type { AskedGuarantee } from '../../testing/history/record.js'
+import type { KeyValueSql } from '../engines/tool-engine.js'
 import type { Client, Path, Written } from '../path.js'
 import type { RawNodes } from '../raw-nodes.js'
-import type { KeyValueSql } from '../scratch.js'
 import type { PathContext } from './path-context.js'
 
 /**
@@ -41,7 +41,7 @@ async function writeOn(
 ): Promise<Written> {
   if (primary === undefined) throw new Error('no primary is known')
   const [row] = await raw.query<{ prev: string | null }>(primary, sql.write, values)
-  return { prev: row!.prev }
+  return { prev: row?.prev }
 }
 
 interface ControlNodes {

@@ -5,9 +5,9 @@
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import type { Tidemark } from '../../engines/postgres/index.js'
 import { withConsistency } from '../../http/fetch.js'
 import { readYourWrites, sessionOf } from '../../http/node.js'
+import type { ToolDatabase } from '../engines/tool-engine.js'
 import type { Client, Path, Seen, Written } from '../path.js'
 import { QUERY_TIMEOUT_MS } from '../raw-nodes.js'
 import type { Scratch } from '../scratch.js'
@@ -23,13 +23,13 @@ type Fetch = typeof globalThis.fetch
 export class HttpApplication {
   readonly #server: Server
 
-  static async listen(db: Tidemark, scratch: Scratch): Promise<HttpApplication> {
+  static async listen(db: ToolDatabase, scratch: Scratch): Promise<HttpApplication> {
     const application = new HttpApplication(db, scratch)
     await once(application.#server.listen({ port: 0, host: HOST }), 'listening')
     return application
   }
 
-  private constructor(db: Tidemark, scratch: Scratch) {
+  private constructor(db: ToolDatabase, scratch: Scratch) {
     const handle = readYourWrites(db)((req, res) => answer(req, res, sessionClient(sessionOf(db, req), scratch)))
     this.#server = createServer(handle)
   }

@@ -9,7 +9,7 @@ import { sessionCache } from '../../core/routing/session-cache.js'
 import { singleReplica } from '../../core/routing/single-replica.js'
 import { sticky } from '../../core/routing/sticky.js'
 import { wait } from '../../core/routing/wait.js'
-import type { Tidemark } from '../../engines/postgres/index.js'
+import type { ToolDatabase } from '../engines/tool-engine.js'
 import type { Client, Path, Seen } from '../path.js'
 import { PRESET_NAMES } from '../routers.js'
 import type { PathContext } from './path-context.js'
@@ -23,7 +23,12 @@ const MAX_RETRIES = 20
 
 export function strategyPaths({ routers, scratch, target }: PathContext): Path[] {
   const { shared } = routers
-  const path = (name: string, db: Tidemark, ladder: Ladder | undefined, options: Partial<Path> & { cached?: boolean } = {}) => {
+  const path = (
+    name: string,
+    db: ToolDatabase,
+    ladder: Ladder | undefined,
+    options: Partial<Path> & { cached?: boolean } = {},
+  ) => {
     const { cached, ...rest } = options
     return { name, ...rest, client: () => sessionClient(db.session(undefined, { ladder }), scratch, cached) }
   }

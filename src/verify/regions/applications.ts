@@ -2,9 +2,9 @@ import { randomBytes } from 'node:crypto'
 import type { Tidemark, TidemarkConfig } from '../../engines/postgres/index.js'
 import { tidemark } from '../../engines/postgres/index.js'
 import type { Regions } from '../../testing/index.js'
+import type { VerifiedNode } from '../engines/tool-engine.js'
 import type { Place } from '../path.js'
 import { QUERY_TIMEOUT_MS } from '../raw-nodes.js'
-import type { VerifiedNode } from '../target.js'
 
 const MAX_CONNECTIONS = 10
 

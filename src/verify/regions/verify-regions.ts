@@ -1,8 +1,9 @@
 /** Tests whether users see their own writes when several regions take writes. Starts its own servers for the test. */
-import { loadDriver } from '../../engines/postgres/driver/driver.js'
+
 import type { Cluster, Regions } from '../../testing/index.js'
 import { withCleanUp } from '../clean-up.js'
 import { despiteConflicts } from '../despite-conflicts.js'
+import { postgres } from '../engines/postgres.js'
 import { runLagSchedule } from '../lag-schedule.js'
 import { RawNodes } from '../raw-nodes.js'
 import { Recorder } from '../recorder.js'
@@ -49,7 +50,7 @@ export interface RegionsRun extends VerifyOptions {
  */
 export async function runRegions(applications: Applications, options: RegionsRun): Promise<VerifyReport> {
   const { durationMs, onProgress, onWarning } = options
-  const raw = new RawNodes(applications.nodes, await loadDriver(), 'tidemark verify')
+  const raw = await RawNodes.open(applications.nodes, postgres, 'tidemark verify')
   const startedAt = performance.now()
   const recorders = { fenced: new Recorder(), control: new Recorder() }
   const tell = () => onProgress({ elapsedMs: performance.now() - startedAt, durationMs, reads: recorders.fenced.reads })

@@ -9,7 +9,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { CREATE_REGION_TABLE } from '../../engines/postgres/regions/region-table.js'
 import type { VersionRecord } from '../../testing/history/record.js'
 import type { Cluster, Regions } from '../../testing/index.js'
-import type { KeyValueSql } from '../scratch.js'
+import type { KeyValueSql } from '../engines/tool-engine.js'
 
 /** SQL for the function `wall_clock()`: the server's time in microseconds, plus an error of `aheadMs` milliseconds. */
 const clockSql = (aheadMs: number) => `CREATE OR REPLACE FUNCTION wall_clock() RETURNS bigint LANGUAGE sql AS

@@ -1,0 +1,16 @@
+import { engineNamed } from '../verify/engines/index.js'
+import { ENGINE_NAMES, type ToolEngine } from '../verify/engines/tool-engine.js'
+import { oneOf } from './command.js'
+import { UsageError } from './errors.js'
+
+/** The engine that `--engine` names. Default: PostgreSQL. Throws {@link UsageError}. */
+export function engineOption(value: string | undefined): ToolEngine {
+  return engineNamed(oneOf('--engine', value ?? 'postgres', ENGINE_NAMES))
+}
+
+/** How the replicas of a new cluster apply the log, by `--apply`. Throws {@link UsageError}. */
+export function applyOption(value: string | undefined, engine: ToolEngine): 'serial' | 'parallel' | undefined {
+  if (value === undefined) return undefined
+  if (engine.name === 'postgres') throw new UsageError('--apply needs --engine mysql or --engine mariadb')
+  return oneOf('--apply', value, ['serial', 'parallel'] as const)
+}

@@ -1,0 +1,12 @@
+import { postgres } from './postgres.js'
+import type { EngineName, ToolEngine } from './tool-engine.js'
+
+export function engineNamed(_name: EngineName): ToolEngine {
+  return postgres
+}
+
+/** The engine for a URL's scheme. Whatever does not begin with `mysql:` or `mariadb:` is for PostgreSQL. */
+export function engineOf(url: string): ToolEngine {
+  const scheme = /^\s*(mysql|mariadb):/i.exec(url)?.[1]?.toLowerCase()
+  return engineNamed((scheme as EngineName | undefined) ?? 'postgres')
+}
