@@ -15,6 +15,7 @@ export interface Destination {
   readonly channelBinding: string | undefined
   readonly user: string
   readonly password: string | undefined
+  readonly database: string
 }
 
 const optionOf = (url: string, name: string) => new URLSearchParams(url.split('?')[1]).get(name) ?? undefined
@@ -37,7 +38,7 @@ export const destinationOf = (url: string): Destination => known.memo(url)
 function read(url: string): Destination {
   const { Client } = requireDriver()
   try {
-    const { host, port, user = '', password, ssl } = new Client({ connectionString: url })
+    const { host, port, user = '', password, database = user, ssl } = new Client({ connectionString: url })
     const isSocket = host.startsWith('/')
     const options: ConnectionOptions = typeof ssl === 'object' ? ssl : {}
     const tls = { ...options, host, ...(isIP(host) === 0 && { servername: host }), ALPNProtocols: ['postgresql'] }
@@ -49,6 +50,7 @@ function read(url: string): Destination {
       channelBinding: optionOf(url, 'channel_binding'),
       user,
       password: password || undefined,
+      database,
     }
   } catch (error) {
     // The error of a URL that cannot be parsed may quote it, with its password.

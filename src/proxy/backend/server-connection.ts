@@ -1,0 +1,259 @@
+/** One client's connection to one server. It forwards the answers as bytes, and leaves out those to the proxy's own steps. */
+import type { Node } from '../../core/cluster/node.js'
+import type { ServerSocket } from '../login/open-server.js'
+import * as wire from '../wire/index.js'
+import { BACK, type ErrorFields, Fields, FRONT, HEADER_BYTES, Refusal, STATUS } from '../wire/index.js'
+import type { SocketLease } from './engine.js'
+import { ExpectedAnswers } from './expected-answers.js'
+import { type Question, Step } from './step.js'
+
+/** A longer row is forwarded in pieces. All other messages are forwarded whole, so that an error can follow at any time. */
+const WHOLE_ROW_BYTES = 64 * 1024
+
+/** Gets what a connection's server says to the client. */
+export interface Receiver {
+  write(bytes: Buffer): void
+  /** The client has made or ended a prepared statement, or failed to. */
+  onChange(step: Step, isDone: boolean): void
+  /** The client is about to see this error. */
+  onError(error: ErrorFields, message: Buffer): void
+  /** Returns the status of the transaction that the client is to see. */
+  onReady(status: number): number
+  /** A statement that was prepared here has other columns than the client was told. */
+  onOtherColumns(): void
+  /** Everything that has arrived has been handled. */
+  onProgress(): void
+  /** `refusal`: the server's last words. */
+  onClose(refusal: Refusal | undefined): void
+  /** SQL has ended one prepared statement, or all. */
+  onDeallocated?(name: string | undefined): void
+  /** Without this method, ParameterStatus is not forwarded. */
+  onParameter?(name: string, value: string): void
+}
+
+export class ConnectionLostError extends Error {
+  constructor({ id }: Node, cause?: unknown) {
+    super(`the connection to ${id} was lost`, { cause })
+  }
+}
+
+export class ServerConnection implements SocketLease {
+  readonly node: Node
+  readonly server: ServerSocket
+  readonly expected = new ExpectedAnswers()
+  /** Set by the check (`connect.ts`). */
+  incarnation = ''
+  writes: string | undefined
+  /** Whether a pooler stands before the server. */
+  isPooled = false
+  status: number = STATUS.idle
+  /** Without one, everything but the answers to {@link ask} is dropped. */
+  receiver: Receiver | undefined
+  /** The SQL that has given this connection its client's settings. */
+  settings: string | undefined
+  /** Names of statements that are prepared here, and that the client has ended elsewhere. */
+  unwanted: string[] = []
+  #refusal: Refusal | undefined
+  #partial: Buffer[] = []
+  /** How many bytes must still arrive before `#partial` can be read. */
+  #lacking = 0
+  /** How many bytes of a long row are still to come. */
+  #passing = 0
+  #deallocated = 0
+
+  constructor(node: Node, server: ServerSocket) {
+    this.node = node
+    this.server = server
+    server.socket.on('data', chunk => this.#receive(chunk))
+    server.socket.on('close', () => this.#closed())
+    server.socket.resume()
+  }
+
+  get isClosed(): boolean {
+    return this.server.socket.destroyed
+  }
+
+  /** Whether every step has its answer. */
+  get isQuiet(): boolean {
+    return this.expected.first === undefined
+  }
+
+  /** Whether only a part of a message has been forwarded. */
+  get isInMessage(): boolean {
+    return this.#passing > 0
+  }
+
+  send(steps: readonly Step[]): void {
+    for (const step of steps) this.expected.add(step)
+    this.server.socket.write(steps.length === 1 ? steps[0]!.bytes : Buffer.concat(steps.map(({ bytes }) => bytes)))
+  }
+
+  /** Runs SQL of the proxy's own, and resolves to the rows of all its statements. Only between two requests. */
+  ask(text: string): Promise<(string | null)[][]> {
+    return new Promise((resolve, reject) => {
+      if (this.isClosed) throw new ConnectionLostError(this.node)
+      const step = Step.hidden(wire.query(text))
+      const settle = () => (question.error === undefined ? resolve(question.rows) : reject(question.error))
+      const question: Question = { rows: [], error: undefined, settle }
+      step.question = question
+      this.send([step])
+    })
+  }
+
+  /** Stops or goes on reading from the server. */
+  setPaused(isPaused: boolean): void {
+    const { socket } = this.server
+    if (isPaused !== socket.isPaused()) isPaused ? socket.pause() : socket.resume()
+  }
+
+  /** Ends the connection behind what has been sent. */
+  release(): void {
+    this.receiver = undefined
+    const { socket } = this.server
+    if (socket.writable) socket.write(wire.TERMINATE)
+    if (socket.writableLength === 0) socket.destroySoon()
+    else socket.destroy()
+  }
+
+  cut(): void {
+    this.server.socket.destroy()
+  }
+
+  #closed(): void {
+    for (let step = this.expected.first; step !== undefined; step = this.expected.first) {
+      if (step.question === undefined) break
+      step.question.error = new ConnectionLostError(this.node, this.#refusal)
+      step.question.settle()
+      this.expected.settle(false)
+    }
+    this.receiver?.onClose(this.#refusal)
+  }
+
+  #receive(chunk: Buffer): void {
+    let bytes = chunk
+    if (this.#lacking > 0) {
+      this.#partial.push(chunk)
+      this.#lacking = Math.max(0, this.#lacking - chunk.length)
+      if (this.#lacking > 0) return
+      bytes = Buffer.concat(this.#partial.splice(0))
+    }
+    try {
+      this.#walk(bytes)
+    } catch {
+      // The server does not speak the protocol.
+      this.cut()
+    }
+    this.receiver?.onProgress()
+  }
+
+  #walk(bytes: Buffer): void {
+    let from = 0
+    let at = Math.min(this.#passing, bytes.length)
+    this.#passing -= at
+    while (at < bytes.length && !this.isClosed) {
+      const left = bytes.length - at
+      const length = left < HEADER_BYTES ? HEADER_BYTES : 1 + bytes.readInt32BE(at + 1)
+      if (length < HEADER_BYTES) throw new wire.ProtocolError('invalid message length')
+      const type = bytes[at]!
+      const isRow = (type === BACK.dataRow || type === BACK.copyData) && this.expected.first?.question === undefined
+      if (length > left && isRow && length > WHOLE_ROW_BYTES) this.#passing = length - left
+      else if (length > left) {
+        this.#partial.push(bytes.subarray(at))
+        this.#lacking = length - left
+        break
+      } else if (!isRow && !this.#handle(type, bytes, at, at + length)) {
+        if (at > from) this.receiver?.write(bytes.subarray(from, at))
+        from = at + length
+      }
+      at += Math.min(length, left)
+    }
+    if (at > from) this.receiver?.write(at - from === bytes.length ? bytes : bytes.subarray(from, at))
+  }
+
+  /** Returns whether the client is to see the message. */
+  #handle(type: number, bytes: Buffer, at: number, end: number): boolean {
+    const step = this.expected.first
+    const question = step?.question
+    switch (type) {
+      case BACK.readyForQuery:
+        this.status = bytes[at + HEADER_BYTES]!
+        this.#deallocated = 0
+        if (step?.isFinal) this.#settle(step)
+        else if (step === undefined) this.expected.resume()
+        question?.settle()
+        if (step?.isHidden) return false
+        bytes[at + HEADER_BYTES] = this.receiver?.onReady(this.status) ?? this.status
+        return true
+      case BACK.error:
+        return this.#fail(bytes.subarray(at, end), step)
+      case BACK.parameterStatus: {
+        const [name, value] = wire.readParameterStatus(bytes.subarray(at, end))
+        this.server.parameters.set(name, value)
+        this.receiver?.onParameter?.(name, value)
+        return this.receiver?.onParameter !== undefined
+      }
+      case BACK.notification:
+        return true
+      case BACK.dataRow:
+        question!.rows.push(wire.readDataRow(bytes.subarray(at, end)))
+        return false
+      case BACK.copyIn:
+        this.expected.beginCopy()
+        return true
+      case BACK.rowDescription:
+        if (step?.type === FRONT.describe) this.#describe(step, bytes, at)
+        break
+      case BACK.commandComplete:
+        // Only DEALLOCATE and DISCARD begin with D and have no number.
+        if (bytes[at + HEADER_BYTES] === 68 && bytes[end - 2]! > 57)
+          this.#noteTag(bytes.toString('latin1', at + 5, end - 1), step)
+    }
+    if (step !== undefined && !step.isFinal && ENDS_ANSWER[type]) this.#settle(step)
+    return step?.isHidden !== true
+  }
+
+  #settle(step: Step): void {
+    this.expected.settle(true)
+    if (step.type === FRONT.execute) this.#deallocated = 0
+    if (step.isChange && !step.isHidden) this.receiver?.onChange(step, true)
+  }
+
+  #fail(message: Buffer, step: Step | undefined): boolean {
+    const error = wire.readError(message)
+    if (error.severity !== 'ERROR') {
+      this.#refusal = new Refusal(error, message)
+      return false
+    }
+    this.expected.fail()
+    if (step?.question !== undefined) {
+      step.question.error = new Refusal(error)
+      return false
+    }
+    if (step?.type === FRONT.parse && !step.isHidden) this.receiver?.onChange(step, false)
+    this.receiver?.onError(error, message)
+    return true
+  }
+
+  #describe({ prepared, isHidden }: Step, bytes: Buffer, at: number): void {
+    if (prepared === undefined || prepared.bytes[HEADER_BYTES] === 0 || (prepared.columns !== undefined && !isHidden)) return
+    const fields = new Fields(bytes, at + HEADER_BYTES)
+    // Without the table and the format: they do not change what the client must decode.
+    const columns = Array.from({ length: fields.int16() }, () => fields.string() + fields.text(18).slice(6, 16)).join()
+    prepared.columns ??= columns
+    if (prepared.columns !== columns) this.receiver?.onOtherColumns()
+  }
+
+  #noteTag(tag: string, step: Step | undefined): void {
+    const name = tag === 'DEALLOCATE' ? step?.shape?.deallocates[this.#deallocated++] : undefined
+    if (name === undefined && !tag.endsWith(' ALL')) return
+    const { prepared } = this.expected
+    for (const each of name === undefined ? prepared.keys() : [name]) if (each !== '') prepared.delete(each)
+    this.receiver?.onDeallocated?.(name)
+  }
+}
+
+/** By type: whether a message is the last of the answer to a step of an extended query. */
+const ENDS_ANSWER = new Uint8Array(256)
+const { parseComplete, bindComplete, closeComplete, rowDescription, noData, commandComplete, emptyQuery, portalSuspended } = BACK
+for (const type of [parseComplete, bindComplete, closeComplete, rowDescription, noData]) ENDS_ANSWER[type] = 1
+for (const type of [commandComplete, emptyQuery, portalSuspended]) ENDS_ANSWER[type] = 1

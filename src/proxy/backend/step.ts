@@ -1,0 +1,71 @@
+/** One message for a server, and what the proxy knows of it. */
+import type { Shape } from '../sql/shape.js'
+import { FRONT } from '../wire/index.js'
+
+/** A statement that a client has prepared. */
+export interface Prepared {
+  /** Its Parse message, for servers that lack it. */
+  readonly bytes: Buffer
+  readonly shape: Shape
+  /** The names and types of the columns, as the client was first told. */
+  columns: string | undefined
+}
+
+/** Takes the whole answer to a step of the proxy's own. */
+export interface Question {
+  readonly rows: (string | null)[][]
+  error: Error | undefined
+  settle(): void
+}
+
+export class Step {
+  readonly type: number
+  readonly bytes: Buffer
+  /** The prepared statement that it makes, uses or closes. */
+  name: string | undefined
+  portal: string | undefined
+  /** The statement that it makes or uses, if the proxy knows that. */
+  prepared: Prepared | undefined
+  /** Of a simple query, or of `prepared`. */
+  shape: Shape | undefined
+  /** For Execute: whether it may leave rows in its portal. */
+  isPartial = false
+  /** Whether the proxy has added it. Of its answer the client sees only an error, and with a `question` not even that. */
+  isHidden = false
+  question: Question | undefined
+
+  constructor(bytes: Buffer, name?: string, portal?: string) {
+    this.type = bytes[0]!
+    this.bytes = bytes
+    // A simple query ends the unnamed statement.
+    this.name = this.type === FRONT.query ? '' : name
+    this.portal = portal
+  }
+
+  static hidden(bytes: Buffer, name?: string, prepared?: Prepared): Step {
+    const step = new Step(bytes, name)
+    step.prepared = prepared
+    step.isHidden = true
+    return step
+  }
+
+  /** Whether the server answers it with ReadyForQuery. */
+  get isFinal(): boolean {
+    return this.type === FRONT.sync || this.type === FRONT.query || this.type === FRONT.functionCall
+  }
+
+  get isCopy(): boolean {
+    return this.type === FRONT.copyData || this.type === FRONT.copyDone || this.type === FRONT.copyFail
+  }
+
+  /** Whether it makes or ends the statement `name`. */
+  get isChange(): boolean {
+    return this.name !== undefined && this.type !== FRONT.bind && this.type !== FRONT.describe
+  }
+
+  /** Enters its effect in a list of prepared statements. `isDone`: the server has run it without an error. */
+  applyTo(statements: Map<string, Prepared>, isDone: boolean): void {
+    if (isDone && this.type === FRONT.parse) statements.set(this.name!, this.prepared!)
+    else if (isDone || this.name === '') statements.delete(this.name!)
+  }
+}

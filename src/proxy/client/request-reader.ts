@@ -1,0 +1,111 @@
+/** Cuts what a client sends into requests. A request runs on one server. */
+import { Step } from '../backend/step.js'
+import { GUARANTEE, GUARANTEES, type Shape, shapeOf } from '../sql/shape.js'
+import * as wire from '../wire/index.js'
+import { FRONT, MessageReader, ProtocolError } from '../wire/index.js'
+
+/** The steps up to a Sync, a Flush or a simple query. A longer run of steps comes in parts. */
+export type Request = readonly Step[]
+
+const MAX_REQUEST_BYTES = 1024 * 1024
+const MAX_STEPS = 1_024
+
+export const BAD_GUARANTEE = {
+  code: '22023',
+  message: `invalid value for parameter "${GUARANTEE}"`,
+  hint: `Available values: ${GUARANTEES.join(', ')}.`,
+}
+/** The server raises the error, so that it also aborts the transaction. */
+const REFUSE_GUARANTEE = `do $$ begin raise '${BAD_GUARANTEE.message}'
+  using errcode = '${BAD_GUARANTEE.code}', hint = '${BAD_GUARANTEE.hint}'; end $$`
+
+export class RequestReader {
+  readonly #messages: MessageReader
+  readonly #parameters: ReadonlyMap<string, string>
+  #steps: Step[] = []
+  #bytes = 0
+
+  constructor(maxMessageBytes: number, parameters: ReadonlyMap<string, string>) {
+    this.#messages = new MessageReader(maxMessageBytes, 'Send less at once, or raise --max-message-bytes.')
+    this.#parameters = parameters
+  }
+
+  /** The number of bytes that belong to no request yet. */
+  get buffered(): number {
+    return this.#messages.buffered + this.#bytes
+  }
+
+  push(chunk: Buffer): void {
+    this.#messages.push(chunk)
+  }
+
+  /** Throws {@link ProtocolError}. */
+  next(): Request | undefined {
+    for (let message = this.#messages.next(); message !== undefined; message = this.#messages.next()) {
+      const step = this.#stepOf(message)
+      this.#steps.push(step)
+      this.#bytes += message.length
+      const isFull = this.#bytes > MAX_REQUEST_BYTES || this.#steps.length >= MAX_STEPS
+      if (step.isFinal || step.type === FRONT.flush || step.type === FRONT.terminate || isFull) return this.#take()
+    }
+    return this.#steps.at(-1)?.isCopy ? this.#take() : undefined
+  }
+
+  #take(): Request {
+    const steps = this.#steps
+    this.#steps = []
+    this.#bytes = 0
+    return steps
+  }
+
+  #stepOf(message: Buffer): Step {
+    switch (message[0]) {
+      case FRONT.query: {
+        const shape = shapeOf(wire.readQuery(message), this.#parameters)
+        const step = new Step(shape.isBadGuarantee ? wire.query(REFUSE_GUARANTEE) : message)
+        step.shape = shape
+        return step
+      }
+      case FRONT.parse: {
+        const { name, text } = wire.readParse(message)
+        const shape = shapeOf(text, this.#parameters)
+        return parseStep(shape.isBadGuarantee ? wire.parse(name, REFUSE_GUARANTEE) : message, name, shape)
+      }
+      case FRONT.bind: {
+        const { statement, portal } = wire.readBind(message)
+        return new Step(message, statement, portal)
+      }
+      case FRONT.describe:
+      case FRONT.close: {
+        const { kind, name } = wire.readTarget(message)
+        return kind === 'S' ? new Step(message, name) : new Step(message, undefined, name)
+      }
+      case FRONT.execute: {
+        const { portal, maxRows } = wire.readExecute(message)
+        const step = new Step(message, undefined, portal)
+        step.isPartial = maxRows > 0
+        return step
+      }
+      case FRONT.password:
+        break
+      default:
+        if (TYPES.has(message[0]!)) return new Step(message)
+    }
+    throw new ProtocolError(`invalid frontend message type ${message[0]}`)
+  }
+}
+
+const TYPES: ReadonlySet<number> = new Set(Object.values(FRONT))
+
+function parseStep(message: Buffer, name: string, shape: Shape): Step {
+  let bytes = message
+  if (name !== '') {
+    // It may be kept for long, and a slice would keep the whole chunk in memory.
+    bytes = Buffer.allocUnsafeSlow(message.length)
+    message.copy(bytes)
+  }
+  const step = new Step(bytes, name)
+  step.shape = shape
+  step.prepared = { bytes, shape, columns: undefined }
+  return step
+}

@@ -1,0 +1,284 @@
+/**
+ * Where the proxy runs each statement, and that a client cannot tell. Through `proxy`, a read waits for the replica, so the
+ * primary serves only what it must. Through `hasty`, no read waits.
+ */
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { type RunningProxy, startProxy } from '../../src/proxy/index.js'
+import * as wire from '../../src/proxy/wire/index.js'
+import { FLUSH, FRONT, parse, query, SYNC } from '../../src/proxy/wire/index.js'
+import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { keepFlushing } from './flushing.js'
+import { describePortal, describeStatement, extended, fetchRows, RawClient, run } from './raw-client.js'
+
+const SCHEMA = `
+  CREATE TABLE three AS SELECT generate_series(1, 3) AS n; CREATE TABLE notes (n int); CREATE TABLE loaded (n int);
+  CREATE TABLE growing AS SELECT 1 AS a;
+  CREATE TABLE secrets (tenant text); INSERT INTO secrets VALUES ('ann'), ('bob');
+  ALTER TABLE secrets ENABLE ROW LEVEL SECURITY;
+  CREATE POLICY own ON secrets USING (tenant = current_setting('app.tenant', true));
+  CREATE FUNCTION become(who text) RETURNS text LANGUAGE sql AS $$ SELECT set_config('app.' || 'tenant', who, false) $$;
+  CREATE FUNCTION travel() RETURNS text LANGUAGE sql AS $$ SELECT set_config('TimeZone', 'Asia/Tokyo', false) $$;
+  CREATE TABLE visits (who text);
+  CREATE FUNCTION on_visit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM become(NEW.who); RETURN NULL; END';
+  CREATE TRIGGER visit AFTER INSERT ON visits FOR EACH ROW EXECUTE FUNCTION on_visit();
+  CREATE VIEW clock AS SELECT now() AS at;
+  CREATE ROLE app LOGIN PASSWORD 'app'; GRANT ALL ON ALL TABLES IN SCHEMA public TO app`
+const READ = 'select count(*) from three'
+const SECRETS = "select string_agg(tenant, ',') from secrets"
+
+let cluster: Cluster
+let proxy: RunningProxy
+let hasty: RunningProxy
+let stopFlushing: () => Promise<void>
+
+beforeAll(async () => {
+  cluster = await startCluster({ replicas: 1, settings: { autovacuum: 'off' } })
+  await cluster.query('primary', SCHEMA)
+  await cluster.caughtUp()
+  const options = { nodes: cluster.urls, port: 0, pollTimeoutMs: 30_000, connectTimeoutMs: 30_000, waitForCatalog: true }
+  proxy = await startProxy({ ...options, waitMs: 3_600_000, users: new Map([['app', 'app']]) })
+  hasty = await startProxy({ ...options, waitMs: 0, deferBegin: false })
+  stopFlushing = await keepFlushing(cluster.url('primary'))
+})
+afterAll(async () => {
+  await Promise.all([proxy?.close(), hasty?.close(), stopFlushing?.()])
+  await cluster?.close()
+})
+
+const connect = (parameters?: Record<string, string>) => RawClient.open(proxy.url, parameters)
+/** A user without the right to see which history a replica follows. */
+const connectAsApp = () => RawClient.open(Object.assign(new URL(proxy.url), { username: 'app', password: 'app' }).href)
+
+/** Messages, then the types of the answers to wait for, and how many of them. */
+type Turn = readonly [messages: readonly Buffer[], until?: string, count?: number]
+const simple = (...texts: string[]) => texts.map((text): Turn => [[query(text)]])
+const copyData = (text: string) => wire.message(FRONT.copyData, text)
+const COPY_DONE = wire.message(FRONT.copyDone)
+const NTH = 'select n from three where n = $1'
+
+/** Each with the server that must have run the last statement. */
+const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
+  'a simple query': ['replica', ...simple('', ';', `${READ}; select 2`)],
+  'a named statement on both servers': [
+    'primary',
+    [[parse('s', NTH), ...run('s', '1'), SYNC]],
+    ...simple('begin isolation level repeatable read'),
+    [[...run('s', '2'), SYNC]],
+  ],
+  'Parse and Bind with a Sync between': ['replica', [[parse('', NTH), describeStatement(''), SYNC]], [[...run('', '2'), SYNC]]],
+  'Describe with Flush': ['replica', [[parse('s', NTH), describeStatement('s'), FLUSH], 'T'], [[...run('s', '2'), SYNC]]],
+  'an error before Flush': [
+    'replica',
+    [[parse('s', 'select nothing'), describeStatement('s'), FLUSH], 'E'],
+    [[query('select 1'), ...run('s'), SYNC]],
+    ...simple(READ),
+  ],
+  'a name that is taken, closed and taken again': [
+    'replica',
+    [[parse('s', 'select 1'), ...run('s'), SYNC]],
+    [[parse('s', 'select 2'), ...run('s'), SYNC]],
+    [[wire.close('S', 's'), SYNC, ...run('s'), SYNC], 'Z', 2],
+    [[parse('s', 'select 3'), SYNC, ...run('s'), SYNC], 'Z', 2],
+  ],
+  'the unnamed statement after a simple query': ['primary', [[parse('', READ), SYNC]], ...simple(READ), [[...run(''), SYNC]]],
+  'SQL that names prepared statements': [
+    'primary',
+    [[parse('a', READ), ...run('a'), parse('b', READ), ...run('b'), parse('c', READ), ...run('c'), SYNC]],
+    ...simple('deallocate a', 'deallocate a', 'select 1; deallocate b', 'execute c', 'select name from pg_prepared_statements'),
+    [[query('deallocate all'), parse('c', 'select 4'), ...run('c'), SYNC, ...run('b'), SYNC], 'Z', 3],
+  ],
+  'a pipeline with an error': [
+    'replica',
+    [[...extended('select 1/0'), parse('s', READ), SYNC, ...run('s'), SYNC, ...extended(READ), SYNC], 'Z', 3],
+  ],
+  'a pipeline that reads its own write': [
+    'replica',
+    [[query('truncate loaded'), ...extended('insert into loaded values (7)'), SYNC, query('table loaded')], 'Z', 3],
+  ],
+  'a portal in a transaction': [
+    'primary',
+    ...simple('begin'),
+    [[parse('', 'table three'), wire.bind('', ''), fetchRows('', 1), SYNC]],
+    [[fetchRows('', 1), describePortal(), SYNC]],
+  ],
+  'BEGIN and a read with one Sync': [
+    'replica',
+    [[parse('b', 'BEGIN'), ...run('b'), parse('', READ), wire.bind('', ''), describePortal(), wire.execute(''), SYNC]],
+    [[parse('c', 'COMMIT'), describeStatement('c'), ...run('c'), SYNC]],
+    [[...run('b'), ...extended(READ), SYNC]],
+  ],
+  'a transaction that reads, writes and rolls back': [
+    'replica',
+    ...simple('begin', READ, 'insert into three values (4)', READ, 'rollback', 'commit', 'start transaction read only', READ),
+  ],
+  'errors in a transaction that has only read': [
+    'replica',
+    ...simple('begin', 'select 1/0', READ, 'commit', 'begin read only', READ, 'insert into three values (4)', 'end', 'begin'),
+    [[parse('s', 'select nothing'), SYNC, query(READ)], 'Z', 2],
+    ...simple('commit', READ),
+  ],
+  'COPY in both directions': [
+    'replica',
+    ...simple('truncate loaded'),
+    [[...extended('copy loaded from stdin'), SYNC], 'G'],
+    [[copyData('1\n'), SYNC, copyData('2\n'), COPY_DONE, SYNC]],
+    [[query('copy loaded from stdin'), copyData('3\n'), COPY_DONE]],
+    [[...extended('copy loaded from stdin'), SYNC], 'G'],
+    [[copyData('x\n')], 'E'],
+    [[copyData('4\n'), COPY_DONE, SYNC]],
+    ...simple('copy loaded to stdout'),
+  ],
+  'notices and notifications': ['replica', ...simple('listen news', "do 'begin raise notice ''a''; end'", 'notify news', READ)],
+  'long rows': [
+    'replica',
+    ...simple("select repeat('x', 300000 * n), n from three", "select repeat('y', 70), generate_series(1, 3000)"),
+  ],
+  'an error behind many rows': ['replica', ...simple('begin', 'select 1 / (9000 - n) from generate_series(1, 9000) n', 'commit')],
+  'settings that are rolled back': [
+    'replica',
+    ...simple("set timezone = 'Asia/Tokyo'", 'begin', "set timezone = 'America/Lima'", 'rollback'),
+    ...simple("select set_config('DateStyle', 'German', false)", "select '2020-01-02 00:00Z'::timestamptz"),
+  ],
+}
+
+test.each(Object.entries(CONVERSATIONS))('the answers are those of the primary: %s', async (_, [server, ...turns]) => {
+  const answersOf = async (client: RawClient) => {
+    const lines: string[] = []
+    for (const [messages, until, count] of turns) {
+      client.send(...messages)
+      lines.push(...(await client.until(until, count)))
+    }
+    return lines
+  }
+  const expected = await answersOf(await RawClient.open(cluster.url('primary')))
+  // The primary also serves while the catalog is uncertain. The answers must be right each time.
+  for (let last = ''; last !== server; ) {
+    const client = await connect()
+    expect(await answersOf(client)).toEqual(expected)
+    last = await client.last()
+    client.socket.destroy()
+  }
+})
+
+describe('the guarantee', () => {
+  test('a read sees a write through another proxy, and with eventual it does not', async () => {
+    const [writer, reader] = [await connect(), await RawClient.open(hasty.url)]
+    const careless = await RawClient.open(hasty.url, { options: '-c tidemark.guarantee=eventual' })
+    const count = 'select count(*) from notes'
+    await expect.poll(() => reader.read(count)).toBe('0 from the replica')
+    await cluster.pause('replica-1')
+    onTestFinished(() => cluster.resume('replica-1'))
+    await writer.value('insert into notes values (1)')
+    expect(await reader.read(count)).toBe('1 from the primary')
+    await expect.poll(() => careless.read(count)).toBe('0 from the replica')
+    expect(await careless.read(`/* tidemark: primary */ ${count}`)).toBe('1 from the primary')
+    await reader.value("set tidemark.guarantee = 'eventual'")
+    await expect.poll(() => reader.read(count)).toBe('0 from the replica')
+    await reader.value('reset tidemark.guarantee')
+    expect(await reader.read(count)).toBe('1 from the primary')
+  })
+
+  test('an unknown guarantee is refused', async () => {
+    expect(await (await connect()).query("set tidemark.guarantee to 'soon'")).toEqual(['E ERROR 22023', 'Z I'])
+    await expect(connect({ 'tidemark.guarantee': 'soon' })).rejects.toMatchObject({ code: '22023' })
+  })
+})
+
+describe('a transaction', () => {
+  test.each([
+    ['above READ COMMITTED', "set default_transaction_isolation = 'repeatable read'", READ],
+    ['that asks for its time', '', 'select now()'],
+    ['that asks a view for its time', '', 'table clock'],
+    ['that makes a setting for itself', '', "select set_config('app.tenant', 'ann', true)"],
+  ])('%s stays on the primary', async (_, before, first) => {
+    const client = await connect()
+    for (const text of [before, 'begin', first]) await client.value(text)
+    expect([await client.last(), await client.read(READ)]).toEqual(['primary', '3 from the primary'])
+  })
+
+  test('begins on the primary if BEGIN is not deferred', async () => {
+    const client = await RawClient.open(hasty.url, { 'tidemark.guarantee': 'eventual' })
+    await client.value('begin read only')
+    expect(await client.read(READ)).toBe('3 from the primary')
+  })
+})
+
+describe("a client's state", () => {
+  test('its tenant and its role follow it to the replica', async () => {
+    const client = await connect()
+    await client.value("set role app; set app.tenant = 'ann'")
+    await expect.poll(() => client.read(SECRETS)).toBe('ann from the replica')
+    await client.value("select set_config('app.tenant', 'bob', false)")
+    expect(await client.value(SECRETS)).toBe('bob')
+    await expect.poll(() => client.read(SECRETS)).toBe('bob from the replica')
+    await client.value('discard all')
+    expect(await client.value(SECRETS)).toBe('ann,bob')
+  })
+
+  test.each([
+    ['a function', [query("select become('bob')")]],
+    ['a trigger', [query("insert into visits values ('bob')")]],
+    ['a DO block', [query("do 'begin perform become(''bob''); end'")]],
+    ['a name in a parameter', [...extended("select set_config($1, 'bob', false)", 'app.tenant'), SYNC]],
+    ['a statement behind a string that ends late', [query("select E'a'\n'\\''; select become('bob'); --'")]],
+  ])('a tenant that %s sets is not lost', async (_, messages) => {
+    const client = await connectAsApp()
+    await expect.poll(() => client.read(SECRETS)).toBe(' from the replica')
+    client.send(...messages)
+    await client.until()
+    expect(await client.read(SECRETS)).toBe('bob from the primary')
+    expect(await client.read("select current_setting('app.tenant', true)")).toBe('bob from the primary')
+    await expect.poll(() => client.read(READ)).toBe('3 from the replica')
+    await client.value('SELECT pg_advisory_unlock_all(); CLOSE ALL; UNLISTEN *; RESET ALL;')
+    await expect.poll(() => client.read(SECRETS)).toBe(' from the replica')
+  })
+
+  test('a built-in setting that a function makes is copied', async () => {
+    const client = await connectAsApp()
+    await client.value(READ)
+    await client.value('select travel()')
+    expect(await client.value("select '2020-01-02 00:00Z'::timestamptz")).toBe('2020-01-02 09:00:00+09')
+  })
+
+  test('its temporary table hides the other one, until it is dropped', async () => {
+    const client = await connect()
+    await client.value('create temporary table three (n int)')
+    expect(await client.read(READ)).toBe('0 from the primary')
+    await client.value('drop table pg_temp.three')
+    await expect.poll(() => client.read(READ)).toBe('3 from the replica')
+  })
+
+  test('its prepared statement is refused when a migration has changed the columns', async () => {
+    const client = await connect()
+    client.send(parse('s', 'table growing'), describeStatement('s'), SYNC)
+    await client.until()
+    await cluster.query('primary', 'alter table growing add b int')
+    client.send(...run('s'), SYNC)
+    expect(await client.until()).toEqual(['E ERROR 0A000', 'Z I'])
+  })
+})
+
+test('each database is judged by its own catalog', async () => {
+  await cluster.query('primary', 'create database other')
+  const client = await RawClient.open(Object.assign(new URL(proxy.url), { pathname: '/other' }).href)
+  await client.value("create view three as select set_config('app.n', '1', false); create table four as select 4")
+  await expect.poll(() => client.read('table four')).toBe('4 from the replica')
+  expect(await client.read('table three')).toBe('1 from the primary')
+})
+
+test('a cancel request reaches the replica, and the read is not repeated', async () => {
+  const client = await connect()
+  const sleeping = "select from pg_stat_activity where wait_event = 'PgSleep'"
+  await client.value('begin')
+  client.send(query('select pg_sleep(600)'))
+  await expect.poll(() => cluster.query('replica-1', sleeping)).toHaveLength(1)
+  await client.server.cancel()
+  expect((await client.until()).slice(-2)).toEqual(['E ERROR 57014', 'Z E'])
+  expect(await client.query('commit')).toEqual(['C ROLLBACK', 'Z I'])
+})
+
+test('a session that an operator ends is ended for the client', async () => {
+  const client = await connect()
+  await cluster.query('primary', 'select pg_terminate_backend($1)', [client.server.processId])
+  expect(await client.until()).toEqual(['E FATAL 57P01', 'closed'])
+})
