@@ -3,11 +3,12 @@
  * system which server is the primary. `core/cluster/authority.ts` says how Tidemark uses the answer.
  */
 import type pg from 'pg'
-import type { Authority, ChosenServer } from '../../../core/cluster/authority.js'
+import type { Authority } from '../../../core/cluster/authority.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { describeValue } from '../../../core/support/describe-value.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
-import { type AuthorityFunction, clientConfigOf, DEFAULTS, type TidemarkConfig } from '../config.js'
+import { functionAuthority } from '../../sql/function-authority.js'
+import { clientConfigOf, DEFAULTS, type TidemarkConfig } from '../config.js'
 import { destinationOf } from '../driver/client-config.js'
 import type { Driver } from '../driver/driver.js'
 import { onOwnConnection } from '../driver/own-connection.js'
@@ -95,18 +96,6 @@ function addressAuthority(own: pg.ClientConfig, config: TidemarkConfig, driver: 
         name: `the server behind ${name}`,
         isAt: ({ incarnation }) => incarnation !== undefined && isSameStart(startOf(incarnation), server),
       }
-    },
-  }
-}
-
-function functionAuthority(ask: AuthorityFunction): Authority {
-  return {
-    name: 'the function given as authority',
-    async ask(signal): Promise<ChosenServer> {
-      const name = await ask(signal)
-      if (name === undefined) throw new Error('it returned undefined')
-      if (typeof name !== 'string') throw new TypeError(`it returned ${describeValue(name)}, and not the name of a node`)
-      return { name: describeValue(name), isAt: ({ id }) => id === name }
     },
   }
 }

@@ -1,0 +1,16 @@
+/** An authority that is a function of the application. */
+import type { Authority, ChosenServer } from '../../core/cluster/authority.js'
+import { describeValue } from '../../core/support/describe-value.js'
+
+/** `ask` resolves to the name of the node that is the primary. */
+export function functionAuthority(ask: (signal: AbortSignal) => Promise<string | undefined>): Authority {
+  return {
+    name: 'the function given as authority',
+    async ask(signal): Promise<ChosenServer> {
+      const name = await ask(signal)
+      if (name === undefined) throw new Error('it returned undefined')
+      if (typeof name !== 'string') throw new TypeError(`it returned ${describeValue(name)}, and not the name of a node`)
+      return { name: describeValue(name), isAt: ({ id }) => id === name }
+    },
+  }
+}
