@@ -216,6 +216,27 @@ test('in the core, not even types go in a circle', () => {
   expect([...rest]).toEqual([])
 })
 
+test('only the room of the driver uses private members of pg', () => {
+  const fields = 'parsedStatements|submittedNamedStatements|connectionParameters|readyForQuery|secretKey|processID|pipeline|Query'
+  const use = new RegExp(
+    [
+      String.raw`\._[a-z]\w*`,
+      // `clientConfig.pipeline` is a public option, and a checkout is Tidemark's own object.
+      String.raw`(?<!Config|[cC]heckout)\.(?:${fields})\b`,
+      String.raw`(?:connection|client)[?!]?\.connection\b`,
+      String.raw`Reflect\.get\([^)]*'`,
+      String.raw`\{[^{}]*\b(?:${fields})\b[^{}]*\} = (?:connection|client)\b`,
+    ].join('|'),
+    'g',
+  )
+  const uses = files
+    .filter(file => file.startsWith('engines/postgres/'))
+    .flatMap(file => (readFileSync(join(SRC, file), 'utf8').match(use) ?? []).map(found => `${file}: ${found}`))
+  const isInRoom = (found: string) => found.startsWith('engines/postgres/driver/')
+  expect(uses.filter(isInRoom).length).toBeGreaterThan(20)
+  expect(uses.filter(found => !isInRoom(found))).toEqual([])
+})
+
 test('no entry point loads a package that may not be installed', () => {
   const types = Object.values(PACKAGE.exports).flatMap(each => (typeof each === 'string' ? [] : each.types))
   const entries = [...types.map(target => target.replace('./dist/', '').replace(/\.d\.ts$/, '.ts')), 'cli/main.ts']

@@ -1,7 +1,6 @@
 /** A single write and the question for its position travel as one request. To its caller it is a write like any other. */
-import type { Writable } from 'node:stream'
 import pg from 'pg'
-import { afterAll, afterEach, beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
 import { type PostgresSession, parseLsn, type Tidemark } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openDatabase } from '../support/database.js'
@@ -155,24 +154,4 @@ test('a value or a row that the application cannot convert fails as with the dri
 test("the write's own query_timeout ends it", async () => {
   const slow = { text: 'INSERT INTO notes (body) SELECT $1 FROM pg_sleep(600)', query_timeout: 50 }
   await expect(session.query(slow, ['slow'])).rejects.toThrow('Query read timeout')
-})
-
-test('a busy process holds writes until the end of the turn, unless they may be cancelled', async () => {
-  const busyPool = new pg.Pool({ connectionString: cluster.url('primary') })
-  onTestFinished(() => busyPool.end())
-  const sockets: Writable[] = []
-  busyPool.on('connect', client => sockets.push((client as unknown as pg.Client).connection.stream))
-  await using busy = await openDatabase(cluster, { nodes: [{ name: 'primary', pool: busyPool }], waitForCatalog: false })
-  const clients = await Promise.all(Array.from({ length: 10 }, () => busy.pool.connect()))
-  for (const client of clients) client.release()
-
-  const heldOfTen = async (name: string, options?: { signal: AbortSignal }) => {
-    const authors = clients.map(() => busy.session())
-    const held = new Promise(resolve => setImmediate(() => resolve(sockets.filter(socket => socket.writableCorked).length)))
-    await Promise.all(authors.map((author, i) => author.query(INSERT, [`${name} ${i}`], options)))
-    expect(authors.filter(({ history }) => history.uncertain || history.writes.isZero)).toEqual([])
-    return held
-  }
-  expect([await heldOfTen('plain'), await heldOfTen('with signal', { signal: new AbortController().signal })]).toEqual([6, 0])
-  expect(await bodies()).toHaveLength(20)
 })

@@ -35,11 +35,6 @@ export interface Lease extends EngineLease {
    * tables. The state is cleared before the next user gets the connection.
    */
   uses(state: StateUse): void
-  /**
-   * How many milliseconds the server took for the statement. To be called when the statement has been answered. Only
-   * for a connection that several reads share.
-   */
-  tookMs?(): number
 }
 
 /** The facts that `ConnectionCheck` has found out about a connection, and the state that its users have left there. */

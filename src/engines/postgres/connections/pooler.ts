@@ -24,8 +24,12 @@
  */
 
 import type { Clock } from '../../../core/support/clock.js'
+import { RecentMap } from '../../../core/support/recent-map.js'
 import { type Answerer, isSameLife } from '../server/answerer.js'
 import type { PositionRow, ServerIdentity } from '../server/position-query.js'
+
+const QUICK_MS = 5
+const MAX_TEXTS = 2_000
 
 /** What Tidemark has learned about the pooler in front of one server. */
 export class Pooler {
@@ -38,10 +42,18 @@ export class Pooler {
   switchesSessions = false
   /** The newest answer from the expected server. */
   lastAnswer: { readonly row: PooledRow; readonly identity: ServerIdentity; readonly at: number } | undefined
+  /** Whether the last read of each text was quick. */
+  readonly #quick = new RecentMap<string, boolean>(MAX_TEXTS)
   readonly #clock: Clock
 
   constructor(clock: Clock) {
     this.#clock = clock
+  }
+
+  /** Tells whether the last read of this text was quick, and measures this one until `end`. */
+  begin(text: string): { readonly isQuick: boolean; end(): void } {
+    const since = this.#clock.now()
+    return { isQuick: this.#quick.get(text) === true, end: () => this.#quick.set(text, this.#clock.now() - since < QUICK_MS) }
   }
 
   /**

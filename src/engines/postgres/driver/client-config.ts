@@ -43,5 +43,3 @@ export function withUser(
   const { connectionParameters } = new driver.Client(settings) as { connectionParameters?: object }
   return { ...config, ...connectionParameters, connectionString: undefined, user, password }
 }
-
-export { checkDriver } from './check-driver.js'

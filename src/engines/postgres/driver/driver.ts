@@ -1,7 +1,5 @@
 /** Loads the `pg` driver, and sends statements on its connections. */
 import { createRequire } from 'node:module'
-// Not the global one: the fake timers of an application's tests would never call back.
-import { setImmediate } from 'node:timers'
 import type pg from 'pg'
 import { MissingPeerError } from '../../../core/support/errors.js'
 import type { Connection, QueryClass, QueryInput } from './driver-query.js'
@@ -214,20 +212,6 @@ export function sendInTurn(
   }
   send(connection, statement[0], statement[1], (error, result) => {
     sendInTurn(connection, statements, callback, [...answers, error ? { error } : { result }])
-  })
-}
-
-/**
- * Collects all that is sent on a connection in this turn of the event loop into one write to the socket. Calls
- * `written` after it.
- */
-export function batchWrites(connection: Connection, written?: () => void): void {
-  const stream = connection.connection?.stream
-  stream?.cork?.()
-  // `process.nextTick` would be too early: statements are sent from promises, which run after it.
-  setImmediate(() => {
-    stream?.uncork?.()
-    written?.()
   })
 }
 

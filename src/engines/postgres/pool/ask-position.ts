@@ -13,12 +13,12 @@ import type { PostgresNode } from '../connections/postgres-node.js'
 import { type Captured, sendCapture } from '../driver/capture-query.js'
 import { type Answer, type QueryInput, send, sendTogether } from '../driver/driver.js'
 import { sendAsOne } from '../driver/send-as-one.js'
+import { whenSettled } from '../driver/submittable.js'
 import { capturedPosition, writeWithCapture } from '../send/capture.js'
 import { finish, Interrupt } from '../send/interrupt.js'
 import { askThroughPooler } from '../send/pooled-writes.js'
 import { boundIn } from '../server/read-bound.js'
 import type { Classified } from '../statement/classified.js'
-import { whenSettled } from './submittable.js'
 
 /** The server's answer to the question for its position. A primary gives `captured`, a replica gives `bound`. */
 export interface PositionAnswer {

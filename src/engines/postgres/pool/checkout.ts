@@ -4,6 +4,7 @@
  * Settings of the planner are the one kind of state that a client takes from one connection to the next
  * (`planner-settings.ts`).
  */
+
 import type pg from 'pg'
 import type { Scope } from '../../../core/execution/execution-context.js'
 import { type Callback, callBack } from '../../sql/callback.js'
@@ -11,7 +12,7 @@ import { runsAnywhere, SqlCheckout, type TieOptions } from '../../sql/checkout.j
 import type { QueryOptions } from '../../sql/query-options.js'
 import { type ClientStatement, sessionOf } from '../../sql/tied-connection.js'
 import { ServerReplacedError } from '../connections/pooler.js'
-import { type Connection, type QueryInput, statementText } from '../driver/driver.js'
+import { type Connection, isDestroyed, processIdOf, type QueryInput, statementText } from '../driver/driver.js'
 import {
   breaksConnection,
   codeOf,
@@ -21,13 +22,13 @@ import {
   rerouteReasonOf,
   withCallersStack,
 } from '../driver/driver-errors.js'
+import { bindCursorCallbacks, isSubmittable, type Submittable, textOf, watchForClose } from '../driver/submittable.js'
 import { withSettings } from '../driver/with-settings.js'
 import type { PostgresTypes } from '../postgres-types.js'
 import type { Classified } from '../statement/classified.js'
 import type { CheckoutOptions } from './checkout-options.js'
 import { isAccepted, noteAccepted, PlannerSettings, setsPlanner } from './planner-settings.js'
 import { dropStandIn, newStandIn } from './stand-in-id.js'
-import { bindCursorCallbacks, isSubmittable, type Submittable, textOf, watchForClose } from './submittable.js'
 import { TiedConnection, TRANSACTION_LINK } from './tied-connection.js'
 import { UntiedReads } from './untied-reads.js'
 
@@ -56,7 +57,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
    * primary, it is the id of the server process. Otherwise it is a stand-in: see `stand-in-id.ts`.
    */
   get processID(): number {
-    if (this.isOnPrimary) return this.connection!.processID!
+    if (this.isOnPrimary) return processIdOf(this.connection!)!
     this.#standIn ??= newStandIn(terminate => this.#cancel(terminate))
     if (this.isReleased) this.#dropStandIn()
     return this.#standIn
@@ -142,7 +143,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
   }
 
   protected get isClosed(): boolean {
-    return this.connection?.connection?.stream?.destroyed === true
+    return this.connection !== undefined && isDestroyed(this.connection)
   }
 
   /** A standby refuses some things that a read-only transaction may do: SERIALIZABLE, the primary's snapshot, an unlogged table. */

@@ -1,4 +1,5 @@
 /** Does the work of `connect()`, `query()` and `end()` for the pool that applications use (`RoutedPool`). */
+
 import type pg from 'pg'
 import { FairQueue, type Leave } from '../../../core/fairness/fair-queue.js'
 import { type Callback, callBack } from '../../sql/callback.js'
@@ -6,13 +7,13 @@ import { inThisContext } from '../../sql/callers-context.js'
 import type { PoolParts } from '../../sql/dialect.js'
 import { lendClient } from '../connections/lent-client.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
-import { type Driver, type QueryInput, statementText } from '../driver/driver.js'
+import { type Driver, type QueryInput, setPipelined, statementText } from '../driver/driver.js'
 import { connectTimedOut } from '../driver/driver-errors.js'
+import { isSubmittable, type Submittable } from '../driver/submittable.js'
 import type { Statements } from '../send/statements.js'
 import { Checkout } from './checkout.js'
 import type { CheckoutOptions } from './checkout-options.js'
 import { RoutedClient } from './routed-client.js'
-import { isSubmittable, type Submittable } from './submittable.js'
 
 export interface RoutedPoolOptions extends PoolParts<Statements, PostgresNode> {
   readonly driver: Driver
@@ -222,7 +223,7 @@ export class PoolRequests {
     const connection = await checkout.connect(pipeline)
     const end = (callback: () => void) => {
       // Tidemark pipelines its question behind a write. Then the driver would wait for the write, and not fail it.
-      if (connection.pipeline === true) connection.pipeline = pipeline
+      if (!pipeline) setPipelined(connection, false)
       return (connection as unknown as pg.Client).end(inThisContext(callback))
     }
     const { query, release, setTypeParser, getTypeParser } = checkout

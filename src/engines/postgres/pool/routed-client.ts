@@ -2,10 +2,10 @@
 import { EventEmitter } from 'node:events'
 import type pg from 'pg'
 import { ClientEvents, type Listener } from '../driver/client-events.js'
-import type { Connection, Driver } from '../driver/driver.js'
+import { secretKeyOf, showFields, unconnectedClient, unconnectedWire, wireOf } from '../driver/client-fields.js'
+import { type Connection, type Driver, isDestroyed } from '../driver/driver.js'
 import { Checkout } from './checkout.js'
 import type { CheckoutOptions } from './checkout-options.js'
-import { showFields, unconnectedClient, withoutPrepared } from './client-fields.js'
 
 const FORWARDED = ['notification', 'notice', 'end', 'error']
 
@@ -56,7 +56,7 @@ export class RoutedClient extends EventEmitter {
   async end(callback?: () => void): Promise<void> {
     const checkout = this.#checkout
     const connection = checkout.isReleased ? undefined : checkout.connection
-    const isOpen = connection?.connection?.stream?.destroyed === false
+    const isOpen = connection !== undefined && !isDestroyed(connection)
     // The server frees the connection's locks before it closes the socket.
     const closed = isOpen && new Promise<void>(resolve => connection.once('end', resolve))
     // A connection that has ended before has emitted the event itself.
@@ -84,7 +84,7 @@ export class RoutedClient extends EventEmitter {
 
   /** The key of the protocol's own cancel request. Such a request works only while the client keeps a connection to the primary. */
   get secretKey(): unknown {
-    return this.#checkout.isOnPrimary ? Reflect.get(this.#checkout.connection!, 'secretKey') : 0
+    return this.#checkout.isOnPrimary ? secretKeyOf(this.#checkout.connection!) : 0
   }
 
   get readyForQuery(): boolean {
@@ -92,9 +92,9 @@ export class RoutedClient extends EventEmitter {
   }
 
   get connection(): object {
-    const wire = this.#checkout.connection?.connection
-    if (wire === undefined) this.#unconnected ??= new (Reflect.get(this.#driver, 'Connection') as new () => object)()
-    return withoutPrepared(wire ?? this.#unconnected!)
+    const { connection } = this.#checkout
+    if (connection === undefined) this.#unconnected ??= unconnectedWire(this.#driver)
+    return connection === undefined ? this.#unconnected! : wireOf(connection)
   }
 
   getTransactionStatus(): 'I' | 'T' | 'E' | null {

@@ -4,10 +4,11 @@ import { ConfigurationError } from '../../../core/support/errors.js'
 import { lentClient, whileSetUp } from '../connections/lent-client.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
 import { emitConnect } from '../connections/set-up.js'
+import { clientsOf } from '../driver/client-fields.js'
 import type { QueryInput } from '../driver/driver.js'
+import { isSubmittable, type Submittable } from '../driver/submittable.js'
 import { PoolRequests, type Release, type RoutedPoolOptions } from './pool-requests.js'
 import { RoutedClient } from './routed-client.js'
-import { isSubmittable, type Submittable } from './submittable.js'
 
 type ConnectCallback = (error: Error | undefined, client: unknown, release: Release) => void
 
@@ -95,8 +96,6 @@ function combinedFields(nodes: RoutedPoolOptions['nodes'], requests: PoolRequest
     _clients: { get: () => nodes().flatMap(({ pool }) => clientsOf(pool).map(lentClient)) },
   }
 }
-
-const clientsOf = (pool: pg.Pool) => (pool as unknown as { readonly _clients: readonly pg.Client[] })._clients
 
 /**
  * Makes `pool()` emit the events of a node's pool. Do not call it for a session's pool: the node's pool would keep

@@ -25,7 +25,7 @@ export class UntiedReads {
     return { ...options, [READS]: this }
   }
 
-  /** Asks the servers to cancel the running read, unless it shares its connection. Never rejects. */
+  /** Asks the servers to cancel the running read. Never rejects. */
   async cancel(): Promise<void> {
     const running = [...this.#running]
     // A read gives its connection back a few microtasks before it leaves the list.
@@ -55,12 +55,7 @@ export function forClient<A, R>(
     : (lease, node, how) => reads.send(lease, executor.targetOf(node), () => send(lease, node, how))
 }
 
-/** Whether a read brings settings of its client. Then it cannot share a connection. */
-export function bringsSettings(options: Options): boolean {
-  return options[READS]?.settings !== undefined
-}
-
-/** Ends the statement on a connection that has one user. The request may come late, so nobody gets that connection next. */
+/** Ends the statement on a connection. The request may come late, so nobody gets that connection next. */
 export async function cancelOn(lease: Lease, target: PostgresNode, terminate: boolean): Promise<void> {
   if (!(lease instanceof PooledLease)) return
   lease.isSpoiled = true

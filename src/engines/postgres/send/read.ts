@@ -27,8 +27,8 @@ export interface SendingRead extends Sending {
   readonly statement: Statement
   /** Whether the server must undo what the read leaves on the connection: see `guard.ts`. */
   readonly isGuarded: boolean
-  /** Whether the read is known to be quick. Through a pooler, it may then run twice. */
-  readonly isQuick?: boolean
+  /** The text of the read, if a second run would do no harm. Through a pooler, a quick read may then run twice. */
+  readonly repeatable?: string | undefined
   /**
    * Whether the answer of any server counts. Default: only the server for which the connection was checked counts,
    * and only if it has not restarted since.
@@ -106,8 +106,9 @@ function sendBounded(sending: SendingRead): Promise<Answers> {
  * longer question at once, since a second run might take longer than its caller wants to wait.
  */
 function sendPooled(form: ReadForm, sending: SendingRead): Promise<Answers> {
-  const { lease, input, values, statement, isGuarded, isQuick } = sending
+  const { lease, input, values, statement, isGuarded } = sending
   const { identity, pooler, questions } = lease
+  const run = form === 'plain' && sending.repeatable !== undefined ? pooler!.begin(sending.repeatable) : undefined
   return new Promise((resolve, reject) => {
     const ask = (question: Question): void => {
       const read: OneStatement = [input(), values]
@@ -118,6 +119,7 @@ function sendPooled(form: ReadForm, sending: SendingRead): Promise<Answers> {
     const take = ([read, said]: readonly Answer[], question: Question) => {
       const row = said!.result?.rows[0] as PooledRow | undefined
       if (question === questions.whichServer && row?.incarnation === null) return ask(questions.position)
+      run?.end()
       // After a read that fails, the server skips the rest of the request, and so does not say which server it is.
       const error = read!.error ?? (pooler!.noteAnswer(row, identity) ? undefined : new ServerReplacedError())
       finish(sending, error, failure => {
@@ -126,7 +128,7 @@ function sendPooled(form: ReadForm, sending: SendingRead): Promise<Answers> {
         else resolve({ result: read!.result!, captured: position, bound: position })
       })
     }
-    ask(form === 'plain' && isQuick ? questions.whichServer : questions.position)
+    ask(run?.isQuick ? questions.whichServer : questions.position)
   })
 }
 

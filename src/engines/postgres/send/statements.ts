@@ -1,6 +1,6 @@
 /** Sends single statements to PostgreSQL, on the connections that the executor chooses. */
 import type pg from 'pg'
-import { inFlightOn, type Node } from '../../../core/cluster/node.js'
+import type { Node } from '../../../core/cluster/node.js'
 import type { ReadScope, Scope } from '../../../core/execution/execution-context.js'
 import type { ReadOptions, SendRead } from '../../../core/execution/reads.js'
 import type { Sent } from '../../../core/execution/sent.js'
@@ -13,9 +13,8 @@ import {
   type SqlStatementsOptions,
 } from '../../sql/statements.js'
 import type { Lease } from '../connections/lease.js'
-import { StatementTimes } from '../connections/read-lanes.js'
 import type { Captured } from '../driver/capture-query.js'
-import { type Answer, batchWrites, inputForRetry, type QueryInput, statementText } from '../driver/driver.js'
+import { type Answer, inputForRetry, type QueryInput, statementText } from '../driver/driver.js'
 import {
   codeOf,
   isCatalogError,
@@ -25,9 +24,8 @@ import {
   withCallersStack,
 } from '../driver/driver-errors.js'
 import { ownRows } from '../driver/own-rows.js'
-import { timeoutOf } from '../driver/query-timeout.js'
 import { cancelByStandIn } from '../pool/stand-in-id.js'
-import { bringsSettings, forClient } from '../pool/untied-reads.js'
+import { forClient } from '../pool/untied-reads.js'
 import type { PostgresTypes } from '../postgres-types.js'
 import { PreparedTransactions } from '../server/prepared-transactions.js'
 import type { CatalogClassifier } from '../statement/catalog-classifier.js'
@@ -52,7 +50,6 @@ export class Statements extends SqlStatements<PostgresTypes> {
   readonly textOf = statementText
   protected readonly ownRows = ownRows
   readonly #waitForCatalog: boolean
-  readonly #times = new StatementTimes()
 
   constructor(options: StatementsOptions) {
     super(options)
@@ -107,29 +104,18 @@ export class Statements extends SqlStatements<PostgresTypes> {
   }
 
   protected read(scope: ReadScope, statement: Pending, read: ReadOptions<pg.QueryResult>): Promise<pg.QueryResult> {
-    const { text, classified, options } = statement
-    const mayShare =
-      text !== undefined &&
-      classified.state === 'none' &&
-      !classified.reachesCode &&
-      !mayBeCut(statement) &&
-      !bringsSettings(options)
-    const plain = mayShare && (typeof scope !== 'object' || scope.guarantee !== 'monotonic-reads')
-    const quick = plain ? this.#times.quick(text) : undefined
-    return this.executor.read(scope, { ...read, quick }, this.#senderOf(statement, plain))
+    return this.executor.read(scope, read, this.#senderOf(statement))
   }
 
   /** Returns the function that sends the statement as a read, on the connection that the executor has chosen. */
-  #senderOf(statement: Pending, timed: boolean): SendRead<Lease, pg.QueryResult> {
+  #senderOf(statement: Pending): SendRead<Lease, pg.QueryResult> {
     const { values, text, options } = statement
-    const { clock } = this.executor
     const sendOnLease: SendRead<Lease, pg.QueryResult> = async (lease, node, form) => {
       const classified = this.#classifiedFor(lease, statement)
       if (!this.mayRead(classified, node)) {
         lease.release()
         throw new PrimaryNeeded('needs-primary')
       }
-      const sentAt = clock.now()
       const target = this.executor.targetOf(node)
       const interrupt = Interrupt.of(options.signal, lease, target)
       lease.uses(classified.state)
@@ -142,7 +128,7 @@ export class Statements extends SqlStatements<PostgresTypes> {
           values,
           statement: classified.statement,
           isGuarded: classified.reachesCode === true,
-          isQuick: timed && lease.pooler !== undefined && this.#times.quick(text!) !== undefined,
+          repeatable: classified.state === 'none' && !classified.reachesCode && options.signal === undefined ? text : undefined,
           fromAnyServer: node.balanced,
         })
       } catch (error) {
@@ -152,8 +138,6 @@ export class Statements extends SqlStatements<PostgresTypes> {
         if (isOutdatedPlan(error)) throw new PrimaryNeeded('behind')
         const isRefused = node.role === 'replica' ? rerouteReasonOf(error, true) === 'needs-primary' : codeOf(error) === READ_ONLY
         throw isRefused ? new PrimaryNeeded('needs-primary', refusal) : error
-      } finally {
-        if (timed && text !== undefined) this.#times.note(text, lease.tookMs?.() ?? clock.now() - sentAt)
       }
     }
     return forClient(options, this.executor, sendOnLease)
@@ -181,14 +165,11 @@ export class Statements extends SqlStatements<PostgresTypes> {
 
   #sendWrite(statement: Pending, lease: Lease, node: Node, plan: WritePlan) {
     const { values, options, on } = statement
-    const { clock, cluster } = this.executor
+    const { clock } = this.executor
     const classified = this.#classifiedFor(lease, statement)
     const input = this.#inputFor(lease, statement)
     const target = this.executor.targetOf(node)
     const interrupt = Interrupt.of(options.signal, lease, target)
-    // Not if it may be cancelled: the cancel request could overtake the statement.
-    const mayWait = on === undefined && !mayBeCut(statement) && timeoutOf(lease.connection) === undefined
-    if (mayWait && inFlightOn(cluster.nodes) > BUSY_ABOVE) batchWrites(lease.connection)
     const guarded = isGuarded(statement)
     const mayLeaveAnything = classified.statement.transactionAfter === 'open' || (classified.reachesCode === true && !guarded)
     lease.uses(mayLeaveAnything ? 'any' : classified.state)
@@ -230,17 +211,6 @@ export class Statements extends SqlStatements<PostgresTypes> {
 function isGuarded({ on, classified: { onlyReads, reachesCode } }: Pending): boolean {
   return on === undefined && onlyReads === true && reachesCode === true
 }
-
-/** Whether the statement may be ended while it runs: by a signal, or by the driver's time-out, which closes the connection. */
-function mayBeCut({ input, options }: Pending): boolean {
-  return options.signal !== undefined || (typeof input === 'object' && 'query_timeout' in input)
-}
-
-/**
- * With more statements in progress, writes go out at the end of the event loop's turn. They then reach the server
- * together, and can share a flush to disk.
- */
-const BUSY_ABOVE = 4
 
 /** The error code of a write in a read-only transaction. */
 const READ_ONLY = '25006'

@@ -2,8 +2,8 @@
 
 import type { EventEmitter } from 'node:events'
 import { hearInThisContext, inThisContext } from '../../sql/callers-context.js'
-import type { Connection } from '../driver/driver.js'
-import { isServerError } from '../driver/driver-errors.js'
+import type { Connection } from './driver.js'
+import { isServerError } from './driver-errors.js'
 
 /** The common methods of `pg-cursor`, `pg-query-stream`, `pg-copy-streams` and the driver's own `Query`. */
 export interface Submittable {

@@ -1,6 +1,6 @@
 /** The fields of a `pg.Client`, for a client that may have no connection. Tracers, loggers and ORMs read them. */
 import type pg from 'pg'
-import type { Driver } from '../driver/driver.js'
+import type { Connection, Driver } from './driver.js'
 
 /** The public fields, and the private ones that the driver's own `cancel` and its pool read. */
 const FIELDS = [
@@ -37,6 +37,21 @@ export function unconnectedClient(driver: Driver, options: pg.PoolOptions): pg.C
  * The driver's object for the protocol, without its list of prepared statements. A library that manages this list would
  * expect to meet the same connection under this client again.
  */
-export function withoutPrepared(wire: object): object {
+export function wireOf({ connection: wire }: { readonly connection: object }): object {
   return new Proxy(wire, { get: (target, key) => (key === 'parsedStatements' ? undefined : Reflect.get(target, key)) })
+}
+
+/** As {@link wireOf}, for a client without a connection. */
+export function unconnectedWire(driver: Driver): object {
+  return wireOf({ connection: new (Reflect.get(driver, 'Connection'))() })
+}
+
+/** The key of the protocol's own cancel request. */
+export function secretKeyOf(connection: Connection): unknown {
+  return Reflect.get(connection, 'secretKey')
+}
+
+/** The clients of a pool, also those in use. */
+export function clientsOf(pool: pg.Pool): readonly pg.Client[] {
+  return Reflect.get(pool, '_clients')
 }
