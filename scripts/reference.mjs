@@ -150,10 +150,26 @@ function functionSection({ name, symbol }, place) {
 
 function classSection({ name, symbol }, place) {
   const declaration = symbol.declarations.find(ts.isClassDeclaration)
-  const members = publicMembers(declaration)
-  const lines = members.map(member => memberLine(member, place.page))
+  const members = [...publicMembers(declaration), ...inheritedMembers(symbol)]
+  const lines = members.map(member => instantiated(memberLine(member, place.page), symbol))
   const parameters = members.flatMap(member => [...(member.parameters ?? [])])
   return [`### ${name}`, ...proseOf(symbol, place.page), lines.join('\n'), ...optionTables(parameters, place)]
+}
+
+/** The members that a class has from a base class which the package does not export. */
+function inheritedMembers(symbol) {
+  const [base] = checker.getBaseTypes(checker.getDeclaredTypeOfSymbol(symbol))
+  const declaration =
+    base && !places.has(base.symbol) && isOurs(base.symbol) && base.symbol.declarations.find(ts.isClassDeclaration)
+  return declaration ? publicMembers(declaration).filter(member => !ts.isConstructorDeclaration(member)) : []
+}
+
+/** The base classes of SQL engines take their types as one parameter. Puts the engine's type in the place of `T['name']`. */
+function instantiated(line, symbol) {
+  return line.replaceAll(/\bT\['(\w+)'\]/g, (_, name) => {
+    const [types] = checker.getTypeArguments(checker.getBaseTypes(checker.getDeclaredTypeOfSymbol(symbol))[0])
+    return types.getProperty(name).declarations[0].type.getText()
+  })
 }
 
 function publicMembers(declaration) {

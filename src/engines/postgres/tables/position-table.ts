@@ -1,5 +1,6 @@
 /** The SQL of `postgresTokenStore`. `$1` and so on are the parameters of a statement. */
 import { quotedTable } from '../../sql/table-name.js'
+import { MISSING } from '../../sql/table-token-store.js'
 
 export interface PositionTable {
   /** The name of the table, quoted for SQL, with its schema if one was given. */
@@ -138,9 +139,6 @@ function expireFrom(table: string): string {
       SELECT round(extract(epoch FROM touched) * 1000000)::bigint::text AS touched, user_key, count(*) OVER ()::int AS looked
       FROM looked ORDER BY looked.touched DESC, looked.user_key DESC LIMIT 1`
 }
-
-/** The suffix in the name of the second table, which lists processes that could not store some positions. */
-export const MISSING = '_missing'
 
 /**
  * A process that could not store some positions repeats its report every ten seconds. After a silent minute it counts
