@@ -5,7 +5,6 @@ import { type AuthorityFunction, DEFAULTS, type MonitorOptions, type SqlConfig, 
 import type { SqlNodeSpec } from '../sql/node-specs.js'
 import type { PostgresTokenStoreFactory } from './tables/postgres-token-store.js'
 
-export { clientConfigOf, nodeSpecs } from './node-specs.js'
 export { type AuthorityFunction, DEFAULTS, type MonitorOptions }
 
 /** One server, or one address that leads to several. */
