@@ -159,8 +159,8 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/execution/gather.js',
-        find: 'const isFresher = best?.seen.applied === undefined || applied > best.seen.applied;',
-        replace: 'const isFresher = best?.seen.applied === undefined;',
+        find: 'answer.position.compare(best.position)',
+        replace: "'before'",
       },
     ],
     focus: { world: { quorums: true } },

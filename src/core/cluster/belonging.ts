@@ -61,10 +61,12 @@ export class Belonging {
   }
 
   /** The configured primary, if this answer counts for nothing until that server has answered. */
-  #awaited(node: Node, { role, epoch, decided = node.decided }: Observation): Node | undefined {
+  #awaited(node: Node, { role, epoch, executed, decided = node.decided }: Observation): Node | undefined {
     const { nodes, appointed } = this.#members
     const isChosen = node === appointed || decided > 0
     if (this.#hasConfiguredAnswered || role !== 'primary' || (epoch ?? FIRST_EPOCH) > FIRST_EPOCH || isChosen) return undefined
+    // A server with commits of another one has been a replica.
+    if (executed !== undefined && [...executed.highest.keys()].some(origin => !executed.own.includes(origin))) return undefined
     return nodes.find(({ definesCluster }) => definesCluster)
   }
 }

@@ -45,6 +45,7 @@ export interface KnownBefore {
 export interface Claim {
   readonly node: Node
   readonly epoch: number
+  /** The history that the server writes. If its commits are numbered: the server's own name, by which replicas follow it. */
   readonly lineage: string
   /** What was known of the node before it was first seen to take writes in the history `lineage`. */
   readonly before: KnownBefore
@@ -138,8 +139,17 @@ function knowsBetter(standby: Node, { node, epoch, decided }: Claim): boolean {
   return decided === 0 && Math.floor(standby.record ?? 0) > epoch
 }
 
-export function newerElsewhere(writers: string, { id }: Node): string {
-  return `${writers} can be written to, but ${id} knows of a newer primary, which cannot be reached: what is written now would be lost. Start that one, or run: npx tidemark use-primary NAME URL…`
+export function newerElsewhere(writers: string, knows: Node): string {
+  return `${writers} can be written to, but ${knows.id} knows of a newer primary, which cannot be reached: what is written now would be lost. Start that one, or ${howToChoose(knows)}`
+}
+
+/** How an operator makes a server the primary. */
+export function howToChoose({ executed }: Node): string {
+  return executed === undefined ? 'run: npx tidemark use-primary NAME URL…' : 'point the replicas at the new primary'
+}
+
+export function nameOf({ node, epoch }: Claim): string {
+  return node.executed === undefined ? `${node.id} (history ${epoch})` : node.id
 }
 
 export function newestOf<T>(all: readonly T[], numberOf: (one: T) => number): T | undefined {
@@ -158,7 +168,11 @@ export function isLive({ node }: Claim): boolean {
 
 /** Whether a standby follows this server. A standby that does not answer counts, too: as far as is known, it still follows. */
 export function isFollowed({ lineage, node }: Claim, nodes: readonly Node[]): boolean {
-  return nodes.some(other => other !== node && other.role === 'replica' && other.lineage === lineage)
+  return nodes.some(other => other !== node && other.role === 'replica' && upstreamOf(other) === lineage)
+}
+
+function upstreamOf({ executed, lineage }: Node): string | undefined {
+  return executed === undefined ? lineage : executed.source
 }
 
 /** The standbys that have answered when they were last asked for their position. */
@@ -177,6 +191,6 @@ export function isStillPrimary(own: Claim, promoted: readonly Claim[], nodes: re
   const asked = [...standbys, ...promoted.map(({ node }) => node)]
   if (asked.some(({ observedAt }) => promoted.some(({ since }) => observedAt < since))) return undefined
   // Unlike `isFollowed`, this counts only standbys that have answered since the promotion.
-  const hasFollower = standbys.some(({ lineage }) => lineage === own.lineage)
+  const hasFollower = standbys.some(standby => upstreamOf(standby) === own.lineage)
   return hasFollower && promoted.every(({ decided }) => decided <= own.decided) && whyOutdated(own, nodes) === undefined
 }

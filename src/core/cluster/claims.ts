@@ -66,7 +66,7 @@ export class Claims {
       restartedAt: Number.NEGATIVE_INFINITY,
       isStray: false,
       isToOutbid: false,
-      keepsEpoch: false,
+      keepsEpoch: seen.executed !== undefined,
       decided,
       left: decided,
     })

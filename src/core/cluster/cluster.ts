@@ -6,9 +6,10 @@
  */
 
 import { DEFAULT_NAME, publish } from '../events/events.js'
+import { lifePart } from '../position/executed.js'
 import { type Ancestor, Ancestry, type Verdict } from '../position/failover-verdict.js'
-import { lineageOf, type Observation, parseLineage } from '../position/lineage.js'
-import { Position } from '../position/position.js'
+import { hadApplied, lineageOf, type Observation, parseLineage } from '../position/lineage.js'
+import { Position, type PositionEntry } from '../position/position.js'
 import { PrimaryLog } from '../position/primary-log.js'
 import { Belonging } from './belonging.js'
 import { type Claim, FIRST_EPOCH, isFromBeforePromotion, type KnownBefore } from './claim.js'
@@ -16,6 +17,8 @@ import { leftBehind } from './left-behind.js'
 import type { Node, NodeConfig, NodeProblem } from './node.js'
 import { NodeList } from './node-list.js'
 import { differenceOf, type NodeView, type NodeViews } from './node-view.js'
+import { Numbering } from './numbering.js'
+import { isLook } from './reign.js'
 import { learnLag, replayMs } from './replay-lag.js'
 import { Succession } from './succession.js'
 import { whyRefused } from './why-refused.js'
@@ -47,6 +50,8 @@ export class Cluster extends NodeList {
   /** Where the primary's log ended, and when. */
   readonly log = new PrimaryLog()
   readonly #belonging = new Belonging(this)
+  /** What is known of servers that number their commits. `undefined`: the servers have one log. */
+  numbering: Numbering | undefined
 
   /** The primary, even while it cannot be reached: its `usable` is then false. `undefined`: not known. */
   primary: Node | undefined
@@ -91,7 +96,7 @@ export class Cluster extends NodeList {
     const { observedAt: at, applied, lineage: previous, incarnation, role } = node
     const before: KnownBefore = { at, applied, lineage: previous, incarnation, role }
     node.observedAt = seen.sentAt
-    if (seen.applied !== undefined) node.locatedAt = seen.sentAt
+    if (seen.applied !== undefined || isLook(seen)) node.locatedAt = seen.sentAt
     node.reachable = true
     node.refusal = seen.refusal
     if (seen.decided !== undefined) node.toldAt = seen.sentAt
@@ -108,10 +113,16 @@ export class Cluster extends NodeList {
     node.role = seen.role
     node.record = Math.max((sameLife ? node.record : undefined) ?? 0, seen.record ?? 0, seen.epoch ?? 0)
     node.incarnation = seen.incarnation
-    node.notePosition(lineage, seen.applied, sameLife)
+    if (isLook(seen) && seen.system === this.system) {
+      this.numbering ??= new Numbering(this.nodes, this.log)
+      this.numbering.observe(node, seen)
+    } else {
+      node.executed = node.origins = undefined
+      node.notePosition(lineage, seen.applied, sameLife)
+    }
     if (seen.refusal !== undefined) node.lineage = lineage
     const problem = this.#belonging.problemOf(node, seen) ?? this.differenceOf(node)
-    this.setProblem(node, problem ?? leftBehind(node, this, this.#lineageSince, seen.sentAt))
+    this.setProblem(node, problem ?? this.#divergenceOf(node) ?? leftBehind(node, this, this.#lineageSince, seen.sentAt))
     if (problem === undefined) this.#enterRole(node, seen, before)
     else this.#succession.withdraw(node)
     this.#choose()
@@ -153,7 +164,7 @@ export class Cluster extends NodeList {
   resume(enter: () => void): void {
     this.#succession.resume()
     // The newest entry is from before that time. By it, a replica without the last few commits would seem to be as old.
-    this.log.clear()
+    for (const log of this.#reign?.logs.values() ?? [this.log]) log.clear()
     this.#isEntering = true
     try {
       enter()
@@ -235,7 +246,35 @@ export class Cluster extends NodeList {
    * `sentAt`. Such a question follows each write, for example.
    */
   primaryAt(lineage: string, offset: bigint, sentAt: number): void {
-    if (lineage === this.lineage) this.log.record(sentAt, offset)
+    this.#logOf(lineage)?.record(sentAt, offset)
+  }
+
+  /** Whether positions in this lineage are those of the present primary. With numbered commits there may be several. */
+  isWritten(lineage: string): boolean {
+    return lineage === this.lineage || (this.#reign !== undefined && lifePart(lineage) === this.#reign.life)
+  }
+
+  /**
+   * The position of the server that gave this answer. On a primary it includes every commit. With numbered commits, it
+   * also includes everything that a replica's readers have seen. `undefined`: the answer has none.
+   */
+  positionOf(seen: Observation): Position | undefined {
+    if (isLook(seen)) return this.numbering?.positionOf(seen)
+    const { system, epoch, applied } = seen
+    return epoch === undefined || applied === undefined ? undefined : Position.at(lineageOf(system, epoch), applied)
+  }
+
+  /** How far `node` is proven to have applied the lineages that the primary writes, or an older history. */
+  appliedOn({ lineage, applied, executed, origins }: Node): Position | undefined {
+    if (executed !== undefined)
+      return origins !== undefined && origins === this.#reign?.origins ? this.numbering!.appliedBy(executed) : undefined
+    return lineage === undefined || applied === undefined ? undefined : Position.at(lineage, applied)
+  }
+
+  /** Whether a server's answer proves by itself that the server had applied these positions. */
+  proves(seen: Observation, entries: readonly PositionEntry[]): boolean {
+    if (isLook(seen)) return this.numbering?.proves(seen, entries) === true
+    return entries.every(({ lineage, offset }) => hadApplied(seen, lineage, offset))
   }
 
   /**
@@ -243,12 +282,13 @@ export class Cluster extends NodeList {
    * After a failover it may not. `unknown` before the first primary was seen.
    */
   verdict(lineage: string, offset: bigint): Verdict {
-    return this.#ancestry?.verdict(lineage, offset) ?? 'unknown'
+    return (this.#reign ? this.numbering : this.#ancestry)?.verdict(lineage, offset) ?? 'unknown'
   }
 
   /** Up to which offset the primary's present history includes the older history `lineage`. `undefined`: not known. */
   ancestor(lineage: string): Ancestor | undefined {
-    return this.#ancestry?.ancestor(lineage)
+    const includedUpTo = this.numbering?.keptOf(lineage)
+    return includedUpTo === undefined ? this.#ancestry?.ancestor(lineage) : { lineage, includedUpTo, exact: false }
   }
 
   /** Whether all histories before the primary's present one are known, each with its exact branch point. */
@@ -274,22 +314,30 @@ export class Cluster extends NodeList {
   stalenessMs(node: Node, now: number): number | undefined {
     if (node === this.primary) return 0
     if (node.applied === undefined || node.lineage === undefined || node.lineage !== this.lineage) return undefined
-    const at = this.log.lastTimeAtOrBefore(node.applied)
+    const at = this.#reign ? this.numbering!.freshAt(node.executed!) : this.log.lastTimeAtOrBefore(node.applied)
     return at === undefined ? undefined : now - at
   }
 
   /**
    * In about how many milliseconds `node` will have applied `offset`. `Infinity` when the node has another history.
-   * This is an estimate. It decides whether waiting is worth it, and never what a read may see.
+   * This is an estimate. It decides whether waiting is worth it, and never what a read may see. `others`: further
+   * positions that the node must have applied. Default: none.
    */
-  expectedWaitMs(node: Node, lineage: string, offset: bigint, now: number): number {
+  expectedWaitMs(node: Node, lineage: string, offset: bigint, now: number, others?: Position): number {
+    if (others !== undefined) {
+      return Math.max(
+        ...[{ lineage, offset }, ...others.entries].map(each => this.expectedWaitMs(node, each.lineage, each.offset, now)),
+      )
+    }
     if (node.hasApplied(lineage, offset)) return 0
-    if (node.lineage !== lineage || node.applied === undefined) return Number.POSITIVE_INFINITY
-    return replayMs(node, this.log, offset, now)
+    const applied = node.lineage === lineage ? node.applied : this.appliedOn(node)?.offsetIn(lineage)
+    if (applied === undefined) return Number.POSITIVE_INFINITY
+    return replayMs(node, this.#logOf(lineage) ?? this.log, applied, offset, now)
   }
 
   /** The primary's position, as far as is known. */
   get reached(): Position {
+    if (this.#reign !== undefined) return this.#reign.reached
     const { newest } = this.log
     return this.lineage === undefined || newest === undefined ? Position.zero : Position.at(this.lineage, newest)
   }
@@ -301,8 +349,34 @@ export class Cluster extends NodeList {
 
   /** Whether the replica `node` has not yet applied everything up to the newest known position of the primary. */
   isBehind(node: Node): boolean {
+    if (this.#reign !== undefined) return node.role === 'replica' && this.appliedOn(node)?.includes(this.reached) !== true
     const { newest } = this.log
     return node.role === 'replica' && newest !== undefined && (node.applied === undefined || node.applied < newest)
+  }
+
+  /** `undefined` unless the primary numbers its commits. */
+  get #reign() {
+    const reign = this.numbering?.reign
+    return reign !== undefined && reign.lineage === this.lineage ? reign : undefined
+  }
+
+  #logOf(lineage: string): PrimaryLog | undefined {
+    return lineage === this.lineage ? this.log : this.#reign?.logs.get(lineage)
+  }
+
+  #divergenceOf(node: Node): NodeProblem | undefined {
+    const reason = this.numbering?.problemOf(node)
+    return reason === undefined ? undefined : { reason }
+  }
+
+  /** Compares the numbers of each replica with the primary's. A replica that has another problem keeps that one. */
+  #compareReplicas(numbering: Numbering): void {
+    for (const node of this.nodes) {
+      if (node.role !== 'replica' || node.executed === undefined) continue
+      const isOwnProblem = node.problem?.reason === numbering.problemOf(node)
+      numbering.compare(node)
+      if (isOwnProblem) this.setProblem(node, this.#divergenceOf(node))
+    }
   }
 
   /** Forgets the primary and its history, because the answer of `node` has shown that this is another system. */
@@ -310,11 +384,12 @@ export class Cluster extends NodeList {
     const { appointed } = this.#succession
     this.#succession = new Succession()
     this.#succession.appoint(appointed, false)
-    this.primary = this.#lastPrimary = this.lineage = this.#ancestry = undefined
+    this.primary = this.#lastPrimary = this.lineage = this.#ancestry = this.numbering = undefined
     this.log.clear()
     for (const other of this.nodes) {
       if (other === node) continue
       other.decided = 0
+      other.executed = other.origins = undefined
       if (other.usable) this.setProblem(other, { reason: `seems to belong to another system than ${node.id}` })
     }
   }
@@ -333,10 +408,13 @@ export class Cluster extends NodeList {
       if (this.primary === node) this.primary = undefined
       return
     }
-    // Without a position in this very answer, an older one must not be recorded as the primary's present position.
-    if (seen.applied === undefined && seen.refusal === undefined) return
-    if (seen.epoch === undefined || node.lineage === undefined) return
-    this.#succession.claim(node, seen.epoch, node.lineage, seen, before)
+    if (isLook(seen)) this.#succession.claimUnnumbered(node, seen, before)
+    else {
+      // Without a position in this very answer, an older one must not be recorded as the primary's present position.
+      if (seen.applied === undefined && seen.refusal === undefined) return
+      if (seen.epoch === undefined || node.lineage === undefined) return
+      this.#succession.claim(node, seen.epoch, node.lineage, seen, before)
+    }
     if (node === this.#succession.held?.node) this.#succession.answered(seen.sentAt, this.nodes)
   }
 
@@ -346,6 +424,7 @@ export class Cluster extends NodeList {
     this.dispute = typeof decided === 'string' ? decided : undefined
     if (typeof decided === 'object') this.#accept(decided)
     else if (decided !== undefined) this.primary = undefined
+    if (this.#reign !== undefined) this.#compareReplicas(this.numbering!)
     for (const { stray, primary } of this.#succession.takeStrays()) {
       publish('tidemark:stray', () => ({ db: this.name, node: stray.node.id, primary: primary.id, lineage: stray.lineage }))
     }
@@ -361,8 +440,9 @@ export class Cluster extends NodeList {
   }
 
   /** Makes this server the primary. */
-  #accept({ node, lineage, seen, before }: Claim): void {
-    if (lineage !== this.lineage) {
+  #accept({ node, lineage: claimed, seen, before }: Claim): void {
+    const lineage = isLook(seen) ? this.numbering!.accept(node, seen) : claimed
+    if (lineage !== this.lineage && !isLook(seen)) {
       this.log.clear()
       this.#lineageSince = seen.sentAt
       this.#ancestry = this.#ancestryOf(lineage, seen, before)
@@ -372,7 +452,7 @@ export class Cluster extends NodeList {
     this.#lastPrimary = node
     this.primary = node
     this.lineage = lineage
-    if (node.applied !== undefined) this.log.record(seen.sentAt, node.applied)
+    if (node.applied !== undefined && !isLook(seen)) this.log.record(seen.sentAt, node.applied)
     if (node !== previous) this.#refuseDiffering()
     if (isNew) publish('tidemark:primary', () => ({ db: this.name, node: node.id, previous: previous?.id, lineage }))
   }

@@ -92,7 +92,7 @@ export class Monitor {
     this.#pollers = cluster.nodes.map(node => new Poller(node, context))
     waitingRoom.onNeeded = () => this.nudge()
     cluster.onChange(() => {
-      if (cluster.isContested) this.nudge()
+      if (cluster.isContested || cluster.numbering?.awaitsPrimary) this.nudge()
     })
   }
 
@@ -307,6 +307,7 @@ class Poller {
       const busyMs = latencyMs * (1 + ROUND_TRIPS_PER_STATEMENT * Math.max(0, inFlightOn(cluster.nodes) - 1))
       return Math.min(BEHIND_PAUSE_MS, pollIntervalMs, Math.max(MIN_PAUSE_MS, busyMs, lagMs * PART_OF_LAG_WHEN_MISSED))
     }
+    if (role === 'primary' && cluster.numbering?.awaitsPrimary) return Math.min(MAX_URGENT_PAUSE_MS, pollIntervalMs)
     // No read waits for the primary. But the delay of the others is measured by its position.
     return somebodyWaits || cluster.isBehind(node) ? Math.min(BEHIND_PAUSE_MS, pollIntervalMs) : pollIntervalMs
   }

@@ -1,6 +1,6 @@
 /** What this process knows of one node: its role, its position, its health and its load. */
 
-import type { Role } from '../position/lineage.js'
+import type { Executed, Role } from '../position/lineage.js'
 import type { NodeViews } from './node-view.js'
 
 /** The configuration of a node. */
@@ -61,6 +61,12 @@ export class Node {
   /** The history that `applied` belongs to. `undefined`: not known, so the node counts as behind. */
   lineage: string | undefined
   applied: bigint | undefined
+  /** The node's numbered commits, by its last answer. `undefined`: it has one log. */
+  executed: Executed | undefined
+  /** For each lineage, the origin in `executed` that it names. `undefined`: these numbers prove nothing now. */
+  origins: ReadonlyMap<string, string> | undefined
+  /** When the node was first seen to replicate from its present source, after another one. */
+  pointedAt = Number.NEGATIVE_INFINITY
   /** The number of the newest history that the node is known to have followed, or to have a record of. */
   record: number | undefined
   /** The number of the newest decision on who is the primary, as stored in this node's data (see `succession.ts`). 0: none. */
@@ -136,6 +142,8 @@ export class Node {
 
   /** Whether it is *proven* that the node has applied the history `lineage` up to `offset` (rule 1 in ARCHITECTURE.md). */
   hasApplied(lineage: string, offset: bigint): boolean {
+    const origin = this.origins?.get(lineage)
+    if (origin !== undefined) return (this.executed!.applied.get(origin) ?? 0n) >= offset
     return this.lineage === lineage && this.applied !== undefined && this.applied >= offset
   }
 

@@ -29,10 +29,10 @@ export function learnLag(
   if (waitingSince === undefined) node.replayRate = undefined
 }
 
-/** Estimates in how many milliseconds the replica will have applied `offset`. */
-export function replayMs(node: Node, log: PrimaryLog, offset: bigint, now: number): number {
+/** Estimates in how many milliseconds the replica, which is at `applied`, will have applied `offset`. */
+export function replayMs(node: Node, log: PrimaryLog, applied: bigint, offset: bigint, now: number): number {
   const writtenAt = log.firstTimeAfter(offset - 1n) ?? now
   const byDelay = writtenAt + node.lagMs - now
-  const byRate = node.replayRate === undefined ? 0 : Number(offset - node.applied!) / node.replayRate
+  const byRate = node.replayRate === undefined ? 0 : Number(offset - applied) / node.replayRate
   return Math.max(0, byDelay, byRate)
 }

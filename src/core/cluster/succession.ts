@@ -48,6 +48,8 @@
  * as at the start. Only if that gives no result, and the primary has restarted, the promoted server takes over as in
  * case 6. A primary that does not answer is asked three times, as always.
  *
+ * **Servers without numbered histories** get the same rules, with the evidence of `unnumbered-claims.ts`.
+ *
  * **What no evidence decides.** Only an authority can settle these cases:
  *
  * - Neither of two servers has a follower, and no process has decided yet.
@@ -61,11 +63,13 @@ import {
   type Claim,
   countsAsEvidence,
   FIRST_EPOCH,
+  howToChoose,
   isFollowed,
   isLive,
   isPromotedAfter,
   isStillPrimary,
   type KnownBefore,
+  nameOf,
   newerElsewhere,
   newestOf,
   nextOperatorDecision,
@@ -76,6 +80,8 @@ import {
 } from './claim.js'
 import { Claims } from './claims.js'
 import type { Node } from './node.js'
+import type { Look } from './reign.js'
+import { followsElsewhere, isPointedAt, isPromoted, soleAuthor } from './unnumbered-claims.js'
 
 /** A server counts as silent after this many polls in a row without an answer. */
 export const SILENT_AFTER = 3
@@ -98,6 +104,8 @@ export class Succession {
   /** Whether this process has asked no server for a time, and the primary in use has not answered since. */
   #hasRested = false
   readonly #strays: Stray[] = []
+  /** The number that this process gave to the last promotion of a server without numbered histories. */
+  #lastEpoch = FIRST_EPOCH
 
   /**
    * Whether a promoted server may still become the primary. It waits for an answer of the primary in use (or for its
@@ -125,6 +133,15 @@ export class Succession {
   /** Records the answer of a node that takes writes, in the history with the name `lineage` and the number `epoch`. */
   claim(node: Node, epoch: number, lineage: string, seen: Observation, before: KnownBefore): void {
     this.#claims.enter(node, epoch, lineage, seen, before)
+  }
+
+  /** As {@link claim}, for a server that does not number its histories. */
+  claimUnnumbered(node: Node, seen: Look, before: KnownBefore): void {
+    const isNew = isPromoted(seen, before, this.#claims.of(node), this.held)
+    if (isNew) this.#claims.withdraw(node)
+    this.#claims.enter(node, isNew ? ++this.#lastEpoch : FIRST_EPOCH, seen.executed.server, seen, before)
+    // No server stores the operator's decision, so a standby cannot have replicated it.
+    if (isNew) this.#claims.of(node)!.decided = this.held?.decided ?? 0
   }
 
   /** Records the answer of a node that takes no writes. */
@@ -234,6 +251,8 @@ export class Succession {
     const isLater = (claim: Claim) => claim.epoch > held.epoch && operatorRankOf(claim.decided) >= operatorRankOf(held.decided)
     const followed = live.filter(claim => isLater(claim) && isFollowed(claim, nodes))
     if (followed.length > 0) return followed.find(({ isStray }) => !isStray) ?? followed[0]
+    const pointedAt = others.find(claim => claim.decided >= held.decided && isPointedAt(claim, held, nodes))
+    if (pointedAt !== undefined) return this.#follow(pointedAt)
     const isSilent = own === undefined && held.node.unanswered >= SILENT_AFTER
     const heirs = live.filter(claim => this.#isHeir(claim) && (isSilent || this.#isSuccessor(claim)))
     if (own !== undefined && heirs.length > 0) {
@@ -289,19 +308,19 @@ export class Succession {
     if (live.length === 0) return undefined
     // A writer that has fallen silent since may still be the right one.
     const writers = this.#claims.all
-    const names = writers.map(({ node, epoch }) => `${node.id} (history ${epoch})`).join(' and ')
+    const names = writers.map(nameOf).join(' and ')
     const knows = newestOf(nodes.filter(countsAsEvidence), ({ decided }) => decided)!
     const decided = writers.filter(claim => claim.decided >= knows.decided)
     if (decided.length === 0) return newerElsewhere(names, knows)
     const followed = decided.length === 1 ? decided : decided.filter(claim => isFollowed(claim, nodes))
-    const [one, ...others] = followed
+    const [one, ...others] = followed.length > 0 ? followed : soleAuthor(decided)
     if (one === undefined || others.length > 0) {
       const who = one === undefined ? 'no standby follows either' : 'standbys follow each'
-      return `${names} take writes, and ${who}: nothing here tells which is the primary, so none is used. Stop the wrong one, point the standbys at the right one, or run: npx tidemark use-primary NAME URL…`
+      return `${names} take writes, and ${who}: nothing here tells which is the primary, so none is used. Stop the wrong one, ${knows.executed ? '' : 'point the standbys at the right one, '}or ${howToChoose(knows)}`
     }
-    if (!isLive(one))
-      return `${one.node.id} is the primary, and cannot be reached. Start it, or run: npx tidemark use-primary NAME URL…`
-    return whyOutdated(one, nodes) ?? one
+    if (!isLive(one)) return `${one.node.id} is the primary, and cannot be reached. Start it, or ${howToChoose(one.node)}`
+    const elsewhere = followsElsewhere(one, nodes)
+    return elsewhere === undefined ? (whyOutdated(one, nodes) ?? one) : newerElsewhere(names, elsewhere)
   }
 
   /**
@@ -310,6 +329,8 @@ export class Succession {
    * decision that these nodes know of: a standby may know of a decision for a primary that is gone.
    */
   #outbid(claim: Claim, rivals: readonly Claim[], known?: readonly Node[]): void {
+    // Such a server stores no decisions, so no other process would learn of this one.
+    if (claim.seen.executed !== undefined && known === undefined) return
     const others = [...rivals.filter(({ node }) => node !== claim.node), ...(known ?? []).filter(node => node !== claim.node)]
     const most = Math.max(-1, ...others.map(({ decided }) => decided))
     const isNewChoice = known !== undefined && most >= 0 && operatorRankOf(claim.decided) <= operatorRankOf(most)

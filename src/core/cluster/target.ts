@@ -16,7 +16,7 @@ export interface Target {
 export function hasPosition(node: Node, cluster: Cluster, lineage: string, offset: bigint): boolean {
   if (!node.usable) return false
   // The primary has everything in the history that it writes. The position that is remembered of it is older than that.
-  return (node === cluster.primary && lineage === cluster.lineage) || node.hasApplied(lineage, offset)
+  return (node === cluster.primary && cluster.isWritten(lineage)) || node.hasApplied(lineage, offset)
 }
 
 function oneOf(key: string, accepts: (node: Node, cluster: Cluster) => boolean): Target {

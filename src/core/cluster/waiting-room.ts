@@ -7,6 +7,7 @@
  * end of the wait is a hint, not a proof.
  */
 
+import type { PositionEntry } from '../position/position.js'
 import type { Clock } from '../support/clock.js'
 import type { Cluster } from './cluster.js'
 import { ANY_REPLICA, type Target } from './target.js'
@@ -85,6 +86,15 @@ export class WaitingRoom {
       this.#waits.add(wait)
       if (this.#waits.size === 1) this.onNeeded()
     })
+  }
+
+  /** As {@link wait}, for a position with several lineages. `entries` must not be empty. */
+  waitForAll(entries: readonly PositionEntry[], budgetMs: number, signal?: AbortSignal, target = ANY_REPLICA): Promise<Woken> {
+    const open =
+      entries.length === 1 ? entries : entries.filter(each => !target.reached(this.#cluster, each.lineage, each.offset))
+    const wait = ({ lineage, offset }: PositionEntry) => this.wait(lineage, offset, budgetMs, signal, target)
+    if (open.length <= 1) return wait(open[0] ?? entries[0]!)
+    return Promise.all(open.map(wait)).then(ends => (ends.includes('timed-out') ? 'timed-out' : 'caught-up'))
   }
 
   /**

@@ -9,6 +9,10 @@ export function whyRefused({ node, epoch, isStray }: Claim, { held, appointed, t
   if (toRenumber?.claim.node === node) return 'was promoted, and is about to be used'
   if (appointed !== undefined) return `takes writes, and ${appointed.id} was chosen as the primary. It gets nothing.`
   if (held === undefined) return 'takes writes, but it is not known yet whether it is the primary'
+  if (node.executed !== undefined && (isStray || epoch <= held.epoch)) {
+    const what = isStray ? 'is a stray: it was promoted while' : 'takes writes, as an old primary would, although'
+    return `${what} ${held.node.id} is the primary, and gets nothing. Make it a read-only replica. If it is to be the primary, point the replicas at it.`
+  }
   if (epoch < held.epoch || (epoch === held.epoch && !isStray && !isLive(held)))
     return `is an old primary: it writes history ${epoch}, and ${held.node.id} was promoted to history ${held.epoch}. Rejoin it as a standby before using it.`
   if (!isStray && epoch === held.epoch)

@@ -37,13 +37,14 @@ export class Expiry {
 }
 
 /** The position that every replica has applied. `undefined` if one replica cannot be asked: unknown means not applied. */
-export function appliedByAll({ nodes, primary, lineage }: Cluster): Position | undefined {
-  if (lineage === undefined) return undefined
-  let least: bigint | undefined
+export function appliedByAll(cluster: Cluster): Position | undefined {
+  const { nodes, primary, lineage } = cluster
+  const positions: Position[] = []
   for (const node of nodes) {
     if (node === primary) continue
-    if (!node.usable || node.lineage !== lineage || node.applied === undefined) return undefined
-    if (least === undefined || node.applied < least) least = node.applied
+    const applied = node.usable && node.lineage === lineage ? cluster.appliedOn(node) : undefined
+    if (applied === undefined) return undefined
+    positions.push(applied)
   }
-  return least === undefined ? undefined : Position.at(lineage, least)
+  return positions.length === 0 ? undefined : Position.sharedBy(positions.length, positions)
 }

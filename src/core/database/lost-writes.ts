@@ -34,9 +34,10 @@ export class LostWrites {
 
   /** Counts a session that has been told that its write at `position` is lost, or possibly lost. */
   add(session: object, position: Position): void {
-    const { system, lineage, primary } = this.#cluster
+    const { system, lineage, primary, numbering } = this.#cluster
     // A token of another system, such as a test server, tells nothing about this one.
-    if (!position.entries.some(entry => entry.lineage.startsWith(`${system}/`))) return
+    const isOurs = (lineage: string) => lineage.startsWith(`${system}/`) || numbering?.keptOf(lineage) !== undefined
+    if (!position.entries.some(entry => isOurs(entry.lineage))) return
     const now = this.#clock.now()
     if (lineage !== this.#lineage) {
       this.tell()

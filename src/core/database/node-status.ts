@@ -17,7 +17,7 @@ export interface NodeStatus {
   /** The number of the node's history (PostgreSQL: the timeline). Each promotion begins one with a higher number. */
   readonly epoch: number | undefined
   readonly applied: bigint | undefined
-  /** How much log the node lacks, compared with the primary's newest known position. PostgreSQL: in bytes. */
+  /** How much log the node lacks, compared with the primary's newest known position. PostgreSQL: bytes. MySQL: commits. */
   readonly behind: number | undefined
   /** How old the node's data are at most, compared with the primary's. Milliseconds. */
   readonly stalenessMs: number | undefined
@@ -32,6 +32,8 @@ export interface NodeStatus {
 export function statusOf(node: Node, cluster: Cluster, now: number, ageMs: number): NodeStatus {
   const newest = cluster.log.newest
   const comparable = node.applied !== undefined && node.lineage === cluster.lineage && newest !== undefined
+  const missing =
+    node.role === 'replica' && node.usable ? node.executed && cluster.numbering?.missingOn(node.executed) : undefined
   return {
     node: node.id,
     role: node.role,
@@ -41,7 +43,7 @@ export function statusOf(node: Node, cluster: Cluster, now: number, ageMs: numbe
     balanced: node.balanced,
     epoch: node.lineage === undefined ? undefined : parseLineage(node.lineage)?.epoch,
     applied: node.applied,
-    behind: comparable ? Math.max(0, Number(newest - node.applied!)) : undefined,
+    behind: missing ?? (comparable ? Math.max(0, Number(newest - node.applied!)) : undefined),
     stalenessMs: cluster.stalenessMs(node, now),
     inFlight: node.inFlight,
     latencyMs: Number.isFinite(node.latencyMs) ? node.latencyMs : undefined,

@@ -30,14 +30,14 @@ export async function acknowledge(
   { cluster, router, monitor, clock }: AcknowledgementContext,
   signal: AbortSignal | undefined,
 ): Promise<LastWrite> {
-  const at = position?.entries[0]
+  const entries = position?.entries ?? []
   const said = { position: position?.toString(), policy: policy.name }
-  if (at === undefined) return { ...said, acknowledged: false, waitedMs: 0 }
+  if (entries.length === 0) return { ...said, acknowledged: false, waitedMs: 0 }
   const startedAt = clock.now()
-  let reached = policy.target.reached(cluster, at.lineage, at.offset)
+  let reached = entries.every(({ lineage, offset }) => policy.target.reached(cluster, lineage, offset))
   if (!reached) {
     monitor.nudge()
-    const waited = router.waitingRoom.wait(at.lineage, at.offset, policy.timeoutMs, signal, policy.target)
+    const waited = router.waitingRoom.waitForAll(entries, policy.timeoutMs, signal, policy.target)
     reached = (await waited.catch(() => 'timed-out')) === 'caught-up'
   }
   const waitedMs = clock.now() - startedAt

@@ -52,7 +52,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     const { caches, cluster, monitor } = this.#context
     if (position !== undefined) {
       const entry = position.entries[0]!
-      cluster.primaryAt(entry.lineage, entry.offset, sentAt)
+      for (const { lineage, offset } of position.entries) cluster.primaryAt(lineage, offset, sentAt)
       // Tidemark's own (`quiet`) sessions read the primary's position, too. Nobody in another region waits for those
       // positions. Announcing each in a row of `tidemark_regions` would move the log, and so ask for the next row.
       if (session?.quiet !== true) this.#context.regions?.ownLog.wrote(entry)
@@ -103,10 +103,15 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
   }
 
   async #locate(node: Node, lineage: string): Promise<Position | undefined> {
-    const { clock, cluster, nodes } = this.#context
+    const { cluster, nodes } = this.#context
     const { primary = node } = cluster
     const target = nodes.get(primary)!
-    return positionOfWriter(await target.acquired(), target, clock, primary === node ? lineage : undefined)
+    return positionOfWriter(
+      await target.acquired(),
+      target,
+      this.#context,
+      primary === node && !node.executed ? lineage : undefined,
+    )
   }
 
   /**

@@ -117,9 +117,9 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
 
   /** Asks the primary for its position. `undefined`: the server gives none, or is not the primary any more. */
   async #primaryPosition(): Promise<Position | undefined> {
-    const { clock, nodes } = this.#context
+    const { nodes } = this.#context
     const { lease, node } = await this.#primary.acquire()
-    return positionOfWriter(lease, nodes.get(node)!, clock)
+    return positionOfWriter(lease, nodes.get(node)!, this.#context)
   }
 
   #tellLoss(session: Session, { position, verdict }: Extract<Fence, { readonly kind: 'possibly-lost' }>): void {

@@ -7,13 +7,15 @@
 import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../cluster/node.js'
 import { publish } from '../events/events.js'
-import { hadApplied, lineageOf, type Observation } from '../position/lineage.js'
-import type { Fence } from '../routing/fence.js'
+import type { Observation } from '../position/lineage.js'
+import type { Position } from '../position/position.js'
+import { type Fence, opens } from '../routing/fence.js'
 import type { Gather } from '../routing/ladder.js'
 import { Reroute } from '../routing/reroute.js'
 import type { Clock, Timer } from '../support/clock.js'
 import type { EngineNode, Lease } from './engine.js'
 import type { NodeLease } from './execution-context.js'
+import { covers } from './read-form.js'
 
 export interface GatherContext<L extends Lease> {
   readonly cluster: Cluster
@@ -23,6 +25,7 @@ export interface GatherContext<L extends Lease> {
 
 interface Answered<L extends Lease> extends NodeLease<L> {
   readonly seen: Observation
+  readonly position: Position
 }
 
 /**
@@ -31,7 +34,7 @@ interface Answered<L extends Lease> extends NodeLease<L> {
  *
  * - Fewer nodes answer in time.
  * - Some node does not have the history that the primary writes now. Positions in different histories cannot be
- *   compared.
+ *   compared. Or each of two nodes is ahead in another lineage.
  * - The newest position has not reached the fence.
  */
 export async function gatherFreshest<L extends Lease>(
@@ -109,10 +112,11 @@ async function askOne<L extends Lease>(
   try {
     const seen = await target.locate(lease)
     cluster.observe(node, seen)
-    const says = seen.epoch !== undefined && seen.applied !== undefined
+    const isRemembered = seen.executed !== undefined && seen.incarnation === node.incarnation
+    const position = seen.executed === undefined ? cluster.positionOf(seen) : isRemembered ? cluster.appliedOn(node) : undefined
     // A node that does not tell its position is not caught up. An old primary that came back is no member.
-    if (!says || !node.usable) throw new Error(`${node.id} cannot say where it is`)
-    return { node, lease, seen }
+    if (position === undefined || !node.usable) throw new Error(`${node.id} cannot say where it is`)
+    return { node, lease, seen, position }
   } catch (error) {
     lease.release(true)
     throw error
@@ -124,12 +128,14 @@ async function askOne<L extends Lease>(
 function freshest<L extends Lease>(answers: readonly Answered<L>[], fence: Fence, cluster: Cluster): Answered<L> | undefined {
   let best: Answered<L> | undefined
   for (const answer of answers) {
-    const { system, epoch, applied } = answer.seen
-    if (epoch === undefined || applied === undefined || lineageOf(system, epoch) !== cluster.lineage) return undefined
+    if (answer.position.offsetIn(cluster.lineage ?? '') === undefined) return undefined
+    const order = best === undefined ? 'after' : answer.position.compare(best.position)
+    if (order === 'incomparable') return undefined
     // Of equally fresh nodes a replica is chosen, to spare the primary.
-    const isFresher = best?.seen.applied === undefined || applied > best.seen.applied
-    if (isFresher || (applied === best?.seen.applied && best.node === cluster.primary)) best = answer
+    if (order === 'after' || (order === 'equal' && best!.node === cluster.primary)) best = answer
   }
   if (best === undefined || fence.kind !== 'at') return best
-  return hadApplied(best.seen, fence.lineage, fence.offset) ? best : undefined
+  const { seen, node } = best
+  const isOpen = seen.executed === undefined ? covers(seen, fence) : seen.incarnation === node.incarnation && opens(fence, node)
+  return isOpen ? best : undefined
 }

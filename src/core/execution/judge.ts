@@ -10,6 +10,7 @@ import type { Cluster } from '../cluster/cluster.js'
 import { isElsewhere } from '../cluster/left-behind.js'
 import type { Monitor } from '../cluster/monitor.js'
 import type { Node } from '../cluster/node.js'
+import type { Numbering } from '../cluster/numbering.js'
 import { isLater, lineageOf, parseLineage } from '../position/lineage.js'
 import { Position } from '../position/position.js'
 import type { Session } from '../session/session.js'
@@ -79,9 +80,20 @@ export class Judge {
    * history, which is the normal case. Takes a limited time; never rejects.
    */
   findLaterPrimary({ history }: { readonly history: History }): Promise<void> | undefined {
-    const { lineage } = this.#cluster
+    const { lineage, numbering } = this.#cluster
+    if (numbering !== undefined) return this.#askAgain(history, numbering)
     if (lineage === undefined || !someLineage(history, each => isLater(each, lineage))) return undefined
     return this.#monitor.refresh()
+  }
+
+  /** Lives of servers have no order. So every position that is not known to be preserved may come from a later primary. */
+  #askAgain(history: History, numbering: Numbering): Promise<void> | undefined {
+    const cluster = this.#cluster
+    if (!someLineage(history, each => !cluster.isWritten(each))) return undefined
+    const position = allWrites(history).join(history.reads)
+    if (position.entries.every(({ lineage, offset }) => cluster.verdict(lineage, offset) === 'preserved')) return undefined
+    const since = this.#clock.now()
+    return this.#monitor.refresh().then(() => numbering.confirm(position, since))
   }
 
   /**

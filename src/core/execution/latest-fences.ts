@@ -1,8 +1,8 @@
 /** Computes the fence of a read with the guarantee `latest`: it must see every commit that was acknowledged before it began. */
 
 import type { Node } from '../cluster/node.js'
-import { Position, type PositionEntry } from '../position/position.js'
-import { type Fence, NO_FENCE } from '../routing/fence.js'
+import { Position } from '../position/position.js'
+import { entriesOf, type Fence, type FencePosition, NO_FENCE, opens, splitPosition } from '../routing/fence.js'
 import type { Ladder, Rung } from '../routing/ladder.js'
 import { isReadable } from '../routing/pick-replica.js'
 import { replicaTarget } from '../routing/single-replica.js'
@@ -57,7 +57,7 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
   /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
   async position(): Promise<Position | undefined> {
     const latest = await this.#questions.ask()
-    return latest && Position.at(latest.lineage, latest.offset)
+    return latest && Position.of(entriesOf(latest))
   }
 
   /** See `Executor.reachesLatest`. */
@@ -65,10 +65,9 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
     const { cluster, router } = this.#context
     const latest = await untilAborted(this.#questions.ask(), signal)
     if (latest === undefined) return false
-    const { lineage, offset } = latest
-    if (!node.hasApplied(lineage, offset))
-      await router.waitingRoom.wait(lineage, offset, budgetMs, signal, replicaTarget(node.id))
-    return node.hasApplied(lineage, offset) && lease.incarnation === node.incarnation && lineage === cluster.lineage
+    const fence = fenceAt(latest, NO_FENCE, false)
+    if (!opens(fence, node)) await router.waitingRoom.waitForAll(entriesOf(latest), budgetMs, signal, replicaTarget(node.id))
+    return opens(fence, node) && lease.incarnation === node.incarnation && latest.lineage === cluster.lineage
   }
 
   /** Makes the fence `latest`. `own`: the session's fence. `keepsOwn`: a node must satisfy that one as well. */
@@ -84,11 +83,13 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
     return this.#questions.ask().then(latest => {
       if (latest === undefined) return onPrimary(own, cluster.writable ? 'uncertain' : 'no-primary')
       // A failover has happened meanwhile. The session's position must stay in the fence, or its loss would not be told.
-      if (positionOf(own)?.entries.some(({ lineage }) => lineage !== latest.lineage)) return onPrimary(own, 'uncertain')
+      const isOfOther = (lineage: string) =>
+        lineage !== latest.lineage && !(cluster.isWritten(lineage) && cluster.isWritten(latest.lineage))
+      if (positionOf(own)?.entries.some(({ lineage }) => isOfOther(lineage))) return onPrimary(own, 'uncertain')
       const marks = this.#questions.log?.marksFor(latest)
       const tables = marks && read.tables?.()
       const offset = tables === undefined ? latest.offset : marks!.neededBy(tables, latest.offset)
-      return fenceAt({ lineage: latest.lineage, offset }, own, keepsOwn)
+      return fenceAt({ ...latest, offset }, own, keepsOwn)
     })
   }
 
@@ -99,7 +100,7 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
     const marks = log?.marksFor(known)
     const tables = marks && read.tables?.()
     const marked = tables === undefined ? known.offset : marks!.markOf(tables)
-    return fenceAt({ lineage: known.lineage, offset: marked < known.offset ? marked : known.offset }, NO_FENCE, false)
+    return fenceAt({ ...known, offset: marked < known.offset ? marked : known.offset }, NO_FENCE, false)
   }
 
   get #isLogDue(): boolean {
@@ -134,9 +135,10 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
   }
 }
 
-function fenceAt({ lineage, offset }: PositionEntry, own: Fence, keepsOwn: boolean): Fence {
-  const greatest = keepsOwn && own.kind === 'at' && own.offset > offset ? own.offset : offset
-  return { kind: 'at', lineage, offset: greatest, isLatest: true, ...(own.lacksAbroad && { lacksAbroad: true }) }
+function fenceAt(latest: FencePosition, own: Fence, keepsOwn: boolean): Fence {
+  const { lineage, offset, others } =
+    keepsOwn && own.kind === 'at' ? splitPosition(Position.of([...entriesOf(latest), ...entriesOf(own)])) : latest
+  return { kind: 'at', lineage, offset, ...(others && { others }), isLatest: true, ...(own.lacksAbroad && { lacksAbroad: true }) }
 }
 
 /** Only the primary may serve. The session's position stays in the fence, so that a failover during the read is noticed. */
@@ -152,5 +154,5 @@ function onPrimary(own: Fence, because: 'behind' | 'no-primary' | 'uncertain'): 
 }
 
 function positionOf(fence: Fence): Position | undefined {
-  return fence.kind === 'at' ? Position.at(fence.lineage, fence.offset) : fence.kind === 'none' ? undefined : fence.position
+  return fence.kind === 'at' ? Position.of(entriesOf(fence)) : fence.kind === 'none' ? undefined : fence.position
 }

@@ -15,7 +15,8 @@
  */
 
 import type { Node } from '../cluster/node.js'
-import { lineageOf } from '../position/lineage.js'
+import { writesOf } from '../position/executed.js'
+import { Position } from '../position/position.js'
 import { inBackground } from '../support/in-background.js'
 import type { EngineNode, LatestAnswer, Lease } from './engine.js'
 import type { ExecutionContext } from './execution-context.js'
@@ -120,15 +121,18 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
 
   #enter(primary: Node, { seen, ended }: LatestAnswer): Latest | undefined {
     const { cluster } = this.#context
-    const { system, epoch, applied, incarnation, role } = seen
-    if (role !== 'primary' || epoch === undefined || applied === undefined) return undefined
-    const lineage = lineageOf(system, epoch)
+    const { incarnation } = seen
+    const lineage = writesOf(seen)
+    const position = cluster.positionOf(seen)
+    if (lineage === undefined || position === undefined) return undefined
     if (primary !== cluster.primary || lineage !== cluster.lineage) return undefined
     const known = this.#known
     const isSameLog = known?.lineage === lineage && known.incarnation === incarnation
     if (isSameLog && ended !== undefined && ended === known.ended) return known
-    cluster.primaryAt(lineage, applied, seen.sentAt)
-    this.#known = { lineage, offset: applied, incarnation, ended }
+    for (const entry of position.entries) cluster.primaryAt(entry.lineage, entry.offset, seen.sentAt)
+    const offset = position.offsetIn(lineage)!
+    const others = position.entries.length === 1 ? undefined : position.without(Position.at(lineage, offset))
+    this.#known = { lineage, offset, others, incarnation, ended }
     return this.#known
   }
 }

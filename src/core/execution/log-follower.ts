@@ -5,13 +5,13 @@
 
 import type { Node } from '../cluster/node.js'
 import type { Observation } from '../position/lineage.js'
-import type { PositionEntry } from '../position/position.js'
+import type { FencePosition } from '../routing/fence.js'
 import type { EngineNode, LatestAnswer, Lease } from './engine.js'
 import type { ExecutionContext } from './execution-context.js'
 import { TableMarks } from './table-marks.js'
 
 /** The primary's position after an answer. It includes every commit that was acknowledged before the question. */
-export interface Latest extends PositionEntry {
+export interface Latest extends FencePosition {
   readonly incarnation: string
 }
 

@@ -1,7 +1,7 @@
 /** Asks a server for the end of the log that it writes. */
 
-import { lineageOf } from '../position/lineage.js'
-import { Position } from '../position/position.js'
+import type { Cluster } from '../cluster/cluster.js'
+import type { Position } from '../position/position.js'
 import type { Clock } from '../support/clock.js'
 import type { EngineNode, Lease } from './engine.js'
 
@@ -16,15 +16,14 @@ export const LOCATE_TIMEOUT_MS = 1_000
 export async function positionOfWriter<L extends Lease>(
   lease: L,
   target: EngineNode<L>,
-  clock: Clock,
+  { clock, cluster }: { readonly clock: Clock; readonly cluster: Cluster },
   lineage = lease.writes,
 ): Promise<Position | undefined> {
   const cut = clock.setTimer(() => target.cut(lease), LOCATE_TIMEOUT_MS, { keepAlive: true })
   let position: Position | undefined
   try {
-    const { system, epoch, applied } = await target.locate(lease)
-    const isWritten = epoch !== undefined && lineageOf(system, epoch) === lineage
-    if (isWritten && applied !== undefined) position = Position.at(lineage, applied)
+    const told = cluster.positionOf(await target.locate(lease))
+    if (lineage !== undefined && told?.offsetIn(lineage) !== undefined) position = told
     return position
   } finally {
     cut.cancel()

@@ -3,7 +3,7 @@ import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../cluster/node.js'
 import { hadApplied, type Observation } from '../position/lineage.js'
 import { Position } from '../position/position.js'
-import type { Fence } from '../routing/fence.js'
+import { entriesOf, type Fence } from '../routing/fence.js'
 import type { Session } from '../session/session.js'
 
 /**
@@ -43,9 +43,13 @@ export function formOf(fence: Fence, session: Session | undefined, balanced: boo
   return bounds ? 'bounded' : 'plain'
 }
 
-/** Whether the server had reached the fence before it ran the read. `checked`: its answer on the same connection. */
-export function covers(checked: Observation | undefined, fence: Fence): boolean {
-  return fence.kind !== 'at' || (checked !== undefined && hadApplied(checked, fence.lineage, fence.offset))
+/**
+ * Whether the server had reached the fence before it ran the read. `checked`: its answer on the same connection.
+ * Without `cluster`, numbered commits prove nothing.
+ */
+export function covers(checked: Observation | undefined, fence: Fence, cluster?: Cluster): boolean {
+  if (fence.kind !== 'at') return true
+  return checked !== undefined && (cluster?.proves(checked, entriesOf(fence)) ?? hadApplied(checked, fence.lineage, fence.offset))
 }
 
 /** Facts about a read, noted when it was sent. The session and the node may have changed when the answer comes. */
@@ -86,6 +90,5 @@ export function enterRead<R>(session: Session, { form, fence, doubts, lineage }:
  */
 export function readFloor(node: Node, cluster: Cluster): Position | undefined {
   if (node === cluster.primary) return Position.zero
-  if (node.balanced || node.lineage === undefined || node.applied === undefined) return undefined
-  return Position.at(node.lineage, node.applied)
+  return node.balanced ? undefined : cluster.appliedOn(node)
 }

@@ -220,7 +220,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     const use = this.#inFlight.enter(node, lease, true)
     try {
       const answer = await send(lease, node, form)
-      if (form === 'checked' && !covers(answer.checked, fence)) throw new Reroute('not-caught-up')
+      if (form === 'checked' && !covers(answer.checked, fence, cluster)) throw new Reroute('not-caught-up')
       if (isReplaced(fence, cluster, node)) throw new Reroute('not-caught-up')
       if (rung.fenced && isOvertaken(fence, cluster, node)) throw new Reroute('not-caught-up')
       if (session !== undefined) {

@@ -36,6 +36,7 @@ export function settleByPrimary(session: Session, { cluster, monitor, clock }: S
     const { lineage } = cluster
     const isAnswered = primary === cluster.primary && primary.usable && primary.locatedAt >= since
     if (!isAnswered || lineage === undefined || primary.lineage !== lineage || primary.applied === undefined) return
-    session.settle(Position.at(lineage, primary.applied), doubts)
+    const look = primary.executed && cluster.numbering?.reign?.last
+    session.settle(look ? cluster.positionOf(look)! : Position.at(lineage, primary.applied), doubts)
   })
 }

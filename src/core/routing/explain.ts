@@ -4,7 +4,8 @@
  */
 
 import type { Node } from '../cluster/node.js'
-import { type Fence, opens } from './fence.js'
+import { Position } from '../position/position.js'
+import { entriesOf, type Fence, opens } from './fence.js'
 import type { Ladder, Step } from './ladder.js'
 import type { Router } from './router.js'
 import type { ReadRequest } from './walk.js'
@@ -75,7 +76,7 @@ function describePosition(node: Node): string {
 
 function describeFence(fence: Fence): string {
   if (fence.kind === 'none') return 'Any healthy node may serve it.'
-  if (fence.kind === 'at') return `It needs a node that has applied ${fence.lineage}@${fence.offset}.`
+  if (fence.kind === 'at') return `It needs a node that has applied ${Position.of(entriesOf(fence))}.`
   if (fence.kind === 'primary')
     return 'Its author may have written something whose position is not known. So the primary must serve it or report its position. Then any node that has reached this position may serve.'
   return `Its author has a write at ${fence.position} that may be lost in a failover (${fence.verdict}). The primary would serve the read, and the outcome would report the possible loss.`

@@ -83,7 +83,7 @@ function waitIfSooner(situation: Situation, other: Node | undefined): Step {
   const isSooner = (node: Node) => {
     if (!isReadable(node, excluded) || node.balanced || (other !== undefined && !isNear(node, cluster))) return false
     // It takes one more round trip to learn that the replica has caught up.
-    const waitMs = cluster.expectedWaitMs(node, fence.lineage, fence.offset, now) + node.latencyMs
+    const waitMs = cluster.expectedWaitMs(node, fence.lineage, fence.offset, now, fence.others) + node.latencyMs
     return waitMs + expectedAnswerMs(node, situation) < otherMs
   }
   if (!cluster.nodes.some(isSooner)) return undefined

@@ -17,7 +17,8 @@ import type { ScopeId } from '../token/scope.js'
  * What a node must have applied to serve one read.
  *
  * - `none`: nothing. Any healthy node may serve.
- * - `at`: the log up to `offset`, in the history that `lineage` names.
+ * - `at`: the log up to `offset`, in the history that `lineage` names. Where the primary has several lineages, also
+ *   `others`.
  * - `primary`: everything, so only the primary may serve. The session is uncertain: a write's position is not
  *   known. `position` includes those writes of the session whose position is known. With it, Tidemark notices a
  *   failover during the read.
@@ -33,7 +34,7 @@ export type Fence = FenceKind & { readonly lacksAbroad?: true; readonly isLatest
 
 type FenceKind =
   | { readonly kind: 'none' }
-  | { readonly kind: 'at'; readonly lineage: string; readonly offset: bigint }
+  | { readonly kind: 'at'; readonly lineage: string; readonly offset: bigint; readonly others?: Position | undefined }
   | { readonly kind: 'primary'; readonly position?: Position; readonly because?: 'behind' | 'no-primary' | 'uncertain' }
   | { readonly kind: 'possibly-lost'; readonly position: Position; readonly verdict: Verdict }
 
@@ -43,7 +44,27 @@ const PRIMARY_FENCE: Fence = Object.freeze({ kind: 'primary' })
 
 /** Whether the known position of `node` proves that it satisfies the fence. */
 export function opens(fence: Fence, node: Node): boolean {
-  return fence.kind === 'at' ? node.hasApplied(fence.lineage, fence.offset) : fence.kind === 'none'
+  if (fence.kind !== 'at') return fence.kind === 'none'
+  if (!node.hasApplied(fence.lineage, fence.offset)) return false
+  return fence.others === undefined || fence.others.entries.every(({ lineage, offset }) => node.hasApplied(lineage, offset))
+}
+
+/** The position of a fence of the kind `at`. */
+export interface FencePosition extends PositionEntry {
+  readonly others?: Position | undefined
+}
+
+/** Everything that such a fence requires. */
+export function entriesOf(at: FencePosition): readonly PositionEntry[] {
+  const first = { lineage: at.lineage, offset: at.offset }
+  return at.others === undefined ? [first] : [first, ...at.others.entries]
+}
+
+/** `position`, which must not be zero, in the form that fences have. */
+export function splitPosition(position: Position): FencePosition {
+  const first = position.entries[0]!
+  if (position.entries.length === 1) return first
+  return { ...first, others: position.without(Position.at(first.lineage, first.offset)) }
 }
 
 /** The fence for a session's next read. With `scopes`, only for a read of those keys, objects or tables. */
@@ -63,7 +84,7 @@ export function fenceOf(history: History, guarantee: Guarantee, cluster: Cluster
  * as the present one.
  */
 export function isPresent(lineage: string, cluster: Cluster): boolean {
-  return cluster.lineage === undefined || lineage === cluster.lineage
+  return cluster.lineage === undefined || cluster.isWritten(lineage)
 }
 
 /**
@@ -77,7 +98,7 @@ export function isLeftMeanwhile(fence: Fence, cluster: Cluster, node: Node | und
   // that it showed the write. The primary that this router knows is outdated and lacks it.
   if (fence.kind === 'at' && isLater(fence.lineage, cluster.lineage)) return node !== undefined && !opens(fence, node)
   if (node !== undefined && isReplaced(fence, cluster, node)) return true
-  if (fence.kind === 'at') return isLeft(fence, cluster)
+  if (fence.kind === 'at') return isLeft(fence, cluster) || fence.others?.entries.some(entry => isLeft(entry, cluster)) === true
   // The position belonged to the present history when the read began. If the cluster has returned to another
   // history since, the read was served by a server that should not have been promoted.
   return fence.kind === 'primary' && fence.position?.entries.some(entry => isLeft(entry, cluster)) === true
@@ -98,7 +119,7 @@ export function isReplaced(fence: Fence, cluster: Cluster, node: Node): boolean 
  */
 export function isOvertaken(fence: Fence, cluster: Cluster, node: Node): boolean {
   if (fence.isLatest !== true || node === cluster.primary) return false
-  return fence.kind !== 'at' || fence.lineage !== cluster.lineage || node.role === 'primary'
+  return fence.kind !== 'at' || !cluster.isWritten(fence.lineage) || node.role === 'primary'
 }
 
 /** Whether a position belongs to an older history, and the cluster's present history may lack it. */
@@ -115,10 +136,9 @@ export function translate(position: Position, cluster: Cluster): Position {
   if (present === undefined || position.entries.every(({ lineage }) => lineage === present)) return position
   // After a promotion the log's offsets continue. So a preserved position has the same offset in the present
   // history.
+  const moved = (entry: PositionEntry) => cluster.numbering?.translate(entry) ?? { lineage: present, offset: entry.offset }
   return Position.of(
-    position.entries.map(entry =>
-      cluster.verdict(entry.lineage, entry.offset) === 'preserved' ? { lineage: present, offset: entry.offset } : entry,
-    ),
+    position.entries.map(entry => (cluster.verdict(entry.lineage, entry.offset) === 'preserved' ? moved(entry) : entry)),
   )
 }
 
@@ -130,8 +150,13 @@ export function translate(position: Position, cluster: Cluster): Position {
  * position in the present history includes the write anyway.
  */
 export function keptOf(position: Position, cluster: Cluster): Position {
-  const isKept = ({ lineage }: PositionEntry) => isPresent(lineage, cluster) || isLater(lineage, cluster.lineage)
+  const isKept = (entry: PositionEntry) => isPresent(entry.lineage, cluster) || mayBeLater(entry, cluster)
   return Position.of(translate(position, cluster).entries.filter(isKept))
+}
+
+/** Whether a position may come from a later primary than this router knows. Lives of servers have no order to tell by. */
+function mayBeLater({ lineage, offset }: PositionEntry, cluster: Cluster): boolean {
+  return cluster.numbering === undefined ? isLater(lineage, cluster.lineage) : cluster.verdict(lineage, offset) === 'unknown'
 }
 
 function primaryFence(position: Position): Fence {
@@ -143,14 +168,19 @@ function fenceOfOlder(history: History, needed: Position, cluster: Cluster): Fen
   const translated = translate(needed, cluster)
   const [first] = translated.entries
   const settled = translated.entries.length === 1 && first !== undefined
-  if (settled && isPresent(first.lineage, cluster)) return history.uncertain ? primaryFence(translated) : { kind: 'at', ...first }
+  const isKept = settled
+    ? isPresent(first.lineage, cluster)
+    : translated.entries.every(({ lineage }) => cluster.isWritten(lineage))
+  if (isKept) return history.uncertain ? primaryFence(translated) : { kind: 'at', ...splitPosition(translated) }
   // The token comes from a later history than this router knows. A node that has applied the position may
   // serve. The primary that this router knows is outdated and may not. Before it comes to this, the caller has
   // asked every node for its position again.
   if (settled && !history.uncertain && !cluster.primary?.usable && isLater(first.lineage, cluster.lineage)) {
     return { kind: 'at', ...first }
   }
-  const lost = Position.of(translated.entries.filter(entry => cluster.lineage === undefined || entry.lineage !== cluster.lineage))
+  const lost = Position.of(translated.entries.filter(({ lineage }) => !cluster.isWritten(lineage)))
+  // Only a primary can say what has become of numbered commits. Until one answers, nothing is known to be lost.
+  if (cluster.numbering !== undefined && !cluster.writable) return primaryFence(translated)
   // An uncertain session gets this fence, too, and not `primary`. The loss must be reported first, because the
   // primary's answer then replaces the session's old position.
   return { kind: 'possibly-lost', position: lost, verdict: worstVerdict(lost, cluster) }

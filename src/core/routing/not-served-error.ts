@@ -1,7 +1,8 @@
 /** The error of a read that no rung of its ladder could serve. */
 import type { Cluster } from '../cluster/cluster.js'
+import { Position } from '../position/position.js'
 import { TidemarkError } from '../support/errors.js'
-import type { Fence } from './fence.js'
+import { entriesOf, type Fence } from './fence.js'
 import type { Walk } from './walk.js'
 
 /** No rung of the ladder could serve the read. The message says what the read needed and why each node could not serve it. */
@@ -38,5 +39,5 @@ export function notServed(walk: Walk, cluster: Cluster): NotServedError {
 function requiredBy(fence: Fence): string {
   if (fence.kind === 'none') return 'any healthy node'
   if (fence.kind === 'primary' && fence.isLatest) return 'the primary, which alone knows the latest commit'
-  return fence.kind === 'at' ? `${fence.lineage}@${fence.offset}` : 'the primary'
+  return fence.kind === 'at' ? Position.of(entriesOf(fence)).toString() : 'the primary'
 }

@@ -42,7 +42,7 @@ export function ownWait(longestMs: number): Rung {
       const near = cluster.nodes.filter(node => isReadable(node, excluded) && node.region === cluster.region)
       for (const node of near) {
         const budgetMs = Math.min(longestMs, crossingMs(node, situation))
-        const isInTime = cluster.expectedWaitMs(node, fence.lineage, fence.offset, now) <= budgetMs
+        const isInTime = cluster.expectedWaitMs(node, fence.lineage, fence.offset, now, fence.others) <= budgetMs
         if (isInTime) return { kind: 'wait', budgetMs, target: NEAR_REPLICA }
       }
       return near.length === 0 ? undefined : { kind: 'vain' }

@@ -11,6 +11,7 @@ import type { Outcome } from '../events/outcome.js'
 import { type Caller, FairQueue, hasFairShare, type Leave } from '../fairness/fair-queue.js'
 import type { Clock } from '../support/clock.js'
 import type { TidemarkError } from '../support/errors.js'
+import { entriesOf } from './fence.js'
 import type { Cached, Gather, Rung, Situation, Step, Turn, Vain, Wait } from './ladder.js'
 import { notServed } from './not-served-error.js'
 import { outcomeOf } from './outcome-of.js'
@@ -184,7 +185,7 @@ export class Router {
 
   #waitForReplica({ fence }: ReadRequest, leftMs: number, signal: AbortSignal | undefined, target?: Target): Promise<Woken> {
     if (fence.kind !== 'at') return Promise.resolve('timed-out')
-    return this.waitingRoom.wait(fence.lineage, fence.offset, leftMs, signal, target)
+    return this.waitingRoom.waitForAll(entriesOf(fence), leftMs, signal, target)
   }
 
   /**

@@ -29,7 +29,9 @@ export function wait(options: WaitOptions = {}): Rung {
       if (fence.kind !== 'at') return undefined
       const readable = cluster.nodes.filter(node => isReadable(node, excluded))
       if (readable.length === 0) return undefined
-      const isInTime = readable.some(node => cluster.expectedWaitMs(node, fence.lineage, fence.offset, now) <= budgetMs)
+      const isInTime = readable.some(
+        node => cluster.expectedWaitMs(node, fence.lineage, fence.offset, now, fence.others) <= budgetMs,
+      )
       return isInTime ? { kind: 'wait', budgetMs } : VAIN
     },
   }
