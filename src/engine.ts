@@ -42,6 +42,7 @@ export type {
   TransactionLink,
 } from './core/execution/transaction-steps.js'
 export type { SendWrite, WriteOptions, WritePlan } from './core/execution/writes.js'
+export { lineageIn, writesOf } from './core/position/executed.js'
 export {
   ClockDriftError,
   CounterOverflowError,
@@ -50,7 +51,7 @@ export {
   packStamp,
   unpackStamp,
 } from './core/position/hybrid-logical-clock.js'
-export { lineageOf, type Observation, type Role } from './core/position/lineage.js'
+export { type Executed, lineageOf, type Observation, type Role, type Vector } from './core/position/lineage.js'
 export { Position } from './core/position/position.js'
 export { Reroute } from './core/routing/reroute.js'
 export type { WritePolicy } from './core/routing/write-policy.js'
