@@ -78,8 +78,8 @@ export class Device {
     const answer = await this.#send(guarantee, request, AbortSignal.timeout(goesAwayMs ?? PATIENCE_MS))
     const { start, end, body } = answer
     const waitedMs = goesAwayMs === undefined || body !== 'none' ? end - start : undefined
-    const everywhere = typeof body === 'object' && 'everywhere' in body && body.everywhere === true
-    trace.add(this.#record(guarantee, request, answer, waitedMs), { user, everywhere, waitedMs })
+    const { everywhere = false, onReplica = false }: Done = typeof body === 'object' && !('error' in body) ? body : {}
+    trace.add(this.#record(guarantee, request, answer, waitedMs), { user, everywhere, onReplica, waitedMs })
   }
 
   #choose(): readonly [AskedGuarantee, WorkRequest] {
@@ -140,7 +140,7 @@ export class Device {
       ...answered,
       status: 'ok',
       ...(reads && { reads }),
-      ...(writes && { writes: writes.map(([key, value], i) => [key, value, replaced?.[i] ?? null] as const) }),
+      ...(writes && replaced && { writes: writes.map(([key, value], i) => [key, value, replaced[i] ?? null] as const) }),
       // An answer that reports a loss claims no guarantee. But it must still show all writes that are not lost, so omit the
       // claim.
       ...(possiblyLost ? { reportsLoss: true } : achieved && { achieved }),

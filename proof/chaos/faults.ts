@@ -1,7 +1,7 @@
 /** Starts and ends each kind of fault. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cluster } from '../../src/testing/cluster.js'
-import { promote, promoteStray, promoteTwice } from './promotion.js'
+import { promote, promoteBehind, promoteStray, promoteTwice } from './promotion.js'
 import type { Router } from './routers.js'
 import type { Scene } from './scene.js'
 import type { FaultKind, PlannedFault, Target } from './schedule.js'
@@ -46,6 +46,7 @@ export const FAULTS: Readonly<Record<FaultKind, Fault>> = {
     (cluster, node) => cluster.heal(node),
   ),
   promote: onCluster(promote),
+  promoteBehind: onCluster(promoteBehind),
   promoteStray: onCluster(promoteStray),
   promoteTwice: onCluster(promoteTwice),
   rebuild: onNode(

@@ -1,74 +1,65 @@
 /** The items of the application, and the ways to read and write them. */
-import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.js'
 import type { ReadValue } from '../../src/testing/history/record.js'
-import type { WorkRequest } from './protocol.js'
+import { rowsOf, type ToolDatabase, type ToolSession } from '../../src/verify/engines/tool-engine.js'
+import type { Dialect } from './dialects.js'
+import type { Way, Write } from './protocol.js'
 
-const READ = 'SELECT key, value FROM item WHERE key = ANY($1)'
-const READ_ONE = 'SELECT value FROM item WHERE key = $1'
-const WRITE = `
-  WITH changed AS (UPDATE item SET value = $2 WHERE key = $1 RETURNING old.value AS prev),
-    noted AS (INSERT INTO audit (value, key, prev) SELECT $2, $1, prev FROM changed)
-  SELECT prev FROM changed`
+/** The time-out of a statement, or of all statements of a transaction before its COMMIT. */
+export const TIMEOUT_MS = 2_000
 
-/** The time-out of a statement, or of all statements of a transaction before its COMMIT. `query_timeout` bounds the COMMIT. */
-const TIMEOUT_MS = 2_000
+/** Sends one statement, and resolves to the driver's result. */
+export type Send = (sql: string, values: unknown[]) => Promise<unknown>
 
-interface Item {
-  readonly key: string
-  readonly value: string | null
+/** Where the statements of one request go. */
+export interface Sender {
+  readonly send: Send
+  /** With `readOnly`, all statements of `work` see one snapshot. */
+  transaction<T>(work: (send: Send) => Promise<T>, readOnly: boolean): Promise<T>
 }
 
-export function readEventually(db: Tidemark, keys: readonly string[]): Promise<ReadValue[]> {
-  return db.eventual.query<Item>(READ, [keys]).then(({ rows }) => inOrder(keys, rows))
+export function sessionSender(db: ToolDatabase, session: ToolSession, way: Way): Sender {
+  const options = { timeoutMs: TIMEOUT_MS }
+  return {
+    send: (sql, values) => (way === 'pool' ? db.pool.query(sql, values) : session.query(sql, values, options)),
+    transaction: (work, readOnly) =>
+      session.transaction(
+        transaction => work((sql, values) => transaction.query(sql, values)),
+        readOnly ? { ...options, readOnly, isolationLevel: 'repeatable read' } : options,
+      ),
+  }
 }
 
-/** Ways to read several items in one snapshot: by one statement, or in one transaction. */
-export const READERS: Readonly<
-  Record<WorkRequest['way'], (db: Tidemark, session: PostgresSession, keys: readonly string[]) => Promise<ReadValue[]>>
-> = {
-  pool: async (db, _, keys) => inOrder(keys, (await db.pool.query(READ, [keys])).rows),
-  session: async (_, session, keys) => inOrder(keys, (await session.query<Item>(READ, [keys], { timeoutMs: TIMEOUT_MS })).rows),
-  transaction: (_, session, keys) =>
-    session.transaction(
-      async transaction => {
-        const values: ReadValue[] = []
-        for (const key of keys) values.push([key, (await transaction.query<Item>(READ_ONE, [key])).rows[0]?.value ?? null])
-        return values
-      },
-      { readOnly: true, isolationLevel: 'repeatable read', timeoutMs: TIMEOUT_MS },
-    ),
+/** Reads several items by one statement. */
+export async function readAtOnce(send: Send, { read }: Dialect, keys: readonly string[]): Promise<ReadValue[]> {
+  const rows = rowsOf<{ key: string; value: string | null }>(await send(read, [keys]))
+  return keys.map(key => [key, rows.find(row => row.key === key)?.value ?? null])
+}
+
+/** Reads several items in one snapshot: by one statement, or in one transaction. */
+export function readAll(sender: Sender, dialect: Dialect, keys: readonly string[], way: Way): Promise<ReadValue[]> {
+  if (way !== 'transaction') return readAtOnce(sender.send, dialect, keys)
+  return sender.transaction(async send => {
+    const values: ReadValue[] = []
+    for (const key of keys) values.push(...(await readAtOnce(send, dialect, [key])))
+    return values
+  }, true)
 }
 
 /**
- * Writes items, and returns the replaced values. Several writes are one transaction. It writes in the order of the keys, to avoid
- * deadlocks.
+ * Writes items, and returns the replaced values, or `undefined` if the answers do not have them. Several writes are one
+ * transaction. It writes in the order of the keys, to avoid deadlocks.
  *
  * A replaced value does not count as a read. It could show the author that an earlier write was lost, but a transaction on the
  * primary does not report losses. The next single read does.
  */
-export async function writeAll(
-  db: Tidemark,
-  session: PostgresSession,
-  writes: readonly (readonly [key: string, value: string])[],
-  way: WorkRequest['way'],
-): Promise<(string | null)[]> {
-  const [only] = writes
-  if (writes.length > 1 || way === 'transaction') {
-    return session.transaction(
-      async transaction => {
-        const replaced: (string | null)[] = []
-        for (const write of writes) replaced.push((await transaction.query(WRITE, write)).rows[0]!.prev)
-        return replaced
-      },
-      { timeoutMs: TIMEOUT_MS },
-    )
+export function writeAll(sender: Sender, dialect: Dialect, writes: readonly Write[], way: Way) {
+  const sql = way === 'session' ? dialect.write : dialect.plainWrite
+  const work = async (send: Send) => {
+    const replaced: (string | null)[] = []
+    for (const write of writes) {
+      for (const { prev } of rowsOf<{ prev: string | null }>(await send(sql, [...write]))) replaced.push(prev)
+    }
+    return replaced.length === 0 ? undefined : replaced
   }
-  const { rows } =
-    way === 'pool' ? await db.pool.query(WRITE, [...only!]) : await session.query(WRITE, only, { timeoutMs: TIMEOUT_MS })
-  return [rows[0]!.prev]
-}
-
-function inOrder(keys: readonly string[], rows: readonly Item[]): ReadValue[] {
-  const values = new Map(rows.map(({ key, value }) => [key, value]))
-  return keys.map(key => [key, values.get(key) ?? null])
+  return writes.length > 1 || way === 'transaction' ? sender.transaction(work, false) : work(sender.send)
 }

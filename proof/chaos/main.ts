@@ -2,6 +2,7 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { oneOf, parse, refusePositionals, wholeNumber } from '../../src/cli/command.js'
+import { applyOption, engineOption } from '../../src/cli/engine-option.js'
 import { describeError, UsageError } from '../../src/cli/errors.js'
 import { duration } from '../../src/cli/format.js'
 import { Terminal } from '../../src/cli/terminal.js'
@@ -26,6 +27,8 @@ Options:
   --seed <n>       Determines the faults, their times and targets (default 1)
   --faults <list>  Only these kinds, separated by commas: ${FAULT_KINDS.slice(0, 6).join(', ')},
                    ${FAULT_KINDS.slice(6).join(', ')}
+  --engine <name>  postgres (default), mysql or mariadb
+  --apply <how>    With mysql and mariadb: replicas apply the log serial (default) or parallel
   --regions        Three regions that take writes, and users who travel between them. With --minutes, --seed and --faults:
                    ${REGION_FAULTS.slice(0, 6).join(', ')},
                    ${REGION_FAULTS.slice(6).join(', ')}
@@ -33,7 +36,7 @@ Options:
   --json           Print the result as one JSON object
   -h, --help       Show this
 
-Exit codes: 0 no violations, 1 violations, 2 nothing is proved, since some kinds of faults never happened; or the command line is wrong.`
+Exit codes: 0 no violations, 1 violations, 2 nothing is proved, since some kinds of faults never happened or replicas served nothing; or the command line is wrong.`
 
 const EXIT = { OK: 0, FAILED: 1, NOT_PROVEN: 2 }
 
@@ -49,6 +52,8 @@ function start(args: readonly string[], terminal: Terminal): Promise<number> {
     seed: { type: 'string' },
     faults: { type: 'string' },
     flaw: { type: 'string' },
+    engine: { type: 'string' },
+    apply: { type: 'string' },
     regions: { type: 'boolean', default: false },
     json: { type: 'boolean', default: false },
   })
@@ -59,12 +64,15 @@ function start(args: readonly string[], terminal: Terminal): Promise<number> {
   const { json, rounds, flaw } = values
   const seed = wholeNumber('--seed', values.seed, 1, 0, 2 ** 31)
   if (values.regions) {
-    for (const [option, value] of Object.entries({ rounds, flaw })) {
+    for (const [option, value] of Object.entries({ rounds, flaw, engine: values.engine, apply: values.apply })) {
       if (value !== undefined) throw new UsageError(`--${option} is of no use with --regions`)
     }
     return runRegionsCommand({ durationMs: ms, seed, faults: faultsOf(values.faults, REGION_FAULTS), json }, terminal)
   }
+  const engine = engineOption(values.engine)
   const settings = {
+    engine,
+    apply: applyOption(values.apply, engine),
     length: rounds === undefined ? { ms } : { rounds: wholeNumber('--rounds', rounds, 1, 1, 1_000_000) },
     seed,
     faults: faultsOf(values.faults, FAULT_KINDS),
@@ -93,6 +101,10 @@ async function run(settings: Settings, terminal: Terminal): Promise<number> {
     if (settings.json) terminal.warn(describeViolations(judged).join('\n'))
     for (const path of await keep(chaos.trace, settings.seed)) terminal.fail(`the history is in ${path}`)
     return EXIT.FAILED
+  }
+  if (verdict.replicaReads === 0) {
+    terminal.warn('nothing is proved, since no replica served a read with a guarantee')
+    return EXIT.NOT_PROVEN
   }
   const absent = missing(verdict)
   if (absent.length === 0) return EXIT.OK

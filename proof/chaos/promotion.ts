@@ -26,10 +26,10 @@ export async function promote(
   { holdMs, variant }: PlannedFault,
 ): Promise<void> {
   const old = cluster.primary
-  const [first, second] = [...cluster.replicas].sort()
-  const [next, other] = variant < 0.5 ? [first!, second!] : [second!, first!]
+  const [next, other] = inTurn(cluster, variant)
   const [loses, dies] = [(variant * 10) % 1 < 0.7, (variant * 100) % 1 < 0.6]
   await cluster.pauseReceiver(other)
+  await cluster.caughtUp(next)
   if (loses) await cluster.pauseReceiver(next)
   await sleep(holdMs / 4)
   await (dies ? cluster.kill(old) : cluster.freeze(old))
@@ -47,14 +47,37 @@ export async function promote(
 }
 
 /**
+ * A failover to the wrong replica. The other one has writes that the new primary lacks, and is pointed at it all the same.
+ * MySQL lets it follow, and keep showing the lost rows. Finally it is rebuilt.
+ */
+export async function promoteBehind(
+  { cluster, routers, injected, witnessed }: Scene,
+  { holdMs, variant }: PlannedFault,
+): Promise<void> {
+  const old = cluster.primary
+  const [next, ahead] = inTurn(cluster, variant)
+  await cluster.pauseReceiver(next)
+  await sleep(holdMs / 4)
+  await cluster.kill(old)
+  await cluster.promote(next)
+  injected('promoteBehind')
+  await untilKnown(next, routers)
+  await sleep(holdMs)
+  await cluster.rejoin(ahead)
+  await cluster.start(old)
+  witnessed(await versionsOn(cluster, old))
+  await cluster.rejoin(old)
+}
+
+/**
  * Promotes a replica by mistake while the primary is running. Then the primary may be unreachable for a moment. Finally rebuilds
  * the replica.
  */
-export async function promoteStray({ cluster, injected }: Scene, { holdMs, variant }: PlannedFault): Promise<void> {
+export async function promoteStray({ cluster, dialect, injected }: Scene, { holdMs, variant }: PlannedFault): Promise<void> {
   const { primary } = cluster
-  const stray = [...cluster.replicas].sort()[variant < 0.5 ? 0 : 1]!
+  const [stray] = inTurn(cluster, variant)
   // By SQL, not by `cluster.promote`: the kit would then also treat the replica as the primary.
-  await cluster.query(stray, 'SELECT pg_promote()')
+  for (const sql of dialect.promote) await cluster.query(stray, sql)
   injected('promoteStray')
   await sleep(holdMs)
   if ((variant * 10) % 1 < 0.5) {
@@ -73,10 +96,9 @@ export async function promoteTwice(
   { holdMs, variant }: PlannedFault,
 ): Promise<void> {
   const old = cluster.primary
-  const [first, second] = [...cluster.replicas].sort()
-  const inTurn = variant < 0.5 ? [first!, second!] : [second!, first!]
+  const promoted = inTurn(cluster, variant)
   let dead = old
-  for (const next of inTurn) {
+  for (const next of promoted) {
     await cluster.kill(dead)
     await cluster.promote(next, { repoint: false })
     await untilKnown(next, routers)
@@ -84,11 +106,17 @@ export async function promoteTwice(
     dead = next
   }
   injected('promoteTwice')
-  for (const each of [old, inTurn[0]!]) {
+  for (const each of [old, promoted[0]]) {
     await cluster.start(each)
     witnessed(await versionsOn(cluster, each))
     await cluster.rejoin(each)
   }
+}
+
+/** The two replicas, in an order that `variant` decides. */
+function inTurn(cluster: Cluster, variant: number): readonly [string, string] {
+  const [first, second] = [...cluster.replicas].sort()
+  return variant < 0.5 ? [first!, second!] : [second!, first!]
 }
 
 function untilKnown(primary: string, routers: Scene['routers']): Promise<void> {
@@ -104,7 +132,7 @@ function untilKnown(primary: string, routers: Scene['routers']): Promise<void> {
 export async function versionsOn(cluster: Cluster, node: string): Promise<VersionRecord[]> {
   const rows = await cluster.query<{ key: string; value: string; prev: string | null }>(
     node,
-    'SELECT key, value, prev FROM audit',
+    'SELECT audit.key, value, prev FROM audit',
   )
   return rows.map(row => ({ type: 'version', ...row }))
 }

@@ -5,21 +5,25 @@ import type { ReadValue } from '../../src/testing/history/record.js'
 export const WAYS = ['pool', 'session', 'transaction'] as const
 export type Way = (typeof WAYS)[number]
 
+export type Write = readonly [key: string, value: string]
+
 /** The body of `POST /<guarantee>`. It has either reads or writes. */
 export interface WorkRequest {
   readonly way: Way
   readonly reads?: readonly string[]
-  readonly writes?: readonly (readonly [key: string, value: string])[]
+  readonly writes?: readonly Write[]
 }
 
 /** The body of an answer with status 200. */
 export interface Done {
   readonly reads?: readonly ReadValue[]
-  /** The replaced values, in the order of the writes. */
-  readonly replaced?: readonly (string | null)[]
+  /** The replaced values, in the order of the writes, if the database has returned them. */
+  readonly replaced?: readonly (string | null)[] | undefined
   /** The guarantee that the read claims. */
   readonly achieved?: 'eventual' | 'read-your-writes' | 'monotonic-reads' | 'latest'
   readonly possiblyLost?: boolean
+  /** Whether a replica served a read that had a guarantee. */
+  readonly onReplica?: boolean
   /** Whether the user's other devices know of the write too. */
   readonly everywhere?: boolean
 }
@@ -34,10 +38,6 @@ export interface Failed {
 
 /** The header with the user's name. This application trusts it; a real one would authenticate the user. */
 export const USER_HEADER = 'x-user'
-
-export const SCHEMA = `
-  CREATE TABLE item (key text PRIMARY KEY, value text);
-  CREATE TABLE audit (value text PRIMARY KEY, key text NOT NULL, prev text)`
 
 /**
  * The application answers every request within this time, whatever happens to the cluster.

@@ -15,6 +15,7 @@ export function describe(judged: Judged, deadlineMs: number, paint: Paint): stri
     ['  answered', String(ok)],
     ['  refused or failed', String(failed)],
     ['  without an answer', String(unknown)],
+    ['fenced reads on replicas', count(verdict.replicaReads, verdict.replicaReads === 0)],
     ...Object.entries(faults).map(([kind, times]): Cell[] => [`fault: ${kind}`, times === 0 ? count(0, true) : String(times)]),
     ['violations', count(violations)],
     ['lost writes, reported', String(lostReported)],

@@ -2,9 +2,9 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { NodeStatus } from '../../src/engines/postgres/index.js'
 import { freePort } from '../../src/testing/network/free-port.js'
 import { until } from '../../src/testing/until.js'
+import type { ToolNodeStatus } from '../../src/verify/engines/tool-engine.js'
 import type { ApplicationConfig } from './application.js'
 import type { HttpClient } from './http-client.js'
 import { DEADLINE_MS } from './protocol.js'
@@ -74,9 +74,9 @@ export class Router {
   }
 
   /** The router's status of the nodes. `undefined` if the router does not answer. */
-  async status(): Promise<readonly NodeStatus[] | undefined> {
+  async status(): Promise<readonly ToolNodeStatus[] | undefined> {
     try {
-      return (await this.get('/status')) as readonly NodeStatus[]
+      return (await this.get('/status')) as readonly ToolNodeStatus[]
     } catch {
       return undefined
     }
@@ -106,11 +106,11 @@ export async function stopRouters(routers: readonly Router[]): Promise<void> {
 /** Waits until `condition` holds for every router. Throws `ClusterTimeoutError` after a time-out. */
 export async function untilRouters(
   routers: readonly Router[],
-  condition: (status: readonly NodeStatus[]) => boolean,
+  condition: (status: readonly ToolNodeStatus[]) => boolean,
   what: string,
   timeoutMs: number,
 ): Promise<void> {
-  let last: readonly (readonly NodeStatus[] | undefined)[] = []
+  let last: readonly (readonly ToolNodeStatus[] | undefined)[] = []
   const holds = async () => {
     last = await Promise.all(routers.map(router => router.status()))
     const held = last.every(status => status !== undefined && condition(status))
@@ -120,7 +120,7 @@ export async function untilRouters(
   await until(holds, { timeoutMs, describe: () => `${what}; the routers said ${last.map(describeStatus).join(' | ')}` })
 }
 
-function describeStatus(status: readonly NodeStatus[] | undefined): string {
+function describeStatus(status: readonly ToolNodeStatus[] | undefined): string {
   if (status === undefined) return 'nothing'
-  return status.map(({ node, role, usable, timeline }) => `${node} ${usable ? role : 'unusable'} ${timeline}`).join(', ')
+  return status.map(({ node, role, usable, problem }) => `${node} ${usable ? role : `unusable (${problem})`}`).join(', ')
 }

@@ -1,22 +1,25 @@
 /** One run: starts a cluster, routers and clients, injects faults until the time is over, and then checks the history. */
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { tableLogGrantsFor } from '../../src/engines/postgres/server/table-log-grants.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
+import type { Cluster } from '../../src/testing/index.js'
+import type { ToolEngine } from '../../src/verify/engines/tool-engine.js'
 import { Random } from '../random.js'
 import type { Flaw } from './application.js'
 import { playRound } from './deal-rounds.js'
+import { DIALECTS } from './dialects.js'
 import { FAULTS } from './faults.js'
 import { HttpClient } from './http-client.js'
 import { KEYS, Load } from './load.js'
 import { versionsOn } from './promotion.js'
-import { SCHEMA } from './protocol.js'
 import { type Router, startRouters, stopRouters, untilRouters } from './routers.js'
 import type { CountedFault, Scene } from './scene.js'
 import { FAULT_KINDS, type FaultKind, type Round, schedule } from './schedule.js'
 import { Trace } from './trace.js'
 
 export interface ChaosOptions {
+  readonly engine: ToolEngine
+  /** How the replicas of MySQL and MariaDB apply the log. Default: serially. */
+  readonly apply?: 'serial' | 'parallel' | undefined
   /** `ms`: new faults begin within this time; the last round may end later. `rounds`: the number of rounds. */
   readonly length: { readonly ms: number } | { readonly rounds: number }
   readonly seed: number
@@ -46,16 +49,13 @@ const QUIET_MS = 1_000
  * everything.
  */
 export async function runChaos(options: ChaosOptions): Promise<ChaosRun> {
-  const { seed, signal, flaw, faults: kinds = FAULT_KINDS } = options
-  // If a client becomes unreachable during a transaction, the server must release its locks.
-  const settings = { idle_in_transaction_session_timeout: '5s', tcp_user_timeout: '5s' }
-  const cluster = await startCluster({ replicas: 2, links: true, settings, signal })
+  const { engine, apply, seed, signal, flaw, faults: kinds = FAULT_KINDS } = options
+  const dialect = DIALECTS[engine.name]
+  const cluster = await engine.startCluster({ replicas: 2, links: true, settings: dialect.settings, apply, signal })
   const client = new HttpClient()
   let routers: readonly Router[] = []
   try {
-    await cluster.query('primary', SCHEMA)
-    await cluster.query('primary', 'INSERT INTO item (key) SELECT unnest($1::text[])', [KEYS])
-    await allowReadingLog(cluster)
+    await dialect.setUp(cluster, KEYS)
     await cluster.caughtUp()
     const nodes = cluster.nodes.map(name => ({ name, url: cluster.url(name) }))
     routers = await startRouters({ nodes, secret: randomBytes(32).toString('base64url'), flaw }, client)
@@ -63,6 +63,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRun> {
     const counted = new Map<CountedFault, number>(kinds.map(kind => [kind, 0]))
     const scene: Scene = {
       cluster,
+      dialect,
       routers,
       injected: kind => counted.set(kind, (counted.get(kind) ?? 0) + 1),
       witnessed: versions => trace.witnessed(versions),
@@ -83,12 +84,6 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRun> {
     await stopRouters(routers)
     await cluster.close()
   }
-}
-
-/** One router uses `latestByTable`. On servers without the extension, its reads wait for the commits to all tables. */
-async function allowReadingLog(cluster: Cluster): Promise<void> {
-  const extensions = await cluster.query('primary', "SELECT FROM pg_available_extensions WHERE name = 'pg_walinspect'")
-  if (extensions.length > 0) await cluster.query('primary', tableLogGrantsFor(['public']))
 }
 
 async function playRounds(scene: Scene, rounds: Iterator<Round, never>, trace: Trace, options: ChaosOptions): Promise<void> {
@@ -127,6 +122,6 @@ async function untilWhole({ cluster, routers }: Pick<Scene, 'cluster' | 'routers
 
 async function collectEnd(cluster: Cluster, trace: Trace): Promise<void> {
   trace.witnessed(await versionsOn(cluster, cluster.primary))
-  const finals = await cluster.query<{ key: string; value: string | null }>(cluster.primary, 'SELECT key, value FROM item')
+  const finals = await cluster.query<{ key: string; value: string | null }>(cluster.primary, 'SELECT item.key, value FROM item')
   trace.ended(finals.map(final => ({ type: 'final', ...final })))
 }

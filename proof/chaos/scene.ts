@@ -1,5 +1,6 @@
 import type { Cluster } from '../../src/testing/cluster.js'
 import type { VersionRecord } from '../../src/testing/history/record.js'
+import type { Dialect } from './dialects.js'
 import type { Router } from './routers.js'
 import type { FaultKind } from './schedule.js'
 
@@ -9,6 +10,7 @@ export type CountedFault = FaultKind | 'rejoin'
 /** The parts of a run that faults can hit. */
 export interface Scene {
   readonly cluster: Cluster
+  readonly dialect: Dialect
   readonly routers: readonly Router[]
   /** Counts a fault that has taken effect. */
   injected(kind: CountedFault): void

@@ -22,6 +22,7 @@ export const FAULT_TARGETS = {
   cut: NODES,
   halfOpen: NODES,
   promote: ['cluster'],
+  promoteBehind: ['cluster'],
   promoteStray: ['cluster'],
   promoteTwice: ['cluster'],
   rebuild: REPLICAS,

@@ -6,6 +6,8 @@ export interface Circumstances {
   readonly user?: string | undefined
   /** Whether the user's other devices know of the write. */
   readonly everywhere?: boolean
+  /** Whether a replica served a read that had a guarantee. */
+  readonly onReplica?: boolean
   /** How long the device waited, with or without an answer. Absent if the device cancelled the request. */
   readonly waitedMs?: number | undefined
 }
@@ -22,6 +24,10 @@ export class Trace {
 
   get operations(): number {
     return this.#noted.length
+  }
+
+  get replicaReads(): number {
+    return this.#noted.filter(({ circumstances }) => circumstances.onReplica).length
   }
 
   /** The longest wait of any request. */

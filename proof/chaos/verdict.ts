@@ -8,6 +8,8 @@ export interface Verdict {
   readonly violations: number
   /** The values that reads with the guarantee `latest` showed, and that the checker compared with everybody's writes. */
   readonly latestChecked: number
+  /** Reads with a guarantee that replicas served. If the primary serves all, a run proves nothing. */
+  readonly replicaReads: number
   readonly lostReported: number
   /** Lost writes that were not reported. Every device reads once more at the end, so each loss could have been reported. */
   readonly lostUnreported: number
@@ -30,6 +32,7 @@ export async function judge({ faults, trace }: ChaosRun): Promise<Judged> {
     faults,
     violations: byDevice.violationCount + byUser.violationCount,
     latestChecked: byDevice.rules.latest.checked,
+    replicaReads: trace.replicaReads,
     lostReported: reported,
     lostUnreported: total - reported,
     worstStallMs: Math.round(trace.worstStallMs),

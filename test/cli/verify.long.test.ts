@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { text } from 'node:stream/consumers'
 import { isDeepStrictEqual } from 'node:util'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { describeReport, verdictOf } from '../../src/cli/verify/describe-report.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { postgres } from '../../src/verify/engines/postgres.js'
 import { LagInjector } from '../../src/verify/lag-injector.js'
@@ -56,10 +57,11 @@ afterAll(() => cli?.remove())
 const json = ({ stdout }: Finished) => JSON.parse(stdout) as VerifyReport
 
 describe('on a cluster of its own', () => {
-  test('prints a line for each path; none missed a write, where reads without a fence did', LONG, async () => {
-    const { code, stdout, stderr } = await cli.run(['verify', '--embedded', '--duration', '16'])
-    expect([code, stderr]).toEqual([0, ''])
-    const [titles, ...lines] = stdout.split('\n')
+  test('has a line for each path; none missed a write, where reads without a fence did', LONG, async () => {
+    const finished = await cli.run(['verify', '--embedded', '--duration', '16', '--json'])
+    expect([finished.code, finished.stderr]).toEqual([0, ''])
+    const report = json(finished)
+    const [titles, ...lines] = describeReport({ ...report, changed: [] }, (_, words) => words)
     expect(titles).toMatch(/^path +reads +at risk +violations +fallbacks +refused +added p50 +added p99 +staleness$/)
     for (const [index, path] of PATHS.entries()) {
       expect(lines[index]).toMatch(
@@ -70,16 +72,9 @@ describe('on a cluster of its own', () => {
     expect(lines[PATHS.length]).toMatch(/^control replica-1 \(no fence\) +[1-9]\d* +\d+ /)
     expect(lines[PATHS.length + 1]).toMatch(/^control replica-2 \(no fence\) +[1-9]\d* +\d+ /)
     expect(lines[PATHS.length + 2]).toMatch(/^control latest \(no fence\) +[1-9]\d* +[1-9]\d* /)
-    expect(stdout).toMatch(
-      /\n\nThe guarantee holds: none of \d+ fenced reads on 29 paths missed a write; without a fence [1-9]\d* of \d+ did\.\n$/,
+    expect(verdictOf(report).text).toMatch(
+      /^The guarantee holds: none of \d+ fenced reads on 29 paths missed a write; without a fence [1-9]\d* of \d+ did\.$/,
     )
-    expect(stdout).not.toContain('\x1b')
-  })
-
-  test('--json prints only JSON', LONG, async () => {
-    const finished = await cli.run(['verify', '--embedded', '--duration', '16', '--json'])
-    expect([finished.code, finished.stderr]).toEqual([0, ''])
-    const report = json(finished)
     expect(report).toMatchObject({ conclusive: true, inconclusive: [], violations: 0, lag: 'injected', skipped: [] })
     expect(report.control.violations).toBeGreaterThan(0)
     expect(report.control.reads).toBeGreaterThanOrEqual(report.control.violations)
@@ -316,7 +311,9 @@ describe('on a cluster that was there before', () => {
   test('tells of a schema that a killed run has left', LONG, async () => {
     await cluster.lag('replica-1', 1_000)
     await cluster.query('primary', 'create schema tidemark_verify_00000000deadbeef')
-    const { code, stderr } = await cli.run(['verify', ...urls(), '--duration', '3'])
+    const { code, stdout, stderr } = await cli.run(['verify', ...urls(), '--duration', '3'])
+    expect(stdout).toMatch(/^path +reads [^]+\n\nThe guarantee holds: .*\n$/)
+    expect(stdout).not.toContain('\x1b')
     expect(stderr).toMatch(
       /^warning: an earlier run was killed and left a schema\. .* drop schema if exists tidemark_verify_00000000deadbeef cascade;\n$/,
     )

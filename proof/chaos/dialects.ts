@@ -1,0 +1,69 @@
+/** The SQL of a chaos run, for each kind of database. Every write also notes in the table `audit` which value it replaced. */
+import { tableLogGrantsFor } from '../../src/engines/postgres/server/table-log-grants.js'
+import type { Cluster } from '../../src/testing/index.js'
+import type { EngineName } from '../../src/verify/engines/tool-engine.js'
+
+export interface Dialect {
+  readonly settings: Readonly<Record<string, string>>
+  /** Creates the tables on the primary, with one item for each key. */
+  setUp(cluster: Cluster, keys: readonly string[]): Promise<void>
+  /** Takes a list of keys. Returns `key` and `value`. */
+  readonly read: string
+  /** Takes a key and a value. Returns the replaced value as `prev`. */
+  readonly write: string
+  /** The same write, but its answer need not have a row. */
+  readonly plainWrite: string
+  /** Keeps a connection busy for half a second. */
+  readonly occupy: string
+  /** Makes a replica a primary. */
+  readonly promote: readonly string[]
+}
+
+const POSTGRES_WRITE = `
+  WITH changed AS (UPDATE item SET value = $2 WHERE key = $1 RETURNING old.value AS prev),
+    noted AS (INSERT INTO audit (value, key, prev) SELECT $2, $1, prev FROM changed)
+  SELECT prev FROM changed`
+
+const postgres: Dialect = {
+  // If a client becomes unreachable during a transaction, the server must release its locks.
+  settings: { idle_in_transaction_session_timeout: '5s', tcp_user_timeout: '5s' },
+  async setUp(cluster, keys) {
+    await cluster.query('primary', 'CREATE TABLE item (key text PRIMARY KEY, value text)')
+    await cluster.query('primary', 'CREATE TABLE audit (value text PRIMARY KEY, key text NOT NULL, prev text)')
+    await cluster.query('primary', 'INSERT INTO item (key) SELECT unnest($1::text[])', [keys])
+    // One router uses `latestByTable`. On servers without the extension, its reads wait for the commits to all tables.
+    const extensions = await cluster.query('primary', "SELECT FROM pg_available_extensions WHERE name = 'pg_walinspect'")
+    if (extensions.length > 0) await cluster.query('primary', tableLogGrantsFor(['public']))
+  },
+  read: 'SELECT key, value FROM item WHERE key = ANY($1)',
+  write: POSTGRES_WRITE,
+  plainWrite: POSTGRES_WRITE,
+  occupy: 'SELECT pg_sleep(0.5)',
+  promote: ['SELECT pg_promote()'],
+}
+
+const MYSQL_SCHEMA = [
+  'CREATE TABLE item (`key` varchar(99) PRIMARY KEY, value varchar(99))',
+  'CREATE TABLE audit (value varchar(99) PRIMARY KEY, `key` varchar(99) NOT NULL, prev varchar(99))',
+  'CREATE TRIGGER noted AFTER UPDATE ON item FOR EACH ROW INSERT INTO audit VALUES (NEW.value, NEW.`key`, OLD.value)',
+  `CREATE FUNCTION replace_item(k varchar(99), v varchar(99)) RETURNS varchar(99) MODIFIES SQL DATA BEGIN
+    UPDATE item SET value = v WHERE item.key = k;
+    RETURN (SELECT prev FROM audit WHERE value = v);
+  END`,
+]
+
+const mysql: Dialect = {
+  settings: { innodb_lock_wait_timeout: '2', log_bin_trust_function_creators: 'ON' },
+  async setUp(cluster, keys) {
+    for (const sql of MYSQL_SCHEMA) await cluster.query('primary', sql)
+    await cluster.query('primary', 'INSERT INTO item (`key`) VALUES ?', [keys.map(key => [key])])
+  },
+  read: 'SELECT item.key, value FROM item WHERE item.key IN (?)',
+  // An answer with rows carries no GTID, and one without rows does. So the two writes are captured in different ways.
+  write: 'SELECT replace_item(?, ?) AS prev',
+  plainWrite: 'UPDATE item JOIN (SELECT ? AS k) AS given ON item.key = given.k SET item.value = ?',
+  occupy: 'SELECT SLEEP(0.5)',
+  promote: ['STOP REPLICA', 'RESET REPLICA ALL', 'SET GLOBAL read_only = OFF'],
+}
+
+export const DIALECTS: Readonly<Record<EngineName, Dialect>> = { postgres, mysql, mariadb: mysql }
