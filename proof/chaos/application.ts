@@ -32,6 +32,8 @@ export interface ApplicationConfig {
   readonly lostWrites: LostWrites
   readonly latestByTable?: boolean
   readonly port: number
+  /** With `--proxy`: the port of this process's proxy, and that of another process's. */
+  readonly proxyPorts?: { readonly own: number; readonly other: number } | undefined
   readonly flaw?: Flaw | undefined
 }
 
@@ -155,6 +157,6 @@ class Application {
   }
 }
 
-export function isReplica(db: Pick<ToolDatabase, 'status'>, name: string): boolean {
+function isReplica(db: ToolDatabase, name: string): boolean {
   return db.status().some(({ node, role }) => node === name && role === 'replica')
 }

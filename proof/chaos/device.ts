@@ -18,8 +18,11 @@ export interface DeviceOptions {
   /** Default: a visitor without a login. */
   readonly user?: string | undefined
   readonly guarantee: Exclude<AskedGuarantee, 'eventual'>
-  /** `no token`: the device keeps no token. It only reads, what others have written. */
-  readonly carrier: 'cookie' | 'header' | 'no token'
+  /**
+   * `no token`: the device keeps no token. It only reads, what others have written. `proxy`: it keeps no token either, but also
+   * writes. So nothing connects its requests, and each is a session of its own.
+   */
+  readonly carrier: 'cookie' | 'header' | 'no token' | 'proxy'
   /** The keys that the device reads and writes. */
   readonly keys: readonly string[]
   readonly fetch: typeof globalThis.fetch
@@ -40,11 +43,12 @@ export class Device {
   readonly #options: DeviceOptions
   readonly #fetch: typeof globalThis.fetch
   #written = 0
+  #requests = 0
 
   constructor(options: DeviceOptions) {
     this.#options = options
     const { carrier, fetch, origins } = options
-    if (carrier === 'no token') this.#fetch = fetch
+    if (carrier === 'no token' || carrier === 'proxy') this.#fetch = fetch
     else this.#fetch = carrier === 'cookie' ? withCookies(fetch) : withConsistency(fetch, { origins })
   }
 
@@ -79,7 +83,12 @@ export class Device {
     const { start, end, body } = answer
     const waitedMs = goesAwayMs === undefined || body !== 'none' ? end - start : undefined
     const { everywhere = false, onReplica = false }: Done = typeof body === 'object' && !('error' in body) ? body : {}
-    trace.add(this.#record(guarantee, request, answer, waitedMs), { user, everywhere, onReplica, waitedMs })
+    trace.add(this.#record(guarantee, request, answer, waitedMs), {
+      user,
+      everywhere,
+      onReplica: onReplica && guarantee !== 'eventual',
+      waitedMs,
+    })
   }
 
   #choose(): readonly [AskedGuarantee, WorkRequest] {
@@ -126,7 +135,8 @@ export class Device {
   ): Omit<OperationRecord, 'id'> {
     const { carrier, name, user } = this.#options
     const path = `${way}, ${carrier}${user === undefined ? '' : ', user'}`
-    const common = { type: 'op', session: name, start, asked, path, ...(writes && { writes }) } as const
+    const session = carrier === 'proxy' ? `${name}, request ${++this.#requests}` : name
+    const common = { type: 'op', session, start, asked, path, ...(writes && { writes }) } as const
     const late = waitedMs !== undefined && waitedMs > DEADLINE_MS
     if (body === 'none') return { ...common, status: 'unknown', ...(late && { end, deadlineMs: DEADLINE_MS }) }
     const answered = { ...common, end, deadlineMs: DEADLINE_MS }

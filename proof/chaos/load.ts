@@ -1,6 +1,7 @@
 /**
  * The clients: known users with two devices each, and visitors without a login. Some visitors ask for monotonic reads, or for
- * `latest`. Readers without a token ask for `latest`, and read the keys that everybody writes.
+ * `latest`. Readers without a token ask for `latest`, and read the keys that everybody writes. With proxies, no client has a
+ * token or a login, and all get `latest`.
  */
 import type { Random } from '../random.js'
 import { Device, type DeviceOptions } from './device.js'
@@ -24,11 +25,16 @@ export class Load {
   readonly #end = new AbortController()
   #running: Promise<unknown> = Promise.resolve()
 
-  constructor(origins: readonly string[], fetch: typeof globalThis.fetch, random: Random, trace: Trace) {
+  constructor(origins: readonly string[], fetch: typeof globalThis.fetch, random: Random, trace: Trace, withProxies: boolean) {
     const device = (options: Pick<DeviceOptions, 'name' | 'user' | 'guarantee' | 'carrier'>) =>
       new Device({
         ...options,
         keys: options.carrier === 'no token' ? SHARED : [...OWN(options.user ?? options.name), ...SHARED],
+        ...(withProxies && {
+          user: undefined,
+          guarantee: 'latest',
+          carrier: options.carrier === 'no token' ? 'no token' : 'proxy',
+        }),
         origins,
         fetch,
         random: random.fork(),

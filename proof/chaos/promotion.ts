@@ -22,7 +22,7 @@ const RECOGNISED_TIMEOUT_MS = 60_000
  * tables for the right one. No router can make such a promotion safe.
  */
 export async function promote(
-  { cluster, routers, injected, witnessed }: Scene,
+  { cluster, routers, injected, nextWrite, witnessed }: Scene,
   { holdMs, variant }: PlannedFault,
 ): Promise<void> {
   const old = cluster.primary
@@ -31,7 +31,7 @@ export async function promote(
   await cluster.pauseReceiver(other)
   await cluster.caughtUp(next)
   if (loses) await cluster.pauseReceiver(next)
-  await sleep(holdMs / 4)
+  await Promise.all([sleep(holdMs / 4), nextWrite()])
   await (dies ? cluster.kill(old) : cluster.freeze(old))
   await sleep(holdMs / 4)
   await cluster.promote(next)
@@ -51,13 +51,13 @@ export async function promote(
  * MySQL lets it follow, and keep showing the lost rows. Finally it is rebuilt.
  */
 export async function promoteBehind(
-  { cluster, routers, injected, witnessed }: Scene,
+  { cluster, routers, injected, nextWrite, witnessed }: Scene,
   { holdMs, variant }: PlannedFault,
 ): Promise<void> {
   const old = cluster.primary
   const [next, ahead] = inTurn(cluster, variant)
   await cluster.pauseReceiver(next)
-  await sleep(holdMs / 4)
+  await Promise.all([sleep(holdMs / 4), nextWrite()])
   await cluster.kill(old)
   await cluster.promote(next)
   injected('promoteBehind')

@@ -10,6 +10,13 @@ export function describe(judged: Judged, deadlineMs: number, paint: Paint): stri
   const { ops, faults, violations, lostReported, lostUnreported, worstStallMs } = verdict
   const count = (number: number, isBad = number > 0): Cell => ({ text: String(number), style: isBad ? 'red' : 'green' })
   const { ok, failed, unknown } = byDevice.counts
+  const losses: Cell[][] =
+    verdict.lostWithoutToken === undefined
+      ? [
+          ['lost writes, reported', String(lostReported)],
+          ['lost writes, unreported', count(lostUnreported)],
+        ]
+      : [['lost writes (no token, so no report)', String(verdict.lostWithoutToken)]]
   const rows: Cell[][] = [
     ['requests', String(ops)],
     ['  answered', String(ok)],
@@ -18,8 +25,7 @@ export function describe(judged: Judged, deadlineMs: number, paint: Paint): stri
     ['fenced reads on replicas', count(verdict.replicaReads, verdict.replicaReads === 0)],
     ...Object.entries(faults).map(([kind, times]): Cell[] => [`fault: ${kind}`, times === 0 ? count(0, true) : String(times)]),
     ['violations', count(violations)],
-    ['lost writes, reported', String(lostReported)],
-    ['lost writes, unreported', count(lostUnreported)],
+    ...losses,
     ['worst stall', { text: duration(worstStallMs), style: worstStallMs > deadlineMs ? 'red' : 'green' }],
     ['  deadline', duration(deadlineMs)],
   ]

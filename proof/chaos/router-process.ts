@@ -1,5 +1,6 @@
 /** One router: a process that runs the application. It ends when its parent ends. */
 import { type ApplicationConfig, startApplication } from './application.js'
+import { startProxyApplication } from './proxy-application.js'
 
 const config = JSON.parse(process.argv[2]!) as ApplicationConfig
 
@@ -11,7 +12,8 @@ process.on('SIGTERM', () => {
   void (stop?.() ?? Promise.resolve()).finally(() => process.exit())
 })
 
-startApplication(config).then(
+const starting = config.proxyPorts ? startProxyApplication(config, config.proxyPorts) : startApplication(config)
+starting.then(
   started => {
     stop = started
     process.send?.('listening')

@@ -87,9 +87,15 @@ export class Router {
 export async function startRouters(
   config: Omit<ApplicationConfig, 'port' | 'preset' | 'lostWrites'>,
   client: HttpClient,
+  withProxies: boolean,
 ): Promise<Router[]> {
-  const routers: Router[] = []
-  for (const strategy of STRATEGIES) routers.push(new Router({ ...config, ...strategy, port: await freePort() }, client))
+  const ports = new Set<number>()
+  while (ports.size < 2 * STRATEGIES.length) ports.add(await freePort())
+  const portAt = (index: number) => [...ports][index % ports.size]!
+  const routers = STRATEGIES.map((strategy, i) => {
+    const proxyPorts = withProxies ? { own: portAt(2 * i + 1), other: portAt(2 * i + 3) } : undefined
+    return new Router({ ...config, ...strategy, port: portAt(2 * i), proxyPorts }, client)
+  })
   try {
     await Promise.all(routers.map(router => router.start()))
   } catch (error) {

@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cluster } from '../../src/testing/index.js'
+import { until } from '../../src/testing/until.js'
 import type { ToolEngine } from '../../src/verify/engines/tool-engine.js'
 import { Random } from '../random.js'
 import type { Flaw } from './application.js'
@@ -25,6 +26,8 @@ export interface ChaosOptions {
   readonly seed: number
   /** The kinds of faults to inject. Default: all kinds. */
   readonly faults?: readonly FaultKind[]
+  /** Whether the applications use plain `pg` clients and `tidemark proxy`. Default false. */
+  readonly proxy?: boolean
   readonly flaw?: Flaw | undefined
   readonly signal?: AbortSignal | undefined
   onProgress?(progress: Progress): void
@@ -39,6 +42,7 @@ export interface Progress {
 export interface ChaosRun {
   readonly faults: Readonly<Record<string, number>>
   readonly trace: Trace
+  readonly proxy: boolean
 }
 
 const WHOLE_TIMEOUT_MS = 60_000
@@ -49,7 +53,7 @@ const QUIET_MS = 1_000
  * everything.
  */
 export async function runChaos(options: ChaosOptions): Promise<ChaosRun> {
-  const { engine, apply, seed, signal, flaw, faults: kinds = FAULT_KINDS } = options
+  const { engine, apply, proxy = false, seed, signal, flaw, faults: kinds = FAULT_KINDS } = options
   const dialect = DIALECTS[engine.name]
   const cluster = await engine.startCluster({ replicas: 2, links: true, settings: dialect.settings, apply, signal })
   const client = new HttpClient()
@@ -58,7 +62,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRun> {
     await dialect.setUp(cluster, KEYS)
     await cluster.caughtUp()
     const nodes = cluster.nodes.map(name => ({ name, url: cluster.url(name) }))
-    routers = await startRouters({ nodes, secret: randomBytes(32).toString('base64url'), flaw }, client)
+    routers = await startRouters({ nodes, secret: randomBytes(32).toString('base64url'), flaw }, client, proxy)
     const trace = new Trace()
     const counted = new Map<CountedFault, number>(kinds.map(kind => [kind, 0]))
     const scene: Scene = {
@@ -66,10 +70,12 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRun> {
       dialect,
       routers,
       injected: kind => counted.set(kind, (counted.get(kind) ?? 0) + 1),
+      nextWrite: (now = performance.now()) =>
+        until(() => trace.hasWriteSince(now), { timeoutMs: WHOLE_TIMEOUT_MS, describe: () => 'a write was acknowledged' }),
       witnessed: versions => trace.witnessed(versions),
     }
     const origins = routers.map(({ origin }) => origin)
-    const load = new Load(origins, client.fetch, new Random(seed), trace)
+    const load = new Load(origins, client.fetch, new Random(seed), trace, proxy)
     load.start()
     try {
       await playRounds(scene, schedule(seed, kinds), trace, options)
@@ -78,7 +84,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRun> {
     }
     await load.lookOnceMore()
     await collectEnd(cluster, trace)
-    return { faults: Object.fromEntries(counted), trace }
+    return { faults: Object.fromEntries(counted), trace, proxy }
   } finally {
     client.close()
     await stopRouters(routers)

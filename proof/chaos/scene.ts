@@ -14,6 +14,8 @@ export interface Scene {
   readonly routers: readonly Router[]
   /** Counts a fault that has taken effect. */
   injected(kind: CountedFault): void
+  /** Resolves when a write that begins after this call has been acknowledged. */
+  nextWrite(): Promise<void>
   /** Records the versions on a server before the server is rebuilt. */
   witnessed(versions: readonly VersionRecord[]): void
 }

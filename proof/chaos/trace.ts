@@ -30,6 +30,13 @@ export class Trace {
     return this.#noted.filter(({ circumstances }) => circumstances.onReplica).length
   }
 
+  /** Whether a write that began at this time or later has been acknowledged. */
+  hasWriteSince(time: number): boolean {
+    return this.#noted.some(
+      ({ operation: { start, status, writes } }) => start >= time && status === 'ok' && writes !== undefined,
+    )
+  }
+
   /** The longest wait of any request. */
   get worstStallMs(): number {
     return this.#noted.reduce((worst, { circumstances: { waitedMs = 0 } }) => Math.max(worst, waitedMs), 0)

@@ -13,6 +13,8 @@ export interface Verdict {
   readonly lostReported: number
   /** Lost writes that were not reported. Every device reads once more at the end, so each loss could have been reported. */
   readonly lostUnreported: number
+  /** Only with proxies: all lost writes. Without a token, nobody knows their authors, so they cannot be reported. */
+  readonly lostWithoutToken?: number
   readonly worstStallMs: number
 }
 
@@ -23,7 +25,7 @@ export interface Judged {
   readonly byUser: HistoryReport
 }
 
-export async function judge({ faults, trace }: ChaosRun): Promise<Judged> {
+export async function judge({ faults, trace, proxy }: ChaosRun): Promise<Judged> {
   const byDevice = await checkHistory(trace.byDevice())
   const byUser = await checkHistory(trace.byUser())
   const { reported, total } = byDevice.lostWrites
@@ -34,7 +36,8 @@ export async function judge({ faults, trace }: ChaosRun): Promise<Judged> {
     latestChecked: byDevice.rules.latest.checked,
     replicaReads: trace.replicaReads,
     lostReported: reported,
-    lostUnreported: total - reported,
+    lostUnreported: proxy ? 0 : total - reported,
+    ...(proxy && { lostWithoutToken: total }),
     worstStallMs: Math.round(trace.worstStallMs),
   }
   return { verdict, byDevice, byUser }

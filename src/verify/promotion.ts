@@ -18,6 +18,8 @@ const LADDER = [replica(), wait({ budgetMs: 5 * LAG_MS }), primary()]
 
 export interface PromotionOptions extends PathContext {
   readonly failOver: () => Promise<void>
+  /** Paths to test besides those of this file. */
+  readonly paths: readonly Path[]
   readonly sessions: number
   readonly signal: AbortSignal
   /** Called when there is a primary again after the failover. Returns a limit for the rate and duration of further requests. */
@@ -44,7 +46,7 @@ export async function runPromotion(options: PromotionOptions, context: WorkloadC
     return Promise.all(replicas.map(({ node }) => target.lag?.delay(node, LAG_MS)))
   }
   await delayReplicas()
-  const users = [path, latestSessionsPath('latest, after promotion', options, LADDER)].flatMap(each =>
+  const users = [path, latestSessionsPath('latest, after promotion', options, LADDER), ...options.paths].flatMap(each =>
     usersOf(each, sessions, context),
   )
   await Promise.all(users.map(user => user.write()))

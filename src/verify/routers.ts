@@ -9,6 +9,14 @@ const MAX_CONNECTIONS = 3
 /** The most connections to one node for the `Tidemark` object that most paths share. */
 const MAX_SHARED_CONNECTIONS = 10
 
+/** Options for every router and proxy of a run. */
+export const UNDISTURBED = {
+  // The run causes lag, pauses and a failover on purpose. Warnings about them would only confuse.
+  logger: { warn: () => {} },
+  // A machine that runs a whole cluster and its clients may stall for a moment.
+  pollTimeoutMs: 5_000,
+}
+
 export { PRESET_NAMES }
 
 /**
@@ -57,10 +65,7 @@ export class Routers {
       waitForCatalog: true,
       nodes: this.#target.nodes,
       secret: this.#secret,
-      // The run causes lag, pauses and a failover on purpose. Warnings about them would only confuse.
-      logger: { warn: () => {} },
-      // A machine that runs a whole cluster and its clients may stall for a moment.
-      pollTimeoutMs: 5_000,
+      ...UNDISTURBED,
       ...config,
       pool: {
         max: MAX_CONNECTIONS,

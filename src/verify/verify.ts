@@ -3,14 +3,17 @@
  * replicas lag. They reach their data on many paths, for example by `db.pool` or over HTTP. Then a checker looks for
  * missing writes in the recorded operations. It does not know how Tidemark chose the servers.
  */
+import { ConfigurationError } from '../core/support/errors.js'
 import { withCleanUp } from './clean-up.js'
 import { runLagSchedule } from './lag-schedule.js'
 import { Pace } from './pace.js'
+import type { Path } from './path.js'
 import { balancedPath } from './paths/balanced-path.js'
 import { controlPaths } from './paths/control-paths.js'
 import { HttpApplication } from './paths/http-paths.js'
 import { latestPaths } from './paths/latest-paths.js'
 import type { PathContext } from './paths/path-context.js'
+import { Proxies } from './paths/proxy-paths.js'
 import { sessionPaths } from './paths/session-paths.js'
 import { strategyPaths } from './paths/strategy-paths.js'
 import { runPromotion } from './promotion.js'
@@ -75,18 +78,21 @@ export async function verify(target: Target, options: VerifyOptions): Promise<Ve
 
 async function withApplication(context: PathContext, options: VerifyOptions): Promise<VerifyReport> {
   const application = await HttpApplication.listen(context.routers.shared, context.scratch)
+  const proxies = context.target.engine.name === 'postgres' ? new Proxies(context) : undefined
   return withCleanUp(
-    async () => run(context, await pathsOf(context, application), options),
-    () => application.close(),
+    async () => run(context, await pathsOf(context, application, proxies), options),
+    async () => void (await Promise.all([application.close(), proxies?.close()])),
     options.onWarning,
   )
 }
 
 interface Paths extends RunPaths {
   readonly skipped: readonly SkippedPath[]
+  /** More paths for the time of the failover. */
+  readonly promoted: readonly Path[]
 }
 
-async function pathsOf(context: PathContext, application: HttpApplication): Promise<Paths> {
+async function pathsOf(context: PathContext, application: HttpApplication, proxies: Proxies | undefined): Promise<Paths> {
   const balanced = await balancedPath(context)
   const skipped: SkippedPath[] = []
   if (balanced === undefined) skipped.push({ path: 'balanced address', reason: 'no --balanced URL was given' })
@@ -98,10 +104,24 @@ async function pathsOf(context: PathContext, application: HttpApplication): Prom
   }
   const others = [...(await sessionPaths(context)), ...application.paths, ...(await latestPaths(context))]
   const fenced = [...strategyPaths(context), ...others, ...(balanced === undefined ? [] : [balanced])]
-  return { fenced, control: controlPaths(context), skipped }
+  const promoted: Path[] = []
+  try {
+    await proxies?.start()
+    if (proxies) fenced.push(proxies.path('two proxies'))
+    if (proxies) promoted.push(proxies.path('two proxies, after promotion'))
+  } catch (error) {
+    // The proxy refuses some URLs that the pool takes, such as one for another machine without a password.
+    if (!(error instanceof ConfigurationError)) throw error
+    skipped.push({ path: 'two proxies', reason: error.message })
+  }
+  return { fenced, control: controlPaths(context), skipped, promoted }
 }
 
-async function run(context: PathContext, { fenced, control, skipped }: Paths, options: VerifyOptions): Promise<VerifyReport> {
+async function run(
+  context: PathContext,
+  { fenced, control, skipped, promoted }: Paths,
+  options: VerifyOptions,
+): Promise<VerifyReport> {
   const { durationMs } = options
   const startedAt = performance.now()
   const { target, routers, scratch, raw } = context
@@ -132,7 +152,7 @@ async function run(context: PathContext, { fenced, control, skipped }: Paths, op
       const signal = sharedSignal(options.signal)
       const paced = () => new Pace(rate, promotionMs, signal)
       const after = { ...workload, recorder: recorders.fenced }
-      await runPromotion({ ...context, failOver, sessions, signal, paced }, after)
+      await runPromotion({ ...context, failOver, sessions, signal, paced, paths: promoted }, after)
       const atEnd = await scratch.everything()
       versions = [...versions, ...atEnd.versions.filter(({ key }) => !finals.has(key))]
       finals = new Map([...atEnd.finals, ...finals])

@@ -44,8 +44,10 @@ const PATHS = [
   'latest, no token',
   'latest, waiting',
   'balanced address',
+  'two proxies',
   'after promotion',
   'latest, after promotion',
+  'two proxies, after promotion',
 ]
 
 let cli: CompiledCli
@@ -73,7 +75,7 @@ describe('on a cluster of its own', () => {
     expect(lines[PATHS.length + 1]).toMatch(/^control replica-2 \(no fence\) +[1-9]\d* +\d+ /)
     expect(lines[PATHS.length + 2]).toMatch(/^control latest \(no fence\) +[1-9]\d* +[1-9]\d* /)
     expect(verdictOf(report).text).toMatch(
-      /^The guarantee holds: none of \d+ fenced reads on 29 paths missed a write; without a fence [1-9]\d* of \d+ did\.$/,
+      /^The guarantee holds: none of \d+ fenced reads on 31 paths missed a write; without a fence [1-9]\d* of \d+ did\.$/,
     )
     expect(report).toMatchObject({ conclusive: true, inconclusive: [], violations: 0, lag: 'injected', skipped: [] })
     expect(report.control.violations).toBeGreaterThan(0)
@@ -88,10 +90,17 @@ describe('on a cluster of its own', () => {
     expect(readsOf('replica replica-1').fallbacks).toBe(0)
     expect(readsOf('latest, waiting').fallbacks).toBeLessThan(readsOf('latest, waiting').reads)
     // There was something to prevent also on each of these.
-    for (const path of ['replica replica-1', 'pool facade', 'http, cookie', 'balanced address', 'latest, no token'])
+    for (const path of [
+      'replica replica-1',
+      'pool facade',
+      'http, cookie',
+      'balanced address',
+      'latest, no token',
+      'two proxies',
+    ])
       expect(readsOf(path).atRisk, path).toBeGreaterThan(0)
-    // The opt-in to less is marked, and only there.
-    expect(report.paths.filter(({ degraded }) => degraded > 0).map(({ path }) => path)).toEqual(['rung stale'])
+    // The opt-in to less is marked, and only there. A read that tells of a write that the failover lost claims less, too.
+    expect(report.paths.filter(({ degraded, told }) => degraded > told).map(({ path }) => path)).toEqual(['rung stale'])
   })
 
   test('--regions: travellers miss nothing, and readers who stay at home are served there', LONG, async () => {
@@ -312,7 +321,7 @@ describe('on a cluster that was there before', () => {
     await cluster.lag('replica-1', 1_000)
     await cluster.query('primary', 'create schema tidemark_verify_00000000deadbeef')
     const { code, stdout, stderr } = await cli.run(['verify', ...urls(), '--duration', '3'])
-    expect(stdout).toMatch(/^path +reads [^]+\n\nThe guarantee holds: .*\n$/)
+    expect(stdout).toMatch(/^path +reads .+\n\nThe guarantee holds: [^\n]*\n$/s)
     expect(stdout).not.toContain('\x1b')
     expect(stderr).toMatch(
       /^warning: an earlier run was killed and left a schema\. .* drop schema if exists tidemark_verify_00000000deadbeef cascade;\n$/,
