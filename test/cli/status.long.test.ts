@@ -1,10 +1,11 @@
 import { once } from 'node:events'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Finding, findingsOf, type NodeReport } from '../../src/cli/status/findings.js'
-import type { ServerFacts } from '../../src/cli/status/inspect.js'
 import type { StatusReport } from '../../src/cli/status/observer.js'
+import type { Inspection, ServerFacts } from '../../src/engines/postgres/admin/inspect.js'
+import { ADVICE, examined } from '../../src/engines/postgres/admin/server-problems.js'
 import type { NodeStatus } from '../../src/engines/postgres/index.js'
+import { type Finding, findingsOf as findingsOfCluster } from '../../src/engines/sql/admin/findings.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { CompiledCli, type Finished } from './compiled-cli.js'
 
@@ -37,6 +38,14 @@ function status(node: string, overrides: Partial<NodeStatus>): NodeStatus {
   const load = { balanced: false, inFlight: 0, latencyMs: 1, ageMs: 0 }
   return { node, role: 'primary', usable: true, problem: undefined, region: undefined, ...position, ...load, ...overrides }
 }
+
+type NodeReport = { status: NodeStatus; inspection: Inspection }
+
+const findingsOf = (reports: NodeReport[]) =>
+  findingsOfCluster(
+    reports.map(({ status, inspection }) => ({ status, server: examined(status.node, inspection) })),
+    ADVICE,
+  )
 
 type Overrides = Partial<Omit<ServerFacts, 'settings'>> & { settings?: Record<string, string> }
 

@@ -1,8 +1,8 @@
-import type { AuthorityStatus } from '../../engines/postgres/index.js'
+import type { AuthorityStatus } from '../../core/cluster/authority.js'
+import type { Finding } from '../../engines/sql/admin/findings.js'
 import { bytes, duration } from '../format.js'
 import { type Cell, table } from '../table.js'
 import { type Paint, printable, type Style } from '../terminal.js'
-import type { Finding } from './findings.js'
 import type { StatusReport } from './observer.js'
 
 const COLUMNS = [

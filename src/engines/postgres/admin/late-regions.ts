@@ -1,7 +1,7 @@
 /** Finds regions whose newest writes do not arrive in another region, although every server seems well. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { parseLineage } from '../../core/position/lineage.js'
-import type { Driver } from '../../engines/postgres/driver/driver.js'
+import { parseLineage } from '../../../core/position/lineage.js'
+import type { Driver } from '../driver/driver.js'
 import type { Server } from './group-by-region.js'
 import { onConnection, type ServerFacts } from './inspect.js'
 import { askPositions } from './region-facts.js'

@@ -1,8 +1,8 @@
 import type pg from 'pg'
-import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
-import type { Driver } from '../../engines/postgres/driver/driver.js'
-import { FUNCTION_SCHEMA, type FunctionSchema, OWNER, serverFunction } from '../../engines/postgres/server/grants.js'
-import { describeError } from '../errors.js'
+import { describeError } from '../../../core/support/describe-error.js'
+import type { PostgresNodeSpec } from '../config.js'
+import type { Driver } from '../driver/driver.js'
+import { FUNCTION_SCHEMA, type FunctionSchema, OWNER, serverFunction } from '../server/grants.js'
 import { askRegion, type RegionFacts } from './region-facts.js'
 
 /** A server's answers about itself: version, role, rights and settings. */

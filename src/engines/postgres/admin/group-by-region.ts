@@ -1,4 +1,4 @@
-import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
+import type { PostgresNodeSpec } from '../config.js'
 import type { Inspection } from './inspect.js'
 
 export interface Server {

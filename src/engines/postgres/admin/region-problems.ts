@@ -1,7 +1,8 @@
 /** Finds what stops the replication between a region and the other regions, in either direction. */
-import { lacksPositions, NEEDS_RULE, type Subscription } from '../../engines/postgres/regions/subscriptions.js'
-import { duration } from '../format.js'
-import type { Problem } from './findings.js'
+
+import { duration } from '../../../core/support/duration.js'
+import type { Problem } from '../../sql/admin/admin.js'
+import { lacksPositions, NEEDS_RULE, type Subscription } from '../regions/subscriptions.js'
 import type { RegionFacts } from './region-facts.js'
 
 /**

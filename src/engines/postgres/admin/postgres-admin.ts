@@ -1,0 +1,34 @@
+/** PostgreSQL for `tidemark status`. The servers may belong to several regions. */
+import type { Admin, AdminConfig, ServerGroup } from '../../sql/admin/admin.js'
+import { authorityUrls } from '../connections/authority.js'
+import { tidemark } from '../database.js'
+import { loadDriver } from '../driver/driver.js'
+import { nodeSpecs } from '../node-specs.js'
+import { groupByRegion } from './group-by-region.js'
+import { inspect } from './inspect.js'
+import { findLateRegions } from './late-regions.js'
+import { ADVICE, examined } from './server-problems.js'
+
+/** Throws `ConfigurationError` for URLs that cannot be used. */
+export function postgresAdmin(urls: readonly string[], config: AdminConfig): Admin {
+  if (config.authority !== undefined) authorityUrls(config.authority)
+  const specs = nodeSpecs({ ...config, nodes: urls })
+  /** The system identifier of each server that has answered once. */
+  const systems = new Map<string, string>()
+
+  async function examine(): Promise<ServerGroup[]> {
+    const driver = await loadDriver()
+    const all = await Promise.all(specs.map(async spec => ({ spec, inspection: await inspect(spec, driver) })))
+    const groups = groupByRegion(all, systems)
+    const late = await findLateRegions(all, driver)
+    const others = groups.filter(({ region }) => region !== undefined).length - 1
+    return groups.map(({ region, servers }) => ({
+      region,
+      servers: servers.map(({ spec, inspection }) =>
+        examined(spec.id, inspection, region === undefined ? undefined : { others, late }),
+      ),
+      open: () => tidemark({ ...config, nodes: servers.map(({ spec }) => ({ name: spec.id, config: spec.clientConfig })) }),
+    }))
+  }
+  return { advice: ADVICE, examine }
+}
