@@ -8,6 +8,7 @@ import { dashboardCommand } from './dashboard/dashboard-command.js'
 import { demoCommand } from './demo/demo-command.js'
 import { describeError, UsageError } from './errors.js'
 import { grantsCommand } from './grants/grants-command.js'
+import { proxyCommand } from './proxy/proxy-command.js'
 import { statusCommand } from './status/status-command.js'
 import type { Terminal } from './terminal.js'
 import { tokenCommand } from './token/token-command.js'
@@ -17,6 +18,7 @@ import { verifyCommand } from './verify/verify-command.js'
 /** All subcommands, in the order of the help page. */
 export const COMMANDS: readonly Command[] = [
   demoCommand,
+  proxyCommand,
   verifyCommand,
   statusCommand,
   usePrimaryCommand,

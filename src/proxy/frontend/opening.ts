@@ -22,7 +22,7 @@ export function certificateOf({ cert, key }: { readonly cert: string | Buffer; r
     return { context: createSecureContext({ cert, key }), binding: bindingOf(new X509Certificate(cert).raw) }
   } catch (cause) {
     const expected = 'expected a certificate and its key without a passphrase, both in PEM'
-    throw new ConfigurationError(`TLS cannot be set up (${(cause as Error).message}); ${expected}`, { cause })
+    throw new ConfigurationError(`TLS cannot be set up (${(cause as Error).message}); ${expected}`)
   }
 }
 

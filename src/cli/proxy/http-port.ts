@@ -1,0 +1,79 @@
+/** The proxy's HTTP port: metrics, a health check and the dashboard. */
+import { once } from 'node:events'
+import { createServer, type ServerResponse } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { dashboard, toNodeListener } from '../../dashboard/index.js'
+import { prometheus } from '../../observe/index.js'
+import { isLoopback } from '../../proxy/frontend/loopback.js'
+import type { RunningProxy } from '../../proxy/index.js'
+import { describeError } from '../errors.js'
+import type { Terminal } from '../terminal.js'
+import type { Address } from './settings.js'
+
+type Answer = readonly [status: number, text: string, type?: string]
+
+export async function serveHttp(proxy: RunningProxy, { host, port }: Address, terminal: Terminal) {
+  const routes = new Map([
+    ['/metrics', await metricsOf(proxy, terminal)],
+    ['/health', () => healthOf(proxy, terminal.signal)],
+  ])
+  const page = dashboard(proxy.db)
+  const showPage = toNodeListener(page)
+  const server = createServer((request, response) => {
+    const route = routes.get(request.url!.split('?')[0]!)
+    const named = (request.headers.host ?? '').replace(/:\d+$|[[\]]/g, '')
+    // DNS rebinding: another site can point its own name at 127.0.0.1, and its scripts could then read the answers.
+    if (isLoopback(host) && !isLoopback(named)) send(response, [403, 'open this port as 127.0.0.1 or localhost\n'])
+    else if (route === undefined) showPage(request, response)
+    else
+      route()
+        .catch((error): Answer => [500, describeError(error)])
+        .then(answer => send(response, answer))
+  })
+  const close = () => {
+    page.close()
+    server.close().closeAllConnections()
+  }
+  await once(server.listen(port, host), 'listening').catch(error => {
+    close()
+    throw new Error(`cannot listen on port ${port} of ${host} (${error.code}); choose another address with --http`)
+  })
+  if (!isLoopback(host)) terminal.warn(`warning: anybody who can reach ${host} can see the dashboard: it has no authentication`)
+  return { url: `http://${host.includes(':') ? `[${host}]` : host}:${(server.address() as AddressInfo).port}/`, close }
+}
+
+function send(response: ServerResponse, [status, text, type = 'text/plain; charset=utf-8']: Answer): void {
+  response.writeHead(status, { 'content-type': type, 'cache-control': 'no-store' }).end(text)
+}
+
+/** Whether a new client would be served. Each needs the primary. */
+async function healthOf({ db }: RunningProxy, stopping: AbortSignal): Promise<Answer> {
+  if (stopping.aborted) return [503, 'stopping\n']
+  await db.wake?.()
+  return db.status().some(node => node.role === 'primary' && node.usable) ? [200, 'ok\n'] : [503, 'no primary\n']
+}
+
+/** Without prom-client the rest of the port still works. */
+async function metricsOf({ db, listener }: RunningProxy, terminal: Terminal): Promise<() => Promise<Answer>> {
+  const client = await import('prom-client').catch(() => undefined)
+  if (client === undefined) {
+    const advice = '/metrics needs the package "prom-client". Run: npm install prom-client'
+    terminal.warn(`warning: ${advice}`)
+    return async () => [501, `${advice}\n`]
+  }
+  const register = new client.Registry()
+  await prometheus(db, { register })
+  const clients = new client.Gauge({ name: 'tidemark_proxy_clients', help: 'Clients that are logged in.', registers: [register] })
+  const refusals = new client.Counter({
+    name: 'tidemark_proxy_refusals_total',
+    help: 'Connections that were refused before or during their login, by SQLSTATE.',
+    labelNames: ['code'],
+    registers: [register],
+  })
+  return async () => {
+    clients.set(listener.clients)
+    refusals.reset()
+    for (const [code, count] of listener.refusals) refusals.inc({ code }, count)
+    return [200, await register.metrics(), register.contentType]
+  }
+}

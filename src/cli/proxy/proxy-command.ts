@@ -1,0 +1,62 @@
+import { once } from 'node:events'
+import { ConfigurationError } from '../../core/support/errors.js'
+import { PROXY_DEFAULTS, startProxy } from '../../proxy/index.js'
+import { type Command, EXIT } from '../command.js'
+import { usageErrorOf } from '../errors.js'
+import { serveHttp } from './http-port.js'
+import { DRAIN_SECONDS, MEGABYTE, settingsOf } from './settings.js'
+
+const HELP = `Serves PostgreSQL's protocol. Replicas answer reads, and no read misses a write.
+
+Usage: tidemark proxy URL… [options]
+
+Give the URLs of the primary and its replicas, in any order. Then point the application's URL at the proxy.
+The user of the URLs may log in, with the same password.
+
+Options:
+      --listen HOST:PORT       Where clients connect (default: ${PROXY_DEFAULTS.host}:${PROXY_DEFAULTS.port})
+      --users FILE             More users, in the format of PgBouncer's auth_file
+      --tls-cert FILE          The proxy's certificate, in PEM. Other machines must then use TLS
+      --tls-key FILE           Its key, in PEM
+      --allow-plaintext        Let other machines connect without TLS
+      --http HOST:PORT         Serve /metrics, /health and the dashboard there, without authentication (default: nowhere)
+      --authority URL          Who names the primary: Patroni's REST API, or an address that leads to it (default: nobody)
+      --by-table               A read waits only for writes to its own tables. Needs: tidemark grants --tables
+      --no-defer-begin         Run whole transactions on the primary, also their first reads
+      --max-clients N          Refuse further clients (default: ${PROXY_DEFAULTS.maxClients})
+      --max-message-mb N       End a client that sends a larger message (default: ${PROXY_DEFAULTS.maxMessageBytes / MEGABYTE})
+      --login-timeout SECONDS  End a login that takes longer (default: ${PROXY_DEFAULTS.loginTimeoutMs / 1_000})
+      --drain-timeout SECONDS  How long open transactions may go on after SIGTERM or Ctrl-C (default: ${DRAIN_SECONDS})
+  -h, --help                   Show this
+
+Each option has an environment variable, such as TIDEMARK_PROXY_MAX_CLIENTS=100 or TIDEMARK_PROXY_BY_TABLE=true.
+TIDEMARK_PROXY_URLS holds the URLs, so that no password stands in the command line. The command line wins.`
+
+export const proxyCommand: Command = {
+  name: 'proxy',
+  summary: 'Give an application in any language replica reads that miss no write',
+  help: HELP,
+  async run(args, terminal) {
+    const { options, http, drainMs } = settingsOf(args, terminal.env)
+    terminal.signal.throwIfAborted()
+    const logger = { warn: (message: string) => terminal.warn(`warning: ${message}`) }
+    const proxy = await startProxy({ ...options, logger }).catch(error => {
+      // With a cause, a server has not answered. The command line may be right.
+      throw error instanceof ConfigurationError && error.cause !== undefined ? error : usageErrorOf(error)
+    })
+    let page: Awaited<ReturnType<typeof serveHttp>> | undefined
+    try {
+      page = http && (await serveHttp(proxy, http, terminal))
+      terminal.print(
+        `Listening on ${proxy.host}:${proxy.port}`,
+        ...(page ? [`Dashboard, /metrics and /health: ${page.url}`] : []),
+      )
+      if (!terminal.signal.aborted) await once(terminal.signal, 'abort')
+      terminal.print(`Stopping. Open transactions have ${drainMs / 1_000} s to end.`)
+    } finally {
+      await proxy.close({ drainMs })
+      page?.close()
+    }
+    return EXIT.OK
+  },
+}

@@ -1,0 +1,150 @@
+/** `tidemark proxy` as a process: its settings, its HTTP port, its end, and PgBouncer in front of it. */
+import { once } from 'node:events'
+import { writeFileSync } from 'node:fs'
+import { get } from 'node:http'
+import { join } from 'node:path'
+import pg from 'pg'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { runCommandLine } from '../../src/cli/command-line.js'
+import { Terminal } from '../../src/cli/terminal.js'
+import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { createWorkspace } from '../../src/testing/workspace.js'
+import { CompiledCli } from '../cli/compiled-cli.js'
+import { portOf, withPort } from '../support/database.js'
+import { pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.js'
+
+let cli: CompiledCli
+let cluster: Cluster
+let workspace: Awaited<ReturnType<typeof createWorkspace>>
+
+beforeAll(async () => {
+  cli = await CompiledCli.compile()
+  workspace = await createWorkspace()
+  cluster = await startCluster({ replicas: 1 })
+  await cluster.query('primary', `create role ann login password 'secret'; create table notes (id int primary key)`)
+  await cluster.caughtUp()
+}, 180_000)
+
+afterAll(async () => {
+  cli?.remove()
+  await cluster?.close()
+  await workspace?.remove()
+})
+
+async function start(args: readonly string[] = [], env: NodeJS.ProcessEnv = {}) {
+  const child = cli.start(['proxy', '--listen', '0', '--http', '0', ...args], {
+    TIDEMARK_PROXY_URLS: cluster.urls.join(','),
+    ...env,
+  })
+  let output = ''
+  for (const stream of [child.stdout!, child.stderr!]) stream.on('data', chunk => (output += chunk))
+  const ended = once(child, 'exit')
+  await expect.poll(() => output, { timeout: 60_000 }).toMatch(/http:.*\/\n/)
+  const url = withPort(cluster.url('primary'), Number(/^Listening on 127\.0\.0\.1:(\d+)$/m.exec(output)![1]))
+  const page = /http:.*\//.exec(output)![0]
+  return { child, ended, url, page, output: () => output, ask: (path: string) => fetch(page + path) }
+}
+
+async function open(url: string) {
+  const client = new pg.Client(url)
+  const lost = new Promise(resolve => client.on('error', resolve))
+  await client.connect()
+  return Object.assign(client, { lost })
+}
+
+const URL_1 = 'postgres://app:s3cret@127.0.0.1:1/app'
+
+test.each<[string[], RegExp, NodeJS.ProcessEnv?]>([
+  [[], /Expected the servers' URLs/],
+  [['mysql://app:s3cret@127.0.0.1:1/app'], /begins with mysql:/],
+  [[URL_1, '--listen', 'everywhere'], /--listen must be HOST:PORT or PORT/],
+  [[URL_1, '--listen', '0.0.0.0:0'], /give --tls-cert and --tls-key, or --allow-plaintext/],
+  [[URL_1, '--tls-cert', import.meta.filename], /--tls-cert and --tls-key need each other/],
+  [[URL_1, '--tls-cert', import.meta.filename, '--tls-key', import.meta.filename], /TLS cannot be set up/],
+  [[URL_1, '--users', '/not/there'], /--users names a file that cannot be read \(ENOENT\)/],
+  [[URL_1, '--users', import.meta.filename], /line 1: expected "user" "password"/],
+  [[URL_1], /TIDEMARK_PROXY_MAX_CLIENTS must be a whole number/, { TIDEMARK_PROXY_MAX_CLIENTS: 'many' }],
+  [[URL_1], /TIDEMARK_PROXY_BY_TABLE must be true or false/, { TIDEMARK_PROXY_BY_TABLE: 'maybe' }],
+])('%j is a usage error that shows no password: %s', async (args, expected, env = {}) => {
+  let [stdout, stderr] = ['', '']
+  const streams = { stdout: { write: (text: string) => (stdout += text) }, stderr: { write: (text: string) => (stderr += text) } }
+  const code = await runCommandLine(['proxy', ...args], new Terminal({ ...streams, env, signal: new AbortController().signal }))
+  expect(stderr).toMatch(expected)
+  expect([code, stdout, stderr.includes('s3cret')]).toEqual([2, '', false])
+})
+
+test('variables configure it, and its HTTP port tells how it is', async () => {
+  const file = join(workspace.directory, 'users.txt')
+  writeFileSync(file, '"ann" "secret"\r\n')
+  const proxy = await start([], {
+    TIDEMARK_PROXY_USERS: file,
+    TIDEMARK_PROXY_MAX_CLIENTS: '1',
+    TIDEMARK_PROXY_LISTEN: 'overruled',
+  })
+  const client = await open(proxy.url.replace(/\/\/.*@/, '//ann:secret@'))
+  expect((await client.query('select current_user')).rows).toEqual([{ current_user: 'ann' }])
+  await expect(open(proxy.url)).rejects.toMatchObject({ code: '53300' })
+
+  const metrics = await (await proxy.ask('metrics')).text()
+  expect(metrics).toMatch(/^tidemark_proxy_clients 1$/m)
+  expect(metrics).toMatch(/^tidemark_proxy_refusals_total\{code="53300"\} 1$/m)
+  expect(metrics).toMatch(/^tidemark_reads_total/m)
+  await expect.poll(async () => (await proxy.ask('health')).status).toBe(200)
+  expect(await (await proxy.ask('')).text()).toContain('<html')
+  const [rebound] = await once(get(proxy.page, { headers: { host: 'attacker.example' } }), 'response')
+  expect(rebound.resume().statusCode).toBe(403)
+  expect(proxy.output()).not.toContain(new URL(proxy.url).password)
+  await client.end()
+  proxy.child.kill('SIGTERM')
+  expect(await proxy.ended).toEqual([0, null])
+})
+
+test('SIGTERM ends idle clients, takes no new ones, and lets a transaction commit', async () => {
+  const proxy = await start(['--drain-timeout', '600'])
+  const [idle, busy] = [await open(proxy.url), await open(proxy.url)]
+  await busy.query('begin')
+  await busy.query('insert into notes values (-1)')
+  proxy.child.kill('SIGTERM')
+  expect(await idle.lost).toMatchObject({ code: '57P01' })
+  expect((await proxy.ask('health')).status).toBe(503)
+  await expect(open(proxy.url)).rejects.toMatchObject({ code: 'ECONNREFUSED' })
+  await busy.query('insert into notes values (-2)')
+  await busy.query('commit')
+  expect(await proxy.ended).toEqual([0, null])
+  expect(await cluster.query('primary', 'select from notes where id in (-1, -2)')).toHaveLength(2)
+})
+
+test('a transaction that outlasts --drain-timeout is rolled back', async () => {
+  const proxy = await start(['--drain-timeout', '1'])
+  const busy = await open(proxy.url)
+  await busy.query('begin; insert into notes values (-3)')
+  proxy.child.kill('SIGTERM')
+  expect(await proxy.ended).toEqual([0, null])
+  expect(await cluster.query('primary', 'select from notes where id = -3')).toEqual([])
+})
+
+test.skipIf(pgBouncerMissing)('with PgBouncer in front, many clients share few connections and miss no write', async () => {
+  const proxy = await start(['--max-clients', '3'])
+  const pooler = await startPgBouncer(proxy.url, { settings: { default_pool_size: 3 } })
+  const pool = new pg.Pool({ connectionString: pooler.url, max: 12 })
+  const read = async (id: number) => (await pool.query('select inet_server_port() as port from notes where id = $1', [id])).rows
+  try {
+    await cluster.pause('replica-1')
+    const ids = Array.from({ length: 36 }, (_, index) => index)
+    const found = await Promise.all(ids.map(id => pool.query('insert into notes values ($1)', [id]).then(() => read(id))))
+    expect(found).toEqual(ids.map(() => [{ port: portOf(cluster.url('primary')) }]))
+    await cluster.resume('replica-1')
+    await expect.poll(() => read(0), { timeout: 60_000 }).toEqual([{ port: portOf(cluster.url('replica-1')) }])
+  } finally {
+    await pool.end()
+    await pooler.close()
+    proxy.child.kill('SIGKILL')
+  }
+})
+
+test('without a primary, the health check fails and a new client is told why', async () => {
+  const proxy = await start()
+  await cluster.kill('primary')
+  await expect.poll(async () => (await proxy.ask('health')).text()).toBe('no primary\n')
+  await expect(open(proxy.url)).rejects.toMatchObject({ severity: 'FATAL' })
+})

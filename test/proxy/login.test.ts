@@ -1,0 +1,305 @@
+/** What happens at the proxy before the first statement. */
+import { execFile, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import { connect } from 'node:net'
+import { join } from 'node:path'
+import { connect as connectTls } from 'node:tls'
+import { promisify } from 'node:util'
+import pg from 'pg'
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { type ProxyOptions, type RunningProxy, startProxy } from '../../src/proxy/index.js'
+import { Conversation } from '../../src/proxy/login/conversation.js'
+import { withLibpqModes } from '../../src/proxy/login/destination.js'
+import { openServer } from '../../src/proxy/login/open-server.js'
+import * as scram from '../../src/proxy/login/scram.js'
+import * as wire from '../../src/proxy/wire/index.js'
+import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { createWorkspace } from '../../src/testing/workspace.js'
+import { tlsMissing } from '../support/tls-only.js'
+import { selfSigned } from './certificate.js'
+
+/** libpq 18 knows direct TLS and version 3.2. */
+const PSQL = [join(import.meta.dirname, '..', '..', '.tmp', 'postgresql', 'bin', 'psql'), 'psql'].find(
+  program => Number(/\d+/.exec(String(spawnSync(program, ['--version']).stdout))) >= 18,
+)
+/** SASLprep changes the first. It would change the second, but forbids its last character. */
+const [PREPARED, FORBIDDEN] = ['\u2168\u00a0pa\u00adß', '\u2168\u{1f600}']
+const NEVER = new AbortController().signal
+
+let cluster: Cluster
+let workspace: Awaited<ReturnType<typeof createWorkspace>>
+let users: Map<string, string>
+let plain: RunningProxy
+const cleanups: (() => unknown)[] = []
+
+const onServer = (sql: string) => cluster.query<{ value: string }>('primary', sql)
+const start = (options: Partial<ProxyOptions> = {}) =>
+  startProxy({ nodes: cluster.urls, port: 0, users, logger: { warn() {} }, ...options })
+
+async function another(options: Partial<ProxyOptions>): Promise<RunningProxy> {
+  const proxy = await start(options)
+  cleanups.push(() => proxy.close())
+  return proxy
+}
+
+async function open(config: pg.ClientConfig = {}, { host, port } = plain): Promise<pg.Client> {
+  const client = new pg.Client({ host, port, user: 'ann', password: 'secret', database: 'postgres', ...config })
+  cleanups.push(() => client.end())
+  await client.on('error', () => {}).connect()
+  return client
+}
+
+const userOf = async (client: Promise<pg.Client>) => (await (await client).query('select current_user')).rows[0].current_user
+
+async function psql({ port }: RunningProxy, options: string, password = 'secret', sql = 'select current_user') {
+  const target = `host=127.0.0.1 port=${port} dbname=postgres user=ann ${options}`
+  return (await promisify(execFile)(PSQL!, ['-XAt', '-c', sql, target], { env: { PGPASSWORD: password } })).stdout.trim()
+}
+
+function raw({ port, host } = plain): Conversation {
+  const socket = connect(port, host)
+  cleanups.push(() => socket.destroy())
+  return new Conversation(socket, NEVER)
+}
+
+async function refusalOf(talk: Conversation, ...messages: Buffer[]) {
+  talk.send(...messages)
+  for (;;) {
+    const message = await talk.next()
+    if (message[0] === wire.BACK.error) return wire.readError(message)
+  }
+}
+
+const startup = (version?: number, ...more: [string, string][]) => wire.startupMessage([['user', 'ann'], ...more], version)
+
+beforeAll(async () => {
+  cluster = await startCluster({ replicas: 0 })
+  workspace = await createWorkspace()
+  await onServer(`create role ann login password 'secret'; create role stored login password 'secret';
+    create role unlisted login password 'secret'; create role changed login password 'new'; create role trusted login;
+    create role clear login password 'secret'; create role "jörg" login password '${PREPARED}';
+    create role emoji login password '${FORBIDDEN}';
+    set password_encryption = md5; create role old login password 'secret'; create role hashed login password 'secret'`)
+  const secretOf = async (role: string) =>
+    (await onServer(`select rolpassword as value from pg_authid where rolname = '${role}'`))[0]!.value
+  const passwords = { ann: 'secret', changed: 'secret', trusted: 'secret', clear: 'secret', old: 'secret' }
+  const copied = { stored: await secretOf('stored'), hashed: await secretOf('hashed'), unlisted: '' }
+  users = new Map(Object.entries({ ...passwords, ...copied, jörg: PREPARED, emoji: FORBIDDEN }))
+  const rules = ['host all trusted all trust', 'host all clear all password', 'host all all all md5', 'local all all md5']
+  await onServer(
+    `copy (values ('${rules.join("'), ('")}')) to '${(await onServer("select current_setting('hba_file') as value"))[0]!.value}'`,
+  )
+  await cluster.restart('primary')
+  plain = await start()
+})
+
+afterEach(async () => {
+  for (const cleanup of cleanups.splice(0).reverse()) await cleanup()
+})
+
+afterAll(async () => {
+  await plain?.close()
+  await cluster?.close()
+  await workspace?.remove()
+})
+
+describe('a user logs in', () => {
+  test.each([
+    ['with a password, by SCRAM at the server', 'ann'],
+    ["with the server's SCRAM secret", 'stored'],
+    ['with a password, by MD5 at the server', 'old'],
+    ['with an MD5 hash', 'hashed'],
+    ['with a password that the server asks for as it is', 'clear'],
+    ['whom the server trusts', 'trusted'],
+  ])('%s', async (_, user) => {
+    expect(await userOf(open({ user }))).toBe(user)
+    await expect(open({ user, password: 'wrong' })).rejects.toMatchObject({ code: '28P01' })
+  })
+
+  test('who is named in the URL', async () => {
+    expect(await userOf(open({ connectionString: plain.url }))).toBe('postgres')
+  })
+
+  test.skipIf(PSQL === undefined)('with a password that SASLprep changes, or forbids', async () => {
+    expect(await psql(plain, 'user=jörg', PREPARED)).toBe('jörg')
+    expect(await psql(plain, 'user=emoji', FORBIDDEN)).toBe('emoji')
+  })
+
+  test('without a password, if the URL has none and all is on this machine', async () => {
+    const nodes = [cluster.url('primary').replace(/\/\/.*@/, '//trusted@')]
+    expect(await userOf(open({ user: 'trusted', password: '' }, await another({ nodes, users: undefined })))).toBe('trusted')
+    await expect(start({ nodes, users: undefined, host: '0.0.0.0', allowPlaintext: true })).rejects.toThrow('nobody could log in')
+  })
+})
+
+describe("the error is PostgreSQL's own for", () => {
+  test.each<[string, pg.ClientConfig]>([
+    ['a wrong password', { password: 'wrong' }],
+    ['an unknown user', { user: 'nobody' }],
+    ['an unknown database', { database: 'nowhere' }],
+    ['a password that the server has changed', { user: 'changed' }],
+    ['a wrong setting', { options: '-c work_mem=lots' }],
+  ])('%s', async (_, config) => {
+    const errorAt = (port: number) =>
+      open({ ...config, port }).then(
+        () => expect.unreachable(),
+        ({ severity, code, message }) => ({ severity, code, message }),
+      )
+    expect(await errorAt(plain.port)).toEqual(await errorAt(Number(new URL(cluster.url('primary')).port)))
+  })
+
+  test('a user of the server who has no password at the proxy', async () => {
+    await expect(open({ user: 'unlisted' })).rejects.toMatchObject({ code: '28P01' })
+  })
+})
+
+test('an unknown user gets the same salt each time, as a known one does', async () => {
+  const saltOf = async (user: string) => {
+    const talk = raw()
+    talk.send(
+      wire.startupMessage([['user', user]]),
+      wire.message(wire.FRONT.password, `${scram.SCRAM}\0`, wire.int32(9), 'n,,n=,r=x'),
+    )
+    await talk.next()
+    return /,s=(.{24}),i=4096$/.exec((await talk.next()).toString())![1]
+  }
+  expect(await saltOf('nobody')).toBe(await saltOf('nobody'))
+  expect(await saltOf('nobody')).not.toBe(await saltOf('ann'))
+})
+
+describe('the first messages', () => {
+  test('without a certificate, requests for GSS and TLS are declined, and the login goes on', async () => {
+    const talk = raw()
+    for (const request of [wire.message(0, wire.int32(80877104)).subarray(1), wire.SSL_REQUEST]) {
+      talk.send(request)
+      expect(String(await talk.some())).toBe('N')
+    }
+    talk.send(startup())
+    expect(await talk.next()).toEqual(wire.authentication(wire.AUTH.sasl, 'SCRAM-SHA-256\0\0'))
+  })
+
+  test('a later version and unknown extensions are negotiated', async () => {
+    const talk = raw()
+    talk.send(startup(0x30009, ['_pq_.fancy', 'on']))
+    expect((await talk.next()).toString('latin1')).toBe('v\0\0\0\x17\0\x03\0\x02\0\0\0\x01_pq_.fancy\0')
+    expect((await talk.next())[0]).toBe(wire.BACK.authentication)
+  })
+
+  test.each([
+    ['version 2', [startup(0x20000)], '0A000'],
+    ['no user', [wire.startupMessage([])], '28000'],
+    ['HTTP', [Buffer.from('GET / HTTP/1.1\r\n\r\n')], '08P01'],
+    ['a query in place of a password', [startup(), wire.query('select 1')], '08P01'],
+    ['the header of a huge password', [startup(), Buffer.from('p\x10\0\0\0')], '08P01'],
+  ])('%s is refused', async (_, messages, code) => {
+    expect(await refusalOf(raw(), ...messages)).toMatchObject({ severity: 'FATAL', code })
+  })
+})
+
+describe('limits', () => {
+  test('a login that takes too long is ended', async () => {
+    expect(await refusalOf(raw(await another({ loginTimeoutMs: 50 })), startup())).toMatchObject({ code: '57014' })
+  })
+
+  test('a message that is too large is refused by its header', async () => {
+    const client = await open({}, await another({ maxMessageBytes: 1_000 }))
+    await expect(client.query(`select '${'x'.repeat(1_000)}'`)).rejects.toMatchObject({ severity: 'FATAL', code: '08P01' })
+  })
+
+  test('a full proxy refuses clients, takes cancel requests by the right key only, and has room again when one leaves', async () => {
+    const proxy = await another({ maxClients: 1 })
+    const client = (await open({}, proxy)) as pg.Client & { processID: number; secretKey: number }
+    await expect(open({}, proxy)).rejects.toMatchObject({ code: '53300', message: 'sorry, too many clients already' })
+    const sleepers = () => onServer(`select from pg_stat_activity where wait_event = 'PgSleep'`)
+    const cancel = async (secret: number) => {
+      const talk = raw(proxy)
+      talk.send(wire.cancelRequest(Buffer.from(wire.int32(client.processID) + wire.int32(secret), 'latin1')))
+      await expect(talk.some()).rejects.toThrow('closed')
+    }
+    const sleeping = client.query('select pg_sleep(600)').catch(error => error.code)
+    await expect.poll(sleepers).toHaveLength(1)
+    await cancel(client.secretKey ^ 1)
+    expect(await sleepers()).toHaveLength(1)
+    await cancel(client.secretKey)
+    expect(await sleeping).toBe('57014')
+    await client.end()
+    await expect.poll(() => proxy.listener.clients).toBe(0)
+    expect(await userOf(open({}, proxy))).toBe('ann')
+  })
+
+  test('connections that stay silent lock nobody out: the oldest goes', async () => {
+    const proxy = await another({ maxClients: 1, loginTimeoutMs: 600_000 })
+    const silent: Conversation[] = []
+    while (silent.length < 101) {
+      silent.push(raw(proxy))
+      await silent.at(-1)!.event('connect')
+    }
+    expect(await userOf(open({}, proxy))).toBe('ann')
+    expect(await refusalOf(silent[0]!)).toMatchObject({ code: '53300' })
+  })
+
+  test('another address than the own needs TLS, or consent', async () => {
+    await expect(start({ host: '0.0.0.0' })).rejects.toThrow('other machines could reach 0.0.0.0')
+  })
+})
+
+describe.skipIf(tlsMissing)('TLS', () => {
+  test
+    .skipIf(PSQL === undefined)
+    .each([
+      '-newkey rsa:2048 -sha256',
+      '-newkey rsa:2048 -sha512',
+      '-newkey rsa:2048 -sha384 -sigopt rsa_padding_mode:pss',
+      '-newkey ec -pkeyopt ec_paramgen_curve:P-256 -sha384',
+    ])('libpq binds its login to a certificate of %s', async kind => {
+    const tls = selfSigned(workspace.directory, 'proxy', kind)
+    const proxy = await another({ tls })
+    const strict = `sslmode=verify-full sslrootcert=${tls.certFile} channel_binding=require`
+    expect(await psql(proxy, strict)).toBe('ann')
+    expect(await psql(proxy, `${strict} sslnegotiation=direct min_protocol_version=3.2 max_protocol_version=3.2`)).toBe('ann')
+  })
+
+  test('somebody in between is noticed', async () => {
+    const proxy = await another({ tls: selfSigned(workspace.directory, 'proxy') })
+    const encrypted = async (ALPNProtocols = ['postgresql']) => {
+      const socket = connectTls({ host: proxy.host, port: proxy.port, rejectUnauthorized: false, ALPNProtocols })
+      cleanups.push(() => socket.destroy())
+      await once(socket, 'secureConnect')
+      return new Conversation(socket, NEVER)
+    }
+    const first = (mechanism: string, text: string) =>
+      wire.message(wire.FRONT.password, `${mechanism}\0`, wire.int32(text.length), text)
+    expect((await refusalOf(raw(proxy), wire.SSL_REQUEST, startup())).message).toBe('received unencrypted data after SSL request')
+    expect((await refusalOf(await encrypted([]), startup())).message).toContain('without ALPN')
+    const downgraded = await refusalOf(await encrypted(), startup(), first(scram.SCRAM, 'y,,n=,r=x'))
+    expect(downgraded.message).toBe('SCRAM channel binding negotiation error')
+
+    const talk = await encrypted()
+    talk.send(startup(), first(scram.SCRAM_PLUS, `${scram.BINDING_HEADER}n=,r=x`))
+    await talk.next()
+    const [nonce] = (await talk.next()).toString('latin1', 9).split(',')
+    const channel = scram.channelAttribute(scram.BINDING_HEADER, Buffer.alloc(48))
+    const final = wire.message(wire.FRONT.password, `c=${channel},${nonce},p=${'A'.repeat(43)}=`)
+    expect((await refusalOf(talk, final)).message).toBe('SCRAM channel binding check failed')
+  })
+
+  test('to the server, sslmode means what it means to libpq', async () => {
+    const [own, other] = [selfSigned(workspace.directory, 'proxy'), selfSigned(workspace.directory, 'other')]
+    // A proxy with a certificate is the server here: the test cluster may be built without TLS.
+    const { url } = await another({ tls: own })
+    const credential = { keys: (salt: string, iterations: number) => scram.keysOf('secret', salt, iterations) }
+    const login = { user: 'ann', database: 'postgres', parameters: new Map(), credential }
+    const isEncrypted = async (options: string, to = url) => {
+      const { socket } = await openServer(withLibpqModes(`${to}?${options}`), login, NEVER)
+      socket.destroy()
+      return 'encrypted' in socket
+    }
+    expect(await isEncrypted('sslmode=disable')).toBe(false)
+    expect(await isEncrypted('sslmode=require&channel_binding=require')).toBe(true)
+    expect(await isEncrypted(`sslmode=verify-full&sslrootcert=${own.certFile}&sslnegotiation=direct`)).toBe(true)
+    await expect(isEncrypted('sslmode=verify-full')).rejects.toThrow(/self.signed/)
+    await expect(isEncrypted(`sslmode=verify-ca&sslrootcert=${other.certFile}`)).rejects.toThrow(/self.signed/)
+    await expect(isEncrypted('sslmode=require', plain.url)).rejects.toThrow('the server does not accept TLS')
+    await expect(isEncrypted('channel_binding=require')).rejects.toThrow('no channel binding')
+  })
+})
