@@ -1,0 +1,154 @@
+/** The configuration of Tidemark for MySQL and MariaDB: its options, their checks, and the list of its nodes. */
+import type { ConnectionConfig, PoolOptions } from 'mysql2'
+import type { TokenStore } from '../../core/session/token-store.js'
+import { isObject } from '../../core/support/describe-value.js'
+import { ConfigurationError } from '../../core/support/errors.js'
+import { ANYTHING, object } from '../../core/support/kinds.js'
+import { checkOptions, type Kinds } from '../../core/support/options.js'
+import {
+  type AuthorityFunction,
+  DEFAULTS,
+  MONITOR_OPTIONS,
+  type MonitorOptions,
+  SQL_OPTIONS,
+  type SqlConfig,
+  type SqlNodeOptions,
+  unquoted,
+} from '../sql/config.js'
+import { type Addressing, joiningServer, type Server, type SqlNodeSpec, serversOf } from '../sql/node-specs.js'
+import { SCHEME, showsPassword, splitHosts, splitList } from '../sql/split-urls.js'
+import type { Driver } from './driver/driver.js'
+import type { MysqlTokenStoreFactory } from './tables/mysql-token-store.js'
+
+/** One server, or one address that leads to several. `config` takes the options of mysql2's `createPool()`. */
+export interface NodeOptions extends Omit<SqlNodeOptions<PoolOptions, never>, 'pool'> {}
+
+/** A `mysql://` or `mariadb://` URL, or an object of options. */
+export type NodeAddress = string | NodeOptions
+
+export interface TidemarkConfig extends Omit<SqlConfig<NodeAddress>, 'scopes' | 'latestByTable'> {
+  /**
+   * The system that chooses the primary in your installation. Tidemark then follows it and never chooses by itself.
+   * Either an address that always leads to the primary, as a URL or as mysql2's options. Or a function that resolves to
+   * the name of the node. Default: Tidemark chooses by the servers' answers.
+   */
+  readonly authority?: string | PoolOptions | AuthorityFunction
+  /**
+   * The database user who asks the servers for their positions. With the right REPLICATION CLIENT (MariaDB: REPLICA
+   * MONITOR) he also sees which server each replica follows. Default: the user of each node.
+   */
+  readonly monitor?: MonitorOptions
+  /**
+   * The token store: it remembers the position of each user, so that the user sees the same writes on all devices.
+   * Default: none. Then a session with a `user` but without a token reads from the primary first.
+   */
+  readonly store?: TokenStore | MysqlTokenStoreFactory
+  /** Options of mysql2's `createPool()` for all nodes, such as `connectionLimit` or `ssl`. Default: mysql2's own. */
+  readonly pool?: PoolOptions
+  /**
+   * How long to wait for a connection, in milliseconds. Default: 5 000 for a new connection and for a replica's; a busy
+   * primary's connections are awaited without a limit, as in mysql2's pool.
+   */
+  readonly connectTimeoutMs?: number
+}
+
+/** A node of the configuration, and how to reach it. */
+export interface MysqlNodeSpec extends SqlNodeSpec {
+  /** The options of mysql2, with the parts of the URL. */
+  readonly options: PoolOptions
+  readonly monitor: MonitorOptions | undefined
+  /** How long a new connection may take. */
+  readonly connectTimeoutMs: number
+}
+
+const { scopes: _scopes, latestByTable: _latestByTable, ...COMMON } = SQL_OPTIONS
+const OPTIONS: Kinds<TidemarkConfig> = {
+  ...COMMON,
+  authority: ANYTHING,
+  pool: unquoted(object('an object of options for mysql2')),
+}
+
+const ADVICE = 'expected something like mysql://user:password@host:3306/database'
+const OF_ADDRESS = ['uri', 'host', 'port', 'socketPath', 'database', 'user', 'password']
+const OF_POOL = ['connectionLimit', 'ssl', 'timezone', 'charset', 'namedPlaceholders', 'multipleStatements', 'waitForConnections']
+
+/** Checks a configuration and lists its nodes, the declared primary first. Throws {@link ConfigurationError}. */
+export function nodeSpecs(config: TidemarkConfig, driver: Driver): MysqlNodeSpec[] {
+  const misplaced = isObject(config) && [...OF_ADDRESS, ...OF_POOL].find(name => name in config)
+  if (misplaced) {
+    const place = OF_ADDRESS.includes(misplaced) ? `primary: { config: { ${misplaced}: … } }` : `pool: { ${misplaced}: … }`
+    throw new ConfigurationError(`tidemark() has no option "${misplaced}"; give this option of mysql2 as ${place}`)
+  }
+  checkOptions('tidemark()', config, OPTIONS)
+  if (config.monitor !== undefined) checkOptions('monitor', config.monitor, MONITOR_OPTIONS, 'user')
+  return serversOf<PoolOptions, never>(config, addressing(config, driver)).map(server => specOf(server, config, driver))
+}
+
+/** Checks the address of a node that the application adds while it runs. Throws {@link ConfigurationError}. */
+export function joiningSpec(address: NodeAddress, config: TidemarkConfig, driver: Driver): MysqlNodeSpec {
+  return specOf(joiningServer<PoolOptions, never>(address, addressing(config, driver)), config, driver)
+}
+
+function specOf({ spec, options: given }: Server<PoolOptions, never>, config: TidemarkConfig, driver: Driver): MysqlNodeSpec {
+  const options = optionsOf(given, config, driver)
+  const connectTimeoutMs = Number(options.connectTimeout) || (config.connectTimeoutMs ?? DEFAULTS.connectTimeoutMs)
+  return { ...spec, options, monitor: config.monitor, connectTimeoutMs }
+}
+
+function addressing(config: TidemarkConfig, driver: Driver): Addressing<PoolOptions, never> {
+  return {
+    scheme: 'mysql',
+    port: 3306,
+    poolName: 'mysql2',
+    pool: {
+      expected:
+        "no pool, since Tidemark changes the session of each connection. Give the pool's options as { config: … }, and use db.pool in its place",
+      fits: () => false,
+      found: () => 'a pool',
+    },
+    isPool: address => 'getConnection' in address,
+    urlIn: ({ uri }) => uri,
+    withUrl: (options, uri) => ({ ...options, uri }),
+    splitUrls: text => splitList(text).map(checkedUrl).flatMap(splitHosts),
+    destinationOf(node) {
+      const { socketPath, host, port, database } = optionsOf(node, config, driver)
+      return { address: socketPath || `${host || 'localhost'}:${port || 3306}`, database }
+    },
+  }
+}
+
+function checkedUrl(url: string): string {
+  const scheme = SCHEME.exec(url)?.[1]
+  if (scheme === undefined || showsPassword(url)) throw unreadableUrl()
+  if (!/^(mysql|mariadb)/i.test(scheme)) throw new ConfigurationError(`the URL of a node begins with ${scheme}://; ${ADVICE}`)
+  return url
+}
+
+function unreadableUrl(): ConfigurationError {
+  return new ConfigurationError(`a node's URL cannot be parsed; ${ADVICE}. In a password, write / as %2F, # as %23 and % as %25`)
+}
+
+/** The option `pool`, then the parts of the URL, then the node's own options. mysql2 reads the URL, and checks the result. */
+function optionsOf(
+  { url, config: { uri = url, ...own } = {} }: NodeOptions,
+  { pool }: TidemarkConfig,
+  driver: Driver,
+): PoolOptions {
+  const Config = (driver as unknown as { ConnectionConfig: ConnectionConfig & (new (options: PoolOptions) => unknown) })
+    .ConnectionConfig
+  const given = (options: object) => Object.entries(options).filter(([, value]) => (value ?? '') !== '' && !Number.isNaN(value))
+  let parts: object
+  try {
+    parts = uri ? Config.parseUrl(uri) : {}
+  } catch {
+    // The driver's error quotes the URL.
+    throw unreadableUrl()
+  }
+  const options: PoolOptions = Object.fromEntries([pool ?? {}, parts, own].flatMap(given))
+  try {
+    new Config(options)
+  } catch (cause) {
+    throw new ConfigurationError(`mysql2 refuses the options of a node: ${(cause as Error).message}`, { cause })
+  }
+  return options
+}

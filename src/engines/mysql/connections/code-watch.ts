@@ -1,0 +1,90 @@
+/**
+ * Knows which names lead to the application's code: views, and tables with triggers. Such code may set a variable or
+ * take a lock, unseen in the statement's text. So the connection is reset after the statement, whatever the code does.
+ *
+ * The list is read from the primary while statements run, and nobody waits for it. Without a fresh list, every
+ * statement counts as reaching code. A name never leaves the list, since a replica may still have the dropped object.
+ */
+import type { Clock } from '../../../core/support/clock.js'
+import { inBackground } from '../../../core/support/in-background.js'
+import { type Ask, isMariadb, NAMES_WITH_CODE, type Row, seesTriggers } from '../server/questions.js'
+import type { Statement } from '../statement/statement.js'
+
+/** A list is read again after half of this time. */
+const FRESH_MS = 1_000
+/** A list that is slow to read lasts longer, so that it takes at most a tenth of one connection's time. */
+const FRESH_PER_MS = 20
+
+export interface CodeWatchContext {
+  readonly clock: Clock
+  /** Runs `work` on a connection of Tidemark's own to the primary. `row`: the connection's check. */
+  onPrimary<T>(work: (ask: Ask, row: Row) => Promise<T>): Promise<T> | undefined
+  /** New code may have run unnoticed since the last list. */
+  onNewCode(): void
+  warn(message: string): void
+}
+
+export class CodeWatch {
+  readonly #context: CodeWatchContext
+  readonly #names = new Set<string>()
+  #verdicts = new WeakMap<Statement, boolean>()
+  #seesTriggers = false
+  #hasListed = false
+  #dueAt = Number.NEGATIVE_INFINITY
+  #freshUntil = Number.NEGATIVE_INFINITY
+  #changedAt = Number.NEGATIVE_INFINITY
+  #isReading = false
+
+  constructor(context: CodeWatchContext) {
+    this.#context = context
+  }
+
+  reachesCode(statement: Statement): boolean {
+    const { kind, words, callsCode } = statement
+    if (callsCode || words === undefined) return true
+    if (kind === 'begin' || kind === 'end') return false
+    const now = this.#context.clock.now()
+    if (now >= this.#dueAt && !this.#isReading) inBackground(() => void this.#read())
+    if (now >= this.#freshUntil || (kind === 'write' && !this.#seesTriggers)) return true
+    let verdict = this.#verdicts.get(statement)
+    if (verdict === undefined) {
+      verdict = words.some(word => this.#names.has(word))
+      this.#verdicts.set(statement, verdict)
+    }
+    return verdict
+  }
+
+  /** This process has changed the schema. */
+  invalidate(): void {
+    this.#changedAt = this.#context.clock.now()
+    this.#dueAt = this.#freshUntil = Number.NEGATIVE_INFINITY
+  }
+
+  async #read(): Promise<void> {
+    const { clock, onPrimary, onNewCode, warn } = this.#context
+    this.#isReading = true
+    try {
+      await onPrimary(async (ask, row) => {
+        const askedAt = clock.now()
+        const sees = isMariadb(row) || seesTriggers(await ask('SHOW GRANTS'))
+        const known = this.#names.size
+        for (const { name } of await ask(NAMES_WITH_CODE)) this.#names.add(name!)
+        if (this.#names.size > known) this.#verdicts = new WeakMap()
+        if (this.#names.size > known && this.#hasListed) onNewCode()
+        if (!sees && (this.#seesTriggers || !this.#hasListed)) warn(HIDDEN_TRIGGERS)
+        this.#seesTriggers = sees
+        this.#hasListed = true
+        if (askedAt <= this.#changedAt) return
+        const freshMs = Math.max(FRESH_MS, (clock.now() - askedAt) * FRESH_PER_MS)
+        this.#dueAt = askedAt + freshMs / 2
+        this.#freshUntil = askedAt + freshMs
+      })
+    } catch {
+      this.#dueAt = clock.now() + FRESH_MS
+    }
+    this.#isReading = false
+  }
+}
+
+const HIDDEN_TRIGGERS =
+  'each write is followed by a reset of its connection, because MySQL hides triggers from this user. For faster writes, grant him TRIGGER on his database'

@@ -1,0 +1,247 @@
+/**
+ * A pool of checked connections to one server. It follows the options of mysql2's pool. That pool itself cannot serve:
+ * it hands out a connection before its check, and its reset erases what the application and Tidemark have set up.
+ */
+import type { EventEmitter } from 'node:events'
+import type { PoolOptions } from 'mysql2'
+import type { Clock, Timer } from '../../../core/support/clock.js'
+import { inBackground } from '../../../core/support/in-background.js'
+import { settleWithin } from '../../../core/support/settle-within.js'
+import type { Driver } from '../driver/driver.js'
+import { isFull, PoolError } from '../driver/driver-errors.js'
+import { Wire } from '../driver/wire.js'
+import type { Checked } from './check.js'
+import { type LeaseHome, PooledLease } from './lease.js'
+
+const CLOSE_MS = 30_000
+const SWEEP_MS = 1_000
+
+export interface ConnectionsContext extends Pick<LeaseHome, 'positionElsewhere'> {
+  readonly driver: Driver
+  readonly clock: Clock
+  readonly options: PoolOptions
+  /** The limits of a pool for Tidemark's own use. They replace those of `options`. */
+  readonly own: { readonly connectionLimit: number; readonly idleMs?: number } | undefined
+  /** Gets `acquire` and `release`, as mysql2's pool emits them. */
+  readonly events: EventEmitter | undefined
+  /** How long a new connection and its check may take, or a reset. */
+  readonly connectTimeoutMs: number
+  /** How long a request may wait for a connection. */
+  waitMs(): number
+  check(wire: Wire): Promise<Checked>
+  /** Whether the connection still leads to the server's present life and role. */
+  isCurrent(checked: Checked): boolean
+}
+
+type Waiter = (error: unknown, lease: PooledLease | undefined) => void
+
+export class Connections implements LeaseHome {
+  readonly limit: number
+  readonly positionElsewhere: LeaseHome['positionElsewhere']
+  onGivenBack = () => {}
+  readonly #context: ConnectionsContext
+  readonly #wires = new Set<Wire>()
+  readonly #leases = new Set<PooledLease>()
+  /** The one that was used last is at the end. */
+  #idle: PooledLease[] = []
+  readonly #waiters = new Set<Waiter>()
+  /** Connections that will be free soon: they are being opened or reset. */
+  #coming = 0
+  #sweep: Timer | undefined
+  #closed: Promise<void> | undefined
+
+  constructor(context: ConnectionsContext) {
+    this.#context = context
+    this.positionElsewhere = context.positionElsewhere
+    this.limit = Number((context.own ?? context.options).connectionLimit ?? 10) || Number.POSITIVE_INFINITY
+  }
+
+  get totalCount(): number {
+    return this.#wires.size
+  }
+
+  get idleCount(): number {
+    return this.#idle.length
+  }
+
+  get waitingCount(): number {
+    return this.#waiters.size
+  }
+
+  /** The requests that must wait for a release. */
+  get queued(): number {
+    return Math.max(0, this.#waiters.size - this.#coming)
+  }
+
+  /** Whether one more request would get a connection without waiting for a release. */
+  get hasFree(): boolean {
+    return this.#idle.length + this.#coming + this.limit - this.#wires.size > this.#waiters.size
+  }
+
+  get #resetsAlways(): boolean {
+    return this.#context.own === undefined && this.#context.options.resetOnRelease === true
+  }
+
+  take(): PooledLease | undefined {
+    for (let lease = this.#idle.pop(); lease !== undefined; lease = this.#idle.pop()) {
+      if (lease.wire.isBroken || !this.#context.isCurrent(lease.checked)) this.#end(lease)
+      else if (lease.hasState) this.#reset(lease)
+      else {
+        this.#context.events?.emit('acquire', lease.connection)
+        return lease
+      }
+    }
+    return undefined
+  }
+
+  /** Calls back once, with a connection or with an error. */
+  acquire(callback: Waiter): void {
+    const lease = this.take()
+    if (lease !== undefined) callback(undefined, lease)
+    else if (this.#closed !== undefined) callback(new Error('Pool is closed.'), undefined)
+    else {
+      const waiter: Waiter = (error, given) => {
+        timer.cancel()
+        this.#waiters.delete(waiter)
+        callback(error, given)
+      }
+      const timer = this.#context.clock.setTimer(() => waiter(timedOut(), undefined), this.#context.waitMs(), { keepAlive: true })
+      this.#waiters.add(waiter)
+      this.#open()
+    }
+  }
+
+  giveBack(lease: PooledLease, discard: boolean): void {
+    this.#context.events?.emit('release', lease.connection)
+    if (discard || lease.wire.isBroken || this.#closed !== undefined) this.#end(lease, discard)
+    else if (lease.hasState || lease.isUncommitted || !lease.checked.autocommit || this.#resetsAlways) this.#reset(lease)
+    else this.#offer(lease)
+    this.onGivenBack()
+  }
+
+  /** Resets each connection before its next lease. */
+  resetAll(): void {
+    for (const lease of this.#leases) lease.hasState = true
+    for (const lease of this.#idle.splice(0)) this.#reset(lease)
+  }
+
+  /** Closes the free connections. The others are closed at their release. */
+  endAll(): void {
+    for (const lease of this.#leases) if (!this.#idle.includes(lease)) lease.wire.isBroken = true
+    for (const lease of this.#idle.splice(0)) this.#end(lease)
+  }
+
+  /** Running statements have `withinMs` to end. */
+  close(withinMs = CLOSE_MS): Promise<void> {
+    this.#closed ??= this.#shutDown(withinMs)
+    return this.#closed
+  }
+
+  async #shutDown(withinMs: number): Promise<void> {
+    this.#sweep?.cancel()
+    for (const waiter of this.#waiters) waiter(new Error('Pool is closed.'), undefined)
+    for (const lease of this.#idle.splice(0)) this.#end(lease)
+    const wires = [...this.#wires]
+    const leased = new Set([...this.#leases].map(({ wire }) => wire))
+    for (const wire of wires) if (!leased.has(wire)) wire.cut()
+    await settleWithin(this.#context.clock, withinMs, () => Promise.all(wires.map(wire => wire.closed)))
+    for (const wire of wires) wire.cut()
+  }
+
+  /** Opens as many connections as the waiting requests need, within the limit. */
+  #open(): void {
+    while (this.#coming < this.#waiters.size && this.#wires.size < this.limit) inBackground(() => void this.#openOne())
+  }
+
+  async #openOne(): Promise<void> {
+    const { driver, options, check, clock, connectTimeoutMs } = this.#context
+    let wire: Wire
+    try {
+      wire = new Wire(driver, options)
+    } catch (error) {
+      return [...this.#waiters].at(-1)!(error, undefined)
+    }
+    this.#wires.add(wire)
+    try {
+      const checked = await this.#comes(wire, () => wire.opened().then(() => check(wire)))
+      const lease = new PooledLease(wire, checked, this)
+      this.#leases.add(lease)
+      void wire.closed.then(() => this.#forget(lease))
+      this.#offer(lease)
+    } catch (error) {
+      wire.cut()
+      this.#wires.delete(wire)
+      if (this.#waiters.size <= this.#coming) return
+      const waiter = this.#waiters.values().next().value!
+      const fail = () => {
+        if (this.#waiters.has(waiter)) waiter(error, undefined)
+        this.#open()
+      }
+      // Tidemark's own connections count towards the server's limits. So on a full server, a request waits for a release.
+      if (isFull(error) && this.#leases.size > 0) clock.setTimer(fail, connectTimeoutMs)
+      else fail()
+    }
+  }
+
+  /** Counts the connection as coming until `work` settles. At the deadline it is cut, which ends `work`. */
+  async #comes<T>(wire: Wire, work: () => Promise<T>): Promise<T> {
+    const late = () => wire.cut(Object.assign(new Error('connect ETIMEDOUT'), { code: 'ETIMEDOUT' }))
+    const timer = this.#context.clock.setTimer(late, this.#context.connectTimeoutMs)
+    this.#coming++
+    try {
+      return await work()
+    } finally {
+      this.#coming--
+      timer.cancel()
+    }
+  }
+
+  #reset(lease: PooledLease): void {
+    inBackground(() =>
+      this.#comes(lease.wire, () => lease.reset()).then(
+        () => this.#offer(lease),
+        () => this.#end(lease, true),
+      ),
+    )
+  }
+
+  #offer(lease: PooledLease): void {
+    const { clock } = this.#context
+    lease.freeSince = clock.now()
+    if (this.#closed !== undefined) this.#end(lease)
+    else this.#idle.push(lease)
+    for (const waiter of this.#waiters) {
+      const free = this.take()
+      if (free === undefined) break
+      waiter(undefined, free)
+    }
+    if (this.#idle.length > 0) this.#sweep ??= clock.setTimer(() => this.#endUnused(), SWEEP_MS)
+  }
+
+  /** As in mysql2, connections stay open unless `maxIdle` is below the limit. */
+  #endUnused(): void {
+    const { clock, options, own } = this.#context
+    const { maxIdle = this.limit, idleTimeout = own?.idleMs ?? 60_000 } = own === undefined ? options : {}
+    if (maxIdle >= this.limit && own?.idleMs === undefined) return
+    const isUnused = () => this.#idle.length > maxIdle || clock.now() - this.#idle[0]!.freeSince > idleTimeout
+    while (this.#idle.length > 0 && isUnused()) this.#end(this.#idle.shift()!)
+    this.#sweep = this.#idle.length > 0 ? clock.setTimer(() => this.#endUnused(), SWEEP_MS) : undefined
+  }
+
+  #end(lease: PooledLease, atOnce = false): void {
+    if (atOnce) lease.wire.cut()
+    else lease.wire.end()
+    this.#forget(lease)
+  }
+
+  #forget(lease: PooledLease): void {
+    this.#leases.delete(lease)
+    this.#wires.delete(lease.wire)
+    this.#idle = this.#idle.filter(each => each !== lease)
+    this.#open()
+  }
+}
+
+export function timedOut(): PoolError {
+  return new PoolError('POOL_TIMEOUT', 'No connection became free in time. Raise connectionLimit or connectTimeoutMs.')
+}

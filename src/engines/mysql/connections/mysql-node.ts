@@ -1,0 +1,294 @@
+/** One server: the application's connections, and a few of Tidemark's own. */
+import { EventEmitter } from 'node:events'
+import type { PoolOptions } from 'mysql2'
+import type { Cluster } from '../../../core/cluster/cluster.js'
+import type { Node } from '../../../core/cluster/node.js'
+import type { EngineNode, LatestAnswer } from '../../../core/execution/engine.js'
+import type { Caller } from '../../../core/fairness/fair-queue.js'
+import { PoolTurns } from '../../../core/fairness/pool-turns.js'
+import type { Observation } from '../../../core/position/lineage.js'
+import type { Clock } from '../../../core/support/clock.js'
+import { MAX_TIMER_MS } from '../../../core/support/kinds.js'
+import { settleWithin } from '../../../core/support/settle-within.js'
+import type { MysqlNodeSpec } from '../config.js'
+import type { Driver } from '../driver/driver.js'
+import { isServerError, PoolError } from '../driver/driver-errors.js'
+import { SYSTEM } from '../server/positions.js'
+import { PLAIN_CHECK, POSITION } from '../server/questions.js'
+import { check } from './check.js'
+import { Connections, timedOut } from './connections.js'
+import type { Lease } from './lease.js'
+import { Observer, type Peer } from './observer.js'
+
+/** Tidemark's own connections, by purpose, and how many each may have. So none waits behind the application, or another. */
+const OWN = { monitor: 1, latest: 1, position: 2, catalog: 1, cancel: 1, store: 4 } as const
+type Purpose = keyof typeof OWN
+
+/** How long the server may take for a position or a KILL. */
+const QUESTION_MS = 1_000
+/** Tidemark's own connections close after this time without use. The monitor closes its own. */
+const OWN_IDLE_MS = 10_000
+
+export interface NodeContext {
+  readonly cluster: Cluster
+  readonly driver: Driver
+  readonly clock: Clock
+  /** The option `connectTimeoutMs`, if it is given. */
+  readonly waitMs: number | undefined
+  readonly pollTimeoutMs: number
+  nodes(): readonly Peer[]
+}
+
+export class MysqlNode implements EngineNode<Lease>, Peer {
+  readonly spec: MysqlNodeSpec
+  readonly node: Node
+  /** The events of mysql2's pool. `connection` comes again after each reset, so that the application sets it up again. */
+  readonly events = new EventEmitter()
+  readonly #context: NodeContext
+  readonly #observer: Observer
+  readonly #connections: Connections
+  readonly #turns: PoolTurns<Lease>
+  readonly #own = new Map<Purpose, Connections>()
+  readonly #monitorOptions: PoolOptions
+  #hasRested = true
+  #closed: Promise<void> | undefined
+
+  constructor(spec: MysqlNodeSpec, context: NodeContext) {
+    const { cluster, clock } = context
+    const node = cluster.node(spec.id)
+    this.spec = spec
+    this.node = node
+    this.#context = context
+    this.#monitorOptions = { ...spec.options, ...(spec.monitor && { user: spec.monitor.user, password: '' }) }
+    const peers = () => context.nodes().filter(other => other !== this)
+    this.#observer = new Observer({ node, isDeclared: spec.declaredPrimary, cluster, clock, peers })
+    const connections = this.#pool(spec.options)
+    this.#connections = connections
+    const waitMs = () => this.#waitMs
+    this.#turns = new PoolTurns<Lease>(clock, {
+      get timeoutMs() {
+        return waitMs()
+      },
+      timedOut,
+      hasFree: () => connections.hasFree,
+      acquire: callback => connections.acquire(callback),
+    })
+    connections.onGivenBack = this.#turns.onGivenBack
+    node.connectionsFor = () => (Number.isFinite(connections.limit) ? connections.limit : undefined)
+  }
+
+  /** The options of mysql2 for this node, with the parts of its URL. */
+  get options(): PoolOptions {
+    return this.spec.options
+  }
+
+  get totalCount(): number {
+    return this.#connections.totalCount
+  }
+
+  get idleCount(): number {
+    return this.#connections.idleCount
+  }
+
+  get waitingCount(): number {
+    return this.#connections.waitingCount + this.#turns.waitingCount
+  }
+
+  /** As with mysql2's pool, a request waits for the primary's connections without a limit. A replica's read moves on. */
+  get #waitMs(): number {
+    return this.#context.waitMs ?? (this.node.role === 'replica' ? this.spec.connectTimeoutMs : MAX_TIMER_MS)
+  }
+
+  take(): Lease | undefined {
+    return this.#connections.take()
+  }
+
+  acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller): Promise<Lease> {
+    if (!this.#connections.hasFree) {
+      const { waitForConnections = true, queueLimit } = this.options
+      if (!waitForConnections) return Promise.reject(new PoolError('POOL_CONNLIMIT', 'No connections available.'))
+      if (queueLimit && this.#connections.queued + this.#turns.waitingCount >= queueLimit) {
+        return Promise.reject(new PoolError('POOL_ENQUEUELIMIT', 'Queue limit reached.'))
+      }
+      this.events.emit('enqueue')
+    }
+    return this.#turns.acquire(signal, caller)
+  }
+
+  /** A connection for the token store. So a lock on the store's table takes no connection from the application. */
+  acquiredForStore(): Promise<Lease> {
+    return this.#acquiredFor('store')
+  }
+
+  /** Runs `work` on a connection of Tidemark's own. Rejects after `timeoutMs`. */
+  onOwn<T>(purpose: Purpose, timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
+    return this.#within(this.#acquiredFor(purpose), timeoutMs, timeoutMs, work)
+  }
+
+  /** If the monitor gets no connection, one of the application's serves. So the monitor's trouble is no outage. */
+  async probe(timeoutMs: number): Promise<Observation> {
+    const { clock, cluster } = this.#context
+    const { node, spec } = this
+    const sentAt = clock.now()
+    // Requests wait for the primary's first answer, and no other server may take the place of one that is only slow.
+    const isAwaited = this.#hasRested && (node === cluster.primary || (node.role === undefined && spec.definesCluster))
+    const limitMs = isAwaited && this.idleCount === 0 ? Math.max(timeoutMs, spec.connectTimeoutMs) : timeoutMs
+    this.#hasRested = false
+    let isConnected = false
+    try {
+      const seen = await this.#within(
+        this.#acquiredFor('monitor'),
+        this.idleCount > 0 ? limitMs / 2 : limitMs,
+        limitMs,
+        lease => {
+          isConnected = true
+          return this.#ask(lease)
+        },
+      )
+      node.limitation = undefined
+      return seen
+    } catch (error) {
+      const isTurnedAway = !isConnected && isServerError(error)
+      const leftMs = sentAt + timeoutMs - clock.now()
+      const mayAsk = this.idleCount > 0 || (isTurnedAway && (this.totalCount > 0 || spec.monitor !== undefined))
+      if (isConnected || !mayAsk || leftMs <= 0) throw error
+      if (isTurnedAway) node.limitation = `${TURNED_AWAY} Reason: ${(error as Error).message}`
+      return this.#within(this.#turns.acquire(), leftMs, leftMs, lease => this.#ask(lease)).catch(() => {
+        // A server that turns the monitor away is running. With busy connections to it, it has not restarted either.
+        if (!isTurnedAway || node !== cluster.primary || this.totalCount === 0 || this.idleCount > 0) throw error
+        const known = { role: 'primary', system: SYSTEM, incarnation: node.incarnation!, refusal: node.refusal } as const
+        return { ...known, sentAt, receivedAt: clock.now(), epoch: undefined, applied: undefined }
+      })
+    }
+  }
+
+  takesWrites(alone: boolean): Promise<boolean> {
+    const ask = ({ wire }: Lease) => this.#observer.takesWrites(sql => wire.ask(sql), alone)
+    return this.onOwn('position', this.#context.pollTimeoutMs / 2, ask).catch(() => false)
+  }
+
+  /** A commit is acknowledged only when its GTID is in the server's set. So the plain position serves. */
+  latest(timeoutMs: number): Promise<LatestAnswer> {
+    return this.onOwn('latest', timeoutMs, async lease => ({ seen: await this.#ask(lease) }))
+  }
+
+  renewProbe(): void {
+    this.#own.get('monitor')?.endAll()
+  }
+
+  rest(): void {
+    this.#hasRested = true
+    this.renewProbe()
+  }
+
+  locate({ checked }: Lease): Promise<Observation> {
+    return checked.locate()
+  }
+
+  /** Asks the server to cancel the running statement. Keep the lease until this settles: KILL names the connection. */
+  cancel(lease: Lease): Promise<void> {
+    return this.#kill('QUERY', lease)
+  }
+
+  /** Asks the server to end the connection. It does not notice a closed one while a statement runs. Never rejects. */
+  terminate(lease: Lease): Promise<void> {
+    return this.#kill('CONNECTION', lease).catch(() => {})
+  }
+
+  cut({ wire }: Lease, reason?: Error): void {
+    wire.cut(reason)
+  }
+
+  /** Resets each of the application's connections before its next user gets it. */
+  resetConnections(): void {
+    this.#connections.resetAll()
+  }
+
+  close(): Promise<void> {
+    this.#closed ??= this.#connections.close().then(async () => {
+      await Promise.all([...this.#own.values()].map(each => each.close(QUESTION_MS)))
+    })
+    return this.#closed
+  }
+
+  async #ask({ wire, checked }: Lease): Promise<Observation> {
+    const sentAt = this.#context.clock.now()
+    const [row] = await wire.ask(checked.row.life === undefined ? PLAIN_CHECK : POSITION)
+    return this.#observer.observe(sql => wire.ask(sql), row!, sentAt)
+  }
+
+  #kill(what: 'QUERY' | 'CONNECTION', { connection, incarnation }: Lease): Promise<void> {
+    return this.#beside('cancel', incarnation, async ({ wire }) => void (await wire.ask(`KILL ${what} ${connection.threadId}`)))
+  }
+
+  /** Runs `work` on another connection to the same life of the same server. Elsewhere, ids and numbers mean other things. */
+  #beside<T>(purpose: Purpose, incarnation: string, work: (lease: Lease) => Promise<T>): Promise<T> {
+    return this.onOwn(purpose, QUESTION_MS, lease =>
+      lease.incarnation === incarnation ? work(lease) : Promise.reject(new Error('another server has answered')),
+    )
+  }
+
+  /** Waits `connectMs` for the lease, and `timeoutMs` in all. Gives the lease back, also one that comes too late. */
+  async #within<T>(coming: Promise<Lease>, connectMs: number, timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
+    const { clock } = this.#context
+    const until = clock.now() + timeoutMs
+    const got = await settleWithin(clock, connectMs, () => coming)
+    if ('cause' in got) {
+      coming.then(late => late.release()).catch(() => {})
+      throw got.cause
+    }
+    const done = await settleWithin(clock, Math.max(1, Math.round(until - clock.now())), () => work(got.value))
+    got.value.release('cause' in done)
+    if ('cause' in done) throw done.cause
+    return done.value
+  }
+
+  async #acquiredFor(purpose: Purpose): Promise<Lease> {
+    const { monitor } = this.spec
+    const asMonitor = purpose === 'monitor' || purpose === 'latest'
+    const options = asMonitor ? this.#monitorOptions : this.options
+    if (this.#closed !== undefined && !this.#own.has(purpose)) throw new Error('Pool is closed.')
+    const pool = this.#own.get(purpose) ?? this.#pool(options, purpose)
+    this.#own.set(purpose, pool)
+    if (asMonitor && monitor !== undefined && pool.totalCount === 0) {
+      options.password = typeof monitor.password === 'function' ? await monitor.password() : (monitor.password ?? '')
+    }
+    return new Promise((resolve, reject) =>
+      pool.acquire((error, lease) => (lease === undefined ? reject(error) : resolve(lease))),
+    )
+  }
+
+  #pool(options: PoolOptions, purpose?: Purpose): Connections {
+    const { node, spec, events } = this
+    const { cluster, clock, driver } = this.#context
+    const isOwn = purpose !== undefined
+    const onConnection = isOwn ? () => {} : (connection: unknown) => void events.emit('connection', connection)
+    const context = { observer: this.#observer, cluster, clock, onlyReads: spec.balanced, onConnection }
+    const limits = isOwn ? { connectionLimit: OWN[purpose], ...(purpose !== 'monitor' && { idleMs: OWN_IDLE_MS }) } : undefined
+    return new Connections({
+      driver,
+      clock,
+      options,
+      own: limits,
+      events: isOwn ? undefined : events,
+      connectTimeoutMs: spec.connectTimeoutMs,
+      waitMs: () => (isOwn ? spec.connectTimeoutMs : this.#waitMs),
+      check: async wire => {
+        if (isOwn) wire.unref()
+        const checked = await check(wire, context)
+        const view = { database: checked.row.db ?? '', differenceFrom: () => undefined }
+        if (!isOwn || purpose === 'monitor') cluster.noteView(node, isOwn ? 'monitor' : 'application', view)
+        // The monitor passes its answers on itself. At the start it collects those of all nodes first.
+        if (!isOwn || purpose === 'store') cluster.observe(node, checked.seen)
+        return checked
+      },
+      isCurrent: ({ seen }) =>
+        (isOwn && purpose !== 'store') ||
+        spec.balanced ||
+        (seen.incarnation === node.incarnation && seen.role === node.role && seen.refusal === node.refusal),
+      positionElsewhere: incarnation => this.#beside('position', incarnation, lease => lease.position()),
+    })
+  }
+}
+
+const TURNED_AWAY = "does not let the monitor connect, so it is asked for its position through the application's pool."

@@ -1,0 +1,131 @@
+/**
+ * Turns a server's answers into observations, and decides its role.
+ *
+ * MySQL has no role. A server is a primary if it takes writes and replicates from nobody. Three cases need the
+ * configuration as well, because a plain pool on the declared primary works in each of them:
+ *
+ * - The declared primary replicates, from a partner or from an older system. It is the primary unless another node is.
+ * - A replica is not read-only, and our user may not ask whether it replicates. While it has no commit of its own, it
+ *   is a replica.
+ * - Without GTIDs, nothing tells a promotion from a careless replica. The declared primary stays.
+ */
+import type { Cluster } from '../../../core/cluster/cluster.js'
+import type { Node } from '../../../core/cluster/node.js'
+import type { Observation, Role } from '../../../core/position/lineage.js'
+import type { Clock } from '../../../core/support/clock.js'
+import { isServerError } from '../driver/driver-errors.js'
+import { executedOf, incarnationOf, refusalOf, type Surroundings, SYSTEM } from '../server/positions.js'
+import { type Ask, GROUP, isOn, POSITION, type Row, variablesIn } from '../server/questions.js'
+import { askReplication, type Replication } from '../server/replication.js'
+
+/** While a server's life and `read_only` stay, it is asked again for its source and its group after these times. */
+const REPLICATION_MS = 250
+const GROUP_MS = 10_000
+
+/** Another node of the cluster. */
+export interface Peer {
+  readonly node: Node
+  readonly spec: { readonly declaredPrimary?: boolean }
+  /** Whether it takes writes. With `alone`: and is not known to replicate. False if it does not answer soon. */
+  takesWrites(alone: boolean): Promise<boolean>
+}
+
+export interface ObserverContext {
+  readonly node: Node
+  readonly isDeclared: boolean
+  readonly cluster: Cluster
+  readonly clock: Clock
+  peers(): readonly Peer[]
+}
+
+interface Facts extends Replication {
+  /** The life of the server, and whether it was read-only. */
+  readonly state: string
+  readonly askedAt: number
+  readonly group: Row
+  readonly groupAskedAt: number
+}
+
+const isWritable = (row: Row) => !isOn(row.read_only) && !isOn(row.shares_storage)
+
+export class Observer {
+  readonly #context: ObserverContext
+  #facts: Facts | undefined
+  /** The life in which the server was seen read-only. If it takes writes in that life, it was promoted. */
+  #readOnlyIn: string | undefined
+  /** The life in which the server took writes beside the declared primary. */
+  #carelessIn: string | undefined
+
+  constructor(context: ObserverContext) {
+    this.#context = context
+  }
+
+  /** `row`: the answer to `POSITION` or `CHECK`, which was sent at `sentAt`. Further questions go by `ask`. */
+  async observe(ask: Ask, row: Row, sentAt: number): Promise<Observation> {
+    const receivedAt = this.#context.clock.now()
+    const incarnation = row.life === undefined ? this.#context.node.id : incarnationOf(row)
+    const facts = await this.#factsOf(ask, row)
+    return this.describe(row, { sentAt, receivedAt, incarnation, role: await this.#roleOf(row, incarnation, facts) }, facts)
+  }
+
+  /** The observation of a server whose life and role are known. */
+  describe(
+    row: Row,
+    known: Pick<Observation, 'sentAt' | 'receivedAt' | 'incarnation' | 'role'>,
+    facts = this.#facts!,
+  ): Observation {
+    const isPrimary = known.role === 'primary'
+    const around: Surroundings = {
+      isPrimary,
+      source: isPrimary && !facts.follows ? undefined : facts.source,
+      group: facts.group,
+      ofPrimary: this.#context.cluster.primary?.executed?.highest,
+    }
+    const refusal = refusalOf(row, around)
+    const seen = { ...known, system: SYSTEM, applied: undefined }
+    return refusal === undefined
+      ? { ...seen, epoch: undefined, executed: executedOf(row, around) }
+      : { ...seen, epoch: 1, refusal }
+  }
+
+  /** See {@link Peer.takesWrites}. */
+  async takesWrites(ask: Ask, alone: boolean): Promise<boolean> {
+    const [row] = await ask(POSITION)
+    return isWritable(row!) && !(alone && (await this.#factsOf(ask, row!)).follows)
+  }
+
+  async #factsOf(ask: Ask, row: Row): Promise<Facts> {
+    const askedAt = this.#context.clock.now()
+    const state = `${row.life} ${row.read_only}`
+    const known = this.#facts?.state === state ? this.#facts : undefined
+    if (known !== undefined && askedAt - known.askedAt < REPLICATION_MS) return known
+    const keepsGroup = known !== undefined && askedAt - known.groupAskedAt < GROUP_MS
+    const group = keepsGroup ? known.group : variablesIn(row.own === undefined ? [] : await ask(GROUP))
+    const replication = await askReplication(ask, row, isServerError)
+    this.#facts = { ...replication, state, askedAt, group, groupAskedAt: keepsGroup ? known.groupAskedAt : askedAt }
+    return this.#facts
+  }
+
+  async #roleOf(row: Row, life: string, { follows, group }: Facts): Promise<Role> {
+    const { node, cluster, isDeclared, peers } = this.#context
+    if (!isWritable(row)) this.#readOnlyIn = life
+    if (!isWritable(row)) return 'replica'
+    if (cluster.appointed === node) return 'primary'
+    if (isDeclared && follows) {
+      const leads = (peer: Peer) => (peer.node.role === undefined ? peer.takesWrites(true) : peer.node.role === 'primary')
+      return (await Promise.all(peers().map(leads))).includes(true) ? 'replica' : 'primary'
+    }
+    if (follows) return 'replica'
+    const declared = peers().find(peer => peer.spec.declaredPrimary && peer.node.role !== 'replica')
+    if (declared === undefined || this.#readOnlyIn === life || (node === cluster.primary && node.role === 'primary'))
+      return 'primary'
+    const around = { isPrimary: true, group }
+    if (refusalOf(row, around) === undefined) {
+      const { own, highest } = executedOf(row, around)
+      if (follows === false || own.some(origin => highest.has(origin))) return 'primary'
+    }
+    if (this.#carelessIn !== life && !(await declared.takesWrites(false))) return 'primary'
+    this.#carelessIn = life
+    return 'replica'
+  }
+}

@@ -1,0 +1,87 @@
+/** Tidemark for MySQL and MariaDB, as an application opens it: `tidemark()`, and the object that it resolves to. */
+import type { QueryOptions as DriverOptions, QueryResult } from 'mysql2'
+import type { NodeStatus as CoreStatus } from '../../core/database/node-status.js'
+import { systemClock } from '../../core/support/clock.js'
+import { type SqlBackground, SqlDatabase, whenStarted } from '../sql/database.js'
+import type { SqlDialect } from '../sql/dialect.js'
+import type { QueryOptions } from '../sql/session-options.js'
+import { joiningSpec, type NodeAddress, nodeSpecs, type TidemarkConfig } from './config.js'
+import { type Driver, loadDriver, requireDriver } from './driver/driver.js'
+import type { Result } from './driver/request.js'
+import { mysqlEngine } from './mysql-engine.js'
+import { Statements } from './send/statements.js'
+import { MysqlSession, type MysqlSessionTypes } from './session.js'
+import { canaryTable } from './tables/canary-table.js'
+import { storeQuery } from './tables/store-query.js'
+
+/** Reads and writes without any guarantee. */
+export interface Eventual {
+  readonly pool: MysqlSessionTypes['pool']
+  query<R extends QueryResult = QueryResult>(
+    input: string | DriverOptions,
+    values?: unknown,
+    options?: QueryOptions,
+  ): Promise<Result<R>>
+}
+
+/** Work that belongs to no session on purpose. No token covers its writes, and they are not logged. */
+export interface Background extends SqlBackground<MysqlSessionTypes['pool']> {}
+
+/** What Tidemark knows of one node. `applied` and `behind` count transactions. */
+export interface NodeStatus extends Omit<CoreStatus, 'epoch'> {}
+
+interface Types extends MysqlSessionTypes {
+  readonly session: MysqlSession
+  readonly statements: Statements
+  readonly address: NodeAddress
+  readonly status: NodeStatus
+  readonly eventual: Eventual
+}
+
+/**
+ * Connects to a MySQL or MariaDB primary and its replicas.
+ *
+ * Resolves when every node has been asked once. Logs a warning for a node that cannot be used, and takes it in when it
+ * answers. Rejects with `ConfigurationError` when the configuration cannot work, or when no node can be used.
+ */
+export async function tidemark(config: TidemarkConfig): Promise<Tidemark> {
+  return whenStarted(new Tidemark(config, await loadDriver()))
+}
+
+export class Tidemark extends SqlDatabase<Types> {
+  /**
+   * As {@link tidemark}, but returns at once, like mysql2's `createPool()`. Statements wait until every node has been
+   * asked; with a `primary` and no other node they do not. Servers that cannot be reached yet are taken in when they
+   * answer. Throws `ConfigurationError` when the configuration cannot work.
+   */
+  static open(config: TidemarkConfig): Tidemark {
+    // An authority may name another server than the configured primary.
+    return new Tidemark(config, requireDriver()).openNow(config.authority === undefined)
+  }
+
+  /** OpenTelemetry's name for MySQL. */
+  readonly system = 'mysql'
+
+  /** @internal Use {@link tidemark}. */
+  constructor(config: TidemarkConfig, driver: Driver) {
+    super(config, dialectOf(config, driver))
+  }
+}
+
+function dialectOf(config: TidemarkConfig, driver: Driver): SqlDialect<Types> {
+  const specs = nodeSpecs(config, driver)
+  const { store, clock = systemClock } = config
+  return {
+    specs,
+    engine: () => mysqlEngine(driver, clock, config),
+    statements: options => new Statements({ ...options }),
+    store: ({ executor }, _statements, ready) =>
+      typeof store === 'function' ? store(storeQuery(executor, driver, ready)) : store,
+    createPool: () => undefined as never,
+    checkOut: () => undefined as never,
+    Session: MysqlSession,
+    joiningSpec: address => joiningSpec(address, config, driver),
+    statusOf: ({ epoch: _, ...status }) => status,
+    canaryTable,
+  }
+}

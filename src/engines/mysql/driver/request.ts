@@ -1,0 +1,52 @@
+/** A statement as the engine sends it, whatever form the caller gave it. */
+import type { Connection, FieldPacket, QueryOptions, QueryResult } from 'mysql2'
+
+/** Ends a request. A stream gives the headers that it has seen as `rows`. */
+export type Done = (error: unknown, rows?: unknown, fields?: unknown) => void
+
+export interface Request {
+  readonly sql: string
+  /** Sends the statement, and calls `done` at its end. A read may be sent again, on another connection. */
+  send(connection: Connection, done: Done): void
+  /** Whether the caller has got rows already, so that no other server may serve the read. Default false. */
+  readonly isSpent?: boolean
+}
+
+/** What mysql2's promises resolve to. */
+export type Result<R = QueryResult> = [R, FieldPacket[]]
+
+/** The server's answer to a request, or the reason why there is none. */
+export interface Answer {
+  readonly error?: unknown
+  readonly rows?: unknown
+  readonly fields?: unknown
+}
+
+/** The request of `connection.query(input, values)` or `connection.execute(input, values)`. */
+export function requestOf(method: 'query' | 'execute', input: string | QueryOptions, values?: unknown): Request {
+  return {
+    sql: typeof input === 'string' ? input : input.sql,
+    send: (connection, done) => void connection[method as 'query'](input as QueryOptions, values as [], done),
+  }
+}
+
+/** Sends a request, and shows the answer to `note` first. Never rejects, also if the driver throws for a value. */
+export function answerTo(request: Request, connection: Connection, note: (answer: Answer) => void): Promise<Answer> {
+  return new Promise(resolve => {
+    const done: Done = (error, rows, fields) => {
+      const answer = error ? { error } : { rows, fields }
+      note(answer)
+      resolve(answer)
+    }
+    try {
+      request.send(connection, done)
+    } catch (error) {
+      done(error)
+    }
+  })
+}
+
+/** Returns a request as it is. A text, or options of mysql2, are sent by `query`. */
+export function toRequest(input: Request | QueryOptions | string, values: unknown): Request {
+  return typeof input === 'object' && 'send' in input ? input : requestOf('query', input, values)
+}

@@ -1,0 +1,101 @@
+/** Turns a server's answers about its GTIDs into what the core compares. */
+import { type Executed, lineageIn, type Vector } from '../../../core/position/executed.js'
+import { Position } from '../../../core/position/position.js'
+import { type GtidSet, parseGtids } from './gtid-set.js'
+import { isMariadb, isOn, type Row } from './questions.js'
+
+/** Neither server has an id for a whole cluster. The core tells strangers by their GTIDs. */
+export const SYSTEM = 'mysql'
+
+/** What is known of a server besides its answer to `POSITION`. */
+export interface Surroundings {
+  readonly isPrimary: boolean
+  /** The server from which it replicates. */
+  readonly source?: string | undefined
+  /** The answer to `GROUP`. */
+  readonly group: Row
+  /** The primary's numbers, as far as they are known. */
+  readonly ofPrimary?: Vector | undefined
+}
+
+/** Names one life of one server, in the same words for all processes. */
+export function incarnationOf({ own, life }: Row): string {
+  return `${own}/${life}`
+}
+
+/** Why the server's numbers cannot serve as positions, and what to set. `undefined`: they can. */
+export function refusalOf(row: Row, { isPrimary, group }: Surroundings): string | undefined {
+  if (row.own === undefined) return 'it tells no GTIDs. Tidemark needs MySQL 8.0 or MariaDB 10.5, or a later version'
+  if (isOn(row.shares_storage)) return 'it shares the storage of another server (innodb_read_only), so its GTIDs prove nothing'
+  if (isOn(group.wsrep_on)) return 'it is a member of a Galera cluster, whose members do not share their GTIDs'
+  if (!isMariadb(row) && row.mode !== 'ON') return 'GTIDs are off. Set gtid_mode = ON and enforce_gtid_consistency = ON'
+  if (isPrimary && !isOn(row.log_bin)) return 'it has no binary log, and so no GTIDs. Set log_bin'
+  if (group.group_replication_group_name && group.group_replication_gtid_assignment_block_size !== '1') {
+    return 'Group Replication gives out GTIDs in blocks. Set group_replication_gtid_assignment_block_size = 1'
+  }
+  return undefined
+}
+
+export function executedOf(row: Row, around: Surroundings): Executed {
+  const { source, group } = around
+  if (isMariadb(row)) return ofMariadb(row, around)
+  const executed = parseGtids(row.executed ?? '')
+  const highest = raised(numbersOf(executed, 'highest'), numbersOf(parseGtids(row.owned ?? ''), 'highest'))
+  const usual = group.group_replication_group_name || row.own!
+  const tags = [...highest.keys()].filter(origin => origin.startsWith(`${usual}:`))
+  // With parallel apply, the highest number may be visible before a lower one.
+  return { server: row.own!, source, own: [usual, ...tags], applied: numbersOf(executed, 'complete'), highest }
+}
+
+/** Whether `highest` includes all that readers have seen. A MariaDB replica tells that only by its own binary log. */
+export function boundsReads(row: Row, isPrimary: boolean): boolean {
+  return isPrimary || !isMariadb(row) || (isOn(row.log_bin) && isOn(row.relays))
+}
+
+/** The header that ends a statement without rows. */
+interface Header {
+  readonly stateChanges?: { readonly gtids: readonly string[]; readonly systemVariables: Row }
+}
+
+/** The position of the GTIDs in an answer of the primary in the life `incarnation`. `undefined`: it must be asked for. */
+export function positionInAnswer(answer: unknown, incarnation: string): Position | undefined {
+  // In a list of results, a later one may have written without a header.
+  const changes = Array.isArray(answer) ? undefined : (answer as Header | undefined)?.stateChanges
+  const gtids = changes?.systemVariables.last_gtid ?? changes?.gtids.join() ?? ''
+  let position: Position | undefined
+  for (const [origin, { highest }] of parseGtids(gtids)) {
+    const entry = Position.at(lineageIn(origin, incarnation), highest)
+    position = position?.join(entry) ?? entry
+  }
+  return position
+}
+
+/**
+ * `gtid_binlog_state` names each origin, but runs ahead of the readers. `gtid_slave_pos` never does, but names only the
+ * last transaction of each domain. A domain is applied in order, so all its lower numbers are visible, too.
+ */
+function ofMariadb(row: Row, { isPrimary, source, ofPrimary }: Surroundings): Executed {
+  const server = row.own!.split('-')[1]!
+  const isOwn = (origin: string) => origin.endsWith(`-${server}`)
+  const logged = numbersOf(parseGtids(row.logged ?? ''), 'highest')
+  const replicated = numbersOf(parseGtids(row.replicated ?? ''), 'highest')
+  const applied = raised(new Map([...logged].filter(([origin]) => isPrimary || isOwn(origin))), replicated)
+  for (const [last, number] of isPrimary ? [] : replicated) {
+    // Without a log of its own, a replica has the primary's older origins if its last transaction is the primary's.
+    const known = boundsReads(row, false) ? logged : number <= (ofPrimary?.get(last) ?? 0n) ? ofPrimary! : []
+    const domain = last.slice(0, last.indexOf('-') + 1)
+    const before = [...known].filter(([origin, end]) => origin.startsWith(domain) && end < number)
+    raised(applied, new Map(before))
+  }
+  const own = new Set([row.own!, ...[...logged.keys()].filter(isOwn)])
+  return { server, source, own: [...own], applied, highest: raised(logged, applied) }
+}
+
+function numbersOf(set: GtidSet, which: 'complete' | 'highest'): Map<string, bigint> {
+  return new Map([...set].map(([origin, progress]) => [origin, progress[which]]))
+}
+
+function raised(numbers: Map<string, bigint>, by: Vector): Map<string, bigint> {
+  for (const [origin, number] of by) if (number > (numbers.get(origin) ?? 0n)) numbers.set(origin, number)
+  return numbers
+}

@@ -1,0 +1,22 @@
+/** The table of the canary, and the SQL for it. */
+import type { CanaryTable } from '../../sql/canary.js'
+import { quotedTable } from '../../sql/table-name.js'
+import { isMissingTable } from '../driver/driver-errors.js'
+
+export function canaryTable(table: string): CanaryTable {
+  const name = quotedTable(table, '`')
+  const create = `CREATE TABLE IF NOT EXISTS ${name} (id varchar(64) PRIMARY KEY, n bigint NOT NULL, written_at datetime NOT NULL)`
+  return {
+    create,
+    write: `REPLACE INTO ${name} (id, n, written_at) VALUES (?, ?, UTC_TIMESTAMP())`,
+    read: `SELECT n FROM ${name} WHERE id = ?`,
+    prune: `DELETE FROM ${name} WHERE written_at < UTC_TIMESTAMP() - INTERVAL 1 DAY`,
+    remove: `DELETE FROM ${name} WHERE id = ?`,
+    // The application's options decide whether a row is an object or a list.
+    numberIn: result => Number(Object.values((result as [object[]])[0][0] ?? [0])[0]),
+    isMissing: isMissingTable,
+    advice: error =>
+      `the canary could not set up its table ${name} (${(error as Error)?.message}), and tries again. Without the right CREATE, ` +
+      `run this as another user:\n${create};\nGRANT SELECT, INSERT, DELETE ON ${name} TO <the application's user>;`,
+  }
+}

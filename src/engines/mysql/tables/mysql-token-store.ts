@@ -1,0 +1,134 @@
+/**
+ * A token store in a table on the primary.
+ *
+ * **The danger.** MySQL has no unlogged tables. A promoted replica has the table without its newest rows, and so may a
+ * primary after a crash. An older position would be trusted.
+ *
+ * **The solution.** Each row names the reign in which it was written: one life of a primary, with no commit from another
+ * primary in between. Rows of other reigns count as unknown, so such a user reads from the primary once.
+ */
+import type { Position } from '../../../core/position/position.js'
+import type { TokenStore } from '../../../core/session/token-store.js'
+import { quotedTable } from '../../sql/table-name.js'
+import {
+  MISSING,
+  type PrimaryQuery,
+  type Raised,
+  type TableSetUp,
+  type TableTokenStoreOptions,
+  tableStoreOptions,
+  tableTokenStore,
+  withTable,
+} from '../../sql/table-token-store.js'
+import { errnoOf, isMissingTable } from '../driver/driver-errors.js'
+
+/** Among the values of a statement, it stands for the reign of the primary that runs the statement. */
+export const REIGN = Symbol('reign')
+
+/** Makes a token store that keeps its table on the primary of a database. */
+export type MysqlTokenStoreFactory = (query: PrimaryQuery) => TokenStore
+
+export interface MysqlTokenStoreOptions extends TableTokenStoreOptions {}
+
+/** One call of `expire` removes at most this many rows for each reason. */
+const BATCH = 1_000
+/** Stands for no position. */
+const NONE = -1n
+const NOW = 'UTC_TIMESTAMP(3)'
+/** A process repeats its report every ten seconds. After a silent minute it counts as ended. */
+const IS_ABANDONED = `reported < ${NOW} - INTERVAL 1 MINUTE`
+
+/**
+ * A token store in a table of the database itself, for all processes of the application. It creates its table at first
+ * use, which takes the right CREATE. A row has a hash of the user id, one of the user's positions, and a time. Each change
+ * is a commit that the replicas apply, too.
+ *
+ * Throws `ConfigurationError` when an option cannot work. The methods reject with `ConfigurationError` and the SQL to
+ * run when the user may not create or use the table.
+ */
+export function mysqlTokenStore(options: MysqlTokenStoreOptions = {}): MysqlTokenStoreFactory {
+  const { table, maxUsers, retainMs } = tableStoreOptions('mysqlTokenStore()', options)
+  const [name, missing] = [quotedTable(table, '`'), quotedTable(table + MISSING, '`')]
+  return query => {
+    const run = withTable(query, setUpOf(name, missing))
+    const forgetOldest = async () => {
+      const { rows } = await run(`SELECT user_key FROM ${name} ORDER BY touched DESC LIMIT ?, ${BATCH}`, [maxUsers])
+      if (rows.length > 0) await run(`DELETE FROM ${name} WHERE user_key IN (?)`, [rows.map(row => row.user_key)])
+    }
+    // A process has ended with positions that it could not store. They may belong to any user who has not written since.
+    const forgetAbandoned = async () => {
+      const { rows } = await run(`SELECT reporter, reported FROM ${missing} WHERE ${IS_ABANDONED} LIMIT 1`, [])
+      if (rows.length === 0) return
+      const older = `FROM ${name} WHERE touched < (SELECT reported + INTERVAL 1 MINUTE FROM ${missing} WHERE reporter = ?)`
+      const { reporter } = rows[0]!
+      await run(`DELETE ${older} LIMIT ${BATCH * 20}`, [reporter])
+      const isLeft = (await run(`SELECT 1 ${older} LIMIT 1`, [reporter])).rows.length > 0
+      if (!isLeft) await run(`DELETE FROM ${missing} WHERE reporter = ? AND ${IS_ABANDONED}`, [reporter])
+    }
+    return tableTokenStore({
+      raise(users) {
+        // All processes lock the rows in one order, so none waits for another in a circle.
+        const rows = [...users.keys()].sort().flatMap(key => rowsOf(users.get(key)!))
+        return run(
+          `INSERT INTO ${name} (user_key, lineage, position, settled, reign, touched)
+            VALUES ${rows.map(() => `(?, ?, ?, ?, ?, ${NOW})`).join()} ON DUPLICATE KEY UPDATE
+            position = GREATEST(IF(position <= VALUES(settled), ${NONE}, position), VALUES(position)),
+            reign = IF(VALUES(position) = ${NONE}, reign, VALUES(reign)), touched = VALUES(touched)`,
+          rows.flat(),
+        )
+      },
+      get: keys =>
+        run(
+          `SELECT user_key, lineage, position FROM ${name}
+            WHERE user_key IN (?) AND reign = ? AND position > ${NONE} AND NOT EXISTS (SELECT 1 FROM ${missing})`,
+          [keys, REIGN],
+        ),
+      async incomplete(reporter, isIncomplete) {
+        await run(isIncomplete ? `REPLACE INTO ${missing} VALUES (?, ${NOW})` : `DELETE FROM ${missing} WHERE reporter = ?`, [
+          reporter,
+        ])
+      },
+      async expire({ entries }: Position) {
+        // A position that every replica has applied fences nothing, so each row may go by itself.
+        const applied = entries.map(() => ' OR (lineage = ? AND position <= ?)').join('')
+        await run(
+          `DELETE FROM ${name} WHERE touched <= ${NOW} - INTERVAL ? MICROSECOND AND (reign <> ? OR position = ${NONE}${applied})
+            ORDER BY touched LIMIT ${BATCH}`,
+          [Math.round(Math.min(retainMs, 1e12) * 1_000), REIGN, ...entries.flatMap(({ lineage, offset }) => [lineage, offset])],
+        )
+        await forgetOldest()
+        await forgetAbandoned()
+      },
+    })
+  }
+}
+
+function rowsOf({ key, position, settled }: Raised): unknown[][] {
+  const { entries } = position.join(settled)
+  return entries.map(({ lineage }) => [
+    key,
+    lineage,
+    position.offsetIn(lineage) ?? NONE,
+    settled.offsetIn(lineage) ?? NONE,
+    REIGN,
+  ])
+}
+
+function setUpOf(name: string, missing: string): TableSetUp {
+  const statements = [
+    `CREATE TABLE IF NOT EXISTS ${missing} (reporter varbinary(255) PRIMARY KEY, reported datetime(3) NOT NULL) ENGINE = InnoDB`,
+    `CREATE TABLE IF NOT EXISTS ${name} (user_key varbinary(64), lineage varbinary(48), position decimal(20) NOT NULL, ` +
+      'settled decimal(20) NOT NULL, reign varbinary(16) NOT NULL, touched datetime(3) NOT NULL, ' +
+      'PRIMARY KEY (user_key, lineage), KEY (touched)) ENGINE = InnoDB',
+  ]
+  const grants = [name, missing].map(table => `GRANT SELECT, INSERT, UPDATE, DELETE ON ${table} TO application`)
+  return {
+    name,
+    advice: `${[...statements, ...grants].join(';\n')};`,
+    async create(query) {
+      for (const statement of statements) await query(statement, [])
+    },
+    problemOf: error =>
+      isMissingTable(error) ? 'missing' : [1044, 1049, 1142].includes(errnoOf(error)) ? 'forbidden' : undefined,
+  }
+}

@@ -1,0 +1,33 @@
+/** Runs the statements of the token store. */
+import { createHash } from 'node:crypto'
+import type { Node } from '../../../core/cluster/node.js'
+import type { Executor } from '../../../core/execution/executor.js'
+import { onPrimaryForStore } from '../../sql/store-connection.js'
+import type { PrimaryQuery } from '../../sql/table-token-store.js'
+import type { Lease } from '../connections/lease.js'
+import type { MysqlNode } from '../connections/mysql-node.js'
+import type { Driver } from '../driver/driver.js'
+import { REIGN } from './mysql-token-store.js'
+
+export function storeQuery(executor: Executor<Lease, MysqlNode>, driver: Driver, ready: () => Promise<unknown>): PrimaryQuery {
+  return (text, values) =>
+    onPrimaryForStore(executor, ready, async (on, signal) => {
+      const { lease, node } = on
+      const use = executor.inFlight.enter(node, lease, false)
+      signal.addEventListener('abort', () => lease.wire.cut(signal.reason))
+      try {
+        const reign = reignOf(node, lease)
+        const rows = await lease.wire.ask(driver.format(text, values.map(value => (value === REIGN ? reign : value)) as []))
+        return { rows: Array.isArray(rows) ? rows : [] }
+      } finally {
+        executor.inFlight.leave(use)
+        lease.release()
+      }
+    })
+}
+
+/** A server that was a replica between two of its reigns has more commits of others afterwards. */
+function reignOf({ executed }: Node, { incarnation }: Lease): string {
+  const others = [...(executed?.applied ?? [])].filter(([origin]) => !executed!.own.includes(origin))
+  return createHash('sha256').update(`${incarnation} ${others.sort().join()}`).digest('base64url').slice(0, 16)
+}
