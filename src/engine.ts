@@ -23,10 +23,9 @@ export type {
   NodeSpec,
   OlderEpoch,
 } from './core/execution/engine.js'
+export { NoPrimaryError, OutcomeUnknownError } from './core/execution/errors.js'
 export type { NodeLease, ReadScope } from './core/execution/execution-context.js'
 export type { BeginOptions, Executor } from './core/execution/executor.js'
-export { NoPrimaryError } from './core/execution/no-primary-error.js'
-export { OutcomeUnknownError } from './core/execution/outcome-unknown-error.js'
 export type { OwnValue } from './core/execution/own-values.js'
 export type { ReadAnswer, ReadForm } from './core/execution/read-form.js'
 export type { ReadAttempt, ReadOptions, RouteOptions, SendRead } from './core/execution/reads.js'

@@ -1,7 +1,6 @@
 /** The application of a chaos run. It stores keys and values over HTTP, and uses Tidemark like any other application. */
 import type { IncomingMessage } from 'node:http'
-import { LostWriteError, type LostWrites } from '../../src/core/execution/lost-write-error.js'
-import { NoPrimaryError } from '../../src/core/execution/no-primary-error.js'
+import { LostWriteError, type LostWrites, NoPrimaryError } from '../../src/core/execution/errors.js'
 import { NotServedError } from '../../src/core/routing/not-served-error.js'
 import type { PresetName } from '../../src/core/routing/presets.js'
 import type { TokenStore } from '../../src/core/session/token-store.js'

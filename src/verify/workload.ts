@@ -1,6 +1,5 @@
 /** The test users of one path (one way from an application to its data). They write and immediately read back. */
-import { LostWriteError } from '../core/execution/lost-write-error.js'
-import { NoPrimaryError } from '../core/execution/no-primary-error.js'
+import { LostWriteError, NoPrimaryError } from '../core/execution/errors.js'
 import { SESSION_CACHE } from '../core/routing/outcome-of.js'
 import { NotAppliedError } from '../core/routing/write-policy.js'
 import type { KeyValueSql, ToolEngine } from './engines/tool-engine.js'

@@ -1,7 +1,5 @@
 /** One request of a traveller: he reads or writes in some region, with the token of his device. */
-import { LostWriteError } from '../../../src/core/execution/lost-write-error.js'
-import { NoPrimaryError } from '../../../src/core/execution/no-primary-error.js'
-import { NotArrivedError } from '../../../src/core/execution/not-arrived-error.js'
+import { LostWriteError, NoPrimaryError, NotArrivedError } from '../../../src/core/execution/errors.js'
 import type { SimulatedSession } from '../../../src/engines/simulated/simulated-session.js'
 import type { Row } from '../../../src/engines/simulated/statements.js'
 import type { OperationRecord, ReadValue, WrittenValue } from '../../../src/testing/history/record.js'

@@ -1,6 +1,6 @@
 /** The configuration that databases of every engine share. */
 
-import type { LostWrites } from '../execution/lost-write-error.js'
+import type { LostWrites } from '../execution/errors.js'
 import type { Ladder } from '../routing/ladder.js'
 import { PRESETS, type PresetName } from '../routing/presets.js'
 import type { SessionCacheLimits } from '../routing/session-cache.js'

@@ -12,8 +12,8 @@ import type { SessionCaches } from '../routing/session-cache.js'
 import { COMMITTED, type WritePolicy } from '../routing/write-policy.js'
 import type { Session } from '../session/session.js'
 import type { Engine, EngineNode, Lease, NodeSpec } from './engine.js'
+import type { LostWrites } from './errors.js'
 import type { Judge } from './judge.js'
-import type { LostWrites } from './lost-write-error.js'
 
 /**
  * Says for whom a statement runs, and so where it may run:

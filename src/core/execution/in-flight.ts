@@ -3,7 +3,7 @@
 import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../cluster/node.js'
 import type { Lease } from './engine.js'
-import { OutcomeUnknownError } from './outcome-unknown-error.js'
+import { OutcomeUnknownError } from './errors.js'
 
 /** One use of a connection: by one statement until its answer, or by a caller that keeps it for several statements. */
 export interface Use<L extends Lease> {

@@ -7,9 +7,9 @@ import type { Node } from '../cluster/node.js'
 import type { Session } from '../session/session.js'
 import { untilAborted } from '../support/until-aborted.js'
 import type { EngineNode, Lease } from './engine.js'
+import { NoPrimaryError } from './errors.js'
 import type { ExecutionContext, NodeLease } from './execution-context.js'
 import type { InFlight } from './in-flight.js'
-import { NoPrimaryError } from './no-primary-error.js'
 import { noteError } from './node-errors.js'
 
 /** The search for the primary fails after this many connections that lead to another server. */

@@ -2,7 +2,7 @@
 
 import type { Position } from '../position/position.js'
 import type { Lease } from './engine.js'
-import type { OutcomeUnknownError } from './outcome-unknown-error.js'
+import type { OutcomeUnknownError } from './errors.js'
 
 /** The server's answer to a statement, as far as it has arrived. */
 export interface Sent<R> {

@@ -1,7 +1,6 @@
 /** The public names of `tidemark/mysql`. */
 export type { AuthorityStatus } from '../../core/cluster/authority.js'
-export { NoPrimaryError } from '../../core/execution/no-primary-error.js'
-export { OutcomeUnknownError } from '../../core/execution/outcome-unknown-error.js'
+export { NoPrimaryError, OutcomeUnknownError } from '../../core/execution/errors.js'
 export { CANARY_DEFAULTS, type Canary, type CanaryOptions } from '../sql/canary.js'
 export type { AuthorityFunction, MonitorOptions } from '../sql/config.js'
 export { NeedsPrimaryError } from '../sql/needs-primary-error.js'

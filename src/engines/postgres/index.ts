@@ -1,7 +1,6 @@
 /** The public names of `tidemark/postgres`. */
 export type { AuthorityStatus } from '../../core/cluster/authority.js'
-export { NoPrimaryError } from '../../core/execution/no-primary-error.js'
-export { OutcomeUnknownError } from '../../core/execution/outcome-unknown-error.js'
+export { NoPrimaryError, OutcomeUnknownError } from '../../core/execution/errors.js'
 export { CANARY_DEFAULTS, type Canary, type CanaryOptions } from '../sql/canary.js'
 export { NeedsPrimaryError } from '../sql/needs-primary-error.js'
 export { RolledBackError } from '../sql/session.js'

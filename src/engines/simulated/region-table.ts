@@ -3,7 +3,7 @@
  * all earlier writes of its region have arrived there, too. `core/regions/region-rows.ts` has the details.
  */
 import type { Database } from '../../core/database/database.js'
-import { NoPrimaryError } from '../../core/execution/no-primary-error.js'
+import { NoPrimaryError } from '../../core/execution/errors.js'
 import { Position } from '../../core/position/position.js'
 import type { RegionRows } from '../../core/regions/region-rows.js'
 import type { Session } from '../../core/session/session.js'

@@ -1,9 +1,9 @@
 /** Runs single statements: decides whether each is a read or a write, and hands it to the executor (`core/execution`). */
 import type { Node } from '../../core/cluster/node.js'
 import { publish } from '../../core/events/events.js'
+import { NoPrimaryError } from '../../core/execution/errors.js'
 import { isLatest, type NodeLease, type ReadScope, type Scope } from '../../core/execution/execution-context.js'
 import type { Executor } from '../../core/execution/executor.js'
-import { NoPrimaryError } from '../../core/execution/no-primary-error.js'
 import type { OwnValue } from '../../core/execution/own-values.js'
 import type { ReadOptions } from '../../core/execution/reads.js'
 import type { WriteOptions } from '../../core/execution/writes.js'

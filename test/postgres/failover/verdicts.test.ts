@@ -3,7 +3,7 @@
  * that saw none of them. All other writes are reported as possibly lost, once.
  */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import { LostWriteError } from '../../../src/core/execution/lost-write-error.js'
+import { LostWriteError } from '../../../src/core/execution/errors.js'
 import { parseTimelineHistory } from '../../../src/engines/postgres/connections/timeline-history.js'
 import type { PostgresSession, Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { DEFAULT_LADDER, Position, TokenCodec } from '../../../src/index.js'
