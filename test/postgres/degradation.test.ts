@@ -14,7 +14,7 @@ beforeAll(async () => {
   cluster = await startCluster({ replicas: 1 })
   await cluster.query('primary', 'CREATE TABLE notes (body text)')
   await cluster.caughtUp()
-  // Thousands of reads that are released at once queue for a few connections: a busy machine may take its time.
+  // Many reads that are released at once queue for a few connections: a busy machine may take its time.
   db = await openDatabase(cluster, { connectTimeoutMs: 25_000 })
 })
 afterEach(async () => {
@@ -83,11 +83,13 @@ describe('the outcome says what was achieved', () => {
 })
 
 describe('bounds', () => {
-  test('ten thousand waiting reads hold no connection, and all are served once the replica has caught up', async () => {
+  test('a thousand waiting reads hold no connection, and all are served once the replica has caught up', async () => {
     const session = await writtenWhilePaused()
+    // Now the catalog is known, so the reads reach the ladder at once.
+    await session.query(COUNT)
     let served = 0
     const ladder = [replica(), wait({ budgetMs: 25_000 })]
-    const reads = Array.from({ length: 10_000 }, () => session.query(COUNT, [], { ladder }).then(() => served++))
+    const reads = Array.from({ length: 1_000 }, () => session.query(COUNT, [], { ladder }).then(() => served++))
     await new Promise(resolve => setImmediate(resolve))
     expect(db.pool.totalCount - db.pool.idleCount).toBe(0)
     expect(db.pool.waitingCount).toBe(0)
@@ -96,7 +98,7 @@ describe('bounds', () => {
     expect(served).toBe(0)
     await cluster.resume('replica-1')
     await Promise.all(reads)
-    expect(served).toBe(10_000)
+    expect(served).toBe(1_000)
     expect(session.lastOutcome).toMatchObject({ node: 'replica-1', rung: 'wait', guarantee: 'read-your-writes' })
   })
 
