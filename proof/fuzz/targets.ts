@@ -3,9 +3,11 @@ import { configurationTarget } from './configuration-target.js'
 import { historyTarget } from './history-target.js'
 import { httpTarget } from './http-target.js'
 import { openNodeTarget } from './node-target.js'
+import { openProxyTarget } from './proxy-target.js'
 import { openSqlTarget } from './sql/sql-target.js'
 import type { TargetSource } from './target.js'
 import { tokenTarget } from './token-target.js'
+import { wireTarget } from './wire-target.js'
 
 /** All targets. */
 export const TARGETS: readonly TargetSource[] = [
@@ -16,4 +18,6 @@ export const TARGETS: readonly TargetSource[] = [
   { name: 'histories', open: async () => historyTarget() },
   { name: 'configuration', open: async () => configurationTarget() },
   { name: 'command-line', open: async () => commandLineTarget() },
+  { name: 'wire', open: async () => wireTarget() },
+  { name: 'proxy', open: () => openProxyTarget() },
 ]

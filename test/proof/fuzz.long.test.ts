@@ -14,10 +14,12 @@ import { SCHEMA } from '../../proof/fuzz/sql/schema.js'
 import { type Classify, openSqlTarget } from '../../proof/fuzz/sql/sql-target.js'
 import { Tally, type Target } from '../../proof/fuzz/target.js'
 import { tokenTarget } from '../../proof/fuzz/token-target.js'
+import { wireTarget } from '../../proof/fuzz/wire-target.js'
 import { ConfigurationError } from '../../src/core/support/errors.js'
 import { VirtualClock } from '../../src/core/support/virtual-clock.js'
 import { TokenCodec } from '../../src/core/token/codec.js'
 import { readLayout, type TokenContent, TokenRejectedError } from '../../src/core/token/layout.js'
+import { MessageReader } from '../../src/proxy/wire/index.js'
 import { type Cluster, checkHistory, startCluster } from '../../src/testing/index.js'
 
 // Each target finds no error in the library. It must also find the error in a version that is broken on purpose, because otherwise
@@ -71,6 +73,7 @@ describe('nothing is found in', () => {
     ['histories', () => historyTarget(), ['refused', 'reports: violations', 'reports: nothing wrong']],
     ['configuration', () => configurationTarget(), ['tidemark: refused', 'wait: works', 'wait: refused']],
     ['command-line', () => commandLineTarget(), ['exit 0', 'exit 2']],
+    ['wire', () => wireTarget(), ['stream read', 'stream refused', 'message refused', 'opening read', 'opening refused']],
   ] as const)('%s', async (_, open, reached) => {
     const target: Target = await open()
     try {
@@ -99,6 +102,16 @@ describe('what is broken is found:', () => {
     expect(await failureOf(httpTarget({ db: new FuzzDatabase(unsigned()) }))).toBeDefined()
     const server = await openNodeTarget({ db: new FuzzDatabase(unsigned()) })
     expect(await failureOf(server).finally(server.close)).toBeDefined()
+  })
+
+  test('a reader of messages that forgets the start of one when its rest arrives', async () => {
+    class Reader extends MessageReader {
+      override push(chunk: Buffer): void {
+        this.rest()
+        super.push(chunk)
+      }
+    }
+    expect(await failureOf(wireTarget({ Reader }))).toMatchObject({ kind: 'accepted' })
   })
 
   test('a checker that trusts its input', async () => {

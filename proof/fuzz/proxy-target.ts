@@ -1,0 +1,117 @@
+import { connect, type Socket } from 'node:net'
+import fc from 'fast-check'
+import { MissingPeerError } from '../../src/core/support/errors.js'
+import { startProxy } from '../../src/proxy/index.js'
+import { openServer } from '../../src/proxy/login/open-server.js'
+import { keysOf } from '../../src/proxy/login/scram.js'
+import * as wire from '../../src/proxy/wire/index.js'
+import { startCluster } from '../../src/testing/index.js'
+import { type Finding, Tally, type Target } from './target.js'
+import { damaged, openings, passwordMessages, wellFormed } from './wire-messages.js'
+import { cutAtOnce } from './wire-target.js'
+
+const DEADLINE_MS = 30_000
+const SCHEMA = `create role app login password 'secret'; create table items (id int primary key);
+  insert into items values (1), (2), (3); grant all on items to app`
+const END = Buffer.concat([wire.SYNC, wire.TERMINATE]).toString('latin1')
+
+type ProxyCase = readonly [kind: 'stranger' | 'garbage' | 'requests', bytes: string]
+
+/**
+ * A real proxy in front of a primary and a replica. `undefined` if PostgreSQL is not installed.
+ *
+ * - A `stranger` sends damaged logins. He must never be let in.
+ * - `garbage` comes from a client that has logged in. His connection must end, and nobody else's.
+ * - `requests` are well-formed, in any order. The answers must be those of the primary.
+ */
+export async function openProxyTarget(): Promise<Target<ProxyCase> | undefined> {
+  const cluster = await startCluster({ replicas: 1 }).catch(error => {
+    if (!(error instanceof MissingPeerError)) throw error
+  })
+  if (cluster === undefined) return undefined
+  await cluster.query('primary', SCHEMA)
+  await cluster.caughtUp()
+  const proxy = await startProxy({ nodes: cluster.urls, port: 0, users: new Map([['app', 'secret']]), logger: { warn() {} } })
+  const bystander = await logIn(proxy.url)
+  const seen = new Tally()
+
+  async function play([kind, bytes]: ProxyCase): Promise<Finding | undefined> {
+    seen.count(kind)
+    if (kind === 'stranger') {
+      const answer = await answerOf(connect(proxy.port, proxy.host).end(bytes, 'latin1'))
+      return answer.includes(wire.authentication(wire.AUTH.ok))
+        ? { kind: 'accepted', message: 'a stranger is let in' }
+        : undefined
+    }
+    if (kind === 'garbage') return void (await answerOf((await logIn(proxy.url)).end(bytes, 'latin1')))
+    const [found, expected] = await Promise.all([proxy.url, cluster!.url('primary')].map(url => transcriptOf(url, bytes)))
+    return found === expected
+      ? undefined
+      : { kind: 'accepted', message: `the proxy answers\n${found}\nand the primary\n${expected}` }
+  }
+
+  const requests = fc.array(wellFormed, { minLength: 1, maxLength: 8 })
+  return {
+    name: 'proxy',
+    seen,
+    turns: 3,
+    deadlineMs: DEADLINE_MS,
+    cases: fc.oneof(
+      fc.tuple(fc.constant('stranger'), damaged(fc.tuple(openings, fc.oneof(openings, passwordMessages), passwordMessages))),
+      fc.tuple(fc.constant('garbage'), damaged(requests)),
+      fc.tuple(
+        fc.constant('requests'),
+        requests.map(all => all.join('')),
+      ),
+    ),
+    async check(input) {
+      const finding = await play(input)
+      return finding ?? ((await isServed(bystander)) ? undefined : { kind: 'crash', message: 'another client is not served' })
+    },
+    async close() {
+      bystander.destroy()
+      await proxy.close()
+      await cluster.close()
+    },
+  }
+}
+
+async function logIn(url: string): Promise<Socket> {
+  const credential = { keys: (salt: string, iterations: number) => keysOf('secret', salt, iterations) }
+  const login = { user: 'app', database: 'postgres', parameters: new Map(), credential }
+  return (await openServer(url, login, AbortSignal.timeout(DEADLINE_MS))).socket
+}
+
+/** All that arrives until the connection ends. */
+function answerOf(socket: Socket): Promise<Buffer> {
+  const chunks: Buffer[] = []
+  socket.on('error', () => {}).on('data', chunk => chunks.push(chunk))
+  return new Promise(resolve => socket.on('close', () => resolve(Buffer.concat(chunks))).resume())
+}
+
+async function transcriptOf(url: string, requests: string): Promise<string> {
+  const socket = await logIn(url)
+  socket.write(requests + END, 'latin1')
+  const isReport = (type?: number) => type === wire.BACK.error || type === wire.BACK.notice
+  const shown = (message: Buffer) => (isReport(message[0]) ? wire.readError(message).code : message.toString('latin1', 5))
+  const answers = cutAtOnce(await answerOf(socket)).map(message => String.fromCharCode(message[0]!) + shown(message))
+  // A request within COPY makes the server close with unread bytes. That resets the connection, so its last words may be lost.
+  while (answers.at(-1) === 'E08P01') answers.pop()
+  return JSON.stringify(answers)
+}
+
+function isServed(socket: Socket): Promise<boolean> {
+  return new Promise(resolve => {
+    let answer = ''
+    const end = () => {
+      socket.off('data', take).off('close', end)
+      resolve(answer.includes('SELECT 3'))
+    }
+    const take = (chunk: Buffer) => {
+      answer += chunk.toString('latin1')
+      if (answer.endsWith('Z\0\0\0\x05I')) end()
+    }
+    if (socket.destroyed) end()
+    else socket.on('data', take).on('close', end).resume().write(wire.query('select id from items'))
+  })
+}
