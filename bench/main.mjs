@@ -10,14 +10,16 @@ const BENCHMARKS = {
   fleet: () => import('./fleet.mjs'),
   flood: () => import('./flood.mjs'),
   regions: () => import('./regions.mjs'),
+  proxy: () => import('./proxy.mjs'),
+  clients: () => import('./clients.mjs'),
 }
 
 /** The options that only some benchmarks take. */
 const ONLY_FOR = {
   main: ['compare'],
   'slot-ms': ['compare', 'scale'],
-  rounds: ['compare', 'overhead'],
-  only: ['compare', 'scale'],
+  rounds: ['compare', 'overhead', 'proxy'],
+  only: ['compare', 'scale', 'clients'],
   lag: ['compare'],
   mix: ['compare', 'scale'],
   replicas: ['scale'],
@@ -36,13 +38,15 @@ Benchmarks:
   fleet     What idle routers cost the servers (nine minutes; on Linux)
   flood     What one client's flood does to other users (eight minutes)
   regions   Users who travel between regions that take writes, against everything in one region (three minutes)
+  proxy     What tidemark proxy costs, against PgBouncer and pgpool-II, and its memory (four minutes; on Linux)
+  clients   Django, Rails, JDBC and others through two proxies: missed writes, and the replicas' share (two minutes)
 
 Options:
       --quick      The same in less time. Use it to try a benchmark, and do not quote its numbers (compare, scale: three minutes)
       --main       compare only: just the main options, with two replicas and 16 clients (six minutes)
       --slot-ms N  compare, scale: length of one measurement. Default 2500 (--main 2000, --quick 350); scale 4000 (--quick 1200)
-      --rounds N   compare, overhead: how often each variant is measured. Default 2 (--quick 1); overhead 21 or more (--quick 7)
-      --only TEXT  compare, scale: just the options whose names contain TEXT; may be repeated
+      --rounds N   compare, proxy, overhead: how often each variant is measured. Default 2 (--quick 1); overhead 21 or more (--quick 7); proxy 5
+      --only TEXT  compare, scale, clients: just the options whose names contain TEXT; may be repeated
       --lag MS     compare only: just one lag of the replicas: 0, 50, 500 or paused
       --mix NAME   compare, scale: just one mix of reads and writes: read-heavy or balanced
       --replicas N scale only: just this number of replicas, from 1 to 8

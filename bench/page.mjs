@@ -7,6 +7,7 @@ import { tables as latestTables } from './latest/tables.mjs'
 import { comparison, headline, overhead, scaleImage, where, withBlock } from './page/blocks.mjs'
 import { csv, description } from './page/data-files.mjs'
 import { missedPicture, scalePicture } from './page/pictures.mjs'
+import { clientsTable, proxyTables } from './proxy/tables.mjs'
 import { tables as scaleTables } from './scale/tables.mjs'
 
 process.chdir(fileURLToPath(new URL('../docs', import.meta.url)))
@@ -19,6 +20,8 @@ const USES = {
     fill('scale', [headline(result)], '../README.md')
   },
   'latest.json': result => fill('latest', [latestTables(result), where(result, 'latest.json')]),
+  'proxy.json': result => fill('proxy', [proxyTables(result), where(result, 'proxy.json')]),
+  'clients.json': result => fill('clients', [clientsTable(result), where(result, 'clients.json')]),
   'compare.json'(result) {
     const runs = result.runs.filter(({ clients, replicas }) => clients === CLIENTS && replicas === REPLICAS)
     writeFileSync('comparison/missed.svg', missedPicture(runs))

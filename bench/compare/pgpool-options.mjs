@@ -23,7 +23,7 @@ function pgpool(mode) {
     name: `pgpool-II ${mode}`,
     why: `disable_load_balance_on_write = '${mode}', streaming replication mode, weight 0 for the primary; its CPU is a process of its own and not in cpuUs`,
     async open(urls) {
-      const running = await start(urls, mode)
+      const running = await startPgpool(urls, mode)
       const pool = new pg.Pool({ connectionString: running.url, max: POOL_SIZE * 2, idleTimeoutMillis: 0 }).on('error', () => {})
       return {
         // Unnamed, because pgpool chooses the server of a prepared statement once, when it is parsed.
@@ -42,7 +42,7 @@ export const pgpoolOptions = PGPOOL === undefined ? [] : [pgpool('transaction'),
 
 const START_ATTEMPTS = 5
 
-async function start(urls, mode) {
+export async function startPgpool(urls, mode) {
   for (let attempt = 1; ; attempt++) {
     try {
       return await startOnce(urls, mode)
@@ -84,7 +84,7 @@ async function startOnce({ primary, replicas }, mode) {
     await stop()
     throw error
   }
-  return { url: url.href, stop }
+  return { url: url.href, pid: child.pid, stop }
 }
 
 function configuration({ primary, replicas }, { mode, port, pcpPort, directory }) {

@@ -1,0 +1,81 @@
+// What `tidemark proxy` costs, in turns with PgBouncer and pgpool-II, and how much memory it takes. Linux only: it reads /proc.
+import { execFile } from 'node:child_process'
+import { promisify } from 'node:util'
+import { startCluster } from '../dist/testing/index.js'
+import { pgpoolMissing, startPgpool } from './compare/pgpool-options.mjs'
+import { machine, postgresOf } from './machine.mjs'
+import { median, round } from './measure.mjs'
+import { memoryFigures } from './proxy/memory.mjs'
+import { pgBouncerMissing, startPgBouncer } from './proxy/pgbouncer.mjs'
+import { cpuUsOf } from './proxy/processes.mjs'
+import { startProxyProcess } from './proxy/proxy-process.mjs'
+import { proxyTables } from './proxy/tables.mjs'
+
+const CLIENTS = 8
+const MODES = ['simple', 'prepared']
+const [TIDEMARK, PGBOUNCER, PGPOOL] = ['Tidemark', 'PgBouncer', 'pgpool-II']
+
+const pgbench = (...args) => promisify(execFile)('pgbench', args)
+
+export async function run({ quick, rounds = quick ? 1 : 5, progress }) {
+  const missing = pgBouncerMissing ?? pgpoolMissing
+  if (missing !== undefined) throw new Error(missing)
+  const speed = await speedFigures({ rounds, seconds: quick ? 2 : 4, progress })
+  const result = { ...speed, memory: await memoryFigures({ quick, progress }) }
+  return { result, table: proxyTables(result) }
+}
+
+async function speedFigures({ rounds, seconds, progress }) {
+  const cluster = await startCluster({ replicas: 1 })
+  const [primary, replica] = cluster.urls
+  const running = {}
+  try {
+    await pgbench('--initialize', '--quiet', primary)
+    await cluster.caughtUp()
+    // All three send the reads to the replica. Only Tidemark makes sure that it has every write.
+    running[PGBOUNCER] = await startPgBouncer(replica)
+    running[PGPOOL] = await startPgpool({ primary, replicas: [replica] }, 'transaction')
+    running[TIDEMARK] = await startProxyProcess(cluster.urls)
+    const options = Object.keys(running)
+    const turns = []
+    // Round 0 lets V8 compile the code, and does not count.
+    for (let number = 0; number <= rounds; number++) {
+      for (const mode of MODES) {
+        for (const option of number === 0 ? [TIDEMARK] : options.map((_, i) => options[(i + number) % options.length])) {
+          progress(`round ${number} of ${rounds}: ${option}, ${mode}`)
+          const measured = await turn(running[option], mode, seconds)
+          if (number > 0) turns.push({ option, mode, ...measured })
+        }
+      }
+    }
+    return { machine: machine(await postgresOf(cluster)), clients: CLIENTS, seconds, rounds, ...summary(turns, options) }
+  } finally {
+    await Promise.all(Object.values(running).map(each => each.stop()))
+    await cluster.close()
+  }
+}
+
+async function turn({ url, pid }, mode, seconds) {
+  const before = cpuUsOf(pid)
+  const { stdout } = await pgbench('-S', '--no-vacuum', `--protocol=${mode}`, `--client=${CLIENTS}`, `--time=${seconds}`, url)
+  const transactions = Number(/actually processed: (\d+)/.exec(stdout)[1])
+  return { perSecond: Number(/^tps = ([\d.]+)/m.exec(stdout)[1]), cpuUs: (cpuUsOf(pid) - before) / transactions }
+}
+
+/** Medians of the rounds. Each ratio is taken within a round. */
+function summary(turns, options) {
+  const samples = (option, mode, key) => turns.filter(each => each.option === option && each.mode === mode).map(each => each[key])
+  const middle = (...which) => round(median(samples(...which)), 1)
+  const ratio = (other, mode, key) =>
+    round(median(samples(TIDEMARK, mode, key).map((own, i) => own / samples(other, mode, key)[i])), 2)
+  return {
+    rows: options.flatMap(option =>
+      MODES.map(mode => ({ option, mode, perSecond: middle(option, mode, 'perSecond'), cpuUs: middle(option, mode, 'cpuUs') })),
+    ),
+    ratios: MODES.map(mode => ({
+      mode,
+      cpuToPgBouncer: ratio(PGBOUNCER, mode, 'cpuUs'),
+      throughputToPgpool: ratio(PGPOOL, mode, 'perSecond'),
+    })),
+  }
+}

@@ -1,0 +1,39 @@
+// Formats the results of `clients` and `proxy`.
+import { count, distinct, percent, table } from '../markdown.mjs'
+
+export function clientsTable({ rows, lagMs, reads }) {
+  const titles = [
+    `Missed at ${lagMs} ms lag`,
+    'The same on a plain replica',
+    'Missed without lag',
+    'Reads on replicas without lag',
+  ]
+  const lines = rows.map(row => [
+    row.client,
+    `${row.missed} of ${reads.lagged}`,
+    `${row.missedOnReplica} of ${reads.lagged}`,
+    `${row.missedWithoutLag} of ${reads.prompt}`,
+    percent(row.replicaShare),
+  ])
+  return table(['Client', ...titles], lines)
+}
+
+export function proxyTables({ rows, clients, memory }) {
+  const modes = distinct(rows, 'mode')
+  const lines = distinct(rows, 'option').map(option => [
+    option,
+    ...rows.filter(row => row.option === option).flatMap(row => [count(row.perSecond), `${count(row.cpuUs)} µs`]),
+  ])
+  const titles = modes.flatMap(mode => [`Transactions a second, ${mode}`, 'CPU for each'])
+  const { idle, slowReader } = memory
+  return [
+    table([`\`pgbench -S\`, ${clients} clients`, ...titles], lines),
+    table(
+      ["The proxy's memory", 'Before', 'At most'],
+      [
+        [`${count(idle.clients)} idle clients`, `${idle.beforeMb} MB`, `${idle.peakMb} MB`],
+        [`${count(slowReader.resultMb)} MB to a slow reader`, `${slowReader.beforeMb} MB`, `${slowReader.peakMb} MB`],
+      ],
+    ),
+  ].join('\n\n')
+}
