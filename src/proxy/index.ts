@@ -14,7 +14,6 @@ export const PROXY_DEFAULTS = Object.freeze({
   port: 6543,
   allowPlaintext: false,
   maxClients: 5_000,
-  maxMessageBytes: 256 * 2 ** 20,
   loginTimeoutMs: 15_000,
 })
 

@@ -1,5 +1,6 @@
 import { once } from 'node:events'
 import { ConfigurationError } from '../../core/support/errors.js'
+import { BACKEND_DEFAULTS } from '../../proxy/backend.js'
 import { PROXY_DEFAULTS, startProxy } from '../../proxy/index.js'
 import { type Command, EXIT } from '../command.js'
 import { usageErrorOf } from '../errors.js'
@@ -21,10 +22,11 @@ Options:
       --allow-plaintext        Let other machines connect without TLS
       --http HOST:PORT         Serve /metrics, /health and the dashboard there, without authentication (default: nowhere)
       --authority URL          Who names the primary: Patroni's REST API, or an address that leads to it (default: nobody)
+      --wait-ms N              How long a read may wait for a replica to catch up (default: ${BACKEND_DEFAULTS.waitMs})
       --by-table               A read waits only for writes to its own tables. Needs: tidemark grants --tables
       --no-defer-begin         Run whole transactions on the primary, also their first reads
       --max-clients N          Refuse further clients (default: ${PROXY_DEFAULTS.maxClients})
-      --max-message-mb N       End a client that sends a larger message (default: ${PROXY_DEFAULTS.maxMessageBytes / MEGABYTE})
+      --max-message-mb N       End a client that sends a larger message (default: ${BACKEND_DEFAULTS.maxMessageBytes / MEGABYTE})
       --login-timeout SECONDS  End a login that takes longer (default: ${PROXY_DEFAULTS.loginTimeoutMs / 1_000})
       --drain-timeout SECONDS  How long open transactions may go on after SIGTERM or Ctrl-C (default: ${DRAIN_SECONDS})
   -h, --help                   Show this

@@ -19,6 +19,7 @@ const OPTIONS = {
   'allow-plaintext': FLAG,
   http: TEXT,
   authority: TEXT,
+  'wait-ms': TEXT,
   'by-table': FLAG,
   'no-defer-begin': FLAG,
   'max-clients': TEXT,
@@ -58,10 +59,11 @@ export function settingsOf(args: readonly string[], env: NodeJS.ProcessEnv) {
     users: read('users', usersOf),
     tls: cert && key && { cert, key },
     allowPlaintext: read('allow-plaintext', flagOf),
+    waitMs: amount('wait-ms', 1, 0, 60_000),
     latestByTable: read('by-table', flagOf) ?? false,
     deferBegin: !read('no-defer-begin', flagOf),
     maxClients: amount('max-clients', 1, 1, 1_000_000),
-    maxMessageBytes: amount('max-message-mb', MEGABYTE, 1, 1_024) ?? PROXY_DEFAULTS.maxMessageBytes,
+    maxMessageBytes: amount('max-message-mb', MEGABYTE, 1, 1_024),
     loginTimeoutMs: amount('login-timeout', 1_000, 1, 600),
   }
   return { options, http: read('http', addressOf), drainMs: amount('drain-timeout', 1_000, 0, 86_400) ?? DRAIN_SECONDS * 1_000 }
