@@ -5,6 +5,7 @@ import { POSITION_MUTANTS } from './positions.js'
 import { REGION_MUTANTS } from './regions.js'
 import { SESSION_MUTANTS } from './sessions.js'
 import { SUCCESSION_MUTANTS } from './succession.js'
+import { TRANSACTION_MUTANTS } from './transactions.js'
 
 export const MUTANTS: readonly Mutant[] = [
   ...POSITION_MUTANTS,
@@ -13,4 +14,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...REGION_MUTANTS,
   ...ENGINE_MUTANTS,
   ...LATEST_MUTANTS,
+  ...TRANSACTION_MUTANTS,
 ]

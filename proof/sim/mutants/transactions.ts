@@ -1,0 +1,37 @@
+/** Mutants of the order of events in a transaction. */
+import type { Mutant } from './mutant.js'
+
+const TRANSACTION = 'src/core/execution/transaction.js'
+const EXECUTOR = 'src/core/execution/executor.js'
+
+export const TRANSACTION_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'commit-not-entered',
+    breaks: 'the sessions of a transaction do not get the position of its commit',
+    edits: [{ file: TRANSACTION, find: 'await this.#enter(position, sentAt, !isUndone);', replace: ';' }],
+  },
+  {
+    name: 'commit-not-held-back',
+    breaks: 'a transaction is acknowledged before its write policy is met',
+    edits: [
+      {
+        file: TRANSACTION,
+        find: 'acknowledged(authors, position, policy, signal)',
+        replace: 'acknowledged(authors, position, undefined, signal)',
+      },
+    ],
+    focus: { world: { quorums: true } },
+  },
+  {
+    name: 'transaction-read-not-bounded',
+    breaks: 'a session with monotonic reads forgets what a transaction has shown',
+    edits: [{ file: TRANSACTION, find: 'session.saw(position);', replace: ';' }],
+    focus: { monotonic: true },
+  },
+  {
+    name: 'balanced-transaction-unchecked',
+    breaks: 'a read-only transaction with a fence runs behind a balanced address',
+    edits: [{ file: EXECUTOR, find: "node.balanced && (fence.kind === 'at' ||", replace: "false && (fence.kind === 'at' ||" }],
+    focus: { balanced: true },
+  },
+]
