@@ -86,7 +86,7 @@ const MAY_USE: Record<string, { readonly layers: readonly string[]; readonly pac
   proxy: { layers: ['core', 'engines/sql', 'engines/postgres'], packages: ['lru-cache'] },
   testing: { layers: ['core', 'engines/simulated'], packages: ['pg', 'mysql2'] },
   // A run puts all of it to work, as an application and its users would.
-  verify: { layers: ['core', 'engines/postgres', 'engines/mysql', 'http', 'proxy', 'testing'], packages: [] },
+  verify: { layers: ['core', 'engines/sql', 'engines/postgres', 'engines/mysql', 'http', 'proxy', 'testing'], packages: [] },
 }
 /** The build puts it into the package: `scripts/embed-files.mjs`. */
 const EMBEDDED = 'libpg-query'

@@ -8,7 +8,13 @@ import { ConfigurationError } from '../../src/core/support/errors.js'
 import type { Guarantee } from '../../src/core/token/history.js'
 import { readYourWrites } from '../../src/http/node.js'
 import { engineOf } from '../../src/verify/engines/index.js'
-import type { ToolDatabase, ToolEngine, ToolSession, VerifiedNode } from '../../src/verify/engines/tool-engine.js'
+import {
+  promisePool,
+  type ToolDatabase,
+  type ToolEngine,
+  type ToolSession,
+  type VerifiedNode,
+} from '../../src/verify/engines/tool-engine.js'
 import { DIALECTS, type Dialect } from './dialects.js'
 import { readAll, readAtOnce, sessionSender, TIMEOUT_MS, writeAll } from './items.js'
 import { type Done, type Failed, USER_HEADER, type WorkRequest } from './protocol.js'
@@ -91,7 +97,7 @@ class Application {
       '/monotonic-reads': this.#fenced('monotonic-reads'),
       '/latest': this.#fenced('latest'),
       '/eventual': this.#route(() => undefined),
-      '/occupy/primary': occupyRoute(() => db.pool.query(occupy)),
+      '/occupy/primary': occupyRoute(() => promisePool(db).query(occupy)),
       '/occupy/replica': occupyRoute(() => db.eventual.query(occupy, undefined, { on: 'replica' })),
       '/status': (_, response) => send(response, 200, db.status()),
     }

@@ -1,6 +1,6 @@
 /** The items of the application, and the ways to read and write them. */
 import type { ReadValue } from '../../src/testing/history/record.js'
-import { rowsOf, type ToolDatabase, type ToolSession } from '../../src/verify/engines/tool-engine.js'
+import { promisePool, rowsOf, type ToolDatabase, type ToolSession } from '../../src/verify/engines/tool-engine.js'
 import type { Dialect } from './dialects.js'
 import type { Way, Write } from './protocol.js'
 
@@ -20,7 +20,7 @@ export interface Sender {
 export function sessionSender(db: ToolDatabase, session: ToolSession, way: Way): Sender {
   const options = { timeoutMs: TIMEOUT_MS }
   return {
-    send: (sql, values) => (way === 'pool' ? db.pool.query(sql, values) : session.query(sql, values, options)),
+    send: (sql, values) => (way === 'pool' ? promisePool(db).query(sql, values) : session.query(sql, values, options)),
     transaction: (work, readOnly) =>
       session.transaction(
         transaction => work((sql, values) => transaction.query(sql, values)),

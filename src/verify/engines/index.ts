@@ -1,8 +1,11 @@
+import { mysql } from './mysql.js'
 import { postgres } from './postgres.js'
 import type { EngineName, ToolEngine } from './tool-engine.js'
 
-export function engineNamed(_name: EngineName): ToolEngine {
-  return postgres
+const ENGINES = { postgres, mysql: mysql('mysql'), mariadb: mysql('mariadb') }
+
+export function engineNamed(name: EngineName): ToolEngine {
+  return ENGINES[name]
 }
 
 /** The engine for a URL's scheme. Whatever does not begin with `mysql:` or `mariadb:` is for PostgreSQL. */

@@ -92,13 +92,19 @@ export interface ToolNodeStatus {
 
 /** What the `Tidemark` objects of all engines have. */
 export interface ToolDatabase {
-  readonly pool: { query(sql: string, values?: unknown[]): Promise<unknown> }
+  /** The driver's own kind of pool: see `promisePool`. */
+  readonly pool: object
   readonly eventual: Queryable<{ readonly on: 'replica' }>
   readonly currentSession: ToolSession | undefined
   session(tokens?: Tokens, options?: SessionOptions): ToolSession
   status(): readonly ToolNodeStatus[]
   wake(): Promise<void>
   close(): Promise<void>
+}
+
+/** `db.pool` with promises. mysql2's pool takes callbacks, and has a method that wraps it. */
+export function promisePool({ pool }: Pick<ToolDatabase, 'pool'>): Queryable {
+  return 'promise' in pool ? (pool as { promise(): Queryable }).promise() : (pool as Queryable)
 }
 
 /** The rows of a result of `pg` or of `mysql2`. */

@@ -1,4 +1,4 @@
-import { type KeyValueSql, rowsOf, type ToolDatabase, type ToolSession } from '../engines/tool-engine.js'
+import { type KeyValueSql, promisePool, rowsOf, type ToolDatabase, type ToolSession } from '../engines/tool-engine.js'
 import type { Client, Seen, Written } from '../path.js'
 
 interface Row {
@@ -18,7 +18,7 @@ export function bySession(session: ToolSession): Way {
 
 /** Uses `db.pool` within `session.run`, as an ORM does. */
 export function byPool(session: ToolSession, db: ToolDatabase): Way {
-  return { session, query: (sql, values) => session.run(() => db.pool.query(sql, values)) }
+  return { session, query: (sql, values) => session.run(() => promisePool(db).query(sql, values)) }
 }
 
 /** Sends each statement in a transaction of its own. With `readOnly`, the transaction may run on a replica. */
