@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { checkHistory, readHistory } from '../../src/testing/index.js'
 import { CompiledCli } from '../cli/compiled-cli.js'
+import { describeEachFlavor } from '../support/mysql-flavors.js'
 
 const TIMEOUT_MS = 180_000
 
@@ -40,6 +41,26 @@ test('a short run has every fault that was asked for, and nothing is violated', 
   expect(verdict.latestChecked).toBeGreaterThan(0)
 })
 
+/** One failover that loses writes, with a replica that keeps the lost rows. */
+const TO_THE_WRONG_REPLICA = ['--rounds', '1', '--faults', 'promoteBehind', '--json']
+
+describeEachFlavor('chaos', flavor => {
+  test('a failover to the wrong replica violates nothing, and its losses are told', { timeout: 2 * TIMEOUT_MS }, async () => {
+    const { code, stdout, stderr } = await chaos.run(['--engine', flavor, ...TO_THE_WRONG_REPLICA])
+    expect(code, stdout + stderr).toBe(0)
+    expect(JSON.parse(stdout).lostReported).toBeGreaterThan(0)
+  })
+})
+
+test('clients of proxies miss nothing in a failover; without the guarantee they do', { timeout: 2 * TIMEOUT_MS }, async () => {
+  const { code, stdout, stderr } = await chaos.run(['--proxy', ...TO_THE_WRONG_REPLICA])
+  expect(code, stdout + stderr).toBe(0)
+  expect(JSON.parse(stdout).lostWithoutToken).toBeGreaterThan(0)
+  const control = await chaos.run(['--proxy', '--rounds', '2', '--faults', 'pause', '--flaw', 'unfenced', '--json'])
+  for (const each of control.stderr.matchAll(/the history is in (\S+)/g)) rmSync(each[1]!)
+  expect(JSON.parse(control.stdout).violations).toBeGreaterThan(0)
+})
+
 test('three regions: travellers are told of what they miss, and all regions end equal', { timeout: TIMEOUT_MS }, async () => {
   const faults = ['partition', 'promoteLagging']
   const { code, stdout, stderr } = await chaos.run(['--regions', '--minutes', '0.4', '--faults', faults.join(), '--json'])
@@ -51,7 +72,7 @@ test('three regions: travellers are told of what they miss, and all regions end 
 })
 
 test.each([
-  { flaw: 'unfenced', fault: 'pause', rounds: '4', seed: '1', broken: ['read-your-writes', 'latest'], lost: 0 },
+  { flaw: 'unfenced', fault: 'pause', rounds: '2', seed: '1', broken: ['read-your-writes', 'latest'], lost: 0 },
   { flaw: 'stripped', fault: 'pause', rounds: '4', seed: '1', broken: ['read-your-writes'], lost: 0 },
   { flaw: 'silent', fault: 'promote', rounds: '1', seed: '1', broken: ['lost-writes-reported'], lost: 1 },
 ] as const)(
@@ -88,6 +109,7 @@ test.each([
   [['--seed', 'x'], '--seed must be a whole number'],
   [['--regions', '--rounds', '1'], '--rounds is of no use with --regions'],
   [['--regions', '--faults', 'cut'], "there is no 'cut'; expected one of distance, partition"],
+  [['--proxy', '--engine', 'mysql'], '--proxy needs PostgreSQL'],
   [['now'], "Unexpected argument 'now'"],
 ])('%j is refused', async (args, reason) => {
   const { code, stdout, stderr } = await chaos.run(args)
