@@ -15,6 +15,9 @@ export async function embeddedTarget(
 ): Promise<Target> {
   const cluster = await engine.startCluster({ ...options, replicas: 2 })
   try {
+    // The first lag makes a MySQL replica connect anew, through this process. Under the run's load that would take seconds.
+    for (const node of cluster.replicas) await cluster.lag(node, 1)
+    await cluster.caughtUp()
     const balancer = await Balancer.listen(cluster.replicas.map(node => Number(new URL(cluster.url(node)).port)))
     const balancedUrl = new URL(cluster.url('replica-1'))
     balancedUrl.port = String(balancer.port)
