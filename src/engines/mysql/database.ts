@@ -9,6 +9,8 @@ import { joiningSpec, type NodeAddress, nodeSpecs, type TidemarkConfig } from '.
 import { type Driver, loadDriver, requireDriver } from './driver/driver.js'
 import type { Result } from './driver/request.js'
 import { mysqlEngine } from './mysql-engine.js'
+import { Checkout } from './pool/checkout.js'
+import { createRoutedPool, forwardEvents } from './pool/routed-pool.js'
 import { Statements } from './send/statements.js'
 import { MysqlSession, type MysqlSessionTypes } from './session.js'
 import { canaryTable } from './tables/canary-table.js'
@@ -28,7 +30,9 @@ export interface Eventual {
 export interface Background extends SqlBackground<MysqlSessionTypes['pool']> {}
 
 /** What Tidemark knows of one node. `applied` and `behind` count transactions. */
-export interface NodeStatus extends Omit<CoreStatus, 'epoch'> {}
+export interface NodeStatus extends Omit<CoreStatus, 'epoch' | 'applied'> {
+  readonly applied: string | undefined
+}
 
 interface Types extends MysqlSessionTypes {
   readonly session: MysqlSession
@@ -73,15 +77,15 @@ function dialectOf(config: TidemarkConfig, driver: Driver): SqlDialect<Types> {
   const { store, clock = systemClock } = config
   return {
     specs,
-    engine: () => mysqlEngine(driver, clock, config),
+    engine: pools => mysqlEngine(driver, clock, config, node => forwardEvents(node, pools)),
     statements: options => new Statements({ ...options }),
     store: ({ executor }, _statements, ready) =>
       typeof store === 'function' ? store(storeQuery(executor, driver, ready)) : store,
-    createPool: () => undefined as never,
-    checkOut: () => undefined as never,
+    createPool: parts => createRoutedPool({ ...parts, driver }),
+    checkOut: options => new Checkout(options),
     Session: MysqlSession,
     joiningSpec: address => joiningSpec(address, config, driver),
-    statusOf: ({ epoch: _, ...status }) => status,
+    statusOf: ({ epoch: _, applied, ...status }) => ({ ...status, applied: applied?.toString() }),
     canaryTable,
   }
 }

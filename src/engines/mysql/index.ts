@@ -9,5 +9,6 @@ export type { QueryOptions, TransactionOptions } from '../sql/session-options.js
 export { NoSessionError, type WritesWithoutSession } from '../sql/writes-without-session.js'
 export type { NodeAddress, NodeOptions, TidemarkConfig } from './config.js'
 export { type Background, type Eventual, type NodeStatus, Tidemark, tidemark } from './database.js'
+export { asDriver, type PoolAsDriver } from './pool/as-driver.js'
 export { MysqlSession, type Transaction } from './session.js'
 export { type MysqlTokenStoreFactory, type MysqlTokenStoreOptions, mysqlTokenStore } from './tables/mysql-token-store.js'

@@ -1,13 +1,20 @@
 /** Sessions on MySQL, with their queries and transactions. */
 import type { QueryOptions as DriverOptions, Pool, QueryResult } from 'mysql2'
-import { type CachedValue, SqlSession } from '../sql/session.js'
+import { type CachedValue, RolledBackError, SqlSession } from '../sql/session.js'
 import type { QueryOptions, StepOptions, TransactionOptions } from '../sql/session-options.js'
-import type { Result } from './driver/request.js'
+import { errnoOf } from './driver/driver-errors.js'
+import { type Request, type Result, requestOf } from './driver/request.js'
 import type { MysqlTypes } from './mysql-types.js'
 
 /** An open transaction. All its statements run on one connection. */
 export interface Transaction {
   query<R extends QueryResult = QueryResult>(
+    input: string | DriverOptions,
+    values?: unknown,
+    options?: StepOptions,
+  ): Promise<Result<R>>
+  /** As `query`, with a prepared statement. */
+  execute<R extends QueryResult = QueryResult>(
     input: string | DriverOptions,
     values?: unknown,
     options?: StepOptions,
@@ -21,15 +28,57 @@ export interface MysqlSessionTypes extends MysqlTypes {
   readonly transaction: Transaction
 }
 
+/** A deadlock, and MariaDB's conflict with a snapshot. The server rolls back the whole transaction. */
+const ROLLS_BACK = new Set([1213, 1020])
+
 /** A session on MySQL or MariaDB. Its reads see everything that it wrote, on whichever node they run. */
 export class MysqlSession extends SqlSession<MysqlSessionTypes> {
-  /** Runs one statement, and resolves to `[rows, fields]` as mysql2 does. A read goes down the session's ladder. */
+  /**
+   * Runs one statement, and resolves to `[rows, fields]` as mysql2 does. A read goes down the session's ladder.
+   * Everything else runs once, on the primary. Rejects with the driver's error, with the signal's reason, or with
+   * `NotServedError` or `NotReadyError` when no rung serves the read.
+   */
   query<R extends QueryResult = QueryResult>(
     input: string | DriverOptions,
     values?: unknown,
     options?: QueryOptions,
   ): Promise<Result<R>> {
-    return this.send(input, values, options) as Promise<Result<R>>
+    return this.send(requestOf('query', input, values), undefined, options) as Promise<Result<R>>
+  }
+
+  /** As {@link query}, with a prepared statement. */
+  execute<R extends QueryResult = QueryResult>(
+    input: string | DriverOptions,
+    values?: unknown,
+    options?: QueryOptions,
+  ): Promise<Result<R>> {
+    return this.send(requestOf('execute', input, values), undefined, options) as Promise<Result<R>>
+  }
+
+  /**
+   * Runs `work` in a transaction. Commits when `work` resolves, and rolls back when it rejects. `work` never runs twice.
+   *
+   * After a deadlock the server has rolled back, and would commit each further statement on its own. So if `work`
+   * catches that error, its further statements and this call reject with `RolledBackError`.
+   */
+  override transaction<R>(work: (transaction: Transaction) => Promise<R>, options?: TransactionOptions): Promise<R> {
+    return super.transaction(async ({ query, put }) => {
+      let isRolledBack = false
+      const run = (method: 'query' | 'execute') => (input: string | DriverOptions, values?: unknown, own?: StepOptions) => {
+        const request = requestOf(method, input, values)
+        const send: Request['send'] = (connection, done) => {
+          if (isRolledBack) throw new RolledBackError()
+          request.send(connection, (error, rows, fields) => {
+            isRolledBack = ROLLS_BACK.has(errnoOf(error))
+            done(error, rows, fields)
+          })
+        }
+        return query<never>({ sql: request.sql, send } as DriverOptions, undefined, own)
+      }
+      const result = await work({ query: run('query'), execute: run('execute'), put })
+      if (isRolledBack) throw new RolledBackError()
+      return result
+    }, options)
   }
 
   protected beginTexts({ readOnly, isolationLevel }: TransactionOptions): readonly string[] {

@@ -1,5 +1,6 @@
 /** A statement as the engine sends it, whatever form the caller gave it. */
 import type { Connection, FieldPacket, QueryOptions, QueryResult } from 'mysql2'
+import { withRawValues } from '../statement/raw-values.js'
 
 /** Ends a request. A stream gives the headers that it has seen as `rows`. */
 export type Done = (error: unknown, rows?: unknown, fields?: unknown) => void
@@ -24,8 +25,9 @@ export interface Answer {
 
 /** The request of `connection.query(input, values)` or `connection.execute(input, values)`. */
 export function requestOf(method: 'query' | 'execute', input: string | QueryOptions, values?: unknown): Request {
+  const { sql, values: own } = typeof input === 'string' ? { sql: input, values } : input
   return {
-    sql: typeof input === 'string' ? input : input.sql,
+    sql: method === 'query' ? withRawValues(sql, values ?? own) : sql,
     send: (connection, done) => void connection[method as 'query'](input as QueryOptions, values as [], done),
   }
 }

@@ -1,0 +1,54 @@
+/** For libraries that take no pool, but the module `mysql2`. */
+import type { Connection, ConnectionOptions, Pool, PoolOptions } from 'mysql2'
+import { ConfigurationError } from '../../../core/support/errors.js'
+import { RoutedPool } from './routed-pool.js'
+import { SETTINGS } from './settings.js'
+
+/** What TypeORM and Sequelize use of the module `mysql2`. */
+export interface PoolAsDriver {
+  /** Returns a pool whose `end` leaves the database open. */
+  createPool(options?: PoolOptions): Pool
+  /** Returns a checked-out connection. Its `end` releases it. */
+  createConnection(options?: ConnectionOptions): Connection
+}
+
+/** Bits of the driver's `clientFlags`. A connection gets them at its login. */
+const FOUND_ROWS = 2
+const MULTI_STATEMENTS = 0x1_0000
+
+/**
+ * Returns a stand-in for the module `mysql2`, whose pools and connections send their statements by `pool`. For TypeORM's
+ * option `driver`, and Sequelize's `dialectModule`.
+ *
+ * The library's options for values and rows count, such as `typeCast` and `timezone`. Its address, login and
+ * `charset` do not. If it asks for `multipleStatements` or `-FOUND_ROWS`, and the option `pool` of `tidemark()` does
+ * not, its first connection fails with {@link ConfigurationError}.
+ */
+export function asDriver(pool: Pool): PoolAsDriver {
+  const routed: unknown = pool
+  if (!(routed instanceof RoutedPool)) throw new ConfigurationError('asDriver() got no pool of tidemark/mysql; expected db.pool')
+  const forLibrary = (options: ConnectionOptions = {}) => {
+    const own = routed.fork()
+    const config = own.config.connectionConfig
+    checkFlags(options, (config as { clientFlags: number }).clientFlags)
+    for (const name of SETTINGS) if (options[name] !== undefined) Object.assign(config, { [name]: options[name] })
+    // mysql2 takes no name of a time zone, and uses UTC then.
+    if (!/^(?:local|Z|[+-]\d\d:\d\d)$/.test(config.timezone!)) config.timezone = 'Z'
+    return own
+  }
+  return {
+    createPool: options => forLibrary(options) as unknown as Pool,
+    createConnection(options) {
+      const connection = forLibrary(options).lazyConnection()
+      process.nextTick(() => connection.emit('connect'))
+      return connection as unknown as Connection
+    },
+  }
+}
+
+function checkFlags({ flags = [], multipleStatements }: ConnectionOptions, given: number): void {
+  const lacks = (option: string) =>
+    new ConfigurationError(`the library needs connections with ${option}. Give tidemark() the option pool: { ${option} }`)
+  if (String(flags).includes('-FOUND_ROWS') && given & FOUND_ROWS) throw lacks("flags: ['-FOUND_ROWS']")
+  if (multipleStatements && !(given & MULTI_STATEMENTS)) throw lacks('multipleStatements: true')
+}

@@ -1,0 +1,169 @@
+/** Runs the statements of a checked-out connection. `SqlCheckout` has the rule; this adds what only MySQL has. */
+import type { Connection } from 'mysql2'
+import type { Scope } from '../../../core/execution/execution-context.js'
+import { runsAnywhere, SqlCheckout, type SqlCheckoutOptions, type TieOptions } from '../../sql/checkout.js'
+import type { QueryOptions } from '../../sql/query-options.js'
+import type { Input } from '../../sql/sql-types.js'
+import type { ClientStatement, StatementResult } from '../../sql/tied-connection.js'
+import { isCatalogError, rerouteReasonOf } from '../driver/driver-errors.js'
+import { type Request, type Result, toRequest } from '../driver/request.js'
+import type { MysqlTypes } from '../mysql-types.js'
+import type { Statements } from '../send/statements.js'
+import type { Classified, Statement } from '../statement/index.js'
+import { TiedConnection, TRANSACTION_LINK } from './tied-connection.js'
+
+export interface CheckoutOptions extends SqlCheckoutOptions<MysqlTypes> {
+  readonly statements: Statements
+  /** Called when the kept connection to the primary has broken. May be called again. */
+  readonly onLoss?: (error: unknown) => void
+}
+
+/** The server's answer to SET. */
+const DONE = { fieldCount: 0, affectedRows: 0, insertId: 0, info: '', serverStatus: 2, warningStatus: 0, changedRows: 0 }
+const ISOLATION = "SHOW VARIABLES WHERE Variable_name IN ('transaction_isolation', 'tx_isolation')"
+
+export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
+  readonly #options: CheckoutOptions
+  /** SET TRANSACTION comes before BEGIN, and may say that a replica can serve. So it is held back until then. */
+  readonly #held: { readonly sql: string; readonly statement: Statement }[] = []
+  /** The previous statement, if it was a read without a kept connection. */
+  #lastRead: ClientStatement<MysqlTypes> | undefined
+  #reading: AbortController | undefined
+  #stopListening: (() => void) | undefined
+  /** Whether all reads of the open transaction use its first snapshot. `undefined`: the connection's default decides. */
+  #keepsSnapshot: boolean | undefined
+
+  constructor(options: CheckoutOptions) {
+    super(options)
+    this.#options = options
+  }
+
+  /** The server's connection that is kept now, if any. */
+  get connection(): Connection | undefined {
+    return this.tied?.lease.connection
+  }
+
+  /** Takes a connection to the primary at once. */
+  async connect(): Promise<void> {
+    await this.tie(this.#options.scope())
+  }
+
+  /** Asks the server to end the running statement. `terminate`: and the kept connection. */
+  async cancel(terminate: boolean): Promise<void> {
+    const interrupted = { code: 'ER_QUERY_INTERRUPTED', errno: 1317, sqlState: '70100' }
+    if (this.tied !== undefined) await this.tied.cancel(terminate)
+    else this.#reading?.abort(Object.assign(new Error('Query execution was interrupted'), interrupted))
+  }
+
+  /** Rolls back, and clears the state of the kept connection. */
+  reset(): Promise<void> {
+    return this.enqueue(async () => {
+      this.#held.length = 0
+      this.#lastRead = undefined
+      if (this.inTransaction) await this.runNow('ROLLBACK', undefined, {})
+      await this.tied?.lease.reset()
+    })
+  }
+
+  /** Nobody gets the kept connection next. */
+  spoil(): void {
+    this.tied!.transaction.kept.isSpoiled = true
+  }
+
+  protected override runNow(input: Input<MysqlTypes>, values: unknown, options: QueryOptions): Promise<StatementResult<Result>> {
+    const { statements } = this.#options
+    const { statement } = statements.classifier.classify(statements.textOf(input))
+    const lastRead = this.#lastRead
+    this.#lastRead = undefined
+    if (statement.setsNextTransaction && !this.inTransaction) {
+      this.#held.push({ sql: toRequest(input, values).sql, statement })
+      return Promise.resolve({ result: [{ ...DONE }, undefined] as unknown as Result })
+    }
+    if (statement.kind === 'begin') return this.#begin(toRequest(input, values), statement, options)
+    const repeated = statement.looksBack ? lastRead : undefined
+    if (this.#held.length === 0 && repeated === undefined) return super.runNow(input, values, options)
+    return this.#catchUp(repeated).then(() => super.runNow(input, values, options))
+  }
+
+  protected override runUntied(statement: ClientStatement<MysqlTypes>): Promise<Result> | undefined {
+    if (!runsAnywhere(statement.classified)) return undefined
+    // A forced read could write if it were repeated on the primary.
+    if (!statement.classified.forced) this.#lastRead = statement
+    this.#reading = new AbortController()
+    return super.runUntied({ ...statement, options: { ...statement.options, signal: this.#reading.signal } })
+  }
+
+  protected async connectFor(scope: Scope, options: TieOptions): Promise<TiedConnection> {
+    const { statements } = this.#options
+    const link = { ...TRANSACTION_LINK, keepsSnapshot: async () => this.#keepsSnapshot === true }
+    return new TiedConnection(await statements.executor.begin(scope, options, link), statements)
+  }
+
+  protected onTie(tied: TiedConnection | undefined): Promise<void> | undefined {
+    const { onLoss } = this.#options
+    this.#stopListening?.()
+    this.#stopListening = undefined
+    if (tied?.onPrimary && onLoss !== undefined) {
+      const { connection } = tied.lease
+      connection.on('error', onLoss)
+      this.#stopListening = () => connection.off('error', onLoss)
+    }
+    if (!tied?.transaction.needsLatest || this.#keepsSnapshot !== undefined) return undefined
+    // Asked before BEGIN: between two statements, the question would change FOUND_ROWS().
+    return tied.lease.wire.ask(ISOLATION).then(
+      ([row]) => {
+        this.#keepsSnapshot = row?.Value === 'REPEATABLE-READ'
+      },
+      () => {},
+    )
+  }
+
+  protected get isClosed(): boolean {
+    const state = this.connection?.state
+    return state === 'error' || state === 'disconnected'
+  }
+
+  protected mayWorkOnPrimary({ statement }: Classified, error: unknown): boolean {
+    return isCatalogError(error) || (statement.kind !== 'end' && rerouteReasonOf(error, true) !== undefined)
+  }
+
+  protected override failed(error: unknown): unknown {
+    if (this.isOnPrimary && this.isClosed) this.#options.onLoss?.(error)
+    return error
+  }
+
+  /** Sends BEGIN and the held statements as one, so they move to the primary together. */
+  async #begin(begin: Request, statement: Statement, options: QueryOptions): Promise<StatementResult<Result>> {
+    // BEGIN commits an open transaction. As a statement of its own, that commit gets its position.
+    if (this.inTransaction) {
+      const { acknowledge } = await super.runNow('COMMIT AND NO CHAIN NO RELEASE', undefined, {})
+      await acknowledge?.(options.signal)
+    }
+    const held = this.#held.splice(0)
+    const all = [...held.map(each => each.statement), statement]
+    const level = all.findLast(({ words }) => words?.includes('isolation'))
+    this.#keepsSnapshot = level?.words?.includes('repeatable')
+    if (held.length === 0 && !statement.needsPrimary) return super.runNow(begin, undefined, options)
+    const needsPrimary = all.some(each => each.needsPrimary || each.hint === 'primary')
+    const request: Request = {
+      sql: !needsPrimary && all.some(each => each.readOnly) ? 'START TRANSACTION READ ONLY' : begin.sql,
+      send(connection, done) {
+        let failure: unknown
+        for (const { sql } of held) connection.query(sql, error => (failure ??= error ?? undefined))
+        begin.send(connection, (error, rows, fields) => done(failure ?? error, rows, fields))
+      },
+    }
+    return super.runNow(request, undefined, needsPrimary ? { ...options, on: 'primary' } : options)
+  }
+
+  /**
+   * Brings a connection to the primary into the state that the next statement expects. `FOUND_ROWS()` and `SHOW
+   * WARNINGS` tell of the previous read, so that read runs again there.
+   */
+  async #catchUp(read: ClientStatement<MysqlTypes> | undefined): Promise<void> {
+    for (const { sql } of this.#held.splice(0)) await super.runNow(sql, undefined, {})
+    if (read === undefined) return
+    await this.tie(read.scope)
+    await super.runNow(read.input, read.values, {}).catch(() => {})
+  }
+}

@@ -1,0 +1,235 @@
+/**
+ * What `getConnection` gives. Each checkout gets a new object: a library that notes on it "this connection is set up"
+ * sets up the next one again, as the reset in between requires.
+ */
+import { EventEmitter } from 'node:events'
+import type { Connection, ConnectionOptions, PrepareStatementInfo, QueryOptions } from 'mysql2'
+import type { PoolConnection as PromiseConnection } from 'mysql2/promise'
+import { type Callback, callBack } from '../../sql/callback.js'
+import type { Driver } from '../driver/driver.js'
+import type { Request, Result } from '../driver/request.js'
+import { Checkout, type CheckoutOptions } from './checkout.js'
+import { Flow, type Method, RoutedQuery } from './routed-query.js'
+import { applySettings, changedSettings, copyOf, SETTINGS } from './settings.js'
+import { dropStandIn, forStandIns, newStandIn } from './stand-in-id.js'
+import type { Template } from './template.js'
+
+export interface RoutedConnectionOptions extends Pick<CheckoutOptions, 'statements' | 'scope'> {
+  readonly driver: Driver
+  readonly template: Template
+  readonly config: ConnectionOptions
+  /** Called when the connection is released and its statements have ended. */
+  readonly onEnd?: (() => void) | undefined
+}
+
+/** mysql2's wrapper for promises would run these with its own code, which needs a real connection. */
+const SYNCHRONOUS = ['close', 'escape', 'format', 'pause', 'resume', 'unprepare'] as const
+const FORWARDED = Object.fromEntries(
+  SYNCHRONOUS.map(name => [
+    name,
+    function (this: { connection: RoutedConnection }, ...args: unknown[]) {
+      return Reflect.apply(this.connection[name], this.connection, args)
+    },
+  ]),
+)
+
+/** It inherits from mysql2's `PoolConnection`, which has `beginTransaction`, `commit`, `rollback` and `escapeId`. */
+export class RoutedConnection extends EventEmitter {
+  readonly config: ConnectionOptions
+  readonly authorized = true
+  readonly checkout: Checkout
+  readonly #options: RoutedConnectionOptions
+  readonly #flow = new Flow()
+  #threadId: number | undefined
+  #isClosed = false
+
+  constructor(options: RoutedConnectionOptions) {
+    super()
+    const { statements, scope } = options
+    this.#options = options
+    this.config = copyOf(options.config)
+    this.checkout = new Checkout({ statements, scope, onLoss: error => this.#lose(error) })
+  }
+
+  get threadId(): number {
+    if (this.checkout.isOnPrimary) return this.checkout.connection!.threadId
+    this.#threadId ??= newStandIn(terminate => this.checkout.cancel(terminate))
+    if (this.checkout.isReleased && !this.checkout.isBusy) dropStandIn(this.#threadId)
+    return this.#threadId
+  }
+
+  get connectionId(): number {
+    return this.threadId
+  }
+
+  /** Libraries look at `destroyed` before they use a connection. */
+  get stream(): { readonly destroyed: boolean } {
+    return (this.checkout.connection as { stream?: { destroyed: boolean } } | undefined)?.stream ?? { destroyed: this.#isClosed }
+  }
+
+  get state(): string {
+    return this.#isClosed ? 'disconnected' : 'authenticated'
+  }
+
+  /** mysql2 formats the values at once, so the caller may change them afterwards. */
+  query(input: unknown, values?: unknown, callback?: unknown): RoutedQuery {
+    const options = input as QueryOptions | undefined
+    return this.#query('query', [
+      options?.values ? { ...options, values: snapshotOf(options.values) } : input,
+      snapshotOf(values),
+      callback,
+    ])
+  }
+
+  execute(...args: unknown[]): RoutedQuery {
+    return this.#query('execute', args)
+  }
+
+  /** The server checks the statement now. `execute` then uses the driver's cache of whichever connection runs it. */
+  prepare(input: string | QueryOptions, callback?: Callback<PrepareStatementInfo>): void {
+    const options = typeof input === 'string' ? { sql: input } : input
+    const send: Request['send'] = (connection, done) =>
+      connection.prepare(options as never, (error, statement) => {
+        statement?.close()
+        done(error, statement)
+      })
+    const execute = (values: unknown, done: unknown) => this.execute(options, values, done)
+    const prepared = this.#run({ sql: 'SELECT @@version', send })
+    this.#tell(
+      prepared.then(([statement]) => Object.assign(statement, { execute, close: () => this.unprepare(options) }) as never),
+      callback,
+    )
+  }
+
+  unprepare(input: string | QueryOptions): void {
+    void this.checkout.settled.then(() => this.checkout.connection?.unprepare(input as string))
+  }
+
+  ping(callback?: Callback<unknown>): void {
+    this.#tell(this.#run({ sql: 'SELECT 1', send: (connection, done) => connection.ping(done) }).then(nothing), callback)
+  }
+
+  reset(callback?: Callback<unknown>): void {
+    this.#tell(this.checkout.reset(), callback)
+  }
+
+  /** The connection is closed at its release, since no reset brings the pool's own user back. */
+  changeUser(options: ConnectionOptions | Callback<unknown>, callback?: Callback<unknown>): void {
+    const send: Request['send'] = (connection, done) => {
+      this.checkout.spoil()
+      connection.changeUser(typeof options === 'function' ? {} : options, done)
+    }
+    this.#tell(this.#run({ sql: 'USE another_user', send }).then(nothing), typeof options === 'function' ? options : callback)
+  }
+
+  connect(callback?: Callback<unknown>): void {
+    this.#tell(Promise.resolve(this), callback)
+  }
+
+  escape(value: unknown): string {
+    return this.#formatted(connection => connection.escape(value))
+  }
+
+  format(...args: Parameters<Connection['format']>): string {
+    return this.#formatted(connection => connection.format(...args))
+  }
+
+  pause(): void {
+    this.#flow.pause()
+  }
+
+  resume(): void {
+    this.#flow.resume()
+  }
+
+  promise(promise?: PromiseConstructor): PromiseConnection {
+    return Object.assign(this.#options.driver.PoolConnection.prototype.promise.call(this, promise), FORWARDED)
+  }
+
+  /** Statements that are under way still run. */
+  release(): void {
+    this.#giveBack(false)
+  }
+
+  /** As in mysql2, this releases a connection of a pool. */
+  end(callback?: Callback<unknown>): void {
+    this.release()
+    if (callback !== undefined) process.nextTick(callback)
+  }
+
+  destroy(): void {
+    this.#isClosed = true
+    if (!this.checkout.isReleased && this.checkout.connection === undefined) void this.checkout.cancel(false)
+    this.#giveBack(true)
+  }
+
+  close(): void {
+    this.destroy()
+  }
+
+  #query(method: Method, args: readonly unknown[]): RoutedQuery {
+    const query = new RoutedQuery(
+      method,
+      args,
+      changedSettings(this.config, this.#options.template.config.connectionConfig),
+      this.#flow,
+    )
+    return query.follow(this.#run(forStandIns(query)), error => this.#emitError(error))
+  }
+
+  #run(request: Request): Promise<Result> {
+    if (!this.#isClosed) return this.checkout.run(request)
+    return Promise.reject(Object.assign(new Error("Can't add new command when connection is in closed state"), { fatal: true }))
+  }
+
+  #tell<R>(work: Promise<R>, callback: Callback<R> | undefined): void {
+    callBack(work, callback ?? (error => error && this.#emitError(error)))
+  }
+
+  #formatted(format: (connection: Connection) => string): string {
+    const { template } = this.#options
+    const kept = this.checkout.connection
+    const connection = kept ?? template.formatter
+    const all = () => Object.fromEntries(SETTINGS.map(name => [name, this.config[name]]))
+    const restore = applySettings(
+      connection,
+      kept ? (changedSettings(this.config, template.config.connectionConfig) ?? {}) : all(),
+    )
+    try {
+      return format(connection)
+    } finally {
+      restore()
+    }
+  }
+
+  /** As in mysql2's pool, a broken connection frees its place without a release. */
+  #lose(error: unknown): void {
+    if (this.#isClosed) return
+    this.#isClosed = true
+    // The running statement gets its error first.
+    setImmediate(() => this.release())
+    this.emit('end')
+    this.#emitError(error)
+  }
+
+  #emitError(error: unknown): void {
+    if (this.listenerCount('error') > 0) this.emit('error', error)
+  }
+
+  #giveBack(discard: boolean): void {
+    if (this.checkout.isReleased) return
+    this.checkout.giveBack(discard)
+    if (this.#threadId === undefined && this.#options.onEnd === undefined && !this.checkout.isBusy) return
+    void this.checkout.settled.then(() => {
+      if (this.#threadId !== undefined) dropStandIn(this.#threadId)
+      this.#options.onEnd?.()
+    })
+  }
+}
+
+const nothing = () => undefined
+
+function snapshotOf(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(snapshotOf)
+  return typeof value === 'object' && value !== null && Object.getPrototypeOf(value) === Object.prototype ? { ...value } : value
+}

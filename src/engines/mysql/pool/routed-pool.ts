@@ -1,0 +1,169 @@
+/** The pool that applications use in place of mysql2's. It has no connections of its own, and routes each statement. */
+import { EventEmitter } from 'node:events'
+import type { Connection, Pool } from 'mysql2'
+import type { Pool as PromisePool } from 'mysql2/promise'
+import { FairQueue, type Leave } from '../../../core/fairness/fair-queue.js'
+import { MAX_TIMER_MS } from '../../../core/support/kinds.js'
+import { type Callback, callBack } from '../../sql/callback.js'
+import type { PoolParts } from '../../sql/dialect.js'
+import type { MysqlNode } from '../connections/mysql-node.js'
+import type { Driver } from '../driver/driver.js'
+import type { Request, Result } from '../driver/request.js'
+import type { Statements } from '../send/statements.js'
+import { RoutedConnection } from './routed-connection.js'
+import { type Method, RoutedQuery } from './routed-query.js'
+import { changedSettings, copyOf } from './settings.js'
+import { forStandIns } from './stand-in-id.js'
+import { type PoolConfig, Template } from './template.js'
+import { statusOf } from './tied-connection.js'
+
+export interface RoutedPoolOptions extends PoolParts<Statements, MysqlNode> {
+  readonly driver: Driver
+}
+
+const templates = new WeakMap<Statements, Template>()
+
+export function createRoutedPool(options: RoutedPoolOptions): Pool {
+  const Pool = poolClassOf(options.driver)
+  // The driver is loaded when a database is opened, so the classes cannot extend it where they are declared.
+  if (!(RoutedPool.prototype instanceof Pool)) {
+    Object.setPrototypeOf(RoutedPool.prototype, Pool.prototype)
+    Object.setPrototypeOf(RoutedConnection.prototype, options.driver.PoolConnection.prototype)
+  }
+  return new RoutedPool(options) as unknown as Pool
+}
+
+/** Makes `pools` emit the events of a node's connections. Listeners get the server's own connection. */
+export function forwardEvents({ events }: MysqlNode, pools: readonly (() => Pool)[]): void {
+  for (const event of ['connection', 'acquire', 'release', 'enqueue']) {
+    events.on(event, (connection?: Connection) => {
+      if (event === 'acquire') (pools[0]!() as unknown as RoutedPool).template.serverStatus = statusOf(connection!)
+      for (const pool of pools) pool().emit(event, connection)
+    })
+  }
+}
+
+/** It inherits from mysql2's `Pool`, which has `escape`, `escapeId`, `format` and `Symbol.dispose`. */
+export class RoutedPool extends EventEmitter {
+  readonly config: PoolConfig
+  readonly template: Template
+  readonly #options: RoutedPoolOptions
+  #turns: FairQueue | undefined
+  #ended: Promise<void> | undefined
+
+  constructor(options: RoutedPoolOptions) {
+    super()
+    const { statements, driver, nodes } = options
+    this.#options = options
+    this.template = templates.get(statements) ?? new Template(driver, nodes()[0]!.options)
+    templates.set(statements, this.template)
+    const { config } = this.template
+    this.config = Object.assign(copyOf(config), { connectionConfig: copyOf(config.connectionConfig) })
+  }
+
+  query(...args: unknown[]): RoutedQuery {
+    return this.#query('query', args)
+  }
+
+  execute(...args: unknown[]): RoutedQuery {
+    return this.#query('execute', args)
+  }
+
+  getConnection(callback: Callback<RoutedConnection>): void {
+    callBack(this.#checkOut(), callback)
+  }
+
+  releaseConnection(connection: { release(): void }): void {
+    connection.release()
+  }
+
+  end(callback?: Callback<void>): void {
+    this.#ended ??= this.#options.onEnd()
+    if (callback !== undefined) callBack(this.#ended, error => callback(error ?? undefined))
+  }
+
+  promise(promise: PromiseConstructor = Promise): PromisePool {
+    const getConnection = () => promise.resolve(this.#checkOut().then(connection => connection.promise(promise)))
+    return Object.assign(poolClassOf(this.#options.driver).prototype.promise.call(this, promise), { getConnection })
+  }
+
+  /** Another pool with the same sessions. Its `end` leaves the database open. */
+  fork(): RoutedPool {
+    return new RoutedPool({ ...this.#options, onEnd: async () => {} })
+  }
+
+  /** Returns a connection that takes one of a server only when a statement needs it. */
+  lazyConnection(onEnd?: () => void): RoutedConnection {
+    const { statements, scope, driver } = this.#options
+    return new RoutedConnection({
+      statements,
+      scope,
+      driver,
+      template: this.template,
+      config: this.config.connectionConfig,
+      onEnd,
+    })
+  }
+
+  #query(method: Method, args: readonly unknown[]): RoutedQuery {
+    const query = new RoutedQuery(
+      method,
+      args,
+      changedSettings(this.config.connectionConfig, this.template.config.connectionConfig),
+    )
+    return query.follow(this.#run(forStandIns(query)))
+  }
+
+  #run(request: Request): Promise<Result> {
+    const { statements, scope } = this.#options
+    try {
+      if (this.#ended !== undefined) throw closed()
+      const own = scope(request.sql)
+      const turn = this.#turn()
+      if (turn === undefined) return statements.run(own, request, undefined)
+      return turn.then(leave =>
+        Promise.resolve()
+          .then(() => statements.run(own, request, undefined))
+          .finally(leave),
+      )
+    } catch (error) {
+      return Promise.reject(error)
+    }
+  }
+
+  /** With `connectionLimit: 1`, programs rely on the order of their statements. With one node, its own pool keeps it. */
+  #turn(): Promise<Leave | undefined> | undefined {
+    const { nodes, statements } = this.#options
+    if (this.config.connectionLimit !== 1 || (nodes().length === 1 && this.template.config.connectionLimit === 1))
+      return undefined
+    if (this.#turns?.taken && !this.config.waitForConnections) {
+      throw Object.assign(new Error('No connections available.'), { code: 'POOL_CONNLIMIT' })
+    }
+    this.#turns ??= new FairQueue(statements.executor.clock)
+    return this.#turns.wait(this, taken => taken === 0, MAX_TIMER_MS)
+  }
+
+  async #checkOut(): Promise<RoutedConnection> {
+    const { statements, scope, nodes } = this.#options
+    if (this.#ended !== undefined) throw closed()
+    const turn = this.#turn()
+    const connection = this.lazyConnection(turn && (await turn))
+    try {
+      const opening = statements.readyFor(scope())
+      if (opening !== undefined) await opening
+      // While no node can be used, a connection without a server would hide that: a health check would pass.
+      const hasReplica = nodes().some(({ node }) => node.usable && node.role === 'replica')
+      if (scope() === 'primary' || !hasReplica) await connection.checkout.connect()
+      else if (this.template.serverStatus === undefined) await statements.run('eventual', 'SELECT 1', undefined).catch(() => {})
+      return connection
+    } catch (error) {
+      connection.release()
+      throw error
+    }
+  }
+}
+
+/** mysql2 exports this class, but its types leave it out. */
+const poolClassOf = (driver: Driver) => (driver as unknown as { Pool: new () => Pool }).Pool
+
+const closed = () => new Error('Pool is closed.')

@@ -1,0 +1,34 @@
+/**
+ * Libraries cancel a statement by `KILL QUERY <threadId>` on another connection. A checked-out connection whose reads
+ * go to replicas has no thread on the primary. So it shows a stand-in id, and the pools of this process understand it.
+ */
+import type { Request } from '../driver/request.js'
+
+type Cancel = (terminate: boolean) => Promise<void>
+
+/** A server's own ids begin at 1. It cuts an id to 32 bits, so a greater stand-in could name a real thread. */
+const FIRST = 0xf000_0000
+const COUNT = 0x0fff_ffff
+const KILL = /^\s*kill\s+(query\s+|connection\s+)?'?(\d+|\?)'?\s*;?\s*$/i
+
+const standIns = new Map<number, Cancel>()
+let made = 0
+
+export function newStandIn(cancel: Cancel): number {
+  const id = FIRST + (made++ % COUNT)
+  standIns.set(id, cancel)
+  return id
+}
+
+export function dropStandIn(id: number): void {
+  standIns.delete(id)
+}
+
+/** Returns a request that does the work of a KILL for a stand-in. Returns any other request as it is. */
+export function forStandIns(request: Request & { readonly values: unknown }): Request {
+  const [, kind, id] = (standIns.size > 0 && KILL.exec(request.sql)) || []
+  const cancel = id && standIns.get(Number(id === '?' ? [request.values].flat()[0] : id))
+  if (!cancel) return request
+  const terminate = !/^query/i.test(kind ?? '')
+  return { sql: request.sql, send: (connection, done) => cancel(terminate).then(() => void connection.query('DO 0', done), done) }
+}

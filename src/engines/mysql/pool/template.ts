@@ -1,0 +1,37 @@
+/** What all pools of one database share: mysql2's own objects for its options. They open no socket. */
+import { PassThrough } from 'node:stream'
+import type { Connection, ConnectionOptions, PoolOptions } from 'mysql2'
+import type { Driver } from '../driver/driver.js'
+
+export type PoolConfig = PoolOptions & { connectionConfig: ConnectionOptions }
+
+export class Template {
+  readonly config: PoolConfig
+  /**
+   * The status of the connection that was handed out last. It tells whether backslashes escape. A text that is escaped
+   * for the wrong mode would be open to SQL injection.
+   */
+  serverStatus: number | undefined
+  readonly #driver: Driver
+  #formatter: Connection | undefined
+
+  constructor(driver: Driver, options: PoolOptions) {
+    this.#driver = driver
+    // With `maxIdle`, the driver's pool would start a timer.
+    const { maxIdle, ...others } = options
+    this.config = driver.createPool(others).config as PoolConfig
+    if (maxIdle !== undefined) this.config.maxIdle = maxIdle
+  }
+
+  /** Escapes and formats for a checked-out connection that keeps none of a server. */
+  get formatter(): Connection {
+    const { charsetNumber = 0, noBackslashEscapes = false } = this.config.connectionConfig
+    this.#formatter ??= this.#driver.createConnection({
+      stream: new PassThrough(),
+      connectTimeout: 0,
+      charsetNumber,
+      noBackslashEscapes,
+    })
+    return Object.assign(this.#formatter, { serverStatus: this.serverStatus ?? 0 })
+  }
+}

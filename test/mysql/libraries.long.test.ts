@@ -1,0 +1,45 @@
+/** ORMs and query builders work on `db.pool` as they are. */
+import { DataSource } from 'typeorm'
+import { expect, test } from 'vitest'
+import { asDriver } from '../../src/engines/mysql/index.js'
+import { describeEachFlavor } from '../support/mysql-flavors.js'
+import { REPLICA, useLabelledCluster } from './labelled-cluster.js'
+import { LIBRARIES } from './libraries.js'
+
+describeEachFlavor('libraries', flavor => {
+  const kit = useLabelledCluster(flavor, ['CREATE TABLE photos (id int PRIMARY KEY AUTO_INCREMENT, title varchar(80))'])
+
+  test.each(Object.entries(LIBRARIES))('%s reads its own writes, and everything else from the replica', async (name, open) => {
+    const db = await kit.open({ pool: { flags: name === 'Sequelize' ? ['-FOUND_ROWS'] : [] } })
+    const library = await open(db.pool, flavor)
+    await kit.cluster.pause(REPLICA)
+
+    const writes = [library.add, library.addInTransaction].flatMap(write => [write, write, write, write])
+    const counts = writes.map(async (write, user) => {
+      const title = `${name}'s photo ${user}`
+      const own = await db.session().run(() => write(title).then(() => library.find(title)))
+      return [own.length, (await db.session().run(() => library.find(title))).length]
+    })
+    expect(await Promise.all(counts)).toEqual(writes.map(() => [1, 0]))
+
+    await expect(db.session().run(() => library.addInTransaction('undone', true))).rejects.toThrow('given up')
+    expect(await library.find('undone')).toEqual([])
+    for (const [form, place] of Object.entries(library.places)) {
+      expect(await db.session().run(place), form).toEqual([{ node: 'replica' }])
+    }
+    await library.close()
+  })
+
+  test("a library's options for rows count for its statements alone, and those for the login are checked", async () => {
+    const db = await kit.open({ pool: { connectionLimit: 1 } })
+    const options = { type: flavor, database: 'app', driver: asDriver(db.pool) }
+    const orm = await new DataSource(options).initialize()
+    const sql = 'SELECT CAST(1 AS SIGNED) + 9007199254740992 AS big'
+    expect(await orm.query(sql)).toEqual([{ big: '9007199254740993' }])
+    await orm.destroy()
+    expect((await db.pool.promise().query(sql))[0]).toEqual([{ big: 9007199254740992 }])
+    await expect(new DataSource({ ...options, multipleStatements: true }).initialize()).rejects.toThrow(
+      'pool: { multipleStatements: true }',
+    )
+  })
+})
