@@ -2,7 +2,7 @@
 import { parseArgs } from 'node:util'
 
 const BENCHMARKS = {
-  overhead: () => import('./overhead.mjs'),
+  overhead: engine => import(engine === 'mysql' ? './mysql-overhead.mjs' : './overhead.mjs'),
   presets: () => import('./presets.mjs'),
   compare: () => import('./compare.mjs'),
   scale: () => import('./scale.mjs'),
@@ -16,6 +16,7 @@ const BENCHMARKS = {
 
 /** The options that only some benchmarks take. */
 const ONLY_FOR = {
+  engine: ['overhead'],
   main: ['compare'],
   'slot-ms': ['compare', 'scale'],
   rounds: ['compare', 'overhead', 'proxy'],
@@ -43,6 +44,7 @@ Benchmarks:
 
 Options:
       --quick      The same in less time. Use it to try a benchmark, and do not quote its numbers (compare, scale: three minutes)
+      --engine E   overhead only: postgres or mysql. Default postgres
       --main       compare only: just the main options, with two replicas and 16 clients (six minutes)
       --slot-ms N  compare, scale: length of one measurement. Default 2500 (--main 2000, --quick 350); scale 4000 (--quick 1200)
       --rounds N   compare, proxy, overhead: how often each variant is measured. Default 2 (--quick 1); overhead 21 or more (--quick 7); proxy 5
@@ -79,6 +81,7 @@ function parsed() {
       options: {
         json: { type: 'boolean', default: false },
         quick: { type: 'boolean', default: false },
+        engine: { type: 'string' },
         main: { type: 'boolean' },
         replicas: { type: 'string' },
         'slot-ms': { type: 'string' },
@@ -114,7 +117,7 @@ const rounds = wholeNumber('--rounds', values.rounds, 1, 100)
 const replicas = wholeNumber('--replicas', values.replicas, 1, 8)
 const lag = oneOf('--lag', values.lag, ['0', '50', '500', 'paused'])
 const mix = oneOf('--mix', values.mix, ['read-heavy', 'balanced'])
-const { run } = await BENCHMARKS[name]()
+const { run } = await BENCHMARKS[name](oneOf('--engine', values.engine, ['postgres', 'mysql']))
 const progress = text => process.stderr.isTTY && process.stderr.write(`\r\x1b[K${text}`)
 const { quick, main, only } = values
 const { result, table } = await run({ quick, main, slotMs, rounds, only, lag, mix, replicas, progress })

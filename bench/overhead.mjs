@@ -34,7 +34,7 @@ export async function run({ quick, rounds, progress }) {
   })
 }
 
-async function measureRatios(paths, { quick, rounds, progress }) {
+export async function measureRatios(paths, { quick, rounds, progress }) {
   const result = {}
   for (const [name, [baseline, work]] of Object.entries(paths)) {
     result[name] = {}
@@ -114,19 +114,25 @@ async function measureParked(db, cluster, progress) {
   return { reads: WAITING, connectionsHeld: held, pollers, drainMs }
 }
 
-function print({ ratios: byPath, metrics, httpExchange, libraries, ns, parked }) {
-  const row = (name, ...cells) => `${name.padEnd(16)}${cells.map(cell => String(cell).padStart(11)).join('')}`
+const row = (name, ...cells) => `${name.padEnd(16)}${cells.map(cell => String(cell).padStart(11)).join('')}`
+const ratioRow = (name, inFlight, { median, min, max, cpu }) =>
+  row(name, inFlight, median, min, max, cpu.baselineUs, cpu.ownUs, cpu.ratio)
+
+export function printRatios(byPath) {
   const lines = ['throughput relative to the raw driver (1 = the same; higher is better), and CPU µs of this process each', '']
   lines.push(row('', 'in flight', 'median', 'min', 'max', 'CPU raw', 'CPU own', 'ratio'))
-  const add = (name, inFlight, { median, min, max, cpu }) =>
-    lines.push(row(name, inFlight, median, min, max, cpu.baselineUs, cpu.ownUs, cpu.ratio))
   for (const [name, byConcurrency] of Object.entries(byPath)) {
-    for (const [inFlight, ratio] of Object.entries(byConcurrency)) add(name, inFlight, ratio)
+    for (const [inFlight, ratio] of Object.entries(byConcurrency)) lines.push(ratioRow(name, inFlight, ratio))
   }
+  return lines
+}
+
+function print({ ratios: byPath, metrics, httpExchange, libraries, ns, parked }) {
+  const lines = printRatios(byPath)
   lines.push('scopedRead is relative to fencedRead, not to the raw driver')
   lines.push('', 'the fenced read, relative to itself with db.stats(), which is always on')
   for (const [inFlight, variants] of Object.entries(metrics)) {
-    for (const [name, ratio] of Object.entries(variants)) add(name, inFlight, ratio)
+    for (const [name, ratio] of Object.entries(variants)) lines.push(ratioRow(name, inFlight, ratio))
   }
   lines.push('', 'CPU µs that a session adds to an HTTP request, and of the exchange alone')
   lines.push(row('', 'median', 'min', 'max', 'alone'))

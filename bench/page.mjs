@@ -30,6 +30,7 @@ const USES = {
     fill('compare', [comparison({ runs }), where(result, 'comparison.csv')])
   },
   'overhead.json': result => fill('overhead', [overhead(result), where(result, 'overhead.json')]),
+  'overhead-mysql.json': result => fill('overhead-mysql', [overhead(result), where(result, 'overhead-mysql.json')]),
   'token-store.txt': text => fill('token-store', [text]),
 }
 

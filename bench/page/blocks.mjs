@@ -3,8 +3,9 @@ import { count, distinct, percent, table } from '../markdown.mjs'
 import { titleOf } from '../scale/tables.mjs'
 
 /** The line under a table. */
-export function where({ machine: { cpu, cores, node, postgres } }, file) {
-  return `${cpu}, ${cores} cores, Node ${node.replace(/^v|\..*/g, '')}, PostgreSQL ${postgres}. [All results](data/${file}).`
+export function where({ machine: { cpu, cores, node, postgres, mysql } }, file) {
+  const server = mysql === undefined ? `PostgreSQL ${postgres}` : `MySQL ${mysql}`
+  return `${cpu}, ${cores} cores, Node ${node.replace(/^v|\..*/g, '')}, ${server}. [All results](data/${file}).`
 }
 
 export const scaleImage = folder =>
@@ -44,12 +45,15 @@ export function comparison({ runs }) {
 
 const PATHS = {
   fencedRead: 'fenced read',
+  poolRead: 'fenced read, by `db.pool`',
   write: 'write, with its position',
   transaction: 'transaction',
 }
 
 export function overhead({ ratios }) {
-  const lines = Object.entries(PATHS).map(([path, name]) => [name, ...[1, 16].map(n => ratios[path][n].median.toFixed(2))])
+  const lines = Object.entries(PATHS)
+    .filter(([path]) => path in ratios)
+    .map(([path, name]) => [name, ...[1, 16].map(n => ratios[path][n].median.toFixed(2))])
   return table(['Throughput, relative to the driver', '1 in flight', '16 in flight'], lines)
 }
 
