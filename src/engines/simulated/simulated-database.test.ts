@@ -128,6 +128,40 @@ describe('a session', () => {
     await expect(refused).rejects.toBeInstanceOf(ServerError)
   })
 
+  test('a COMMIT without an answer makes the session uncertain, so its next read sees the write', async () => {
+    const { cluster, db, during, pass } = await opened(physical)
+    for (const id of ['b', 'c']) cluster.pauseReplay(id)
+    const session = db.session()
+    const answer = session
+      .transaction(async transaction => {
+        await transaction.write([['k', '1']])
+        cluster.cut('a', 'router', { oneWay: true })
+      })
+      .catch(String)
+    await pass(100)
+    cluster.reset('router', 'a')
+    cluster.heal('a', 'router')
+    expect(await during(() => answer)).toContain('reset')
+    expect(session.history.uncertain).toBe(true)
+    expect(await during(() => session.read(['k']))).toMatchObject([{ value: '1' }])
+  })
+
+  test('a transaction does not commit on a primary that was replaced meanwhile', async () => {
+    const { cluster, simulation, db, during } = await opened(physical)
+    const committing = during(() =>
+      db.session().transaction(async transaction => {
+        await transaction.write([['k', '1']])
+        cluster.promote('b')
+        cluster.follow('c', 'b')
+        db.core.usePrimary('b')
+        await simulation.sleep(2_000)
+        expect(db.core.cluster.primary?.id).toBe('b')
+      }),
+    )
+    await expect(committing).rejects.toMatchObject({ code: 'TIDEMARK_OUTCOME_UNKNOWN' })
+    expect(cluster.server('a').data.has('k')).toBe(false)
+  })
+
   test('a write without an answer makes the session uncertain, until the primary has answered', async () => {
     const { cluster, db, during, pass } = await opened(physical)
     const session = db.session()
