@@ -94,10 +94,7 @@ async function transcriptOf(url: string, requests: string): Promise<string> {
   socket.write(requests + END, 'latin1')
   const isReport = (type?: number) => type === wire.BACK.error || type === wire.BACK.notice
   const shown = (message: Buffer) => (isReport(message[0]) ? wire.readError(message).code : message.toString('latin1', 5))
-  const answers = cutAtOnce(await answerOf(socket)).map(message => String.fromCharCode(message[0]!) + shown(message))
-  // A request within COPY makes the server close with unread bytes. That resets the connection, so its last words may be lost.
-  while (answers.at(-1) === 'E08P01') answers.pop()
-  return JSON.stringify(answers)
+  return JSON.stringify(cutAtOnce(await answerOf(socket)).map(message => String.fromCharCode(message[0]!) + shown(message)))
 }
 
 function isServed(socket: Socket): Promise<boolean> {

@@ -21,8 +21,9 @@ const STATEMENTS = [
   'deallocate all',
   'discard all',
   'copy items to stdout',
-  'copy items from stdin',
 ]
+
+const [COPY_DONE, COPY_FAIL] = [wire.message(wire.FRONT.copyDone), wire.message(wire.FRONT.copyFail, '\0')]
 
 const text = fc.constantFrom(...STATEMENTS)
 const name = fc.constantFrom('', '', 'a', 'b')
@@ -36,6 +37,8 @@ export const wellFormed: fc.Arbitrary<string> = fc
     { weight: 4, arbitrary: text.map(each => [wire.query(each)]) },
     { weight: 3, arbitrary: fc.tuple(name, text).map(([statement, each]) => [wire.parse(statement, each), ...run(statement)]) },
     { weight: 2, arbitrary: name.map(run) },
+    // Always with its end: any other request within COPY makes the server reset the connection, and answers get lost.
+    fc.constantFrom(COPY_DONE, COPY_FAIL).map(end => [wire.query('copy items from stdin'), end]),
     fc.tuple(name, text).map(each => [wire.parse(...each)]),
     fc
       .tuple(name, name, fc.constantFrom([], ['1'], [null]))
@@ -43,9 +46,7 @@ export const wellFormed: fc.Arbitrary<string> = fc
     fc.tuple(name, fc.nat(2)).map(([portal, rows]) => [wire.message(wire.FRONT.execute, `${portal}\0`, wire.int32(rows))]),
     fc.tuple(kind, name).map(each => [wire.message(wire.FRONT.describe, `${each.join('')}\0`)]),
     fc.tuple(kind, name).map(each => [wire.close(...each)]),
-    fc
-      .constantFrom(wire.SYNC, wire.FLUSH, wire.message(wire.FRONT.copyDone), wire.message(wire.FRONT.copyFail, '\0'))
-      .map(each => [each]),
+    fc.constantFrom(wire.SYNC, wire.FLUSH, COPY_DONE, COPY_FAIL).map(each => [each]),
   )
   .map(messages => latin1(Buffer.concat(messages)))
 

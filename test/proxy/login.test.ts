@@ -1,6 +1,7 @@
 /** What happens at the proxy before the first statement. */
 import { execFile, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
+import { chmodSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import { connect as connectTls } from 'node:tls'
@@ -73,8 +74,10 @@ async function refusalOf(talk: Conversation, ...messages: Buffer[]) {
 const startup = (version?: number, ...more: [string, string][]) => wire.startupMessage([['user', 'ann'], ...more], version)
 
 beforeAll(async () => {
-  cluster = await startCluster({ replicas: 0 })
   workspace = await createWorkspace()
+  // The server may run as another user.
+  chmodSync(workspace.directory, 0o777)
+  cluster = await startCluster({ replicas: 0, settings: { unix_socket_directories: workspace.directory } })
   await onServer(`create role ann login password 'secret'; create role stored login password 'secret';
     create role unlisted login password 'secret'; create role changed login password 'new'; create role trusted login;
     create role clear login password 'secret'; create role "jörg" login password '${PREPARED}';
@@ -118,6 +121,13 @@ describe('a user logs in', () => {
 
   test('who is named in the URL', async () => {
     expect(await userOf(open({ connectionString: plain.url }))).toBe('postgres')
+  })
+
+  test("at a server's Unix socket", async () => {
+    const client = await open({}, await another({ nodes: [`${cluster.url('primary')}?host=${workspace.directory}`] }))
+    expect((await client.query('select current_user, inet_server_port()')).rows).toEqual([
+      { current_user: 'ann', inet_server_port: null },
+    ])
   })
 
   test.skipIf(PSQL === undefined)('with a password that SASLprep changes, or forbids', async () => {
