@@ -44,11 +44,14 @@ export function followsElsewhere(claim: Claim, nodes: readonly Node[]): Node | u
 
 /**
  * The configured primary, if no other server that takes writes has ever committed anything itself. A replica that is not
- * read-only looks like that, where Tidemark may not ask whom it follows.
+ * read-only looks like that, where Tidemark may not ask whom it follows. A server without any commit of the configured
+ * primary's is of another cluster, and does not count either.
  */
 export function soleAuthor(writers: readonly Claim[]): readonly Claim[] {
   const isIdle = ({ seen: { executed }, epoch }: Claim) =>
     epoch === FIRST_EPOCH && executed?.own.every(origin => numberIn(executed.highest, origin) === 0n) === true
-  const authors = writers.filter(claim => claim.node.definesCluster || !isIdle(claim))
+  const known = [...(writers.find(({ node }) => node.definesCluster)?.seen.executed?.highest.keys() ?? [])]
+  const isStranger = ({ seen: { executed } }: Claim) => known.length > 0 && !known.some(origin => executed?.highest.has(origin))
+  const authors = writers.filter(claim => claim.node.definesCluster || !(isIdle(claim) || isStranger(claim)))
   return authors.length === 1 && authors[0]!.node.definesCluster ? authors : []
 }
