@@ -16,6 +16,7 @@ const PAGES = {
     subpaths: ['postgres', 'prisma'],
     first: ['tidemark', 'Tidemark', 'PostgresSession'],
   },
+  mysql: { title: 'MySQL and MariaDB', subpaths: ['mysql'], first: ['tidemark', 'Tidemark', 'MysqlSession'] },
   strategies: { title: 'Rungs, write policies, caches, stores and errors', subpaths: ['.'] },
   http: { title: 'HTTP', subpaths: ['express', 'fastify', 'hono', 'koa', 'next', 'node', 'fetch', 'websocket', 'http'] },
   'redis-stores': { title: 'Stores in Redis', subpaths: ['redis-stores'] },

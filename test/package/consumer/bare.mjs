@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
 import { MissingPeerError } from 'tidemark'
+import * as mysql from 'tidemark/mysql'
 import { tidemark } from 'tidemark/postgres'
 import { startCluster } from 'tidemark/testing'
 
@@ -21,6 +22,7 @@ function isMissing(peer) {
   return error => error instanceof MissingPeerError && error.peer === peer && error.message.includes(`npm install ${peer}`)
 }
 await assert.rejects(tidemark({ primary: 'postgres://nowhere/', secret: 'of this check only' }), isMissing('pg'))
+await assert.rejects(mysql.tidemark({ primary: 'mysql://nowhere/', secret: 'of this check only' }), isMissing('mysql2'))
 
 async function useCluster() {
   const cluster = await startCluster({ replicas: 0 })

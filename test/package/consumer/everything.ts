@@ -12,6 +12,7 @@ import * as fastifyPlugin from 'tidemark/fastify'
 import * as honoMiddleware from 'tidemark/hono'
 import { tokenExchange } from 'tidemark/http'
 import * as koaMiddleware from 'tidemark/koa'
+import * as mysql from 'tidemark/mysql'
 import * as nodeListener from 'tidemark/node'
 import { openTelemetry, prometheus } from 'tidemark/observe'
 import { postgresTokenStore, tidemark } from 'tidemark/postgres'
@@ -33,6 +34,13 @@ export const stores = [
   redisTokenStore({ client: new Redis({ lazyConnect: true }) }),
   postgresTokenStore()(async () => ({ rows: [] })),
 ]
+const onMysql = await mysql.tidemark({
+  primary: 'mysql://127.0.0.1/app',
+  pool: { connectionLimit: 5 },
+  store: mysql.mysqlTokenStore(),
+})
+express().use(expressMiddleware.readYourWrites(onMysql))
+export const observedOnMysql = [dashboard(onMysql), await prometheus(onMysql)]
 export const observed = [dashboard(db), await prometheus(db), await openTelemetry(db)]
 export const own: readonly unknown[] = [EngineDatabase, testEngine, await checkHistory([])]
 export type Own = EngineNode

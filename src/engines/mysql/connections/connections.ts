@@ -15,19 +15,21 @@ import { type LeaseHome, PooledLease } from './lease.js'
 
 const CLOSE_MS = 30_000
 const SWEEP_MS = 1_000
+/** A full server needs a moment to notice that a connection has closed. */
+const AGAIN_MS = 20
 
 export interface ConnectionsContext extends Pick<LeaseHome, 'positionElsewhere'> {
   readonly driver: Driver
   readonly clock: Clock
   readonly options: PoolOptions
-  /** The limits of a pool for Tidemark's own use. They replace those of `options`. */
-  readonly own: { readonly connectionLimit: number; readonly idleMs?: number } | undefined
-  /** Gets `acquire` and `release`, as mysql2's pool emits them. */
+  /** Gets `acquire` and `release`, as mysql2's pool emits them. `undefined`: the pool is for Tidemark's own use. */
   readonly events: EventEmitter | undefined
   /** How long a new connection and its check may take, or a reset. */
   readonly connectTimeoutMs: number
   /** How long a request may wait for a connection. */
   waitMs(): number
+  /** The server is full. Closes other connections to it, and returns whether there were any. */
+  makeRoom(): boolean
   check(wire: Wire): Promise<Checked>
   /** Whether the connection still leads to the server's present life and role. */
   isCurrent(checked: Checked): boolean
@@ -53,7 +55,7 @@ export class Connections implements LeaseHome {
   constructor(context: ConnectionsContext) {
     this.#context = context
     this.positionElsewhere = context.positionElsewhere
-    this.limit = Number((context.own ?? context.options).connectionLimit ?? 10) || Number.POSITIVE_INFINITY
+    this.limit = Number(context.options.connectionLimit ?? 10) || Number.POSITIVE_INFINITY
   }
 
   get totalCount(): number {
@@ -76,10 +78,6 @@ export class Connections implements LeaseHome {
   /** Whether one more request would get a connection without waiting for a release. */
   get hasFree(): boolean {
     return this.#idle.length + this.#coming + this.limit - this.#wires.size > this.#waiters.size
-  }
-
-  get #resetsAlways(): boolean {
-    return this.#context.own === undefined && this.#context.options.resetOnRelease === true
   }
 
   take(): PooledLease | undefined {
@@ -114,7 +112,8 @@ export class Connections implements LeaseHome {
   giveBack(lease: PooledLease, discard: boolean): void {
     this.#context.events?.emit('release', lease.connection)
     if (discard || lease.wire.isBroken || this.#closed !== undefined) this.#end(lease, discard)
-    else if (lease.hasState || lease.isUncommitted || !lease.checked.autocommit || this.#resetsAlways) this.#reset(lease)
+    else if (lease.hasState || lease.isUncommitted || !lease.checked.autocommit || this.#context.options.resetOnRelease)
+      this.#reset(lease)
     else this.#offer(lease)
     this.onGivenBack()
   }
@@ -154,7 +153,7 @@ export class Connections implements LeaseHome {
   }
 
   async #openOne(): Promise<void> {
-    const { driver, options, check, clock, connectTimeoutMs } = this.#context
+    const { driver, options, check, clock, connectTimeoutMs, makeRoom } = this.#context
     let wire: Wire
     try {
       wire = new Wire(driver, options)
@@ -177,8 +176,10 @@ export class Connections implements LeaseHome {
         if (this.#waiters.has(waiter)) waiter(error, undefined)
         this.#open()
       }
-      // Tidemark's own connections count towards the server's limits. So on a full server, a request waits for a release.
-      if (isFull(error) && this.#leases.size > 0) clock.setTimer(fail, connectTimeoutMs)
+      // Tidemark's own connections count towards the server's limits. So a request waits for a release, or for their end.
+      const hasMadeRoom = isFull(error) && this.#leases.size + this.#coming === 0 && makeRoom()
+      if (hasMadeRoom) clock.setTimer(() => this.#open(), AGAIN_MS)
+      if (hasMadeRoom || (isFull(error) && this.#leases.size + this.#coming > 0)) clock.setTimer(fail, connectTimeoutMs)
       else fail()
     }
   }
@@ -218,11 +219,11 @@ export class Connections implements LeaseHome {
     if (this.#idle.length > 0) this.#sweep ??= clock.setTimer(() => this.#endUnused(), SWEEP_MS)
   }
 
-  /** As in mysql2, connections stay open unless `maxIdle` is below the limit. */
+  /** As in mysql2, the application's connections stay open unless `maxIdle` is below the limit. */
   #endUnused(): void {
-    const { clock, options, own } = this.#context
-    const { maxIdle = this.limit, idleTimeout = own?.idleMs ?? 60_000 } = own === undefined ? options : {}
-    if (maxIdle >= this.limit && own?.idleMs === undefined) return
+    const { clock, options, events } = this.#context
+    const { maxIdle = this.limit, idleTimeout = 60_000 } = options
+    if (maxIdle >= this.limit && events !== undefined) return
     const isUnused = () => this.#idle.length > maxIdle || clock.now() - this.#idle[0]!.freeSince > idleTimeout
     while (this.#idle.length > 0 && isUnused()) this.#end(this.#idle.shift()!)
     this.#sweep = this.#idle.length > 0 ? clock.setTimer(() => this.#endUnused(), SWEEP_MS) : undefined

@@ -9,7 +9,6 @@ import { PoolTurns } from '../../../core/fairness/pool-turns.js'
 import type { Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { MAX_TIMER_MS } from '../../../core/support/kinds.js'
-import { settleWithin } from '../../../core/support/settle-within.js'
 import type { MysqlNodeSpec } from '../config.js'
 import type { Driver } from '../driver/driver.js'
 import { isServerError, PoolError } from '../driver/driver-errors.js'
@@ -19,15 +18,7 @@ import { check } from './check.js'
 import { Connections, timedOut } from './connections.js'
 import type { Lease } from './lease.js'
 import { Observer, type Peer } from './observer.js'
-
-/** Tidemark's own connections, by purpose, and how many each may have. So none waits behind the application, or another. */
-const OWN = { monitor: 1, latest: 1, position: 2, catalog: 1, cancel: 1, store: 4 } as const
-type Purpose = keyof typeof OWN
-
-/** How long the server may take for a position or a KILL. */
-const QUESTION_MS = 1_000
-/** Tidemark's own connections close after this time without use. The monitor closes its own. */
-const OWN_IDLE_MS = 10_000
+import { OwnConnections, type Purpose, within } from './own-connections.js'
 
 export interface NodeContext {
   readonly cluster: Cluster
@@ -44,12 +35,11 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   readonly node: Node
   /** The events of mysql2's pool. `connection` comes again after each reset, so that the application sets it up again. */
   readonly events = new EventEmitter()
+  readonly own: OwnConnections
   readonly #context: NodeContext
   readonly #observer: Observer
   readonly #connections: Connections
   readonly #turns: PoolTurns<Lease>
-  readonly #own = new Map<Purpose, Connections>()
-  readonly #monitorOptions: PoolOptions
   #hasRested = true
   #closed: Promise<void> | undefined
 
@@ -59,7 +49,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     this.spec = spec
     this.node = node
     this.#context = context
-    this.#monitorOptions = { ...spec.options, ...(spec.monitor && { user: spec.monitor.user, password: '' }) }
+    this.own = new OwnConnections(spec, clock, (options, purpose) => this.#pool(options, purpose))
     const peers = () => context.nodes().filter(other => other !== this)
     this.#observer = new Observer({ node, isDeclared: spec.declaredPrimary, cluster, clock, peers })
     const connections = this.#pool(spec.options)
@@ -117,12 +107,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
 
   /** A connection for the token store. So a lock on the store's table takes no connection from the application. */
   acquiredForStore(): Promise<Lease> {
-    return this.#acquiredFor('store')
-  }
-
-  /** Runs `work` on a connection of Tidemark's own. Rejects after `timeoutMs`. */
-  onOwn<T>(purpose: Purpose, timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
-    return this.#within(this.#acquiredFor(purpose), timeoutMs, timeoutMs, work)
+    return this.own.acquired('store')
   }
 
   /** If the monitor gets no connection, one of the application's serves. So the monitor's trouble is no outage. */
@@ -135,25 +120,26 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     const limitMs = isAwaited && this.idleCount === 0 ? Math.max(timeoutMs, spec.connectTimeoutMs) : timeoutMs
     this.#hasRested = false
     let isConnected = false
+    const ask = (lease: Lease) => {
+      isConnected = true
+      return this.#ask(lease)
+    }
     try {
-      const seen = await this.#within(
-        this.#acquiredFor('monitor'),
-        this.idleCount > 0 ? limitMs / 2 : limitMs,
-        limitMs,
-        lease => {
-          isConnected = true
-          return this.#ask(lease)
-        },
-      )
+      const seen = await within(clock, this.own.acquired('monitor'), this.idleCount > 0 ? limitMs / 2 : limitMs, limitMs, ask)
       node.limitation = undefined
       return seen
     } catch (error) {
       const isTurnedAway = !isConnected && isServerError(error)
       const leftMs = sentAt + timeoutMs - clock.now()
-      const mayAsk = this.idleCount > 0 || (isTurnedAway && (this.totalCount > 0 || spec.monitor !== undefined))
+      const mayAsk = this.idleCount > 0 || spec.monitor !== undefined || (isTurnedAway && this.totalCount > 0)
       if (isConnected || !mayAsk || leftMs <= 0) throw error
-      if (isTurnedAway) node.limitation = `${TURNED_AWAY} Reason: ${(error as Error).message}`
-      return this.#within(this.#turns.acquire(), leftMs, leftMs, lease => this.#ask(lease)).catch(() => {
+      const isLate = clock.now() - sentAt >= limitMs / 2
+      const noted = (seen: Observation) => {
+        // A connection that is only slow may be there for the next poll.
+        if (!isLate) node.limitation = `${TURNED_AWAY} Reason: ${(error as Error)?.message}`
+        return seen
+      }
+      return within(clock, this.#turns.acquire(), leftMs, leftMs, ask).then(noted, () => {
         // A server that turns the monitor away is running. With busy connections to it, it has not restarted either.
         if (!isTurnedAway || node !== cluster.primary || this.totalCount === 0 || this.idleCount > 0) throw error
         const known = { role: 'primary', system: SYSTEM, incarnation: node.incarnation!, refusal: node.refusal } as const
@@ -164,16 +150,16 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
 
   takesWrites(alone: boolean): Promise<boolean> {
     const ask = ({ wire }: Lease) => this.#observer.takesWrites(sql => wire.ask(sql), alone)
-    return this.onOwn('position', this.#context.pollTimeoutMs / 2, ask).catch(() => false)
+    return this.own.run('position', this.#context.pollTimeoutMs / 2, ask).catch(() => false)
   }
 
   /** A commit is acknowledged only when its GTID is in the server's set. So the plain position serves. */
   latest(timeoutMs: number): Promise<LatestAnswer> {
-    return this.onOwn('latest', timeoutMs, async lease => ({ seen: await this.#ask(lease) }))
+    return this.own.run('latest', timeoutMs, async lease => ({ seen: await this.#ask(lease) }))
   }
 
   renewProbe(): void {
-    this.#own.get('monitor')?.endAll()
+    this.own.end('monitor')
   }
 
   rest(): void {
@@ -205,9 +191,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   }
 
   close(): Promise<void> {
-    this.#closed ??= this.#connections.close().then(async () => {
-      await Promise.all([...this.#own.values()].map(each => each.close(QUESTION_MS)))
-    })
+    this.#closed ??= this.#connections.close().then(() => this.own.close())
     return this.#closed
   }
 
@@ -218,43 +202,10 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   }
 
   #kill(what: 'QUERY' | 'CONNECTION', { connection, incarnation }: Lease): Promise<void> {
-    return this.#beside('cancel', incarnation, async ({ wire }) => void (await wire.ask(`KILL ${what} ${connection.threadId}`)))
-  }
-
-  /** Runs `work` on another connection to the same life of the same server. Elsewhere, ids and numbers mean other things. */
-  #beside<T>(purpose: Purpose, incarnation: string, work: (lease: Lease) => Promise<T>): Promise<T> {
-    return this.onOwn(purpose, QUESTION_MS, lease =>
-      lease.incarnation === incarnation ? work(lease) : Promise.reject(new Error('another server has answered')),
-    )
-  }
-
-  /** Waits `connectMs` for the lease, and `timeoutMs` in all. Gives the lease back, also one that comes too late. */
-  async #within<T>(coming: Promise<Lease>, connectMs: number, timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
-    const { clock } = this.#context
-    const until = clock.now() + timeoutMs
-    const got = await settleWithin(clock, connectMs, () => coming)
-    if ('cause' in got) {
-      coming.then(late => late.release()).catch(() => {})
-      throw got.cause
-    }
-    const done = await settleWithin(clock, Math.max(1, Math.round(until - clock.now())), () => work(got.value))
-    got.value.release('cause' in done)
-    if ('cause' in done) throw done.cause
-    return done.value
-  }
-
-  async #acquiredFor(purpose: Purpose): Promise<Lease> {
-    const { monitor } = this.spec
-    const asMonitor = purpose === 'monitor' || purpose === 'latest'
-    const options = asMonitor ? this.#monitorOptions : this.options
-    if (this.#closed !== undefined && !this.#own.has(purpose)) throw new Error('Pool is closed.')
-    const pool = this.#own.get(purpose) ?? this.#pool(options, purpose)
-    this.#own.set(purpose, pool)
-    if (asMonitor && monitor !== undefined && pool.totalCount === 0) {
-      options.password = typeof monitor.password === 'function' ? await monitor.password() : (monitor.password ?? '')
-    }
-    return new Promise((resolve, reject) =>
-      pool.acquire((error, lease) => (lease === undefined ? reject(error) : resolve(lease))),
+    return this.own.beside(
+      'cancel',
+      incarnation,
+      async ({ wire }) => void (await wire.ask(`KILL ${what} ${connection.threadId}`)),
     )
   }
 
@@ -264,12 +215,11 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     const isOwn = purpose !== undefined
     const onConnection = isOwn ? () => {} : (connection: unknown) => void events.emit('connection', connection)
     const context = { observer: this.#observer, cluster, clock, onlyReads: spec.balanced, onConnection }
-    const limits = isOwn ? { connectionLimit: OWN[purpose], ...(purpose !== 'monitor' && { idleMs: OWN_IDLE_MS }) } : undefined
     return new Connections({
       driver,
       clock,
       options,
-      own: limits,
+      makeRoom: () => !isOwn && this.own.end(),
       events: isOwn ? undefined : events,
       connectTimeoutMs: spec.connectTimeoutMs,
       waitMs: () => (isOwn ? spec.connectTimeoutMs : this.#waitMs),
@@ -286,7 +236,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
         (isOwn && purpose !== 'store') ||
         spec.balanced ||
         (seen.incarnation === node.incarnation && seen.role === node.role && seen.refusal === node.refusal),
-      positionElsewhere: incarnation => this.#beside('position', incarnation, lease => lease.position()),
+      positionElsewhere: incarnation => this.own.beside('position', incarnation, lease => lease.position()),
     })
   }
 }

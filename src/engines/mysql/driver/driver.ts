@@ -25,6 +25,6 @@ export function requireDriver(): Driver {
 export function checkedDriver(driver: Driver): Driver {
   if (typeof driver.Connection?.prototype.reset === 'function') return driver
   throw new ConfigurationError(
-    'tidemark/mysql needs mysql2 3.22.0 or newer. The installed one has no connection.reset(), which keeps the users of a connection apart. Run: npm install mysql2@latest',
+    'the installed mysql2 is too old for tidemark/mysql: it has no connection.reset(), which keeps the users of a connection apart. Run: npm install mysql2@latest',
   )
 }

@@ -36,6 +36,7 @@ class Final {
 export class Statements extends SqlStatements<MysqlTypes> {
   readonly classifier: SqlClassifier<Classified>
   readonly #code: CodeWatch
+  #hasWarned = false
 
   constructor(options: SqlStatementsOptions<MysqlTypes>) {
     super(options)
@@ -49,7 +50,7 @@ export class Statements extends SqlStatements<MysqlTypes> {
         cluster.primary &&
         executor
           .targetOf(cluster.primary)
-          .onOwn('catalog', CATALOG_MS, ({ wire, checked }) => work(sql => wire.ask(sql), checked.row)),
+          .own.run('catalog', CATALOG_MS, ({ wire, checked }) => work(sql => wire.ask(sql), checked.row)),
       onNewCode: () => {
         for (const node of cluster.nodes) executor.targetOf(node).resetConnections()
       },
@@ -155,7 +156,10 @@ export class Statements extends SqlStatements<MysqlTypes> {
     const position = !plan.capture ? undefined : isRead ? lease.position() : positionAfter(lease, answer)
     if (statement.changesCatalog) this.classifier.invalidate()
     const isUndone = statement.transactionAfter === 'open' || (statement.leavesState && !statement.isMulti)
-    if (on === undefined && isUndone) this.executor.warn(UNOWNED_STATE)
+    if (on === undefined && isUndone && !this.#hasWarned) {
+      this.#hasWarned = true
+      this.executor.warn(UNOWNED_STATE)
+    }
     return {
       result: [answer.rows, answer.fields] as Result,
       error,

@@ -30,11 +30,11 @@ export type MysqlTokenStoreFactory = (query: PrimaryQuery) => TokenStore
 
 export interface MysqlTokenStoreOptions extends TableTokenStoreOptions {}
 
-/** One call of `expire` removes at most this many rows for each reason. */
+/** One call of `expire` removes at most this many users for each reason. */
 const BATCH = 1_000
 /** Stands for no position. */
 const NONE = -1n
-const NOW = 'UTC_TIMESTAMP(3)'
+const NOW = 'UTC_TIMESTAMP(6)'
 /** A process repeats its report every ten seconds. After a silent minute it counts as ended. */
 const IS_ABANDONED = `reported < ${NOW} - INTERVAL 1 MINUTE`
 
@@ -51,13 +51,27 @@ export function mysqlTokenStore(options: MysqlTokenStoreOptions = {}): MysqlToke
   const [name, missing] = [quotedTable(table, '`'), quotedTable(table + MISSING, '`')]
   return query => {
     const run = withTable(query, setUpOf(name, missing))
+    const others = `SELECT 1 FROM ${name} WHERE user_key = own.user_key`
+    const forgetApplied = async ({ entries }: Position) => {
+      const applied = entries.map(() => ' OR (lineage = ? AND position <= ?)').join('')
+      const isDue = `(touched <= ${NOW} - INTERVAL ? MICROSECOND AND (reign <> ? OR position = ${NONE}${applied}))`
+      const due = [Math.round(Math.min(retainMs, 1e12) * 1_000), REIGN, ...entries.flatMap(each => [each.lineage, each.offset])]
+      const users = `SELECT user_key FROM ${name} AS own WHERE ${isDue} AND NOT EXISTS (${others} AND NOT ${isDue}) LIMIT ${BATCH}`
+      const { rows } = await run(users, [...due, ...due])
+      // The condition again, since another process may have raised a position meanwhile.
+      if (rows.length > 0) await run(`DELETE FROM ${name} WHERE user_key IN (?) AND ${isDue}`, [keysOf(rows), ...due])
+    }
     const forgetOldest = async () => {
-      const { rows } = await run(`SELECT user_key FROM ${name} ORDER BY touched DESC LIMIT ?, ${BATCH}`, [maxUsers])
-      if (rows.length > 0) await run(`DELETE FROM ${name} WHERE user_key IN (?)`, [rows.map(row => row.user_key)])
+      const excess = Number((await run(`SELECT COUNT(DISTINCT user_key) AS n FROM ${name}`, [])).rows[0]!.n) - maxUsers
+      if (excess <= 0) return
+      const oldest = `SELECT user_key FROM ${name} AS own
+        WHERE NOT EXISTS (${others} AND (touched, lineage) > (own.touched, own.lineage)) ORDER BY touched LIMIT ?`
+      const { rows } = await run(oldest, [Math.min(excess, BATCH)])
+      if (rows.length > 0) await run(`DELETE FROM ${name} WHERE user_key IN (?)`, [keysOf(rows)])
     }
     // A process has ended with positions that it could not store. They may belong to any user who has not written since.
     const forgetAbandoned = async () => {
-      const { rows } = await run(`SELECT reporter, reported FROM ${missing} WHERE ${IS_ABANDONED} LIMIT 1`, [])
+      const { rows } = await run(`SELECT reporter FROM ${missing} WHERE ${IS_ABANDONED} LIMIT 1`, [])
       if (rows.length === 0) return
       const older = `FROM ${name} WHERE touched < (SELECT reported + INTERVAL 1 MINUTE FROM ${missing} WHERE reporter = ?)`
       const { reporter } = rows[0]!
@@ -88,20 +102,16 @@ export function mysqlTokenStore(options: MysqlTokenStoreOptions = {}): MysqlToke
           reporter,
         ])
       },
-      async expire({ entries }: Position) {
-        // A position that every replica has applied fences nothing, so each row may go by itself.
-        const applied = entries.map(() => ' OR (lineage = ? AND position <= ?)').join('')
-        await run(
-          `DELETE FROM ${name} WHERE touched <= ${NOW} - INTERVAL ? MICROSECOND AND (reign <> ? OR position = ${NONE}${applied})
-            ORDER BY touched LIMIT ${BATCH}`,
-          [Math.round(Math.min(retainMs, 1e12) * 1_000), REIGN, ...entries.flatMap(({ lineage, offset }) => [lineage, offset])],
-        )
+      async expire(applied) {
+        await forgetApplied(applied)
         await forgetOldest()
         await forgetAbandoned()
       },
     })
   }
 }
+
+const keysOf = (rows: readonly Record<string, unknown>[]) => rows.map(row => row.user_key)
 
 function rowsOf({ key, position, settled }: Raised): unknown[][] {
   const { entries } = position.join(settled)
@@ -116,9 +126,9 @@ function rowsOf({ key, position, settled }: Raised): unknown[][] {
 
 function setUpOf(name: string, missing: string): TableSetUp {
   const statements = [
-    `CREATE TABLE IF NOT EXISTS ${missing} (reporter varbinary(255) PRIMARY KEY, reported datetime(3) NOT NULL) ENGINE = InnoDB`,
+    `CREATE TABLE IF NOT EXISTS ${missing} (reporter varbinary(255) PRIMARY KEY, reported datetime(6) NOT NULL) ENGINE = InnoDB`,
     `CREATE TABLE IF NOT EXISTS ${name} (user_key varbinary(64), lineage varbinary(48), position decimal(20) NOT NULL, ` +
-      'settled decimal(20) NOT NULL, reign varbinary(16) NOT NULL, touched datetime(3) NOT NULL, ' +
+      'settled decimal(20) NOT NULL, reign varbinary(16) NOT NULL, touched datetime(6) NOT NULL, ' +
       'PRIMARY KEY (user_key, lineage), KEY (touched)) ENGINE = InnoDB',
   ]
   const grants = [name, missing].map(table => `GRANT SELECT, INSERT, UPDATE, DELETE ON ${table} TO application`)

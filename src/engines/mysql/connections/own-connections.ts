@@ -1,0 +1,94 @@
+/** Tidemark's own connections to one server. Each purpose has its own, so none waits behind the application, or another. */
+import type { PoolOptions } from 'mysql2'
+import type { Clock } from '../../../core/support/clock.js'
+import { settleWithin } from '../../../core/support/settle-within.js'
+import type { MysqlNodeSpec } from '../config.js'
+import type { Connections } from './connections.js'
+import type { Lease } from './lease.js'
+
+/** How many connections each purpose may have. They are opened when they are needed. */
+const LIMITS = { monitor: 1, latest: 1, position: 2, catalog: 1, cancel: 1, store: 4 } as const
+export type Purpose = keyof typeof LIMITS
+
+/** How long the server may take for a position or a KILL. */
+const QUESTION_MS = 1_000
+/** A connection is closed after this time without use. The monitor closes its own. */
+const IDLE_MS = 10_000
+
+export class OwnConnections {
+  readonly #spec: MysqlNodeSpec
+  readonly #clock: Clock
+  readonly #create: (options: PoolOptions, purpose: Purpose) => Connections
+  readonly #pools = new Map<Purpose, { readonly pool: Connections; readonly options: PoolOptions }>()
+  #isClosed = false
+
+  constructor(spec: MysqlNodeSpec, clock: Clock, create: (options: PoolOptions, purpose: Purpose) => Connections) {
+    this.#spec = spec
+    this.#clock = clock
+    this.#create = create
+  }
+
+  async acquired(purpose: Purpose): Promise<Lease> {
+    if (this.#isClosed) throw new Error('Pool is closed.')
+    const { pool, options } = this.#pools.get(purpose) ?? this.#add(purpose)
+    const { monitor } = this.#spec
+    if (monitor !== undefined && (purpose === 'monitor' || purpose === 'latest') && pool.totalCount === 0) {
+      const { user, password = '' } = monitor
+      Object.assign(options, { user, password: typeof password === 'function' ? await password() : password })
+    }
+    return new Promise((resolve, reject) => pool.acquire((error, lease) => (lease ? resolve(lease) : reject(error))))
+  }
+
+  /** Runs `work` on a connection for this purpose. Rejects after `timeoutMs`. */
+  run<T>(purpose: Purpose, timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
+    return within(this.#clock, this.acquired(purpose), timeoutMs, timeoutMs, work)
+  }
+
+  /** Runs `work` on a connection to this life of the server. Elsewhere, ids and numbers mean other things. */
+  beside<T>(purpose: Purpose, incarnation: string, work: (lease: Lease) => Promise<T>): Promise<T> {
+    return this.run(purpose, QUESTION_MS, lease =>
+      lease.incarnation === incarnation ? work(lease) : Promise.reject(new Error('another server has answered')),
+    )
+  }
+
+  /** Closes the connections for one purpose, or for all. Returns whether there were any. */
+  end(purpose?: Purpose): boolean {
+    const open = [...this.#pools].filter(([each, { pool }]) => (purpose ?? each) === each && pool.totalCount > 0)
+    for (const [, { pool }] of open) pool.endAll()
+    return open.length > 0
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await Promise.all([...this.#pools.values()].map(({ pool }) => pool.close(QUESTION_MS)))
+  }
+
+  #add(purpose: Purpose) {
+    const connectionLimit = LIMITS[purpose]
+    const idleTimeout = purpose === 'monitor' ? Number.POSITIVE_INFINITY : IDLE_MS
+    const options = { ...this.#spec.options, connectionLimit, maxIdle: connectionLimit, idleTimeout, resetOnRelease: false }
+    const added = { pool: this.#create(options, purpose), options }
+    this.#pools.set(purpose, added)
+    return added
+  }
+}
+
+/** Waits `connectMs` for the lease, and `timeoutMs` in all. Gives the lease back, also one that comes too late. */
+export async function within<T>(
+  clock: Clock,
+  coming: Promise<Lease>,
+  connectMs: number,
+  timeoutMs: number,
+  work: (lease: Lease) => Promise<T>,
+): Promise<T> {
+  const until = clock.now() + timeoutMs
+  const got = await settleWithin(clock, connectMs, () => coming)
+  if ('cause' in got) {
+    coming.then(late => late.release()).catch(() => {})
+    throw got.cause
+  }
+  const done = await settleWithin(clock, Math.max(1, Math.round(until - clock.now())), () => work(got.value))
+  got.value.release('cause' in done)
+  if ('cause' in done) throw done.cause
+  return done.value
+}
