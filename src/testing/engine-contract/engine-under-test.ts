@@ -17,7 +17,7 @@ export interface Capabilities {
   readonly rebuild: Capability
   /** A test can make another node the primary. Needs `promote` and `isolate` in `ContractCluster`. */
   readonly promotion: Capability
-  /** The engine has the method `Engine.history`. It tells how much of each former primary's log the current primary has. */
+  /** The engine tells how much of each former primary's log the current primary has: by `Engine.history`, or by GTIDs. */
   readonly history: Capability
   /** The database can confirm a commit before it is durable. Needs the option `asynchronous` of `ContractClient.write`. */
   readonly asynchronousCommit: Capability

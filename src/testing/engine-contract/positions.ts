@@ -140,19 +140,22 @@ async function idle(stage: Stage, prepare: () => Promise<void>): Promise<void> {
       return sameHistory(seen, at) && appliedOf(seen) >= appliedOf(at)
     }
     const replicasHaveReached = async () => (await hasReached(cluster.replicas[0])) && (await hasReached(cluster.replicas[1]))
-    const isIdle = async () => appliedOf(await where(cluster.primary)) === at.applied
+    const isIdle = async () => appliedOf(await where(cluster.primary)) === appliedOf(at)
     const isDecided = async () => (await replicasHaveReached()) || !(await isIdle())
-    await stage.until(isDecided, `replicas come to ${at.applied}, with nothing written meanwhile`)
+    await stage.until(isDecided, `replicas come to ${appliedOf(at)}, with nothing written meanwhile`)
     if (await isIdle()) return
   }
   assert.fail('replicas come to where the primary says that it is only when it goes on')
 }
 
 function sameHistory(a: Observation, b: Observation): boolean {
+  if (a.executed !== undefined) return b.executed !== undefined
   return a.epoch !== undefined && b.epoch !== undefined && lineageOf(a.system, a.epoch) === lineageOf(b.system, b.epoch)
 }
 
-export function appliedOf({ applied }: Observation): bigint {
+/** How far a node has got. For a server with numbered commits: the sum over all origins. */
+export function appliedOf({ applied, executed }: Observation): bigint {
+  if (executed !== undefined) return [...executed.applied.values()].reduce((sum, number) => sum + number, 0n)
   assert.ok(applied !== undefined, 'a node that is well must say where it is')
   return applied
 }

@@ -1,0 +1,153 @@
+/** What happens when servers change their roles, or number their commits in an unusual way. */
+import mysql from 'mysql2/promise'
+import { expect, onTestFinished, test } from 'vitest'
+import type { TokenStore } from '../../src/core/session/token-store.js'
+import { mysqlTokenStore, type Tidemark } from '../../src/engines/mysql/index.js'
+import { type StartMysqlClusterOptions, startMysqlCluster } from '../../src/testing/index.js'
+import { portOf, until, withPort } from '../support/database.js'
+import { describeEachFlavor, describeFlavor } from '../support/mysql-flavors.js'
+import { tcpProxy } from '../support/tcp-proxy.js'
+import { nodeOf, open, PATIENCE_MS, runAll, scalar, untilPrimary, untilServedBy } from './engine-kit.js'
+
+const READ = 'SELECT v FROM t WHERE id = ?'
+const WRITE = 'REPLACE INTO t VALUES (?, ?)'
+
+async function started(options: StartMysqlClusterOptions) {
+  const cluster = await startMysqlCluster(options)
+  onTestFinished(() => cluster.close())
+  await runAll(cluster, 'primary', 'CREATE TABLE t (id int PRIMARY KEY, v int)', 'INSERT INTO t VALUES (1, 0), (2, 0)')
+  return cluster
+}
+
+const problemOf = (db: Tidemark, node: string) => db.status().find(each => each.node === node)!.problem ?? ''
+
+describeEachFlavor('a failover', flavor => {
+  test('a lost write is told once, and neither a replica nor the store that was ahead is believed', async () => {
+    const cluster = await started({ flavor, replicas: 2 })
+    const stores: TokenStore[] = []
+    const { db } = await open(cluster, { store: query => stores[stores.push(mysqlTokenStore()(query)) - 1]! })
+    const [kept, lost] = [db.session(), db.session()]
+    await kept.query(WRITE, [1, 1])
+    await db.session(undefined, { user: 'ann' }).query(WRITE, [3, 1])
+    expect(await stores[0]!.get('ann')).toBeDefined()
+    await cluster.caughtUp()
+    await cluster.pauseReceiver('replica-1')
+    await lost.query(WRITE, [2, 1])
+    const lostToken = lost.token()
+    await cluster.caughtUp('replica-2')
+    await untilServedBy(lost, 'replica-2', READ, [2])
+    await cluster.kill('primary')
+    await cluster.promote('replica-1', { repoint: false })
+    await untilPrimary(db, 'replica-1')
+
+    expect([await scalar(kept, READ, [1]), kept.lastOutcome?.possiblyLost]).toEqual([1, false])
+    expect([await scalar(lost, READ, [2]), lost.lastOutcome?.possiblyLost]).toEqual([0, true])
+    expect([await scalar(lost, READ, [2]), lost.lastOutcome?.possiblyLost]).toEqual([0, false])
+
+    await until(() => problemOf(db, 'replica-2').includes('diverged'), 'the replica is refused', PATIENCE_MS)
+    expect(await scalar(db.eventual, READ, [2])).toBe(0)
+    expect(await cluster.query('replica-2', READ, [2])).toEqual([{ v: 1 }])
+
+    // A process that has not seen the failover comes to the same verdicts.
+    const late = await open(cluster, { authority: async () => 'replica-1' })
+    await untilPrimary(late.db, 'replica-1')
+    const reader = late.db.session(lostToken)
+    expect([await scalar(reader, READ, [2]), reader.lastOutcome?.possiblyLost]).toEqual([0, true])
+    await until(() => problemOf(late.db, 'replica-2').includes('diverged'), 'the replica is refused', PATIENCE_MS)
+
+    await cluster.rejoin('replica-2')
+    await lost.query(WRITE, [2, 2])
+    expect(await untilServedBy(lost, 'replica-2', READ, [2])).toEqual([2])
+
+    // The promoted server's row may be older than the user's last write. So the user counts as unknown.
+    expect(await cluster.query('replica-1', 'SELECT 1 FROM tidemark_positions')).toHaveLength(1)
+    expect(await stores[0]!.get('ann')).toBeUndefined()
+  })
+
+  test('a restart loses nothing; an authority moves the primary; the old one serves as a replica', async () => {
+    const cluster = await started({ flavor, replicas: 1 })
+    const writer = await tcpProxy(portOf(cluster.url('primary')))
+    onTestFinished(() => writer.close())
+    const { db } = await open(cluster, {
+      authority: withPort(cluster.url('primary'), writer.port),
+      pool: { allowPublicKeyRetrieval: true },
+    })
+    const author = db.session()
+    await author.query(WRITE, [1, 1])
+    await cluster.restart('primary')
+    await untilPrimary(db, 'primary')
+    await until(
+      () =>
+        db
+          .session()
+          .query(WRITE, [2, 1])
+          .then(Boolean, () => false),
+      'it takes writes again',
+      PATIENCE_MS,
+    )
+    expect([await scalar(author, READ, [1]), author.lastOutcome?.possiblyLost]).toEqual([1, false])
+    expect(await untilServedBy(author, 'replica-1', READ, [1])).toEqual([1])
+
+    await cluster.caughtUp()
+    await cluster.promote('replica-1')
+    writer.target = portOf(cluster.url('replica-1'))
+    await cluster.follow('primary')
+    await untilPrimary(db, 'replica-1')
+    await author.query(WRITE, [1, 2])
+    expect(await untilServedBy(author, 'primary', READ, [1])).toEqual([2])
+    expect(db.authority?.primary).toBe('replica-1')
+
+    // It is still the declared primary, and takes writes again by mistake.
+    await cluster.query('primary', 'SET GLOBAL read_only = OFF')
+    const late = await open(cluster)
+    await late.db.session().query(WRITE, [1, 3])
+    expect(await cluster.query('replica-1', READ, [1])).toEqual([{ v: 3 }])
+  })
+})
+
+describeFlavor('mysql', 'GTIDs', flavor => {
+  test('a replica with a gap does not serve the missing write', async () => {
+    const cluster = await started({ flavor, replicas: 1, apply: 'parallel', settings: { replica_preserve_commit_order: 'OFF' } })
+    const { db } = await open(cluster)
+    const author = db.session()
+    await author.query(WRITE, [3, 0])
+    await cluster.caughtUp()
+    const blocker = await mysql.createConnection(cluster.url('replica-1'))
+    onTestFinished(() => blocker.destroy())
+    await blocker.query('START TRANSACTION')
+    await blocker.query('SELECT * FROM t WHERE id = 1 FOR SHARE')
+    await author.query('UPDATE t SET v = 1 WHERE id = 1')
+    await cluster.query('primary', 'UPDATE t SET v = 1 WHERE id = 2')
+    const hasGap = async () =>
+      /:\d+-\d+:\d+/.test((await cluster.query<{ set: string }>('replica-1', 'SELECT @@gtid_executed AS `set`'))[0]!.set)
+    await until(hasGap, 'the later write has overtaken', PATIENCE_MS)
+    // This process sees the replica first with its gap.
+    const reader = (await open(cluster)).db.session(author.token())
+    expect([await scalar(reader, READ, [1]), reader.lastOutcome?.node]).toEqual([1, 'primary'])
+    expect(await scalar(db.eventual, READ, [1])).toBe(0)
+    await blocker.query('ROLLBACK')
+    expect(await untilServedBy(reader, 'replica-1', READ, [1])).toEqual([1])
+  })
+
+  test('without them the primary serves everything, and one line says what to set', async () => {
+    const cluster = await started({ flavor, replicas: 1, settings: { gtid_mode: 'OFF' } })
+    await cluster.query('replica-1', 'SET GLOBAL read_only = OFF')
+    await cluster.query('replica-1', 'STOP REPLICA')
+    const { db, log } = await open(cluster)
+    const author = db.session()
+    await author.query(WRITE, [1, 1])
+    for (const reader of [author, db.session(author.token()), db.eventual]) expect(await scalar(reader, READ, [1])).toBe(1)
+    expect(await scalar(author, READ, [1], { guarantee: 'latest' })).toBe(1)
+    expect(log).toEqual([expect.stringContaining('Set gtid_mode = ON')])
+  })
+})
+
+describeFlavor('mariadb', 'a server of another cluster', flavor => {
+  test('takes no writes and serves no reads', async () => {
+    const cluster = await started({ flavor, replicas: 0 })
+    const stranger = await started({ flavor, replicas: 0, settings: { gtid_domain_id: '7' } })
+    const { db } = await open(cluster, { replicas: [{ ...nodeOf(stranger, 'primary'), name: 'stranger' }] })
+    await db.session().query(WRITE, [1, 1])
+    expect([await scalar(db.eventual, READ, [1]), await cluster.query('primary', READ, [1])]).toEqual([1, [{ v: 1 }]])
+  })
+})
