@@ -228,6 +228,18 @@ describeEachFlavor('the engine', flavor => {
     })
   })
 
+  test('a reset keeps what the login and the application have set up', async () => {
+    await cluster.query('primary', 'SET GLOBAL init_connect = "SET time_zone = \'+03:00\'; SET group_concat_max_len = 77"')
+    onTestFinished(() => runAll(cluster, 'primary', "SET GLOBAL init_connect = ''"))
+    const { db } = await alone(ONE, 'modest')
+    db.pool.on('connection', connection => connection.query("SET @tenant = 'shop'"))
+    const state = "SELECT CONCAT_WS(' ', @@time_zone, @@group_concat_max_len, @tenant, @@sql_mode, CONNECTION_ID())"
+    const before = await scalar(db.session(), state)
+    expect(before).toMatch(/^\+03:00 77 shop .*IGNORE_SPACE/)
+    await db.session().query("SET @tenant = 'other', group_concat_max_len = 5")
+    expect(await scalar(db.session(), state)).toBe(before)
+  })
+
   describe('Tidemark’s own machinery causes no outage', () => {
     test('without a connection for the monitor, the pool serves', async () => {
       const { db, log } = await opened({ monitor: { user: 'root', password: () => 'not the pa55word' } })

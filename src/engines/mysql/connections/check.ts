@@ -8,7 +8,7 @@ import type { Clock } from '../../../core/support/clock.js'
 import { isServerError } from '../driver/driver-errors.js'
 import type { Wire } from '../driver/wire.js'
 import { boundsReads } from '../server/positions.js'
-import { CHECK, isOn, LOCATE, PLAIN_CHECK, READ_ONLY, type Row, setNames, setUp } from '../server/questions.js'
+import { CHECK, isOn, LOCATE, PLAIN_CHECK, READ_ONLY, type Row, restore, setUp } from '../server/questions.js'
 import type { Observer } from './observer.js'
 
 /** What is known of a connection. It leads to one life of one server. */
@@ -63,17 +63,22 @@ export async function check(wire: Wire, { observer, cluster, clock, onlyReads, o
     locate,
     position: async () => (hasBound ? cluster.positionOf(await locate()) : undefined),
     reset: () =>
-      new Promise((resolve, reject) => {
-        // At once, before the driver sends the next statement: it must not run on a connection that is not set up.
-        const orCut = (error: Error | null) => error && wire.cut(error)
+      new Promise<void>((resolve, reject) => {
+        // Cut at once, before the driver sends the next statement: it must not run on a connection that is not set up.
+        const fail = (error: Error) => {
+          wire.cut(error)
+          reject(error)
+        }
+        const orFail = (error: Error | null) => error && fail(error)
         const { connection } = wire
-        connection.reset(orCut)
-        connection.query(setNames(row), orCut)
-        onConnection(connection)
-        connection.query(setUpText, error => {
-          orCut(error)
-          return error ? reject(error) : resolve()
-        })
+        connection.reset(orFail)
+        for (const sql of restore(row)) connection.query(sql, orFail)
+        try {
+          onConnection(connection)
+        } catch (error) {
+          fail(error as Error)
+        }
+        connection.query(setUpText, error => (error ? fail(error) : resolve()))
       }),
   }
 }

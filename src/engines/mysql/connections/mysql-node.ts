@@ -13,7 +13,7 @@ import type { MysqlNodeSpec } from '../config.js'
 import type { Driver } from '../driver/driver.js'
 import { isServerError, PoolError } from '../driver/driver-errors.js'
 import { SYSTEM } from '../server/positions.js'
-import { PLAIN_CHECK, POSITION } from '../server/questions.js'
+import { LOCATE, PLAIN_CHECK, POSITION } from '../server/questions.js'
 import { check } from './check.js'
 import { Connections, timedOut } from './connections.js'
 import type { Lease } from './lease.js'
@@ -155,7 +155,9 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
 
   /** A commit is acknowledged only when its GTID is in the server's set. So the plain position serves. */
   latest(timeoutMs: number): Promise<LatestAnswer> {
-    return this.own.run('latest', timeoutMs, async lease => ({ seen: await this.#ask(lease) }))
+    return this.own.run('latest', timeoutMs, async lease => ({
+      seen: await this.#ask(lease, lease.incarnation === this.node.incarnation ? LOCATE : POSITION),
+    }))
   }
 
   renewProbe(): void {
@@ -178,7 +180,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
 
   /** Asks the server to end the connection. It does not notice a closed one while a statement runs. Never rejects. */
   terminate(lease: Lease): Promise<void> {
-    return this.#kill('CONNECTION', lease).catch(() => {})
+    return this.#kill('CONNECTION', lease, this.spec.connectTimeoutMs).catch(() => {})
   }
 
   cut({ wire }: Lease, reason?: Error): void {
@@ -195,18 +197,15 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     return this.#closed
   }
 
-  async #ask({ wire, checked }: Lease): Promise<Observation> {
+  async #ask({ wire, checked }: Lease, question = POSITION): Promise<Observation> {
     const sentAt = this.#context.clock.now()
-    const [row] = await wire.ask(checked.row.life === undefined ? PLAIN_CHECK : POSITION)
-    return this.#observer.observe(sql => wire.ask(sql), row!, sentAt)
+    const [row] = await wire.ask(checked.row.life === undefined ? PLAIN_CHECK : question)
+    return this.#observer.observe(sql => wire.ask(sql), { life: checked.row.life, ...row }, sentAt)
   }
 
-  #kill(what: 'QUERY' | 'CONNECTION', { connection, incarnation }: Lease): Promise<void> {
-    return this.own.beside(
-      'cancel',
-      incarnation,
-      async ({ wire }) => void (await wire.ask(`KILL ${what} ${connection.threadId}`)),
-    )
+  #kill(what: 'QUERY' | 'CONNECTION', { connection, incarnation }: Lease, timeoutMs?: number): Promise<void> {
+    const kill = async ({ wire }: Lease) => void (await wire.ask(`KILL ${what} ${connection.threadId}`))
+    return this.own.beside('cancel', incarnation, kill, timeoutMs)
   }
 
   #pool(options: PoolOptions, purpose?: Purpose): Connections {

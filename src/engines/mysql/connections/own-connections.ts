@@ -45,8 +45,8 @@ export class OwnConnections {
   }
 
   /** Runs `work` on a connection to this life of the server. Elsewhere, ids and numbers mean other things. */
-  beside<T>(purpose: Purpose, incarnation: string, work: (lease: Lease) => Promise<T>): Promise<T> {
-    return this.run(purpose, QUESTION_MS, lease =>
+  beside<T>(purpose: Purpose, incarnation: string, work: (lease: Lease) => Promise<T>, timeoutMs = QUESTION_MS): Promise<T> {
+    return this.run(purpose, timeoutMs, lease =>
       lease.incarnation === incarnation ? work(lease) : Promise.reject(new Error('another server has answered')),
     )
   }

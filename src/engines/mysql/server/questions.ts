@@ -9,15 +9,14 @@ export type Row = Readonly<Record<string, string | null | undefined>>
 /** Runs a statement on one connection, and resolves to its rows. */
 export type Ask = (sql: string) => Promise<readonly Row[]>
 
-/** `UUID_SHORT()` holds the time of the server's start. So it tells two lives of a server apart. */
-const LIFE = `CONCAT_WS('/', @@global.server_id, @@hostname, @@port, UUID_SHORT() >> 24) AS life,
-  @@read_only AS read_only`
+/** `UUID_SHORT()` holds the time of the server's start. So it tells two lives of a server apart. 16 million calls look like a restart. */
+const LIFE = "CONCAT_WS('/', @@global.server_id, @@hostname, @@port, UUID_SHORT() >> 24) AS life"
 
 /**
  * A transaction becomes visible a moment before its GTID moves from `gtid_owned` to `gtid_executed`. So `owned` comes
  * first: then the two together hold every transaction that an earlier read has shown.
  */
-const GTIDS = `@@log_bin AS log_bin, @@innodb_read_only AS shares_storage
+const GTIDS = `@@read_only AS read_only, @@log_bin AS log_bin, @@innodb_read_only AS shares_storage
   /*!80000 , @@server_uuid AS own, @@gtid_mode AS mode, @@global.gtid_owned AS owned, @@global.gtid_executed AS executed */
   /*M! , CONCAT(@@global.gtid_domain_id, '-', @@global.server_id) AS own, @@log_slave_updates AS relays,
     @@gtid_slave_pos AS replicated, @@gtid_binlog_state AS logged */`
@@ -26,7 +25,8 @@ const GTIDS = `@@log_bin AS log_bin, @@innodb_read_only AS shares_storage
 const ACCOUNT = "HEX(CONCAT_WS('/', DATABASE(), CURRENT_USER() /*!80000 , CURRENT_ROLE() */ /*M! , CURRENT_ROLE() */))"
 
 const CONNECTION = `DATABASE() AS db, ${ACCOUNT} AS account, @@autocommit AS autocommit, @@version AS version,
-  @@character_set_client AS charset, @@collation_connection AS collation`
+  @@character_set_client AS charset, @@collation_connection AS collation, @@sql_mode AS sql_mode,
+  @@time_zone AS time_zone, @@init_connect AS init_connect`
 
 /** `LIMIT` overrides an application's `sql_select_limit`. */
 export const POSITION = `SELECT ${LIFE}, ${GTIDS} LIMIT 1`
@@ -67,14 +67,18 @@ export function setUp(row: Row, onReplica: boolean): string {
   const tracked = `IF(@@session_track_system_variables = '*' OR FIND_IN_SET('last_gtid', @@session_track_system_variables),
     @@session_track_system_variables, CONCAT_WS(',', NULLIF(@@session_track_system_variables, ''), 'last_gtid'))`
   const ofPrimary = mariadb ? `session_track_system_variables = ${tracked}` : 'session_track_gtids = OWN_GTID'
-  const ofReplica = `${mariadb ? 'tx_read_only' : 'transaction_read_only'} = ON, lock_wait_timeout = ${REPLICA_LOCK_WAIT}`
+  const ofReplica = `${/^(10|11\.0)\./.test(row.version!) && mariadb ? 'tx' : 'transaction'}_read_only = ON, lock_wait_timeout = ${REPLICA_LOCK_WAIT}`
   const unchanged = `IF(${ACCOUNT} = '${row.account}', 'ON', 'another account')`
   return `SET SESSION ${onReplica ? ofReplica : ofPrimary}, session_track_state_change = ${unchanged}`
 }
 
-/** MySQL's reset falls back to the server's character set, not to the connection's. */
-export function setNames({ charset, collation }: Row): string {
-  return `SET NAMES ${charset} COLLATE ${collation}`
+/**
+ * Restores after a reset what the login had set. The server does not run its `init_connect` again, forgets the mode that
+ * the driver has asked for, and on MySQL also the character set.
+ */
+export function restore({ init_connect, charset, collation, sql_mode, time_zone }: Row): string[] {
+  const settings = (init_connect ?? '').split(';').filter(statement => /^\s*SET\s/i.test(statement))
+  return [...settings, `SET NAMES ${charset} COLLATE ${collation}, sql_mode = '${sql_mode}', time_zone = '${time_zone}'`]
 }
 
 /** The views, and the tables with triggers. Their code may leave state that the text of a statement does not show. */
