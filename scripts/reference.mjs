@@ -272,7 +272,10 @@ function isOurs(symbol) {
 }
 
 function tableOf(properties, page) {
-  const rows = properties.map(property => {
+  // The addresses come first, although a configuration inherits them.
+  const rank = ({ declarations }) => Number(declarations[0].parent.name?.text !== 'SqlConfig')
+  const sorted = properties.toSorted((a, b) => rank(a) - rank(b))
+  const rows = sorted.map(property => {
     const text = commentOf(property)
     const declaration = property.valueDeclaration ?? property.declarations[0]
     const isOptional = (property.flags & ts.SymbolFlags.Optional) !== 0
