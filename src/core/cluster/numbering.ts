@@ -163,8 +163,13 @@ export class Numbering {
   /** The last time at which the primary had no more than this server has now. `undefined`: not known. */
   freshAt({ applied }: Executed): number | undefined {
     const { logs, origins } = this.reign!
-    const times = [...logs].map(([lineage, log]) => log.lastTimeAtOrBefore(numberIn(applied, origins.get(lineage)!)))
-    return times.includes(undefined) ? undefined : Math.min(...(times as number[]))
+    let earliest = Number.POSITIVE_INFINITY
+    for (const [lineage, log] of logs) {
+      const time = log.lastTimeAtOrBefore(numberIn(applied, origins.get(lineage)!))
+      if (time === undefined) return undefined
+      earliest = Math.min(earliest, time)
+    }
+    return earliest
   }
 
   /** How many commits a server lacks that the primary is known to have. */
