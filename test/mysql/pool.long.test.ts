@@ -172,6 +172,19 @@ describeEachFlavor('the pool', flavor => {
       expect(await withConnection(db, connection => one(connection, `SELECT ${connection.escape(text)}`))).toBe(text)
     })
 
+    test('is set up again after each reset, and the listeners of the hook do not pile up', async () => {
+      const db = await kit.open({ pool: { connectionLimit: 1 } })
+      const counts: number[] = []
+      db.pool.on('connection', connection => {
+        counts.push(connection.on('warn', () => {}).listenerCount('warn'))
+        connection.query('SET @a = 1')
+      })
+      const pool = db.pool.promise()
+      await pool.query('SET @a = 2')
+      expect(await one(pool, 'SELECT @a')).toBe(1)
+      expect(counts.slice(0, 2)).toEqual([1, 1])
+    })
+
     test('sends the values as they were at the call', async () => {
       const db = await kit.open()
       await withConnection(db, async connection => {
@@ -304,13 +317,16 @@ describeEachFlavor('the pool', flavor => {
     expect(rows).toHaveLength(1)
   })
 
-  test('end() lets running statements finish, and refuses new ones', async () => {
+  test('end() lets running statements finish, takes back checked-out connections, and refuses more', async () => {
     const db = await kit.open()
     const pool = db.pool.promise()
+    const kept = await pool.getConnection()
     const acquired = once(db.pool, 'acquire')
     const running = one(pool, 'SELECT sleep(0.1)')
     await acquired
-    await pool.end()
+    const ended = pool.end()
+    await expect(kept.query('SELECT 1')).rejects.toThrow('released')
+    await ended
     expect(await running).toBe(0)
     await expect(pool.query('SELECT 1')).rejects.toThrow('Pool is closed.')
     await expect(pool.getConnection()).rejects.toThrow('Pool is closed.')

@@ -16,6 +16,8 @@ export interface CheckoutOptions extends SqlCheckoutOptions<MysqlTypes> {
   readonly statements: Statements
   /** Called when the kept connection to the primary has broken. May be called again. */
   readonly onLoss?: (error: unknown) => void
+  /** Told whether a server's connection is kept from now on. */
+  readonly onTie?: (isTied: boolean) => void
 }
 
 /** The server's answer to SET. */
@@ -67,7 +69,7 @@ export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
 
   /** Nobody gets the kept connection next. */
   spoil(): void {
-    this.tied!.transaction.kept.isSpoiled = true
+    if (this.tied !== undefined) this.tied.transaction.kept.isSpoiled = true
   }
 
   protected override runNow(input: Input<MysqlTypes>, values: unknown, options: QueryOptions): Promise<StatementResult<Result>> {
@@ -100,7 +102,8 @@ export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
   }
 
   protected onTie(tied: TiedConnection | undefined): Promise<void> | undefined {
-    const { onLoss } = this.#options
+    const { onLoss, onTie } = this.#options
+    onTie?.(tied !== undefined)
     this.#stopListening?.()
     this.#stopListening = undefined
     if (tied?.onPrimary && onLoss !== undefined) {

@@ -18,6 +18,8 @@ export interface RoutedConnectionOptions extends Pick<CheckoutOptions, 'statemen
   readonly driver: Driver
   readonly template: Template
   readonly config: ConnectionOptions
+  /** The pool's list of the connections that keep one of a server. */
+  readonly tied: Set<RoutedConnection>
   /** Called when the connection is released and its statements have ended. */
   readonly onEnd?: (() => void) | undefined
 }
@@ -45,10 +47,13 @@ export class RoutedConnection extends EventEmitter {
 
   constructor(options: RoutedConnectionOptions) {
     super()
-    const { statements, scope } = options
+    const { statements, scope, tied } = options
     this.#options = options
     this.config = copyOf(options.config)
-    this.checkout = new Checkout({ statements, scope, onLoss: error => this.#lose(error) })
+    const onTie = (isTied: boolean) => (isTied ? tied.add(this) : tied.delete(this))
+    this.checkout = new Checkout({ statements, scope, onTie, onLoss: error => this.#lose(error) })
+    // As with mysql2's pool, the error of a connection does not end the process.
+    this.on('error', nothing)
   }
 
   get threadId(): number {
@@ -151,8 +156,9 @@ export class RoutedConnection extends EventEmitter {
     this.#giveBack(false)
   }
 
-  /** As in mysql2, this releases a connection of a pool. */
+  /** As in mysql2, this releases a connection of a pool. With the option `gracefulEnd`, it closes it. */
   end(callback?: Callback<unknown>): void {
+    if (this.config.gracefulEnd) this.checkout.spoil()
     this.release()
     if (callback !== undefined) process.nextTick(callback)
   }
@@ -174,7 +180,7 @@ export class RoutedConnection extends EventEmitter {
       changedSettings(this.config, this.#options.template.config.connectionConfig),
       this.#flow,
     )
-    return query.follow(this.#run(forStandIns(query)), error => this.#emitError(error))
+    return query.follow(this.#run(forStandIns(query)), error => this.emit('error', error))
   }
 
   #run(request: Request): Promise<Result> {
@@ -183,7 +189,7 @@ export class RoutedConnection extends EventEmitter {
   }
 
   #tell<R>(work: Promise<R>, callback: Callback<R> | undefined): void {
-    callBack(work, callback ?? (error => error && this.#emitError(error)))
+    callBack(work, callback ?? (error => error && this.emit('error', error)))
   }
 
   #formatted(format: (connection: Connection) => string): string {
@@ -209,11 +215,7 @@ export class RoutedConnection extends EventEmitter {
     // The running statement gets its error first.
     setImmediate(() => this.release())
     this.emit('end')
-    this.#emitError(error)
-  }
-
-  #emitError(error: unknown): void {
-    if (this.listenerCount('error') > 0) this.emit('error', error)
+    this.emit('error', error)
   }
 
   #giveBack(discard: boolean): void {

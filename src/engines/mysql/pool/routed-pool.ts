@@ -35,19 +35,35 @@ export function createRoutedPool(options: RoutedPoolOptions): Pool {
 
 /** Makes `pools` emit the events of a node's connections. Listeners get the server's own connection. */
 export function forwardEvents({ events }: MysqlNode, pools: readonly (() => Pool)[]): void {
-  for (const event of ['connection', 'acquire', 'release', 'enqueue']) {
-    events.on(event, (connection?: Connection) => {
-      if (event === 'acquire') (pools[0]!() as unknown as RoutedPool).template.serverStatus = statusOf(connection!)
-      for (const pool of pools) pool().emit(event, connection)
-    })
+  const forward = (event: string) => (connection?: Connection) => {
+    for (const pool of pools) pool().emit(event, connection)
   }
+  for (const event of ['acquire', 'release', 'enqueue']) events.on(event, forward(event))
+  events.on('acquire', (connection: Connection) => {
+    ;(pools[0]!() as unknown as RoutedPool).template.serverStatus = statusOf(connection)
+  })
+  // `connection` comes again after each reset. The listeners that the application added the last time would pile up.
+  const added = new WeakMap<Connection, ReturnType<typeof listenersOf>>()
+  events.on('connection', (connection: Connection) => {
+    for (const [event, listener] of added.get(connection) ?? []) connection.off(event, listener)
+    const before = new Set(listenersOf(connection).map(([, listener]) => listener))
+    forward('connection')(connection)
+    added.set(
+      connection,
+      listenersOf(connection).filter(([, listener]) => !before.has(listener)),
+    )
+  })
 }
+
+const listenersOf = (emitter: EventEmitter) =>
+  emitter.eventNames().flatMap(event => emitter.listeners(event).map(listener => [event, listener as () => void] as const))
 
 /** It inherits from mysql2's `Pool`, which has `escape`, `escapeId`, `format` and `Symbol.dispose`. */
 export class RoutedPool extends EventEmitter {
   readonly config: PoolConfig
   readonly template: Template
   readonly #options: RoutedPoolOptions
+  readonly #tied = new Set<RoutedConnection>()
   #turns: FairQueue | undefined
   #ended: Promise<void> | undefined
 
@@ -77,7 +93,9 @@ export class RoutedPool extends EventEmitter {
     connection.release()
   }
 
+  /** As in mysql2, this waits for running statements, and not for the release of checked-out connections. */
   end(callback?: Callback<void>): void {
+    for (const connection of this.#tied) connection.release()
     this.#ended ??= this.#options.onEnd()
     if (callback !== undefined) callBack(this.#ended, error => callback(error ?? undefined))
   }
@@ -95,14 +113,8 @@ export class RoutedPool extends EventEmitter {
   /** Returns a connection that takes one of a server only when a statement needs it. */
   lazyConnection(onEnd?: () => void): RoutedConnection {
     const { statements, scope, driver } = this.#options
-    return new RoutedConnection({
-      statements,
-      scope,
-      driver,
-      template: this.template,
-      config: this.config.connectionConfig,
-      onEnd,
-    })
+    const { template, config } = this
+    return new RoutedConnection({ statements, scope, driver, template, config: config.connectionConfig, tied: this.#tied, onEnd })
   }
 
   #query(method: Method, args: readonly unknown[]): RoutedQuery {
