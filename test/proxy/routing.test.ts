@@ -87,6 +87,15 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
     ...simple('deallocate a', 'deallocate a', 'select 1; deallocate b', 'execute c', 'select name from pg_prepared_statements'),
     [[query('deallocate all'), parse('c', 'select 4'), ...run('c'), SYNC, ...run('b'), SYNC], 'Z', 3],
   ],
+  'a pipeline in which a Parse is skipped': [
+    'replica',
+    [[parse('s', READ), ...run('s'), SYNC]],
+    [[wire.execute(''), parse('s', 'commit'), ...run('s'), SYNC, ...run('s'), SYNC], 'Z', 2],
+  ],
+  'a pipeline in which a failed query ends the unnamed statement': [
+    'primary',
+    [[...extended(READ), SYNC, query('update nothing set n = 1'), wire.bind('', ''), SYNC], 'Z', 3],
+  ],
   'a pipeline with an error': [
     'replica',
     [[...extended('select 1/0'), parse('s', READ), SYNC, ...run('s'), SYNC, ...extended(READ), SYNC], 'Z', 3],

@@ -57,6 +57,14 @@ export class PreparedStatements {
     }
   }
 
+  /** Whether the request ends a statement that later requests would still need here, if an error makes the server skip that. */
+  mayOutlive(request: Request, { expected }: ServerConnection): boolean {
+    return request.some(step => {
+      const known = step.isChange ? this.#known.get(step.name!) : undefined
+      return known !== undefined && (step.name !== '' || known !== expected.prepared.get(''))
+    })
+  }
+
   /** The steps to send to `connection`: the request, and hidden ones that give the server what the request needs. */
   stepsFor(connection: ServerConnection, request: Request): Request {
     if (request[0]!.isCopy) return request

@@ -210,7 +210,7 @@ export class Router {
       this.#isBarrier = this.#hidesSync = true
     }
     // After an error, a deferred transaction has failed.
-    this.#isBarrier ||= transaction.isOpen
+    this.#isBarrier ||= transaction.isOpen || statements.mayOutlive(request, primary)
     primary.send(steps)
     socket.uncork()
     return undefined
