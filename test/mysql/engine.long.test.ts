@@ -150,7 +150,8 @@ describeEachFlavor('the engine', flavor => {
     await pause()
     for (let round = 0; round < 2; round++) {
       await db.eventual.query('SELECT n FROM tainting')
-      await db.eventual.query('SELECT put(?)', [++ids], { on: 'replica' })
+      await untilKnown(db)
+      await db.eventual.query('INSERT INTO t VALUES (?, 1)', [++ids], { on: 'replica' })
       expect([await cluster.query('primary', READ, [ids]), await cluster.query(REPLICA, READ, [ids])]).toEqual([[{ v: 1 }], []])
     }
     // Control: the server alone lets this user write.

@@ -107,7 +107,9 @@ describeEachFlavor('a failover', flavor => {
 
 describeFlavor('mysql', 'GTIDs', flavor => {
   test('a replica with a gap does not serve the missing write', async () => {
-    const cluster = await started({ flavor, replicas: 1, apply: 'parallel', settings: { replica_preserve_commit_order: 'OFF' } })
+    // MySQL 8.0 needs the second setting to see that two writes are independent. Later versions do not have it.
+    const settings = { replica_preserve_commit_order: 'OFF', loose_binlog_transaction_dependency_tracking: 'WRITESET' }
+    const cluster = await started({ flavor, replicas: 1, apply: 'parallel', settings })
     const { db } = await open(cluster)
     const author = db.session()
     await author.query(WRITE, [3, 0])

@@ -50,14 +50,19 @@ export const lives: readonly ContractCase[] = [
       const { client, session, database } = await stage.open({ specs, ...MONITOR_SLEEPS })
       const author = session()
       const key = stage.newKey()
+      const { monitor } = database.executor.context
       const known = async () => {
         await client.read(author, key)
         return author.lastOutcome?.node === name
       }
       const rebuilt = async () => {
         await cluster.rebuild!(name, async () => {
+          // A poll may have found the replica down. The sleeping monitor would not ask it again.
+          await monitor.refresh()
           await client.write(author, key, 'new')
           await stage.until(known, 'the replica is known to have the write')
+          // This takes the place of the polls that the write and the reads have asked for.
+          await monitor.refresh()
         })
         // A poll that was under way may have told the router of the rebuild. Then this attempt proves nothing, and is
         // repeated.
