@@ -32,14 +32,14 @@ export interface CheckContext {
   readonly clock: Clock
   /** Whether the connection is read-only on a primary, too. */
   readonly onlyReads: boolean
-  /** Lets the application set the connection up. Its statements run before Tidemark's. */
-  onConnection(connection: Connection): void
+  /** Lets the application set the connection up, before Tidemark does. `undefined`: the connection is Tidemark's own. */
+  readonly onConnection: ((connection: Connection) => void) | undefined
 }
 
 export async function check(wire: Wire, { observer, cluster, clock, onlyReads, onConnection }: CheckContext): Promise<Checked> {
   const ask = (sql: string) => wire.ask(sql)
   const ifRefused = (sql: string) => (error: unknown) => (isServerError(error) ? ask(sql) : Promise.reject(error))
-  onConnection(wire.connection)
+  onConnection?.(wire.connection)
   const sentAt = clock.now()
   const row = (await ask(CHECK).catch(ifRefused(PLAIN_CHECK)))[0]!
   const seen = await observer.observe(ask, row, sentAt)
@@ -47,7 +47,7 @@ export async function check(wire: Wire, { observer, cluster, clock, onlyReads, o
   const isReadOnly = role === 'replica' || onlyReads
   // A server that tracks nothing still serves: positions are asked for, and a connection with state is closed.
   const setUpText = setUp(row, isReadOnly)
-  await ask(setUpText).catch(ifRefused(isReadOnly ? READ_ONLY : 'SELECT 1'))
+  if (onConnection !== undefined) await ask(setUpText).catch(ifRefused(isReadOnly ? READ_ONLY : 'SELECT 1'))
   const locate = async () => {
     const sentAt = clock.now()
     const answer = refusal === undefined ? (await ask(LOCATE))[0]! : row
@@ -74,7 +74,7 @@ export async function check(wire: Wire, { observer, cluster, clock, onlyReads, o
         connection.reset(orFail)
         for (const sql of restore(row)) connection.query(sql, orFail)
         try {
-          onConnection(connection)
+          onConnection?.(connection)
         } catch (error) {
           fail(error as Error)
         }

@@ -122,7 +122,8 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     let isConnected = false
     const ask = (lease: Lease) => {
       isConnected = true
-      return this.#ask(lease)
+      // The check of a new connection has just asked.
+      return lease.checked.seen.sentAt > sentAt ? Promise.resolve(lease.checked.seen) : this.#ask(lease)
     }
     try {
       const seen = await within(clock, this.own.acquired('monitor'), this.idleCount > 0 ? limitMs / 2 : limitMs, limitMs, ask)
@@ -212,7 +213,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     const { node, spec, events } = this
     const { cluster, clock, driver } = this.#context
     const isOwn = purpose !== undefined
-    const onConnection = isOwn ? () => {} : (connection: unknown) => void events.emit('connection', connection)
+    const onConnection = isOwn ? undefined : (connection: unknown) => void events.emit('connection', connection)
     const context = { observer: this.#observer, cluster, clock, onlyReads: spec.balanced, onConnection }
     return new Connections({
       driver,

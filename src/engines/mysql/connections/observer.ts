@@ -46,11 +46,13 @@ interface Facts extends Replication {
   readonly groupAskedAt: number
 }
 
+const ALONE: Facts = { state: '', follows: undefined, group: {}, askedAt: 0, groupAskedAt: 0 }
+
 const isWritable = (row: Row) => !isOn(row.read_only) && !isOn(row.shares_storage)
 
 export class Observer {
   readonly #context: ObserverContext
-  #facts: Facts | undefined
+  #facts = ALONE
   /** The life in which the server was seen read-only. If it takes writes in that life, it was promoted. */
   #readOnlyIn: string | undefined
   /** The life in which the server took writes beside the declared primary. */
@@ -72,7 +74,7 @@ export class Observer {
   describe(
     row: Row,
     known: Pick<Observation, 'sentAt' | 'receivedAt' | 'incarnation' | 'role'>,
-    facts = this.#facts!,
+    facts = this.#facts,
   ): Observation {
     const isPrimary = known.role === 'primary'
     const around: Surroundings = {
@@ -96,8 +98,10 @@ export class Observer {
 
   async #factsOf(ask: Ask, row: Row): Promise<Facts> {
     const askedAt = this.#context.clock.now()
+    // With one node there is nothing to route, so its first statement need not wait for these questions.
+    if (this.#context.peers().length === 0) return ALONE
     const state = `${row.life} ${row.read_only}`
-    const known = this.#facts?.state === state ? this.#facts : undefined
+    const known = this.#facts.state === state ? this.#facts : undefined
     if (known !== undefined && askedAt - known.askedAt < REPLICATION_MS) return known
     const keepsGroup = known !== undefined && askedAt - known.groupAskedAt < GROUP_MS
     const group = keepsGroup ? known.group : variablesIn(row.own === undefined ? [] : await ask(GROUP))
