@@ -77,7 +77,7 @@ beforeAll(async () => {
   workspace = await createWorkspace()
   // The server may run as another user.
   chmodSync(workspace.directory, 0o777)
-  cluster = await startCluster({ replicas: 0, settings: { unix_socket_directories: workspace.directory } })
+  cluster = await startCluster({ replicas: 0 })
   await onServer(`create role ann login password 'secret'; create role stored login password 'secret';
     create role unlisted login password 'secret'; create role changed login password 'new'; create role trusted login;
     create role clear login password 'secret'; create role "jörg" login password '${PREPARED}';
@@ -92,6 +92,7 @@ beforeAll(async () => {
   await onServer(
     `copy (values ('${rules.join("'), ('")}')) to '${(await onServer("select current_setting('hba_file') as value"))[0]!.value}'`,
   )
+  await onServer(`alter system set unix_socket_directories = '${workspace.directory}'`)
   await cluster.restart('primary')
   plain = await start()
 })
