@@ -4,7 +4,8 @@ import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
+import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { CompiledBlocks, type PlacedBlock, PROJECT } from './compiled-blocks.js'
 import { readDocument } from './document.js'
 
@@ -35,23 +36,40 @@ test.each(blocks.map(titled))('%s compiles', (_, block) => {
   expect(compiled.errors(block)).toEqual([])
 })
 
-test.each(blocks.filter(block => block.kind === 'program').map(titled))('%s runs and ends', async (_, block) => {
+const programs = blocks.filter(block => block.kind === 'program')
+const isForMysql = (block: PlacedBlock) => block.code.includes("'tidemark/mysql'")
+
+test.each(programs.filter(block => !isForMysql(block)).map(titled))('%s runs and ends', async (_, block) => {
   // A program finds an empty database.
   await cluster.query('primary', 'drop schema public cascade; create schema public')
   await cluster.caughtUp()
-  // Rejects unless the program ends by itself, in time, with code 0; the error has what it printed.
+  await run(block, cluster)
+})
+
+describeFlavor('mysql', 'programs', flavor => {
+  let servers: Cluster
+  beforeAll(async () => {
+    servers = await startMysqlCluster({ flavor, replicas: 1 })
+  }, MYSQL_START_MS)
+  afterAll(() => servers?.close())
+
+  test.each(programs.filter(isForMysql).map(titled))('%s runs and ends', (_, block) => run(block, servers))
+})
+
+/** Rejects unless the program ends by itself, in time, with code 0; the error has what it printed. */
+async function run(block: PlacedBlock, servers: Cluster): Promise<void> {
   await promisify(execFile)(process.execPath, [compiled.path(block)], {
     timeout: 20_000,
     env: {
       PATH: process.env.PATH,
       TMPDIR: process.env.TMPDIR,
-      PRIMARY_URL: cluster.url('primary'),
-      REPLICA_URL: cluster.url('replica-1'),
-      REPLICA_2_URL: cluster.url('replica-2'),
+      PRIMARY_URL: servers.url('primary'),
+      REPLICA_URL: servers.url('replica-1'),
+      REPLICA_2_URL: servers.url(servers.replicas.at(-1)!),
       TIDEMARK_SECRET: 'a secret of the documentation’s tests',
     },
   })
-})
+}
 
 const excerpts = [...documents].flatMap(([document, read]) =>
   read.excerpts.map(excerpt => [`${document}:${excerpt.line}`, excerpt] as const),
