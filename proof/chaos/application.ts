@@ -64,7 +64,7 @@ export async function startApplication(config: ApplicationConfig): Promise<() =>
     // A write waits for the token store, so that the user's other devices know of it; see `isEverywhere`.
     storeTimeoutMs: 1_000,
     // Without a time-out, a statement on a half-open connection would wait until TCP gives up, long after the deadline.
-    pool: { max: 4, timeoutMs: TIMEOUT_MS },
+    pool: { max: 4, timeoutMs: TIMEOUT_MS, driverOptions: DIALECTS[engine.name].timeOut?.(TIMEOUT_MS) ?? {} },
     logger: { warn: () => {} },
   })
   const stop = await serve(config.port, new Application(engine, db, store!, config.flaw).routes())

@@ -1,10 +1,13 @@
 /** The SQL of a chaos run, for each kind of database. Every write also notes in the table `audit` which value it replaced. */
+import { connect, type Socket } from 'node:net'
 import { tableLogGrantsFor } from '../../src/engines/postgres/server/table-log-grants.js'
 import type { Cluster } from '../../src/testing/index.js'
 import type { EngineName } from '../../src/verify/engines/tool-engine.js'
 
 export interface Dialect {
   readonly settings: Readonly<Record<string, string>>
+  /** Options of the driver's pool that end a statement after this time, if the tools' `timeoutMs` does not. */
+  timeOut?(ms: number): object
   /** Creates the tables on the primary, with one item for each key. */
   setUp(cluster: Cluster, keys: readonly string[]): Promise<void>
   /** Takes a list of keys. Returns `key` and `value`. */
@@ -54,6 +57,8 @@ const MYSQL_SCHEMA = [
 
 const mysql: Dialect = {
   settings: { innodb_lock_wait_timeout: '2', log_bin_trust_function_creators: 'ON' },
+  // mysql2 has nothing like the `query_timeout` of pg. A COMMIT on a frozen server would wait until the server thaws.
+  timeOut: ms => ({ stream: ({ config }: { config: Address }) => impatientSocket(config, ms) }),
   async setUp(cluster, keys) {
     for (const sql of MYSQL_SCHEMA) await cluster.query('primary', sql)
     await cluster.query('primary', 'INSERT INTO item (`key`) VALUES ?', [keys.map(key => [key])])
@@ -64,6 +69,24 @@ const mysql: Dialect = {
   plainWrite: 'UPDATE item JOIN (SELECT ? AS k) AS given ON item.key = given.k SET item.value = ?',
   occupy: 'SELECT SLEEP(0.5)',
   promote: ['STOP REPLICA', 'RESET REPLICA ALL', 'SET GLOBAL read_only = OFF'],
+}
+
+interface Address {
+  readonly host: string
+  readonly port: number
+}
+
+/** A socket that fails when a request has had no answer for `ms`. */
+function impatientSocket({ host, port }: Address, ms: number): Socket {
+  const socket = connect({ host, port, noDelay: true, timeout: ms })
+  let answered = 0
+  socket.on('data', () => {
+    answered = socket.bytesWritten
+  })
+  socket.on('timeout', () => {
+    if (socket.bytesWritten > answered) socket.destroy(Object.assign(new Error('no answer in time'), { code: 'ETIMEDOUT' }))
+  })
+  return socket
 }
 
 export const DIALECTS: Readonly<Record<EngineName, Dialect>> = { postgres, mysql, mariadb: mysql }

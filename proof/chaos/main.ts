@@ -104,7 +104,7 @@ async function run(settings: Settings, terminal: Terminal): Promise<number> {
   terminal.print(...(settings.json ? [JSON.stringify(verdict)] : describe(judged, DEADLINE_MS, terminal.paint)))
   if (!holds(verdict)) {
     if (settings.json) terminal.warn(describeViolations(judged).join('\n'))
-    for (const path of await keep(chaos.trace, settings.seed)) terminal.fail(`the history is in ${path}`)
+    for (const path of await keep(chaos.trace, nameOf(settings))) terminal.fail(`the history is in ${path}`)
     return EXIT.FAILED
   }
   if (verdict.replicaReads === 0) {
@@ -117,13 +117,17 @@ async function run(settings: Settings, terminal: Terminal): Promise<number> {
   return EXIT.NOT_PROVEN
 }
 
+function nameOf({ engine, proxy, seed }: Settings): string {
+  return ['chaos', ...(engine.name === 'postgres' ? [] : [engine.name]), ...(proxy ? ['proxy'] : []), seed].join('-')
+}
+
 /**
  * Writes the histories for `checkHistory` to files: one with devices as sessions, one with users as sessions. Returns their
  * paths.
  */
-async function keep(trace: Trace, seed: number): Promise<string[]> {
+async function keep(trace: Trace, name: string): Promise<string[]> {
   await mkdir('.tmp', { recursive: true })
-  const [devices, users] = [join('.tmp', `chaos-${seed}.jsonl`), join('.tmp', `chaos-${seed}-users.jsonl`)]
+  const [devices, users] = [join('.tmp', `${name}.jsonl`), join('.tmp', `${name}-users.jsonl`)]
   await writeHistory(devices, trace.byDevice())
   await writeHistory(users, trace.byUser())
   return [devices, users]

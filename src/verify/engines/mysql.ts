@@ -65,8 +65,8 @@ const isFirstOfItsName = ({ name }: { name: string }, index: number, all: { name
   all.findIndex(other => other.name === name) === index
 
 /** mysql2's pool has no name, no time-out for statements, and no lifetime. */
-function poolOptions({ max, maxLifetimeSeconds }: PoolLimits): PoolOptions {
-  return { connectionLimit: max, ...(maxLifetimeSeconds && { maxIdle: 0, idleTimeout: 100 }) }
+function poolOptions({ max, maxLifetimeSeconds, driverOptions }: PoolLimits): PoolOptions {
+  return { ...driverOptions, connectionLimit: max, ...(maxLifetimeSeconds && { maxIdle: 0, idleTimeout: 100 }) }
 }
 
 async function plainPool(url: string, limits: PoolLimits): Promise<PlainPool> {

@@ -46,8 +46,8 @@ export const postgres: ToolEngine = {
   replicaControl: postgresReplicaControl,
 }
 
-function poolConfig({ name, timeoutMs, ...rest }: PoolLimits): pg.PoolConfig {
-  return { ...rest, ...(name && { application_name: name }), ...(timeoutMs && { query_timeout: timeoutMs }) }
+function poolConfig({ name, timeoutMs, driverOptions, ...rest }: PoolLimits): pg.PoolConfig {
+  return { ...driverOptions, ...rest, ...(name && { application_name: name }), ...(timeoutMs && { query_timeout: timeoutMs }) }
 }
 
 function scratch(schema: string): ScratchSql {

@@ -51,6 +51,8 @@ export interface PoolLimits {
   /** The time-out of statements. */
   readonly timeoutMs?: number
   readonly maxLifetimeSeconds?: number
+  /** More options, as the driver's pool takes them. */
+  readonly driverOptions?: object
 }
 
 export interface ToolConfig extends DatabaseConfig {
