@@ -147,6 +147,6 @@ export class Connector {
   #warnOfPooler({ id }: Node): void {
     if (this.#hasSeenPooler) return
     this.#hasSeenPooler = true
-    this.#database.warn(`${id} is a pooler, so the primary serves its reads. Put the pooler in front of the proxy`)
+    this.#database.warn(`${id} is a pooler, so reads may lose their replicas. Put the pooler in front of the proxy`)
   }
 }

@@ -4,7 +4,8 @@ import type { Client } from './replica-read.js'
 import type { Request } from './request-reader.js'
 
 /** Why the primary must run the request, in words for `SHOW tidemark.last`. `undefined`: a replica may. */
-export function obstacleTo(request: Request, { state, statements, transaction }: Client): string | undefined {
+export function obstacleTo(request: Request, { state, statements, transaction, servers }: Client): string | undefined {
+  if (servers.primary?.isPooled) return 'a pooler stands before it'
   const last = request.at(-1)!
   if (last.type !== FRONT.sync && (last.type !== FRONT.query || request.length > 1)) return 'the request did not end with Sync'
   let binds = 0

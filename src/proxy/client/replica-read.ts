@@ -112,6 +112,7 @@ export class ReplicaRead implements Receiver {
     connection.receiver = this
     connection.send(statements.stepsFor(connection, this.#request))
     await this.#woken()
+    if (!this.#isWhole && connection.isClosed && this.isCancelled) return NOT_SERVED
     if (!this.#isWhole && connection.isClosed) held.failure = new Reroute('unreachable', new ConnectionLostError(node))
     if (held.failure === undefined) return { result: connection }
     throw this.#noted(node, held.failure)

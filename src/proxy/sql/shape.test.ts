@@ -95,6 +95,8 @@ describe('shapeOf', () => {
     ['set U&"a\\002eb" = 5', { hides: true }],
     ["select set_config('app.a', f(1, true), false)", { sets: true, names: ['app.a'] }],
     ["select set_config('app.a', $1, true)", { sets: false, needsTransaction: true }],
+    ['/* tidemark: primary */ begin', { tag: undefined }],
+    ['begin; select 2 - -3/* c */, f() "/*"', { suspects: [' select 1 - -1 , f() "/*"'] }],
     ['reset all; select f()', { resets: undefined }],
   ])('%j', (text, expected) => expect(shapeOf(text, USUAL)).toMatchObject(expected))
 

@@ -77,7 +77,8 @@ export function shapeOf(text: string, parameters: ReadonlyMap<string, string>): 
   return shape
 }
 
-const TOKEN = /"(?:[^"]|"")*"|'[^']*'|\/\*.*?\*\/|[\w$\P{ASCII}]+|\S/gu
+const COMMENT = /"[^"]*"|\/\*.*?\*\//g
+const TOKEN = /([ \t-\r]*)((?:"[^"]*")+|'[^']*'|[\w$\P{ASCII}]+|[^ \t-\r])/guy
 const CUSTOM_NAME = /^[a-z_][\w$]*(\.[a-z_][\w$]*)+$/
 const TIMED = /^('now'|now|age|transaction_timestamp|current_(date|time|timestamp)|localtime(stamp)?|set_config)$/
 const MODE = '( ,)? (isolation level read (un)?committed|read (only|write)|(not )?deferrable)'
@@ -90,22 +91,25 @@ const PLAIN =
 interface Token {
   readonly word: string
   readonly raw: string
+  /** What stands before it. */
+  readonly space: string
 }
 
 function read(text: string): Shape {
   const shape = new Shape()
   shape.text = text
   const statements: Token[][] = [[]]
-  const tokens = (text.match(TOKEN) ?? []).filter(raw => !raw.startsWith('/*'))
-  for (const raw of tokens) {
+  for (const [, space = '', raw = ''] of text.replace(COMMENT, all => (all[0] === '"' ? all : ' ')).matchAll(TOKEN)) {
     const word = raw.startsWith('"') ? raw.slice(1, -1).replaceAll('""', '"') : raw.replace(/[A-Z]+/g, it => it.toLowerCase())
     if (raw === ';') statements.push([])
-    else statements.at(-1)!.push({ word, raw })
+    else statements.at(-1)!.push({ word, raw, space })
   }
   const [first, ...others] = statements.filter(each => each.length > 0)
   if (first === undefined) return shape
-  for (const each of [first, ...others]) readStatement(shape, each, others.length === 0 ? text : undefined)
-  if (others.length === 0) shape.tag = tagOf(first.map(({ raw }) => raw.toLowerCase()).join(' '), shape)
+  for (const each of [first, ...others]) readStatement(shape, each)
+  // With a hint, BEGIN keeps its whole transaction on the primary.
+  if (others.length === 0 && !/tidemark ?: ?primary/i.test(text))
+    shape.tag = tagOf(first.map(({ raw }) => raw.toLowerCase()).join(' '), shape)
   return shape
 }
 
@@ -117,8 +121,7 @@ function tagOf(words: string, { deallocates }: Shape): Shape['tag'] {
   return words.replace(/ \. |"/g, sign => (sign === '"' ? '' : '.')) === `show ${LAST}` ? 'SHOW' : undefined
 }
 
-/** `text`: the statement's own text, if that is at hand. */
-function readStatement(shape: Shape, tokens: readonly Token[], text: string | undefined): void {
+function readStatement(shape: Shape, tokens: readonly Token[]): void {
   const words = tokens.map(({ word }) => word)
   const [head = '', second] = words
   const isAll = tokens.at(-1)!.raw.toLowerCase() === 'all'
@@ -128,17 +131,16 @@ function readStatement(shape: Shape, tokens: readonly Token[], text: string | un
   shape.sets ||= head === 'discard'
   shape.endsPrepared ||= head === 'discard' || head === 'deallocate'
   shape.holds ||= head === 'listen' || (head === 'prepare' && second !== 'transaction')
-  shape.usesPrepared ||= head === 'execute' || head === 'prepare' || words.includes('pg_prepared_statements')
+  shape.usesPrepared ||= words.includes('execute') || head === 'prepare' || words.includes('pg_prepared_statements')
   shape.needsTransaction ||= words.some(word => TIMED.test(word))
   shape.showsHidden ||= words.some(word => /^(current_setting|random\w*|array_(shuffle|sample))$/.test(word))
   if (PLAIN.test(head)) return
   // The classifier would take these calls for unknown state. It is to judge only the rest, so it sees a harmless function.
-  const rest = tokens.map(({ word, raw }, at) => {
-    if (word === 'pg_advisory_unlock_all') return 'version'
-    return word === 'set_config' && readSetConfig(shape, words.slice(at + 1)) ? 'concat' : raw
+  const rest = tokens.map(({ word, raw, space }, at) => {
+    if (word === 'pg_advisory_unlock_all') return `${space}version`
+    return space + (word === 'set_config' && readSetConfig(shape, words.slice(at + 1)) ? 'concat' : raw)
   })
-  const isSame = rest.every((raw, at) => raw === tokens[at]!.raw)
-  shape.suspects.push(isSame && text !== undefined ? text : rest.join(' ').replace(/(?<=[^\w\s'"]) (?=[^\w\s'"])/g, ''))
+  shape.suspects.push(rest.join(''))
 }
 
 function readSet(shape: Shape, [, ...words]: readonly string[]): void {
