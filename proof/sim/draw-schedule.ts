@@ -1,6 +1,7 @@
 /** Draws a whole schedule: the requests of all devices, and the faults. */
 import { drawFaults } from './draw-faults.js'
 import { drawLatest } from './draw-latest.js'
+import { drawNumbered } from './draw-numbered.js'
 import { drawSituations } from './draw-situations.js'
 import { drawWorld } from './draw-world.js'
 import { FINAL_ROUNDS } from './final-rounds.js'
@@ -20,7 +21,8 @@ export function drawSchedule(seed: number, ops: number): Schedule {
   const endMs = requests.reduce((last, { at }) => Math.max(last, at), 0) + QUIET_MS
   const drawn: Step[] = [...requests, ...drawFaults(random, world, QUIET_MS, endMs)]
   const harder = drawSituations(new Random(Math.imul(seed, 0x85ebca6b)), world, drawn)
-  const { steps, ...more } = drawLatest(new Random(Math.imul(seed, 0xc2b2ae35)), harder, endMs)
+  const withLatest = drawLatest(new Random(Math.imul(seed, 0xc2b2ae35)), harder, endMs)
+  const { steps, ...more } = drawNumbered(seed, new Random(Math.imul(seed, 0x27d4eb2f)), withLatest)
   return { seed, ...more, steps: steps.sort((a, b) => a.at - b.at), endMs }
 }
 

@@ -28,6 +28,8 @@ const LATEST = [
   'open transaction', 'replica served', 'replica served, by table', 'replica served in a world with a promotion',
 ] // biome-ignore format: a list of words
 
+const NUMBERED = ['fault lose-tail', 'numbered: number used again, and seen', 'numbered: replica skips a commit']
+
 const REGION_FAULTS = [
   'cut', 'slow-link', 'pause', 'standby-behind', 'crash', 'failover', 'router-restart', 'clock-jump',
 ] // biome-ignore format: a list of words
@@ -48,6 +50,7 @@ export const EXPECTED: readonly string[] = [
   ...ERRORS.map(each => `error ${each}`),
   ...OTHERS,
   ...LATEST.map(each => `latest: ${each}`),
+  ...NUMBERED,
   ...REGIONS,
 ]
 

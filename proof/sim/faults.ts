@@ -4,7 +4,7 @@
  */
 import type { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import { changeMembers } from './membership.js'
-import { tidyRoles } from './roles.js'
+import { rebuildStandbys, tidyRoles } from './roles.js'
 import type { Fault, Target } from './schedule.js'
 import type { SimWorld } from './sim-world.js'
 
@@ -35,6 +35,8 @@ export async function applyFault(fault: Fault, world: SimWorld): Promise<void> {
     case 'crash':
       happens(node, `for ${fault.ms} ms`)
       return crash(node!, fault, world)
+    case 'lose-tail':
+      return loseTail(fault, world, happens)
     case 'freeze':
       return lasts(
         fault.ms,
@@ -135,7 +137,8 @@ export async function applyFault(fault: Fault, world: SimWorld): Promise<void> {
       )
     case 'router-restart':
       // Two histories have the same number. A router that starts now sees only the second one, and cannot tell them apart.
-      if (world.promotesInTurn) return
+      // The same holds for two commits with one number.
+      if (world.promotesInTurn || world.hasLostTail) return
       happens(router!.id)
       return router!.restart()
   }
@@ -151,6 +154,27 @@ async function crash(node: string, { how, behind, ms }: Extract<Fault, { name: '
   const { life } = server
   await simulation.sleep(ms)
   if (server.life === life) world.revive(node, behind)
+}
+
+/** The replicas are ahead of the primary then. They follow it again when it has used the lost numbers a second time. */
+async function loseTail(
+  { commits, ms }: Extract<Fault, { name: 'lose-tail' }>,
+  world: SimWorld,
+  happens: Happens,
+): Promise<void> {
+  const { cluster, simulation } = world
+  const { primary } = cluster
+  const isRestarting = world.routers.some(({ running }) => running === undefined)
+  if (primary === undefined || world.changingRoles || world.changingMembers || isRestarting) return
+  world.changingRoles = world.hasLostTail = world.hasFallen = true
+  happens(primary.id, `loses ${commits} commits`)
+  cluster.loseTail(primary.id, commits)
+  await simulation.sleep(ms)
+  world.revive(primary.id)
+  await simulation.sleep(ms + USED_MS)
+  tidyRoles(world)
+  rebuildStandbys(cluster)
+  world.changingRoles = world.hasLostTail = false
 }
 
 async function failover(fault: Extract<Fault, { name: 'failover' }>, world: SimWorld, happens: Happens): Promise<void> {

@@ -5,6 +5,8 @@ export interface Focus {
   /** Only the worlds with several regions are played. They need no other condition. */
   readonly regions?: boolean
   readonly world?: Partial<Pick<World, 'quorums' | 'asyncCommit'>>
+  /** The servers number their commits. `gaps`: replicas also apply them out of order. Default: they have one log. */
+  readonly numbered?: true | 'gaps'
   readonly nodes?: number
   /** Some router uses a balanced address. */
   readonly balanced?: boolean
@@ -22,6 +24,8 @@ export interface Focus {
 export function isInFocus({ world, steps }: Schedule, focus: Focus): boolean {
   const { faults = [], nodes, balanced, latePositions, monotonic, store } = focus
   if (Object.entries(focus.world ?? {}).some(([name, value]) => world[name as keyof World] !== value)) return false
+  if ((focus.numbered === undefined) !== (world.numbered === undefined)) return false
+  if (focus.numbered === 'gaps' && world.numbered?.gapChance === 0) return false
   if (nodes !== undefined && world.nodes.length !== nodes) return false
   if (balanced && !world.routers.some(router => router.balanced)) return false
   if (latePositions && world.positionLagMs < 1) return false

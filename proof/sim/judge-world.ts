@@ -10,7 +10,7 @@ import {
   isToldMeanwhile,
   isUnheard,
 } from './exclusions.js'
-import { judgeOperations, judgeOwnCaches, judgeServers } from './own-rules.js'
+import { judgeDiverged, judgeOperations, judgeOwnCaches, judgeServers } from './own-rules.js'
 import { type Noted, recordOf } from './recorder.js'
 import type { SimWorld } from './sim-world.js'
 import { Truth } from './truth.js'
@@ -49,6 +49,7 @@ export async function judgeWorld(world: SimWorld): Promise<readonly HistoryRecor
   }
   // After the checker: if both find a violation, the checker's rules explain it better.
   judgeServers(operations, truth, violations)
+  if (plan.numbered !== undefined && !rivals) judgeDiverged(operations, truth, violations)
   return records
 }
 

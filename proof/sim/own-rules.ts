@@ -21,6 +21,7 @@ export const OWN_RULES = Object.freeze({
   'forged-tokens-refused': 'A router refuses a token that was altered, cut, or issued to another user',
   'fences-open': 'After all replicas have caught up, a replica can serve every session',
   'fence-true': 'A node that serves a fenced read has applied all writes of the session',
+  'lost-stays-lost': 'A replica that has a lost write serves no session that has written after the loss',
   'own-cache-of-its-author': "An author's cache shows only values that this author has written or read",
   'everything-ends': 'Every request gets an answer, whatever fails, and a closed router leaves nothing behind',
 })
@@ -146,6 +147,20 @@ export function judgeServers(operations: readonly Noted[], truth: Truth, violati
     if (missing === undefined) continue
     const words = `${OWN_RULES['fence-true']}; but the node that served operation ${id} lacked ${missing.value}, which operation ${missing.by.id} had written`
     violations.add('fence-true', words, [id, missing.by.id])
+  }
+}
+
+/** Checks that no replica shows a lost write beside a later one. Only for worlds in which one server writes at a time. */
+export function judgeDiverged(operations: readonly Noted[], truth: Truth, violations: Violations): void {
+  const kept = writesOf(operations).filter(({ by, key, value }) => by.status === 'ok' && truth.isKept(key, value))
+  for (const { id, session, start, served, achieved, reads = [] } of operations) {
+    const lost = reads.find(([key, value]) => value !== null && !truth.isKept(key, value))
+    if (lost === undefined || served === undefined || achieved === 'eventual') continue
+    const isLater = ({ by }: Write) => by.session === session && by.end! <= start && by.start > truth.shownAt(lost[0], lost[1]!)
+    const later = kept.find(isLater)
+    if (later === undefined) continue
+    const words = `${OWN_RULES['lost-stays-lost']}; but operation ${id} shows ${lost[1]}, after operation ${later.by.id} had written`
+    violations.add('lost-stays-lost', words, [id, later.by.id])
   }
 }
 

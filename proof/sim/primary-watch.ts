@@ -22,9 +22,9 @@ export function watchPrimary(cluster: Cluster, clock: Clock, broken: (how: strin
   const standbyUntil = new Map<Node, number>()
   /** The life in which each server was last seen, and since when. */
   const lives = new Map<Node, { readonly life: string | undefined; readonly since: number }>()
-  const nameOf = ({ id, lineage }: Node) => `${id} ${lineage}`
+  const nameOf = ({ id, lineage, executed }: Node) => `${id} ${executed?.server ?? lineage}`
   const isFollowed = (node: Node) =>
-    cluster.nodes.some(other => other !== node && other.role === 'replica' && other.lineage === node.lineage)
+    cluster.nodes.some(other => other !== node && other.role === 'replica' && follows(other, node))
 
   /** Whether the primary has restarted since the other server was last known to be a standby. */
   const hasRestartedSince = (previous: Node, other: Node) => lives.get(previous)!.since > standbyUntil.get(other)!
@@ -69,11 +69,16 @@ export function watchPrimary(cluster: Cluster, clock: Clock, broken: (how: strin
     else if (previous?.reachable && previous.role === 'primary' && !hasRestartedSince(previous, chosen))
       broken(`${chosen.id} took over while ${previous.id} answered`)
     const newer = cluster.nodes.find(
-      ({ reachable, role, record = 0 }) => reachable && role === 'replica' && record > parseLineage(chosen.lineage!)!.epoch,
+      ({ reachable, role, record = 0 }) =>
+        reachable && role === 'replica' && record > (parseLineage(chosen.lineage!)?.epoch ?? 0),
     )
     if (previous === undefined && newer) broken(`${chosen.id} was taken although ${newer.id} knows a newer history`)
   }
   // The router has already chosen its first primary.
   look()
   cluster.onChange(look)
+}
+
+function follows(standby: Node, { executed, lineage }: Node): boolean {
+  return executed === undefined ? standby.lineage === lineage : standby.executed?.source === executed.server
 }

@@ -1,6 +1,7 @@
 /** Restores the roles of the simulated servers: one primary, and standbys that follow it. An operator would do the same. */
 import type { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import type { Server } from '../../src/engines/simulated/server.js'
+import { isNumbered } from './reused-numbers.js'
 import type { SimWorld } from './sim-world.js'
 
 /**
@@ -20,10 +21,17 @@ export function tidyRoles(world: Pick<SimWorld, 'cluster' | 'revive'>): void {
 }
 
 /** Starts all servers in their right roles. */
-export function mendAll(world: Pick<SimWorld, 'cluster' | 'revive'>): void {
+export function mendAll(world: Pick<SimWorld, 'cluster' | 'revive'> & { readonly hasFallen?: boolean }): void {
   tidyRoles(world)
   const { cluster } = world
+  if (world.hasFallen) rebuildStandbys(cluster)
   for (const id of cluster.ids) if (cluster.server(id).state !== 'running') world.revive(id)
+}
+
+/** Does what Tidemark asks for after a primary has gone back in its numbers. */
+export function rebuildStandbys(cluster: SimulatedCluster): void {
+  const from = latestPrimary(cluster).id
+  for (const id of cluster.ids) if (id !== from) cluster.rebuild(id, { from, isRenamed: true })
 }
 
 /** The server with the latest timeline that is not a standby. There always is one. Strays do not count. */
@@ -38,5 +46,6 @@ function latestPrimary(cluster: SimulatedCluster): Server {
 function hasLeft(standby: Server, primary: Server): boolean {
   const { applied } = standby
   if (standby.wal.timeline > primary.wal.timeline) return true
+  if (isNumbered(standby)) return standby.hasMoreThan(primary)
   return applied > 0 && standby.wal.records[applied - 1] !== primary.wal.records[applied - 1]
 }

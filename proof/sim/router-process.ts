@@ -1,6 +1,7 @@
 /** One process of an application, with the real database, exchange and cache. A restart creates all of them again. */
 import type { CacheStore } from '../../src/core/cache/cache-store.js'
 import { type FencedCache, fencedCache } from '../../src/core/cache/fenced-cache.js'
+import type { Cluster } from '../../src/core/cluster/cluster.js'
 import type { Position } from '../../src/core/position/position.js'
 import type { TokenStore } from '../../src/core/session/token-store.js'
 import { ConfigurationError } from '../../src/core/support/errors.js'
@@ -27,6 +28,7 @@ export interface Shared {
   /** The servers that the process should use. */
   readonly members: () => readonly string[]
   readonly sleep: Sleep
+  readonly reused: { watchProcess(cluster: Cluster, clock: ProcessClock): void }
   /** Called when a router has changed its primary without a valid reason. */
   readonly misled: (how: string) => void
 }
@@ -101,6 +103,7 @@ export class RouterProcess {
       logger: { warn: () => {} },
     })
     watchPrimary(db.core.cluster, this.clock, how => this.#shared.misled(`${this.id}: ${how}`))
+    this.#shared.reused.watchProcess(db.core.cluster, this.clock)
     let { primary } = db.core.cluster
     db.core.cluster.onChange(() => {
       if (db.core.cluster.primary === primary) return

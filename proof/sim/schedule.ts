@@ -5,6 +5,7 @@
 
 import type { PresetName } from '../../src/core/routing/presets.js'
 import type { Guarantee } from '../../src/core/token/history.js'
+import type { NumberingOptions } from '../../src/engines/simulated/numbered-server.js'
 
 export interface Schedule {
   readonly seed: number
@@ -32,6 +33,8 @@ export interface World {
   readonly quorums: boolean
   /** Set if some reads have the guarantee `latest`. `byTable`: each key is a table, and routers follow the primary's log. */
   readonly latest?: { readonly byTable: boolean }
+  /** Set if the servers number their commits, as MySQL does. */
+  readonly numbered?: Required<NumberingOptions>
 }
 
 export interface NodePlan {
@@ -171,6 +174,8 @@ export type Death = 'crashes' | 'loses power' | 'stops'
 /** Each fault repairs itself after `ms`. So the cluster recovers after any part of a schedule. */
 export type Fault =
   | { readonly name: 'crash'; readonly target: Target; readonly how: Death; readonly behind: number; readonly ms: number }
+  /** The primary restarts without its last commits, which replicas may have. Only with numbered commits. */
+  | { readonly name: 'lose-tail'; readonly commits: number; readonly ms: number }
   | { readonly name: 'freeze'; readonly target: Target; readonly ms: number }
   | { readonly name: 'cut'; readonly router: number; readonly target: Target; readonly oneWay: boolean; readonly ms: number }
   | { readonly name: 'cut-replication'; readonly target: Target; readonly ms: number }

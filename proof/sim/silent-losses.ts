@@ -1,4 +1,5 @@
 import type { Server } from '../../src/engines/simulated/server.js'
+import type { Version } from '../../src/engines/simulated/wal.js'
 
 /**
  * Lost asynchronous commits that Tidemark cannot detect. The server acknowledged the commit before it was on disk, crashed, and
@@ -38,6 +39,11 @@ export class SilentLosses {
     const { wal } = primary
     const end = this.#ends.get(wal.timeline) ?? 0
     while (wal.insertPosition < end) primary.checkpoint()
+  }
+
+  /** Counts a commit as lost in a way that nobody can tell. */
+  add(versions: readonly Version[]): void {
+    for (const { key, value } of versions) this.#lost.add(`${key} ${value}`)
   }
 
   get size(): number {

@@ -14,6 +14,7 @@ import { Flakiness, ForgetfulCacheStore, flakyCacheStore, flakyTokenStore, SLOW_
 import type { IssuedToken } from './forged-token.js'
 import { OWN_RULES, Violations } from './own-rules.js'
 import { Recorder, type Trusted } from './recorder.js'
+import { isNumbered, lineageOf as numberedLineageOf, ReusedNumbers } from './reused-numbers.js'
 import { MAX_WAITING, type Newest, READERS, RouterProcess, type Running } from './router-process.js'
 import type { Death, DevicePlan, Schedule, World } from './schedule.js'
 import { Tally } from './seed-report.js'
@@ -59,12 +60,16 @@ export class SimWorld {
   /** The number of tokens that routers have refused. */
   refusals = 0
   readonly losses = new SilentLosses()
+  /** Whether replicas may be out of use for good, because a primary has gone back in its numbers. */
+  hasFallen = false
   /** The servers that routers should use. */
   readonly members: string[]
   changingMembers = false
   changingRoles = false
   /** Whether two failovers follow each other, and the second new primary never heard of the first. */
   promotesInTurn = false
+  /** Whether replicas may have commits whose numbers the primary uses again. */
+  hasLostTail = false
   /** Whether two servers have written at the same time. */
   rivalHistories = false
   /** The outcome of the read that was served last. A read without a session has no other way to its outcome. */
@@ -83,13 +88,21 @@ export class SimWorld {
     const now = () => this.simulation.now()
     this.members = world.nodes.map(({ id }) => id)
     const times = { positionLagMs: [0, world.positionLagMs] as const }
-    this.cluster = new SimulatedCluster(this.simulation, { servers: world.nodes, network: { local: LOCAL }, times })
+    this.cluster = new SimulatedCluster(this.simulation, {
+      servers: world.nodes,
+      network: { local: LOCAL },
+      times,
+      numbered: world.numbered,
+    })
+    const reused = new ReusedNumbers(this)
+    this.cluster.onServer = server => isNumbered(server) && reused.watchServer(server)
+    for (const id of this.cluster.ids) this.cluster.onServer(this.cluster.server(id))
     this.cluster.balance(READERS, this.members.slice(1))
     const createStore = () => memoryTokenStore({ now, maxUsers: MAX_KEPT })
     const store = world.store && flakyTokenStore(createStore, now, this.storeGets, this.storeRaises)
     this.#forgetful = new ForgetfulCacheStore(now)
     const misled = (how: string) => this.violations.add('one-primary', `${OWN_RULES['one-primary']}; but ${how}`)
-    const shared = { cluster: this.cluster, secret: SECRET, store, members: () => this.members, sleep, misled }
+    const shared = { cluster: this.cluster, secret: SECRET, store, members: () => this.members, sleep, misled, reused }
     this.routers = world.routers.map((plan, i) => {
       const clock = this.simulation.clock(`router ${i + 1}`, { wallOffsetMs: plan.wallOffsetMs, rate: plan.rate })
       const watched = this.fills.watch(this.#forgetful, () => this.#tombstoneOf(this.routers[i]!))
@@ -123,7 +136,9 @@ export class SimWorld {
   }
 
   kill(id: string, how: Death): void {
-    if (how !== 'stops') this.losses.crashes(this.cluster.server(id))
+    const server = this.cluster.server(id)
+    if (how !== 'stops' && !isNumbered(server)) this.losses.crashes(server)
+    this.hasFallen ||= how !== 'stops' && isNumbered(server) && this.plan.asyncCommit && !server.recovering
     if (how === 'loses power') this.cluster.powerOff(id)
     else if (how === 'crashes') this.cluster.crash(id)
     else this.cluster.stop(id)
@@ -191,7 +206,9 @@ export class SimWorld {
     if (!isLatest) return undefined
     return {
       id: primary.id,
-      lineage: lineageOf(primary.system, primary.epochOf(primary.wal.timeline)),
+      lineage: isNumbered(primary)
+        ? numberedLineageOf(primary)
+        : lineageOf(primary.system, primary.epochOf(primary.wal.timeline)),
       life: primary.lifeId,
       latestTimeline,
     }

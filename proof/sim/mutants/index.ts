@@ -1,6 +1,7 @@
 import { ENGINE_MUTANTS } from './engine.js'
 import { LATEST_MUTANTS } from './latest.js'
 import type { Mutant } from './mutant.js'
+import { NUMBERED_MUTANTS } from './numbered.js'
 import { POSITION_MUTANTS } from './positions.js'
 import { REGION_MUTANTS } from './regions.js'
 import { SESSION_MUTANTS } from './sessions.js'
@@ -15,4 +16,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...ENGINE_MUTANTS,
   ...LATEST_MUTANTS,
   ...TRANSACTION_MUTANTS,
+  ...NUMBERED_MUTANTS,
 ]

@@ -29,6 +29,8 @@ export class ServerBackend implements Backend {
   #busy = false
   #gone = false
   #transaction: Transaction | undefined
+  /** What the last statement has committed. */
+  #committed: readonly Version[] | undefined
 
   constructor(server: ServerProcess, connection: Connection) {
     this.#server = server
@@ -81,6 +83,7 @@ export class ServerBackend implements Backend {
 
   #run(statement: Statement, reply: Reply): void {
     const { kind } = statement
+    if (kind !== 'log-end') this.#committed = undefined
     if (this.#transaction?.failed && kind !== 'rollback' && kind !== 'commit') reply(failed())
     else if (kind === 'write') this.#write(statement, reply)
     else if (kind === 'commit') this.#commit(reply)
@@ -106,7 +109,7 @@ export class ServerBackend implements Backend {
       case 'log':
         return this.#server.readLog(statement.from)
       default:
-        return this.#server.describe(statement.kind)
+        return this.#server.describe(statement.kind, this.#committed)
     }
   }
 
@@ -127,7 +130,7 @@ export class ServerBackend implements Backend {
       const next = values[index]
       if (next === undefined) {
         if (open !== undefined) reply({ rows })
-        else this.#server.commit(transaction, () => reply({ rows }))
+        else this.#finish(transaction, () => reply({ rows }))
         return
       }
       const [key, value] = next
@@ -158,8 +161,13 @@ export class ServerBackend implements Backend {
       reply(failed())
     } else {
       this.#transaction = undefined
-      this.#server.commit(transaction, () => reply(null))
+      this.#finish(transaction, () => reply(null))
     }
+  }
+
+  #finish(transaction: Transaction, done: () => void): void {
+    this.#committed = transaction.versions
+    this.#server.commit(transaction, done)
   }
 
   #rollBack(): void {

@@ -4,6 +4,7 @@
  */
 import { object } from '../../core/support/kinds.js'
 import { checkOptions, withDefaults } from '../../core/support/options.js'
+import { NumberedServer, type NumberingOptions } from './numbered-server.js'
 import { Server } from './server.js'
 import { SERVER_CLUSTER_DEFAULTS, SERVER_CLUSTER_OPTIONS, ServerCluster, type ServerClusterOptions } from './server-cluster.js'
 import type { SimulatedServerSpec } from './server-process.js'
@@ -14,6 +15,8 @@ import { type Geometry, Wal } from './wal.js'
 export interface SimulatedClusterOptions extends ServerClusterOptions {
   /** The sizes of the log's pages and segments. Default: 1 kB and 16 kB. */
   readonly geometry?: Geometry
+  /** Makes the servers number their commits, as MySQL does. Default: they have one log, as PostgreSQL has. */
+  readonly numbered?: NumberingOptions | undefined
 }
 
 export const SIMULATED_CLUSTER_DEFAULTS = Object.freeze({
@@ -21,17 +24,31 @@ export const SIMULATED_CLUSTER_DEFAULTS = Object.freeze({
   geometry: { blockSize: 1024, segmentSize: 16 * 1024, origin: 1n << 60n } as Geometry,
 })
 
+interface RebuildOptions {
+  readonly ageMs?: number
+  readonly from?: string
+  readonly isRenamed?: boolean
+}
+
 export class SimulatedCluster extends ServerCluster {
   /** Ids of servers that were promoted by mistake. Tests add them, so that {@link primary} ignores these servers. */
   readonly strays = new Set<string>()
   readonly #geometry: Geometry
+  readonly #numbered: NumberingOptions | undefined
   #latestTimeline = 1
+  /** Called for each server that is added after the start. */
+  onServer: (server: Server) => void = () => {}
 
   constructor(simulation: Simulation, options: SimulatedClusterOptions = {}) {
-    checkOptions('SimulatedCluster', options, { ...SERVER_CLUSTER_OPTIONS, geometry: object('an object') })
+    checkOptions('SimulatedCluster', options, {
+      ...SERVER_CLUSTER_OPTIONS,
+      geometry: object('an object'),
+      numbered: object('an object'),
+    })
     super(simulation, options)
     const { servers, geometry } = withDefaults(SIMULATED_CLUSTER_DEFAULTS, options)
     this.#geometry = geometry
+    this.#numbered = options.numbered
     for (const [index, spec] of servers.entries()) {
       const server = this.#create(spec, index > 0)
       server.receiver.upstream = index > 0 ? servers[0]!.id : undefined
@@ -82,9 +99,10 @@ export class SimulatedCluster extends ServerCluster {
 
   /**
    * Replaces the server's data by a copy of the data that the server `from` had `ageMs` ago. Then starts the server
-   * again, as a standby of `from`. Default: a copy of the present primary as it is now.
+   * again, as a standby of `from`. Default: a copy of the present primary as it is now. `isRenamed`: a server that
+   * numbers its commits gets a new name. Default false.
    */
-  rebuild(id: string, { ageMs = 0, from = this.primary?.id }: { readonly ageMs?: number; readonly from?: string } = {}): void {
+  rebuild(id: string, { ageMs = 0, from = this.primary?.id, isRenamed = false }: RebuildOptions = {}): void {
     const server = this.server(id)
     const source = this.server(from ?? '(there is no primary)')
     if (source === server) throw new RangeError(`${id} cannot be rebuilt from itself`)
@@ -97,9 +115,19 @@ export class SimulatedCluster extends ServerCluster {
     server.wal = source.wal.copy(count)
     server.flushed = server.wal.end
     server.recovering = true
+    if (isRenamed && server instanceof NumberedServer) server.name = server.lifeId
     this.strays.delete(id)
     server.receiver.upstream = source.id
     server.start()
+  }
+
+  /** The server's host loses its power, and with it the last `commits` of its log, which replicas may have. */
+  loseTail(id: string, commits: number): void {
+    this.powerOff(id)
+    const server = this.server(id)
+    const first = server.wal.records.filter(({ versions }) => versions.length > 0).slice(-commits)[0]
+    if (first !== undefined) server.wal.truncate(first.end - 1)
+    server.flushed = server.wal.end
   }
 
   /** Copies the present primary's data to an old primary, or to a standby that cannot follow. The server is a standby then. */
@@ -147,8 +175,11 @@ export class SimulatedCluster extends ServerCluster {
   }
 
   #create(spec: SimulatedServerSpec, recovering: boolean): Server {
-    const server = new Server(this.context, spec, this.system, new Wal(this.#geometry), recovering)
+    const Kind = this.#numbered === undefined ? Server : NumberedServer
+    const server = new Kind(this.context, spec, this.system, new Wal(this.#geometry), recovering)
+    if (server instanceof NumberedServer) server.options = this.#numbered!
     this.enter(server)
+    this.onServer(server)
     return server
   }
 

@@ -10,22 +10,25 @@ import type { Cluster } from '../../core/cluster/cluster.js'
 import type { Node } from '../../core/cluster/node.js'
 import type { Lease } from '../../core/execution/engine.js'
 import { PoolTurns } from '../../core/fairness/pool-turns.js'
+import { writesOf } from '../../core/position/executed.js'
 import type { Observation, Role } from '../../core/position/lineage.js'
 import type { Clock, Timer } from '../../core/support/clock.js'
 import type { Connection } from './connection.js'
-import { identityOf, observationOf, type ServerIdentity, writesOf } from './position-answers.js'
+import { identityOf, observationOf, type ServerIdentity } from './position-answers.js'
 import { ConnectionLostError, PoolTimeoutError } from './protocol.js'
 
 /** A connection of the pool, with the identity and role of its server. */
 export class SimulatedLease implements Lease {
   readonly connection: Connection
+  readonly cluster: Cluster
   identity!: ServerIdentity
   role!: Role
   writes: string | undefined
   readonly #giveBack: (lease: SimulatedLease, discard: boolean) => void
 
-  constructor(connection: Connection, giveBack: (lease: SimulatedLease, discard: boolean) => void) {
+  constructor(connection: Connection, cluster: Cluster, giveBack: (lease: SimulatedLease, discard: boolean) => void) {
     this.connection = connection
+    this.cluster = cluster
     this.#giveBack = giveBack
   }
 
@@ -168,7 +171,7 @@ export class ConnectionPool {
   async #prepare(known: SimulatedLease | undefined): Promise<SimulatedLease> {
     const { clock, cluster, node, connectTimeoutMs, open } = this.#options
     const connection = known?.connection ?? open()
-    const lease = known ?? new SimulatedLease(connection, this.#giveBack)
+    const lease = known ?? new SimulatedLease(connection, cluster, this.#giveBack)
     const timer = clock.setTimer(() => connection.destroy(`${node.id} did not answer in time`), connectTimeoutMs)
     try {
       await connection.opened

@@ -1,6 +1,8 @@
 /** Converts the answers of simulated servers into `Position` and the other types that `src/core` uses. */
 
+import type { Cluster } from '../../core/cluster/cluster.js'
 import type { OlderEpoch } from '../../core/execution/engine.js'
+import { lineageIn } from '../../core/position/executed.js'
 import { lineageOf, type Observation } from '../../core/position/lineage.js'
 import { Position } from '../../core/position/position.js'
 import type { CheckRow, LogEnd, PositionRow, TimelineHistoryRows } from './protocol.js'
@@ -15,7 +17,11 @@ export interface ServerIdentity {
 }
 
 export function identityOf({ system, started, record, geometry }: CheckRow): ServerIdentity {
-  return { system, incarnation: `${system}/${started}`, record, geometry }
+  return { system, incarnation: incarnationOf(system, started), record, geometry }
+}
+
+export function incarnationOf(system: string, started: string): string {
+  return `${system}/${started}`
 }
 
 export function observationOf(
@@ -25,10 +31,13 @@ export function observationOf(
   receivedAt: number,
 ): Observation {
   const { system, incarnation } = identity
+  const { executed } = row
+  const role = row.recovering ? 'replica' : 'primary'
+  if (executed) return { sentAt, receivedAt, role, system, incarnation, epoch: undefined, applied: undefined, executed }
   return {
     sentAt,
     receivedAt,
-    role: row.recovering ? 'replica' : 'primary',
+    role,
     system,
     incarnation,
     epoch: row.timeline ?? undefined,
@@ -38,17 +47,31 @@ export function observationOf(
   }
 }
 
-/** Names the history of the log that a primary writes, by its system and timeline. `undefined` for a replica. */
-export function writesOf({ role, system, epoch }: Observation): string | undefined {
-  return role === 'primary' && epoch !== undefined ? lineageOf(system, epoch) : undefined
-}
-
 /**
  * Converts a primary's answer about the end of its log into a position. The position includes all earlier commits on
  * the same connection (rule 2 in ARCHITECTURE.md). Returns `undefined` for a replica.
  */
-export function capturedPosition(end: LogEnd, writes: string | undefined, { geometry }: ServerIdentity): Position | undefined {
-  return writes === undefined ? undefined : Position.at(writes, endOfLastRecord(end.insert, geometry))
+export function capturedPosition(
+  end: LogEnd,
+  writes: string | undefined,
+  identity: ServerIdentity,
+  cluster: Cluster,
+): Position | undefined {
+  const { system, incarnation, geometry } = identity
+  const { own, executed } = end
+  if (writes === undefined) return undefined
+  if (own !== undefined) return Position.at(lineageIn(own.origin, incarnation), own.number)
+  if (executed === undefined) return Position.at(writes, endOfLastRecord(end.insert, geometry))
+  return cluster.positionOf({
+    sentAt: 0,
+    receivedAt: 0,
+    role: 'primary',
+    system,
+    incarnation,
+    epoch: undefined,
+    applied: undefined,
+    executed,
+  })
 }
 
 const LONG_PAGE_HEADER = 40
@@ -76,8 +99,10 @@ export function endOfLastRecord(insert: bigint, { blockSize, segmentSize }: Geom
  * node that has applied this record gets that far. If the standby has received no further record, the result is the
  * replay position itself.
  */
-export function upperBoundOf(row: PositionRow, identity: ServerIdentity): Position | undefined {
-  const { epoch, applied, role } = observationOf(row, identity, 0, 0)
+export function upperBoundOf(row: PositionRow, identity: ServerIdentity, cluster: Cluster): Position | undefined {
+  const seen = observationOf(row, identity, 0, 0)
+  if (seen.executed !== undefined) return cluster.positionOf(seen)
+  const { epoch, applied, role } = seen
   if (epoch === undefined || applied === undefined) return undefined
   const mayBeInFlight = role === 'replica' && (row.received === null || row.received > applied)
   return Position.at(lineageOf(identity.system, epoch), mayBeInFlight ? applied + 1n : applied)

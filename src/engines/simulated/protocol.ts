@@ -1,6 +1,7 @@
 /** The statements that clients send to simulated servers, and the answers. Each stands for an SQL statement. */
 import type { Decision } from '../../core/cluster/cluster.js'
 import type { LogPart } from '../../core/execution/table-marks.js'
+import type { Executed } from '../../core/position/lineage.js'
 import type { Geometry } from './wal.js'
 
 export type Statement =
@@ -55,7 +56,18 @@ export interface Rows {
   readonly rows: readonly Row[]
 }
 
+/** The statements that only ask for the server's state. */
+export type Question = 'position' | 'check' | 'log-end' | 'latest' | 'timeline-history'
+
+/** The number of a commit, like a GTID. */
+export interface CommitNumber {
+  readonly origin: string
+  readonly number: bigint
+}
+
 export interface PositionRow {
+  /** The commits of a server that numbers them. Clients of such a server use no position in its log, and no timeline. */
+  readonly executed?: Executed
   readonly recovering: boolean
   /** How far a standby has received the log. `null` on a primary. */
   readonly received: bigint | null
@@ -77,6 +89,9 @@ export interface CheckRow extends PositionRow {
 }
 
 export interface LogEnd {
+  readonly executed?: Executed
+  /** The number of the commit that the previous statement of the connection made, if commits are numbered. */
+  readonly own?: CommitNumber | undefined
   readonly insert: bigint
   readonly flush: bigint
 }

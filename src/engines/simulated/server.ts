@@ -4,7 +4,7 @@
  */
 import type { Timer } from '../../core/support/clock.js'
 import type { Transaction } from './backend.js'
-import type { Answer, CheckRow, KeptDecision, PositionRow } from './protocol.js'
+import type { Answer, CheckRow, KeptDecision, PositionRow, Question } from './protocol.js'
 import { type ServerContext, ServerProcess, type SimulatedServerSpec } from './server-process.js'
 import { Receiver, Senders } from './streaming.js'
 import { logFrom } from './table-log.js'
@@ -137,6 +137,27 @@ export class Server extends ServerProcess {
     })
   }
 
+  /**
+   * Returns how many of its `count` records the standby can keep when it follows this server. The standby drops the
+   * others, which it has not applied: they may belong to an abandoned history.
+   *
+   * Returns `undefined` if the standby cannot follow, for example because it has applied a record that this server
+   * does not have on disk.
+   */
+  startFor(standby: Server, count: number): number | undefined {
+    const { wal, flushed } = this
+    if (standby.system !== this.system || standby.wal.timeline > wal.timeline) return undefined
+    const mine = wal.countUpTo(flushed)
+    let common = Math.min(count, mine)
+    while (common > 0 && wal.records[common - 1] !== standby.wal.records[common - 1]) common--
+    return common >= standby.applied && (common === count || standby.wal.timeline < wal.timeline) ? common : undefined
+  }
+
+  /** Whether a standby drops the records that a new upstream server lacks. */
+  get dropsRecords(): boolean {
+    return true
+  }
+
   /** Removes the records after `position` from a standby's log, because its new upstream server lacks them. */
   truncate(position: number): void {
     this.wal.truncate(position)
@@ -196,7 +217,7 @@ export class Server extends ServerProcess {
     this.flush(this.wal.end)
   }
 
-  describe(kind: 'position' | 'check' | 'log-end' | 'latest' | 'timeline-history'): Answer {
+  describe(kind: Question): Answer {
     const { wal } = this
     switch (kind) {
       case 'position':

@@ -121,13 +121,13 @@ async function rowsOf({ connection }: SimulatedLease, keys: readonly string[]): 
  * (rule 2 in ARCHITECTURE.md). The answer is the end of the log, not the part that is on disk: an asynchronous commit
  * is not on disk yet.
  */
-export async function capture({ connection, writes, identity }: SimulatedLease): Promise<Position | undefined> {
+export async function capture({ connection, writes, identity, cluster }: SimulatedLease): Promise<Position | undefined> {
   const end = await connection.request({ kind: 'log-end' }).catch(() => undefined)
-  return end && capturedPosition(end, writes, identity)
+  return end && capturedPosition(end, writes, identity, cluster)
 }
 
 /** Asks for a position that includes everything that earlier reads on the connection have shown. */
-export async function boundOf({ connection }: SimulatedLease): Promise<Position | undefined> {
+export async function boundOf({ connection, cluster }: SimulatedLease): Promise<Position | undefined> {
   const row = await connection.request({ kind: 'check' }).catch(() => undefined)
-  return row && upperBoundOf(row, identityOf(row))
+  return row && upperBoundOf(row, identityOf(row), cluster)
 }

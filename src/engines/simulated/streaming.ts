@@ -60,7 +60,7 @@ export class Senders {
   request(stream: Stream, count: number): void {
     const server = this.#server
     if (server.state === 'dead') return
-    const from = server.state === 'running' ? this.#startFor(stream.receiver.server, count) : undefined
+    const from = server.state === 'running' ? server.startFor(stream.receiver.server, count) : undefined
     if (from === undefined) {
       stream.toStandby.send(() => stream.break())
       return
@@ -103,22 +103,6 @@ export class Senders {
     const records = wal.records.slice(stream.sent, count)
     stream.sent = count
     stream.tell(() => stream.receiver.server.received(records))
-  }
-
-  /**
-   * Returns how many records of its log the standby can keep when it follows this server. The standby drops the
-   * others, which it has not applied: they may belong to an abandoned history.
-   *
-   * Returns `undefined` if the standby cannot follow, for example because it has applied a record that this server
-   * does not have on disk.
-   */
-  #startFor(standby: Server, count: number): number | undefined {
-    const { wal, flushed } = this.#server
-    if (standby.system !== this.#server.system || standby.wal.timeline > wal.timeline) return undefined
-    const mine = wal.countUpTo(flushed)
-    let common = Math.min(count, mine)
-    while (common > 0 && wal.records[common - 1] !== standby.wal.records[common - 1]) common--
-    return common >= standby.applied && (common === count || standby.wal.timeline < wal.timeline) ? common : undefined
   }
 }
 
@@ -175,13 +159,13 @@ export class Receiver {
    */
   follow(stream: Stream, timeline: number, ancestors: Server['wal']['ancestors'], keep: number): void {
     if (stream !== this.#stream) return
-    const { wal, applied } = this.server
+    const { wal, applied, dropsRecords } = this.server
     // Since its request, the standby has applied a record that the upstream server's history lacks.
-    if (wal.countUpTo(keep) < applied) {
+    if (dropsRecords && wal.countUpTo(keep) < applied) {
       stream.break()
       return
     }
-    if (wal.end > keep) this.server.truncate(keep)
+    if (dropsRecords && wal.end > keep) this.server.truncate(keep)
     wal.timeline = timeline
     wal.ancestors = ancestors
     this.timeline = timeline

@@ -1,0 +1,104 @@
+/**
+ * Numbers that a server gives to a second commit, after it has lost the first. A router can tell the two apart only if it
+ * looked at the server between its restart and the second commit (ARCHITECTURE.md, "Numbered commits").
+ *
+ * - If some router did not, the first commit counts as a loss that nobody can tell.
+ * - A replica that has the first commit skips the second. If some router has not seen it with the first in time, it is
+ *   rebuilt at once.
+ *
+ * What a router has seen is taken from the answers that it got, never from its conclusions.
+ */
+import type { Cluster } from '../../src/core/cluster/cluster.js'
+import { lineageIn } from '../../src/core/position/executed.js'
+import type { Executed } from '../../src/core/position/lineage.js'
+import type { Clock } from '../../src/core/support/clock.js'
+import { NumberedServer } from '../../src/engines/simulated/numbered-server.js'
+import { incarnationOf } from '../../src/engines/simulated/position-answers.js'
+import type { CommitNumber } from '../../src/engines/simulated/protocol.js'
+import type { Version } from '../../src/engines/simulated/wal.js'
+import type { SimWorld } from './sim-world.js'
+
+interface Commit {
+  readonly versions: readonly Version[]
+  readonly lineage: string
+}
+
+/** What one process has seen. */
+interface Witness {
+  /** For each lineage that it has used: the replicas' answers that it had when it first looked at that primary. */
+  readonly lineages: Map<string, ReadonlyMap<string, Executed>>
+}
+
+export class ReusedNumbers {
+  readonly #world: SimWorld
+  readonly #commits = new Map<string, Commit[]>()
+  readonly #witnesses = new WeakMap<Cluster, Witness>()
+  readonly #replaced: Commit[] = []
+
+  constructor(world: SimWorld) {
+    this.#world = world
+  }
+
+  watchServer(server: NumberedServer): void {
+    server.onNumber = (number, versions) => this.#numbered(server, number, versions)
+    server.onSkip = number => this.#skipped(server, number)
+  }
+
+  /** Call this when a process has started. It knows nothing of earlier losses. */
+  watchProcess(cluster: Cluster, clock: Clock): void {
+    if (this.#world.plan.numbered === undefined) return
+    for (const commit of this.#replaced.splice(0)) this.#world.losses.add(commit.versions)
+    const witness: Witness = { lineages: new Map() }
+    const answers = new Map<string, { readonly executed: Executed; readonly at: number }>()
+    const look = () => {
+      const { lineage, primary, nodes } = cluster
+      if (lineage !== undefined && primary !== undefined && !witness.lineages.has(lineage)) {
+        const before = [...answers].filter(([, { at }]) => at <= primary.observedAt)
+        witness.lineages.set(lineage, new Map(before.map(([life, { executed }]) => [life, executed])))
+      }
+      for (const { incarnation, executed } of nodes) {
+        if (executed && answers.get(incarnation!)?.executed !== executed) answers.set(incarnation!, { executed, at: clock.now() })
+      }
+    }
+    this.#witnesses.set(cluster, witness)
+    look()
+    cluster.onChange(look)
+  }
+
+  #numbered(server: NumberedServer, { origin, number }: CommitNumber, versions: readonly Version[]): void {
+    const lineage = lineageOf(server)
+    const earlier = this.#commits.get(`${origin} ${number}`) ?? []
+    this.#commits.set(`${origin} ${number}`, [...earlier, { versions, lineage }])
+    for (const commit of earlier) {
+      const isSeen = this.#every(({ lineages }) => lineages.has(lineage) && lineages.has(commit.lineage))
+      this.#world.tally.add(isSeen ? 'numbered: number used again, and seen' : 'numbered: number used again, unseen')
+      if (isSeen) this.#replaced.push(commit)
+      else this.#world.losses.add(commit.versions)
+    }
+  }
+
+  #skipped(replica: NumberedServer, { origin, number }: CommitNumber): void {
+    const { cluster, tally } = this.#world
+    const commits = this.#commits.get(`${origin} ${number}`)!
+    const hasSeen = ({ lineages }: Witness) =>
+      (lineages.get(commits.at(-1)!.lineage)?.get(incarnationOf(replica.system, replica.lifeId))?.highest.get(origin) ?? 0n) >=
+      number
+    if (this.#replaced.includes(commits.at(-2)!) && this.#every(hasSeen)) tally.add('numbered: replica skips a commit')
+    else cluster.rebuild(replica.id, { from: replica.receiver.upstream!, isRenamed: true })
+  }
+
+  #every(test: (witness: Witness) => boolean): boolean {
+    return this.#world.routers.every(
+      ({ running }) => running !== undefined && test(this.#witnesses.get(running.db.core.cluster)!),
+    )
+  }
+}
+
+/** The usual lineage of the server, if it is the primary. */
+export function lineageOf(server: NumberedServer): string {
+  return lineageIn(server.name, incarnationOf(server.system, server.lifeId))
+}
+
+export function isNumbered(server: unknown): server is NumberedServer {
+  return server instanceof NumberedServer
+}
