@@ -158,6 +158,14 @@ export function isLetGo([key, value]: WrittenValue, tombstones: readonly Tombsto
   return tombstones.some(shown => !truth.includes(key, shown.get(key) ?? null, value))
 }
 
+/**
+ * A replica that applies commits out of order shows a later one without an earlier one. No fence promises an order to a reader
+ * who has written neither. Only a violation that a third operation's read proves is excluded.
+ */
+export function isOutOfOrder({ rule, records }: Violation, hasGaps: boolean): boolean {
+  return hasGaps && (rule === 'writes-follow-reads' || rule === 'monotonic-writes') && records.length > 2
+}
+
 /** The value of every key at the time of the tombstone. */
 export type Tombstone = ReadonlyMap<string, string>
 

@@ -7,6 +7,7 @@ import {
   isOfLostWrite,
   isOfOneMoment,
   isOfTransaction,
+  isOutOfOrder,
   isToldMeanwhile,
   isUnheard,
 } from './exclusions.js'
@@ -43,7 +44,7 @@ export async function judgeWorld(world: SimWorld): Promise<readonly HistoryRecor
     const { rule, message, records: about } = violation
     if (isOfLostWrite(violation, truth, rivals) || isOfTransaction(violation, truth, operations, rivals)) continue
     if (isToldMeanwhile(violation, operations, rivals) || isUnheard(violation, operations)) continue
-    if (isOfOneMoment(violation, operations)) continue
+    if (isOfOneMoment(violation, operations) || isOutOfOrder(violation, (plan.numbered?.gapChance ?? 0) > 0)) continue
     const ids = about.flatMap(record => (record.type === 'op' ? [record.id] : []))
     violations.add(rule, message, ids)
   }

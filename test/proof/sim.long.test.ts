@@ -49,7 +49,7 @@ describe('a run', () => {
   })
 
   // What broke rules in these seeds is held by tests of its own; what is drawn for them has changed since.
-  test.each([1029, 1279, 1476, 2101, 2298, 2879, 6527, 6709, 7110, 8807, 8904, 8937])(
+  test.each([640, 1029, 1279, 1476, 2101, 2298, 2879, 6527, 6709, 7110, 8807, 8904, 8937])(
     'of seed %i, which failed once, breaks no rule',
     async seed => {
       expect((await playSchedule(drawSchedule(seed, 500))).violations).toEqual([])

@@ -126,13 +126,15 @@ export class Numbering {
     const isWriter = role === 'primary'
     if (!isWriter && reign === undefined) return undefined
     const named = isWriter ? own : reign!.last.executed.own
+    // The answer may be older than this reign, and its numbers those of lost commits.
+    const isUnproven = !isWriter && reign!.before !== undefined && !this.#isBelieved(incarnation)
     const entries: PositionEntry[] = []
     for (const origin of new Set([named[0]!, ...highest.keys()])) {
       const offset = numberIn(highest, origin)
       if (!named.includes(origin) && (this.#isEverywhere(origin, offset) || (!isWriter && this.#isErrant(origin, executed))))
         continue
       // What a replica has beyond the primary gets the name of its own life, so that it is judged.
-      const isItsOwn = isWriter || (!named.includes(origin) && reign!.lacks(executed, origin))
+      const isItsOwn = isWriter || isUnproven || (!named.includes(origin) && reign!.lacks(executed, origin))
       entries.push({ lineage: isItsOwn ? lineageIn(origin, incarnation) : reign!.lineageOf(origin), offset })
     }
     return Position.of(entries)
@@ -189,6 +191,12 @@ export class Numbering {
     const { reign } = this
     if (reign === undefined || reign.isOwn(origin) || numberIn(reign.first.executed.applied, origin) < number) return false
     return this.#nodes.every(node => !this.#counts(node) || numberIn(node.executed!.applied, origin) >= number)
+  }
+
+  /** Whether the numbers of the server in this life mean the primary's commits. It may be behind a balanced address. */
+  #isBelieved(incarnation: string): boolean {
+    const node = this.#nodes.find(each => each.executed !== undefined && each.incarnation === incarnation)
+    return node === undefined ? this.reign!.fallen.length === 0 : node.lineage === this.reign!.lineage
   }
 
   #counts({ role, usable, executed }: Node): boolean {
