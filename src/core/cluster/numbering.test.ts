@@ -1,0 +1,87 @@
+import { expect, test } from 'vitest'
+import { lineageIn } from '../position/executed.js'
+import type { Observation } from '../position/lineage.js'
+import { Cluster } from './cluster.js'
+
+type Numbers = Record<string, number>
+
+/** Three servers. Each answer is later than all earlier ones. */
+function servers() {
+  const cluster = new Cluster([{ id: 'a', definesCluster: true }, { id: 'b' }, { id: 'c' }])
+  let now = 0
+  /** Without `source`, the server takes writes. */
+  const says = (id: string, numbers: Numbers, source?: string, life = 1): Observation => {
+    const applied = new Map(Object.entries(numbers).map(([origin, number]) => [origin, BigInt(number)]))
+    const seen: Observation = {
+      sentAt: ++now,
+      receivedAt: ++now,
+      role: source === undefined ? 'primary' : 'replica',
+      system: 'mysql',
+      epoch: undefined,
+      applied: undefined,
+      incarnation: `${id}${life}`,
+      executed: { server: id, source, own: [id], applied, highest: applied },
+    }
+    cluster.observe(cluster.node(id), seen)
+    return seen
+  }
+  const dies = (id: string) => {
+    for (let i = 0; i < 3; i++) cluster.lose(cluster.node(id), { reason: 'is silent' }, true)
+  }
+  return { cluster, says, dies }
+}
+
+test('a position leaves out 200 old origins, but not one that a replica lacks', () => {
+  const { cluster, says } = servers()
+  const old = Object.fromEntries(Array.from({ length: 200 }, (_, i) => [`old-${i}`, 5]))
+  const primary = says('a', { ...old, a: 7 })
+  says('b', { ...old, a: 6 }, 'a')
+  expect(cluster.positionOf(primary)?.entries).toEqual([{ lineage: cluster.lineage, offset: 7n }])
+  says('c', { ...old, 'old-9': 4, a: 7 }, 'a')
+  expect(cluster.positionOf(primary)?.entries).toHaveLength(2)
+  expect(cluster.node('c').hasApplied(cluster.lineage!, 7n)).toBe(false)
+})
+
+test('a replica has diverged only if a later look at the primary lacks its numbers', () => {
+  const { cluster, says, dies } = servers()
+  says('a', { a: 5 })
+  says('b', { a: 5 }, 'a')
+  says('c', { a: 8 }, 'a')
+  expect(cluster.node('c').usable).toBe(true)
+  dies('a')
+  says('b', { a: 5 })
+  expect(cluster.node('c').problem?.reason).toContain(
+    'has diverged: it has transactions that the primary lacks (a after number 5)',
+  )
+  expect([5n, 6n].map(number => cluster.verdict(lineageIn('a', 'a1'), number))).toEqual(['preserved', 'possibly-lost'])
+  says('c', { a: 5 }, 'b', 2)
+  expect(cluster.node('c').usable).toBe(true)
+})
+
+test('a number that its server uses again after two failovers stays lost', () => {
+  const { cluster, says, dies } = servers()
+  says('a', { a: 8 })
+  says('c', { a: 5 }, 'a')
+  dies('a')
+  says('c', { a: 5, c: 2 })
+  says('a', { a: 5, c: 2 }, 'c', 2)
+  dies('c')
+  says('a', { a: 9, c: 2 }, undefined, 2)
+  expect(cluster.primary?.id).toBe('a')
+  expect(cluster.verdict(lineageIn('a', 'a1'), 6n)).toBe('possibly-lost')
+  expect(cluster.verdict(lineageIn('a', 'a2'), 6n)).toBe('preserved')
+})
+
+test('an old primary that returns writable gets nothing, until the replicas are pointed at it', () => {
+  const { cluster, says, dies } = servers()
+  says('a', { a: 5 })
+  for (const id of ['b', 'c']) says(id, { a: 5 }, 'a')
+  dies('a')
+  says('b', { a: 5 })
+  says('c', { a: 5 }, 'b')
+  says('a', { a: 5 }, undefined, 2)
+  expect(cluster.primary?.id).toBe('b')
+  expect(cluster.node('a').usable).toBe(false)
+  says('c', { a: 5 }, 'a')
+  expect(cluster.primary?.id).toBe('a')
+})
