@@ -234,7 +234,7 @@ export class Cluster {
 
   /**
    * Makes a node a new replica, with a fresh copy of the running primary's data. Waits until it answers queries. The
-   * node keeps its URL. It may be running or stopped before.
+   * node keeps its URL. It may be running or stopped before. MySQL and MariaDB get a new server id.
    *
    * Data that only the old node had is lost. This ends `lag`, `pause` and `pauseReceiver`. Replicas that stream from
    * the node continue to do so. If this method fails, the node is down, and only another `rejoin` can start it.

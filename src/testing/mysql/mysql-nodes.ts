@@ -153,6 +153,7 @@ export class MysqlNodes extends ClusterNodes<MysqlServer> {
     this.#needGtids('A new replica')
     await server.forgetSource()
     await cloneRunning(this.runningServer(this.primary), server.dataDirectory, this.#environment, { timeoutMs })
+    if (this.servers.has(server.name)) server.id = ++this.#lastId
     server.readOnly = true
     await server.start({ timeoutMs })
     await this.add(server, upstream)

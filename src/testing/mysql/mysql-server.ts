@@ -19,8 +19,8 @@ export interface MysqlEnvironment extends ServerHome {
 }
 
 export class MysqlServer extends TestServer {
-  /** `server_id`. It stays when the node rejoins, as it does in most real clusters. */
-  readonly id: number
+  /** `server_id`. New data gets a new one: MariaDB would otherwise give the GTIDs of lost commits to other commits. */
+  id: number
   /** Whether the next start refuses writes. */
   readOnly = false
   /** Whether the data has no users yet. The next start creates them. */
