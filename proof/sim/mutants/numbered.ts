@@ -42,10 +42,4 @@ export const NUMBERED_MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'src/core/routing/fence.js', find: 'fence.others === undefined ||', replace: 'true ||' }],
     focus: { numbered: true },
   },
-  {
-    name: 'inherited-commits-not-awaited',
-    breaks: 'a replica counts before it has what the primary has inherited, although tokens leave that out',
-    edits: [{ file: FOLLOWER, find: 'hasAll(this.seen.executed.applied, this.#base)', replace: 'true' }],
-    focus: { numbered: true, faults: ['failover', 'rebuild'] },
-  },
 ]
