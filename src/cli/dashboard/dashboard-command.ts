@@ -3,9 +3,11 @@ import { once } from 'node:events'
 import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { ConfigurationError } from '../../core/support/errors.js'
-import { dashboard, toNodeListener } from '../../dashboard/index.js'
-import { type Tidemark, tidemark } from '../../engines/postgres/index.js'
+import { dashboard, type ShownDatabase, toNodeListener } from '../../dashboard/index.js'
+import { tidemark as onMysql } from '../../engines/mysql/index.js'
+import { tidemark as onPostgres } from '../../engines/postgres/index.js'
 import { errorBudget } from '../../observe/index.js'
+import { engineOf } from '../../verify/engines/index.js'
 import { type Command, EXIT, parse, wholeNumber } from '../command.js'
 import { UsageError, usageErrorOf } from '../errors.js'
 import type { Terminal } from '../terminal.js'
@@ -17,7 +19,8 @@ const HELP = `Serves the dashboard for a cluster, without an application.
 
 Usage: tidemark dashboard URL… [options]
 
-Connects to each node as the user in its URL, and shows its role, lag and staleness. The page is read-only.
+Connects to each node as the user in its URL (postgres://…, mysql://… or mariadb://…),
+and shows its role, lag and staleness. The page is read-only.
 
 The page counts the reads and writes of this process, so it shows none. To see those of your application, mount
 dashboard(db) in the application.
@@ -47,6 +50,7 @@ export const dashboardCommand: Command = {
     const secret = terminal.env.TIDEMARK_SECRET || randomBytes(32).toString('base64url')
     terminal.progress('Asking the nodes …')
     const onWarning = (message: string) => terminal.warn(`warning: ${message}`)
+    const tidemark = engineOf(nodes[0]!).name === 'postgres' ? onPostgres : onMysql
     const db = await tidemark({ name: values.name ?? 'cluster', nodes, secret, logger: { warn: onWarning } }).catch(asUsage)
     try {
       await serve(db, { host, port }, terminal)
@@ -57,7 +61,7 @@ export const dashboardCommand: Command = {
   },
 }
 
-async function serve(db: Tidemark, { host, port }: { readonly host: string; readonly port: number }, terminal: Terminal) {
+async function serve(db: ShownDatabase, { host, port }: { readonly host: string; readonly port: number }, terminal: Terminal) {
   const budget = errorBudget(db)
   const page = dashboard(db, { budget })
   const listener = toNodeListener(page)

@@ -1,21 +1,15 @@
 import { randomBytes } from 'node:crypto'
 import type { PresetName } from '../../core/routing/presets.js'
-import { type Driver, loadDriver } from '../../engines/postgres/driver/driver.js'
-import { tidemark } from '../../engines/postgres/index.js'
-import { type Cluster, startCluster } from '../../testing/index.js'
+import type { Cluster } from '../../testing/index.js'
+import type { ToolEngine } from '../../verify/engines/tool-engine.js'
+import { type DemoEngine, demoEngine } from './demo-engine.js'
 import { Failover, type FailoverState } from './failover.js'
 import { anyReplica, type NamedPool, onlyPrimary, type Policy, type Roles } from './policies.js'
 import type { PolicyName } from './scoreboard.js'
 import { TidemarkPolicy } from './tidemark-policy.js'
 
-const SCHEMA = `
-create table photos (id int generated always as identity primary key, author text not null, caption text not null);
-create index on photos (author, id desc);
-insert into photos (author, caption) values
-  ('grace', 'The harbour at seven'), ('linus', 'Fog over the pier'), ('grace', 'Gulls'), ('mary', 'A blue boat'),
-  ('linus', 'The tide is out'), ('mary', 'Lighthouse, from below')`
-
 export interface BackendOptions {
+  readonly engine: ToolEngine
   readonly replicas: number
   readonly lagMs: number
   /** The first preset of the policy "Tidemark". */
@@ -40,48 +34,44 @@ export class Backend {
   #applyingLag: Promise<void> | undefined
 
   /** Starts the cluster, and the policies that choose a server for each read. If that fails, it removes everything again. */
-  static async start({ replicas, lagMs, preset, signal, onWarning }: BackendOptions): Promise<Backend> {
-    const driver = await loadDriver()
-    const cluster = await startCluster({ replicas, signal })
+  static async start({ engine, replicas, lagMs, preset, signal, onWarning }: BackendOptions): Promise<Backend> {
+    const ofDemo = demoEngine(engine.name)
+    const cluster = await engine.startCluster({ replicas, signal })
     try {
-      await cluster.query('primary', SCHEMA)
+      for (const sql of ofDemo.schema) await cluster.query('primary', sql)
       await cluster.caughtUp()
       for (const node of cluster.replicas) await cluster.lag(node, lagMs)
       const address = (node: string) => ({ url: cluster.url(node), name: node })
       // All presets share one secret, so authors' tokens stay valid when the preset changes.
       const secret = randomBytes(32).toString('base64url')
       const policy = await TidemarkPolicy.start(preset, each =>
-        tidemark({
+        engine.open({
           waitForCatalog: true,
           preset: each,
-          primary: address(cluster.primary),
-          replicas: cluster.nodes.filter(node => node !== cluster.primary).map(address),
+          nodes: cluster.nodes.map(address),
+          pool: { max: 10 },
           secret,
           // A laptop that runs a whole cluster may stall for a moment. The demo must not take that for a failed node.
           pollTimeoutMs: 5_000,
           logger: { warn: onWarning },
         }),
       )
-      return new Backend(cluster, policy, driver, lagMs)
+      return new Backend(cluster, policy, ofDemo, lagMs)
     } catch (error) {
       await cluster.close()
       throw error
     }
   }
 
-  private constructor(cluster: Cluster, policy: TidemarkPolicy, driver: Driver, lagMs: number) {
+  private constructor(cluster: Cluster, policy: TidemarkPolicy, engine: DemoEngine, lagMs: number) {
     this.#cluster = cluster
     this.#tidemark = policy
     this.#failover = new Failover(cluster, node => cluster.lag(node, this.#lagMs))
     this.#lagMs = lagMs
     this.nodes = cluster.nodes
-    this.#pools = cluster.nodes.map(node => {
-      const pool = new driver.Pool({ connectionString: cluster.url(node), connectionTimeoutMillis: 5_000 })
-      pool.on('error', () => {}) // The pool replaces a broken idle connection.
-      return { node, pool }
-    })
+    this.#pools = cluster.nodes.map(node => ({ node, pool: engine.openPool(cluster.url(node)) }))
     const roles = () => this.#roles()
-    this.policies = [anyReplica(roles), onlyPrimary(roles), policy]
+    this.policies = [anyReplica(roles), onlyPrimary(roles), policy].map(each => engine.translating(each))
   }
 
   /** The name of the current primary. While there is none, the name of the last primary. */

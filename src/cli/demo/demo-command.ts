@@ -1,11 +1,14 @@
 import { once } from 'node:events'
+import { PROXY_DEFAULTS } from '../../proxy/index.js'
 import { type Command, EXIT, type Parsed, parse, refusePositionals, wholeNumber } from '../command.js'
+import { engineOption } from '../engine-option.js'
 import { UsageError } from '../errors.js'
 import { count } from '../format.js'
 import type { Terminal } from '../terminal.js'
 import type { Demo, StartOptions } from './demo.js'
 import { MAX_LAG_MS } from './demo-server.js'
 import { DEFAULT_PRESET, PRESET_NAMES, presetOption } from './presets.js'
+import { runProxyDemo } from './proxy-demo.js'
 import { RegionsDemo } from './regions/regions-demo.js'
 import { ReplicasDemo } from './replicas-demo.js'
 
@@ -23,9 +26,13 @@ Ctrl-C stops everything and removes all files.
 With --regions, it starts three regions instead, which all take writes: Frankfurt, Virginia and Singapore.
 The author travels between them.
 
+With --proxy, it puts tidemark proxy in front of the servers instead of the application, and prints a URL for psql.
+
 Options:
       --regions      Three regions that take writes
-      --port PORT    The port of the page (default: ${DEFAULTS.port}; 0 takes any free port)
+      --proxy        A proxy instead of the page
+      --engine NAME  postgres, mysql or mariadb (default: postgres). The others must be installed, and mysql2
+      --port PORT    The port of the page (default: ${DEFAULTS.port}) or the proxy (${PROXY_DEFAULTS.port}); 0 takes any free port
       --host HOST    The address to listen on (default: 127.0.0.1)
       --lag MS       The lag of the replicas in milliseconds (default: ${DEFAULTS.lagMs}; with --once ${DEFAULTS.onceLagMs})
       --replicas N   The number of replicas, 1 to 9 (default: ${DEFAULTS.replicas})
@@ -43,6 +50,8 @@ Exit codes of --once:
 
 const OPTIONS = {
   regions: { type: 'boolean' },
+  proxy: { type: 'boolean' },
+  engine: { type: 'string' },
   port: { type: 'string' },
   host: { type: 'string' },
   lag: { type: 'string' },
@@ -61,6 +70,10 @@ export const demoCommand: Command = {
     const { values, positionals } = parse(args, OPTIONS)
     refusePositionals(positionals)
     checkTogether(values)
+    if (values.proxy === true) {
+      await runProxyDemo({ ...startOptions(values, terminal), ...clusterOptions(values, terminal) }, terminal)
+      return EXIT.OK
+    }
     const fallback = values.regions === true ? DEFAULTS.regionsRounds : DEFAULTS.rounds
     const rounds = wholeNumber('--rounds', values.rounds, fallback, 1, 1_000)
     const demo = await start(values, terminal)
@@ -82,30 +95,42 @@ function checkTogether(values: Values): void {
   for (const option of ['json', 'rounds'] as const) {
     if (values[option] !== undefined && values.once !== true) throw new UsageError(`--${option} needs --once`)
   }
-  const useless = { once: ['port', 'host'], regions: ['lag', 'replicas', 'preset'] } as const
-  for (const other of ['once', 'regions'] as const) {
+  const useless = {
+    once: ['port', 'host'],
+    regions: ['lag', 'replicas', 'preset', 'engine'],
+    proxy: ['regions', 'once', 'preset', 'engine'],
+  } as const
+  for (const other of ['once', 'regions', 'proxy'] as const) {
     const option = useless[other].find(each => values[each] !== undefined)
     if (values[other] === true && option !== undefined) throw new UsageError(`--${option} is of no use with --${other}`)
   }
 }
 
-function start(values: Values, terminal: Terminal): Promise<Demo> {
-  const headless = values.once === true
-  const options: StartOptions = {
-    port: headless ? 0 : wholeNumber('--port', values.port, DEFAULTS.port, 0, 65_535),
+function startOptions(values: Values, terminal: Terminal): StartOptions {
+  const usualPort = values.proxy === true ? PROXY_DEFAULTS.port : DEFAULTS.port
+  return {
+    port: values.once === true ? 0 : wholeNumber('--port', values.port, usualPort, 0, 65_535),
     host: values.host ?? '127.0.0.1',
     signal: terminal.signal,
     onWarning: message => terminal.warn(`warning: ${message}`),
   }
+}
+
+function clusterOptions(values: Values, terminal: Terminal) {
+  const lagMs = wholeNumber('--lag', values.lag, values.once === true ? DEFAULTS.onceLagMs : DEFAULTS.lagMs, 0, MAX_LAG_MS)
+  const replicas = wholeNumber('--replicas', values.replicas, DEFAULTS.replicas, 1, 9)
+  terminal.progress(`Starting a primary and ${count(replicas, 'replica')} …`)
+  return { lagMs, replicas }
+}
+
+function start(values: Values, terminal: Terminal): Promise<Demo> {
+  const options = startOptions(values, terminal)
   if (values.regions === true) {
     terminal.progress('Starting three regions …')
     return RegionsDemo.start(options)
   }
-  const lagMs = wholeNumber('--lag', values.lag, headless ? DEFAULTS.onceLagMs : DEFAULTS.lagMs, 0, MAX_LAG_MS)
-  const replicas = wholeNumber('--replicas', values.replicas, DEFAULTS.replicas, 1, 9)
-  const preset = presetOption(values.preset)
-  terminal.progress(`Starting a primary and ${count(replicas, 'replica')} …`)
-  return ReplicasDemo.start({ ...options, lagMs, replicas, preset })
+  const chosen = { engine: engineOption(values.engine), preset: presetOption(values.preset) }
+  return ReplicasDemo.start({ ...options, ...chosen, ...clusterOptions(values, terminal) })
 }
 
 async function runUntilStopped(demo: Demo, terminal: Terminal): Promise<number> {

@@ -1,6 +1,7 @@
 import { NotReadyError } from '../../core/routing/degrade.js'
 import { NotServedError } from '../../core/routing/not-served-error.js'
 import { NotAppliedError } from '../../core/routing/write-policy.js'
+import * as mysql from '../../engines/mysql/driver/driver-errors.js'
 import { isDriverTimeout, rerouteReasonOf } from '../../engines/postgres/driver/driver-errors.js'
 import { NoPrimaryError } from '../../engines/postgres/index.js'
 
@@ -13,7 +14,7 @@ export function outageOf(error: unknown): string | undefined {
   if (error instanceof NotAppliedError) return 'the write is stored, but too few nodes had it in time'
   if (error instanceof NotReadyError || error instanceof NotServedError) return 'no node that has your photos can be reached'
   // `true`: judge the error like a standby's. A pool may still have a connection to a node that has changed its role.
-  if (rerouteReasonOf(error, true) !== undefined) return 'the node that was asked is down'
+  if ((rerouteReasonOf(error, true) ?? mysql.rerouteReasonOf(error, true)) !== undefined) return 'the node that was asked is down'
   if (isDriverTimeout(error)) return 'the server that was asked does not answer'
   return undefined
 }

@@ -4,17 +4,16 @@
  * third.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
-import type pg from 'pg'
 import type { PolicyName } from './scoreboard.js'
 
 /** The application's access to its photos, for one request. */
 export interface Store {
-  write<R extends pg.QueryResultRow>(sql: string, values: readonly unknown[]): Promise<R[]>
+  write<R extends object>(sql: string, values: readonly unknown[]): Promise<R[]>
   /**
    * Reads from the server that the policy chooses. `cache`: a key for data that only this reader writes. With a key, the answer
    * may come from the reader's own cache in memory.
    */
-  read<R extends pg.QueryResultRow>(sql: string, values: readonly unknown[], cache?: string): Promise<Answer<R>>
+  read<R extends object>(sql: string, values: readonly unknown[], cache?: string): Promise<Answer<R>>
 }
 
 export interface Answer<R> {
@@ -32,9 +31,21 @@ export interface Policy<Name extends string = string> {
   listener(handler: StoreHandler): RequestListener
 }
 
+/** A pool of the plain driver. */
+export interface RawPool {
+  query(sql: string, values: unknown[]): Promise<unknown>
+  end(): Promise<void>
+}
+
+/** The rows in a result of `pg` or of `mysql2`. For an INSERT, mysql2 gives only the new row's id. */
+export function rowsIn<R>(result: unknown): R[] {
+  const rows = Array.isArray(result) ? result[0] : (result as { readonly rows: unknown }).rows
+  return Array.isArray(rows) ? rows : [{ id: rows.insertId } as R]
+}
+
 export interface NamedPool {
   readonly node: string
-  readonly pool: pg.Pool
+  readonly pool: RawPool
 }
 
 /** The nodes by their current roles. The primary may be down. The list of replicas has only running nodes. */
@@ -58,10 +69,10 @@ export function onlyPrimary(roles: () => Roles): Policy<PolicyName> {
  */
 export function plain<Name extends string>(name: Name, roles: () => Roles, choose: (roles: Roles) => NamedPool): Policy<Name> {
   const store: Store = {
-    write: async (sql, values) => (await roles().primary.pool.query(sql, [...values])).rows,
+    write: async (sql, values) => rowsIn(await roles().primary.pool.query(sql, [...values])),
     read: async (sql, values) => {
       const { node, pool } = choose(roles())
-      return { rows: (await pool.query(sql, [...values])).rows, node, mayLack: false }
+      return { rows: rowsIn(await pool.query(sql, [...values])), node, mayLack: false }
     },
   }
   return { name, listener: handler => (req, res) => handler(req, res, store) }

@@ -2,6 +2,7 @@
 
 import { SESSION_CACHE } from '../../core/routing/outcome-of.js'
 import type { PresetName } from '../../core/routing/presets.js'
+import type { ToolEngine } from '../../verify/engines/tool-engine.js'
 import { count, duration } from '../format.js'
 import { type Cell, table } from '../table.js'
 import type { Paint } from '../terminal.js'
@@ -12,6 +13,7 @@ import { judge, runScenario } from './once.js'
 import type { Score } from './scoreboard.js'
 
 export interface ReplicasDemoOptions extends StartOptions {
+  readonly engine: ToolEngine
   readonly replicas: number
   readonly lagMs: number
   readonly preset: PresetName

@@ -4,12 +4,12 @@
  */
 import type { RequestListener } from 'node:http'
 import type { PresetName } from '../../core/routing/presets.js'
-import type { Tidemark } from '../../engines/postgres/index.js'
 import { readYourWrites, sessionOf } from '../../http/node.js'
-import type { Policy, StoreHandler } from './policies.js'
+import type { ToolDatabase } from '../../verify/engines/tool-engine.js'
+import { type Policy, rowsIn, type StoreHandler } from './policies.js'
 import { visitorOf } from './visitor.js'
 
-export type OpenPreset = (preset: PresetName) => Promise<Tidemark>
+export type OpenPreset = (preset: PresetName) => Promise<ToolDatabase>
 
 export class TidemarkPolicy implements Policy {
   readonly name = 'tidemark'
@@ -32,7 +32,7 @@ export class TidemarkPolicy implements Policy {
   }
 
   /**
-   * Changes the preset from the next request on. This opens a second {@link Tidemark}, and closes the first after its
+   * Changes the preset from the next request on. This opens a second `Tidemark`, and closes the first after its
    * last request. If the second cannot be opened, this method rejects, and the old preset stays.
    */
   use(preset: PresetName): Promise<void> {
@@ -61,18 +61,18 @@ export class TidemarkPolicy implements Policy {
  * Makes a request handler read and write through Tidemark. An application needs no more than this: the middleware, and a
  * session instead of a connection pool.
  */
-export function throughTidemark(db: Tidemark): (handler: StoreHandler) => RequestListener {
+export function throughTidemark(db: ToolDatabase): (handler: StoreHandler) => RequestListener {
   // With `user`, a token and the values in the session cache belong to one author only.
   const middleware = readYourWrites(db, { user: req => visitorOf(req).author })
   return handler =>
     middleware((req, res) => {
       const session = sessionOf(db, req)
       return handler(req, res, {
-        write: async (sql, values) => (await session.query(sql, [...values])).rows as never[],
+        write: async (sql, values) => rowsIn(await session.query(sql, [...values])),
         read: async (sql, values, cache) => {
-          const { rows } = await session.query(sql, [...values], { cache })
+          const result = await session.query(sql, [...values], cache === undefined ? {} : { cache })
           const { node, possiblyLost, fallback } = session.lastOutcome!
-          return { rows: rows as never[], node, mayLack: possiblyLost || fallback === 'other-region' }
+          return { rows: rowsIn(result), node, mayLack: possiblyLost || fallback === 'other-region' }
         },
       })
     })
@@ -80,12 +80,12 @@ export function throughTidemark(db: Tidemark): (handler: StoreHandler) => Reques
 
 class OpenedPreset {
   readonly preset: PresetName
-  readonly #db: Tidemark
+  readonly #db: ToolDatabase
   readonly #handled: (handler: StoreHandler) => RequestListener
   #requests = 0
   #onIdle: (() => void) | undefined
 
-  constructor(preset: PresetName, db: Tidemark) {
+  constructor(preset: PresetName, db: ToolDatabase) {
     this.preset = preset
     this.#db = db
     this.#handled = throughTidemark(db)

@@ -1,6 +1,6 @@
 import type { AuthorityStatus } from '../../core/cluster/authority.js'
 import type { Finding } from '../../engines/sql/admin/findings.js'
-import { bytes, duration } from '../format.js'
+import { bytes, count, duration } from '../format.js'
 import { type Cell, table } from '../table.js'
 import { type Paint, printable, type Style } from '../terminal.js'
 import type { StatusReport } from './observer.js'
@@ -32,7 +32,7 @@ export function describeReport({ ok, nodes, findings, authority }: StatusReport,
     node.usable ? { text: 'used', style: 'green' } : { text: 'not used', style: 'red' },
     node.timeline === undefined ? '-' : String(node.timeline),
     node.applied ?? '-',
-    node.behindBytes === undefined ? '-' : bytes(node.behindBytes),
+    behindOf(node),
     node.stalenessMs === undefined ? '-' : duration(node.stalenessMs),
     node.version === undefined ? '-' : printable(node.version),
   ])
@@ -48,6 +48,10 @@ export function describeReport({ ok, nodes, findings, authority }: StatusReport,
 /** The node's role, as the table shows it. `writable`: the server takes writes, but Tidemark does not use it as the primary. */
 function roleOf({ role, usable, version }: StatusReport['nodes'][number]): string {
   return role === 'primary' && !usable && version !== undefined ? 'writable' : (role ?? '?')
+}
+
+function behindOf({ behindBytes, behind }: StatusReport['nodes'][number]): string {
+  return behindBytes !== undefined ? bytes(behindBytes) : behind !== undefined ? count(behind, 'commit') : '-'
 }
 
 function describeAuthority({ name, primary, problem }: AuthorityStatus): string {

@@ -2,9 +2,11 @@ import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { AuthorityStatus } from '../../core/cluster/authority.js'
 import { ConfigurationError } from '../../core/support/errors.js'
+import { mysqlAdmin } from '../../engines/mysql/admin/mysql-admin.js'
 import { postgresAdmin } from '../../engines/postgres/admin/postgres-admin.js'
 import type { Admin, AdminConfig, ObservedDatabase, ServerGroup, ServerStatus } from '../../engines/sql/admin/admin.js'
 import { type Finding, findingsOf, serverFindings, worstFirst } from '../../engines/sql/admin/findings.js'
+import { engineOf } from '../../verify/engines/index.js'
 import { UsageError, usageErrorOf } from '../errors.js'
 
 /** One line of the report's table. */
@@ -14,6 +16,8 @@ export interface NodeLine extends ServerStatus {
   readonly timeline?: number | undefined
   /** PostgreSQL only. */
   readonly behindBytes?: number | undefined
+  /** MySQL only: how many transactions the node lacks. */
+  readonly behind?: number | undefined
 }
 
 export interface StatusReport {
@@ -52,7 +56,7 @@ export class Observer {
     this.#signal = signal
     this.#hasAuthority = authority !== undefined
     try {
-      this.#admin = postgresAdmin(urls, config)
+      this.#admin = (engineOf(urls[0]!).name === 'postgres' ? postgresAdmin : mysqlAdmin)(urls, config)
     } catch (error) {
       throw usageErrorOf(error)
     }

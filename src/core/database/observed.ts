@@ -6,7 +6,10 @@ import type { NodeStatus } from './node-status.js'
 /** The state of a node for dashboards and metrics. The position is text, as the engine writes it. */
 export interface ObservedNode extends Omit<NodeStatus, 'epoch' | 'applied' | 'behind'> {
   readonly applied: string | undefined
-  readonly behindBytes: number | undefined
+  /** PostgreSQL: how many bytes of log the node lacks. */
+  readonly behindBytes?: number | undefined
+  /** MySQL: how many transactions the node lacks. */
+  readonly behind?: number | undefined
 }
 
 /** Any database of Tidemark. */

@@ -28,14 +28,17 @@ const whole = new Intl.NumberFormat('en')
 const short = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 })
 const ms = value => (value === null || value === undefined ? 'not known' : `${short.format(value)} ms`)
 const share = value => (value === null ? '–' : `${short.format(value * 100)} %`)
-const behind = bytes => (bytes == null ? 'behind by an unknown amount' : `behind by ${whole.format(bytes)} bytes`)
+const behind = node => {
+  const [amount, unit] = node.behindBytes == null ? [node.behind, 'transactions'] : [node.behindBytes, 'bytes']
+  return amount == null ? 'behind by an unknown amount' : `behind by ${whole.format(amount)} ${unit}`
+}
 const time = at => new Date(at).toLocaleTimeString()
 
 /* ---- the nodes ---- */
 
 function stateOf(node) {
   if (!node.usable) return 'down'
-  return node.role === 'replica' && (node.behindBytes ?? 1) > 0 ? 'behind' : 'ok'
+  return node.role === 'replica' && (node.behindBytes ?? node.behind ?? 1) > 0 ? 'behind' : 'ok'
 }
 
 function nodeCard(node, primary) {
@@ -45,7 +48,7 @@ function nodeCard(node, primary) {
   if (node.role === 'primary') card.append(element('p', {}, `at ${node.applied ?? 'an unknown position'}`))
   else {
     card.append(element('p', {}, node.stalenessMs == null ? 'staleness not known' : `staleness at most ${ms(node.stalenessMs)}`))
-    card.append(element('p', {}, `${behind(node.behindBytes)}, at ${node.applied ?? 'an unknown position'}`))
+    card.append(element('p', {}, `${behind(node)}, at ${node.applied ?? 'an unknown position'}`))
   }
   card.append(element('p', {}, `round trip ${ms(node.latencyMs)}, ${whole.format(node.inFlight)} in flight`))
   const problem = node.problem ?? historyProblem(node, primary)

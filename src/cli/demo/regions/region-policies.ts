@@ -51,7 +51,7 @@ export class RegionPolicies {
     this.#db = db
     const near = named(region, addresses[region]!)
     const [primary, replica, home] = [near.primary, near.replicas[0]!, named(HOME, addresses[HOME]!).primary].map(
-      ({ name, url }) => ({ node: name, pool: openPool(driver, url) }),
+      ({ name, url }): NamedPool => ({ node: name, pool: openPool(driver, url) }),
     ) as [NamedPool, NamedPool, NamedPool]
     this.#pools = [primary, replica, home]
     this.#policies = [

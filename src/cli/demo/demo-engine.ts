@@ -1,0 +1,58 @@
+/** What the photo application needs of each kind of database. */
+import { requireDriver as requireMysql } from '../../engines/mysql/driver/driver.js'
+import { requireDriver as requirePg } from '../../engines/postgres/driver/driver.js'
+import type { EngineName } from '../../verify/engines/tool-engine.js'
+import type { Policy, RawPool } from './policies.js'
+
+export interface DemoEngine {
+  readonly schema: readonly string[]
+  openPool(url: string): RawPool
+  /** The application's SQL is PostgreSQL's. The returned policy sends it in the engine's own notation. */
+  translating<Name extends string>(policy: Policy<Name>): Policy<Name>
+}
+
+const PHOTOS = [
+  'create index photos_of_author on photos (author, id desc)',
+  `insert into photos (author, caption) values
+    ('grace', 'The harbour at seven'), ('linus', 'Fog over the pier'), ('grace', 'Gulls'), ('mary', 'A blue boat'),
+    ('linus', 'The tide is out'), ('mary', 'Lighthouse, from below')`,
+]
+const CONNECT_MS = 5_000
+
+const postgres: DemoEngine = {
+  schema: [
+    'create table photos (id int generated always as identity primary key, author text not null, caption text not null)',
+    ...PHOTOS,
+  ],
+  openPool(url) {
+    const pool = new (requirePg().Pool)({ connectionString: url, connectionTimeoutMillis: CONNECT_MS })
+    return pool.on('error', () => {}) // The pool replaces a broken idle connection.
+  },
+  translating: policy => policy,
+}
+
+/** Each statement has its values in the order of their numbers. The id of a new row comes with the answer. */
+const forMysql = (sql: string) => sql.replace(/\$\d+/g, '?').replace(/ returning id$/, '')
+
+const mysql: DemoEngine = {
+  schema: [
+    `create table photos (id int auto_increment primary key, author varchar(100) not null, caption text not null)
+       character set utf8mb4 collate utf8mb4_bin`,
+    ...PHOTOS,
+  ],
+  openPool: url => requireMysql().createPool({ uri: url, connectTimeout: CONNECT_MS }).promise(),
+  translating: policy => ({
+    name: policy.name,
+    listener: handler =>
+      policy.listener((req, res, store) =>
+        handler(req, res, {
+          write: (sql, values) => store.write(forMysql(sql), values),
+          read: (sql, values, cache) => store.read(forMysql(sql), values, cache),
+        }),
+      ),
+  }),
+}
+
+export function demoEngine(name: EngineName): DemoEngine {
+  return name === 'postgres' ? postgres : mysql
+}

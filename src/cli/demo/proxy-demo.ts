@@ -1,0 +1,49 @@
+/** `tidemark demo --proxy`: a primary with lagging replicas behind a proxy, to try with `psql` or any other client. */
+import { once } from 'node:events'
+import { startProxy } from '../../proxy/index.js'
+import { startCluster } from '../../testing/index.js'
+import { count, duration } from '../format.js'
+import type { Terminal } from '../terminal.js'
+import type { StartOptions } from './demo.js'
+import { demoEngine } from './demo-engine.js'
+
+export interface ProxyDemoOptions extends StartOptions {
+  readonly replicas: number
+  readonly lagMs: number
+}
+
+const POST = "-c \"insert into photos (author, caption) values ('me', 'Hello')\""
+const LOOK = '-c "select count(*) from photos where author = \'me\'"'
+
+/** Runs until the signal aborts, and then removes everything. */
+export async function runProxyDemo(options: ProxyDemoOptions, terminal: Terminal): Promise<void> {
+  const { replicas, lagMs, host, port, signal, onWarning } = options
+  const cluster = await startCluster({ replicas, signal })
+  try {
+    for (const sql of demoEngine('postgres').schema) await cluster.query('primary', sql)
+    await cluster.caughtUp()
+    for (const node of cluster.replicas) await cluster.lag(node, lagMs)
+    const nodes = cluster.nodes.map(node => cluster.url(node))
+    // A laptop that runs a whole cluster may stall for a moment. The demo must not take that for a failed node.
+    const proxy = await startProxy({ nodes, host, port, waitForCatalog: true, pollTimeoutMs: 5_000, logger: { warn: onWarning } })
+    try {
+      terminal.print(
+        `${count(replicas, 'replica')}, ${duration(lagMs)} behind the primary. Connect to the proxy:`,
+        '',
+        `  psql ${terminal.paint('bold', proxy.url)}`,
+        '',
+        'A read sees your write at once. A moment later a replica serves it, as SHOW tidemark.last tells:',
+        '',
+        `  psql ${proxy.url} ${POST} ${LOOK} -c "show tidemark.last"`,
+        '',
+        `To compare, a replica without the proxy: ${cluster.url(cluster.replicas[0]!)}`,
+        'Press Ctrl-C to stop the demo and remove its files.',
+      )
+      if (!signal.aborted) await once(signal, 'abort')
+    } finally {
+      await proxy.close()
+    }
+  } finally {
+    await cluster.close()
+  }
+}

@@ -1,0 +1,43 @@
+/** MySQL and MariaDB for `tidemark status`. */
+import { systemClock } from '../../../core/support/clock.js'
+import { describeError } from '../../../core/support/describe-error.js'
+import { ConfigurationError } from '../../../core/support/errors.js'
+import type { Admin, AdminConfig, ServerGroup } from '../../sql/admin/admin.js'
+import { type MysqlNodeSpec, nodeSpecs, type TidemarkConfig } from '../config.js'
+import { tidemark } from '../database.js'
+import { type Driver, requireDriver } from '../driver/driver.js'
+import { isServerError } from '../driver/driver-errors.js'
+import { onOwnWire } from '../driver/wire.js'
+import { type Ask, CHECK, GROUP, PLAIN_CHECK, variablesIn } from '../server/questions.js'
+import { askReplication } from '../server/replication.js'
+import { ADVICE, examined, type Inspection, SETTINGS, type ServerFacts } from './server-problems.js'
+
+/** Throws `ConfigurationError` for URLs that cannot be used. */
+export function mysqlAdmin(urls: readonly string[], { authority, ...rest }: AdminConfig): Admin {
+  if (authority !== undefined && authority.length > 1) {
+    throw new ConfigurationError('MySQL takes one authority: an address that leads to the primary')
+  }
+  const driver = requireDriver()
+  const config: TidemarkConfig = { ...rest, nodes: urls, ...(authority && { authority: authority[0]! }) }
+  const specs = nodeSpecs(config, driver)
+
+  async function examine(): Promise<ServerGroup[]> {
+    const all = await Promise.all(specs.map(spec => inspect(spec, driver)))
+    return [
+      { region: undefined, servers: specs.map(({ id }, index) => examined(id, all[index]!, all)), open: () => tidemark(config) },
+    ]
+  }
+  return { advice: ADVICE, examine }
+}
+
+function inspect({ options, connectTimeoutMs }: MysqlNodeSpec, driver: Driver): Promise<Inspection> {
+  return onOwnWire(driver, options, systemClock, connectTimeoutMs, wire => factsOf(sql => wire.ask(sql))).catch(error => ({
+    failure: describeError(error),
+  }))
+}
+
+async function factsOf(ask: Ask): Promise<ServerFacts> {
+  const [row] = await ask(CHECK).catch(error => (isServerError(error) ? ask(PLAIN_CHECK) : Promise.reject(error)))
+  const settings = variablesIn([...(await ask(GROUP)), ...(await ask(SETTINGS))])
+  return { row: row!, settings, replication: await askReplication(ask, row!, isServerError) }
+}

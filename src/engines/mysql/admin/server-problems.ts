@@ -1,0 +1,116 @@
+/** Finds what endangers the guarantee on a MySQL or MariaDB server. Pure functions of the servers' answers. */
+import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/admin/admin.js'
+import { longLag, secondWriter, silent, unusable } from '../../sql/admin/findings.js'
+import { parseGtids } from '../server/gtid-set.js'
+import { executedOf, refusalOf } from '../server/positions.js'
+import { isMariadb, isOn, type Row } from '../server/questions.js'
+import type { Replication } from '../server/replication.js'
+
+export interface ServerFacts {
+  /** The answer to `CHECK`. */
+  readonly row: Row
+  /** The answers to `GROUP` and {@link SETTINGS}. */
+  readonly settings: Row
+  readonly replication: Replication
+}
+
+export type Inspection = ServerFacts | { readonly failure: string }
+
+export const SETTINGS = `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('innodb_flush_log_at_trx_commit', 'sync_binlog')`
+
+export const ADVICE: Advice = {
+  asReplica: 'as a replica, from a new copy of the primary',
+  choosePrimary: 'make it the only server with read_only = OFF',
+}
+
+const warning = (found: string, why: string, advice: string): Problem => ({ severity: 'warning', found, why, advice })
+const takesWrites = ({ row, replication }: ServerFacts) => !isOn(row.read_only) && replication.follows !== true
+
+/** `all`: the answers of all servers of the cluster. */
+export function examined(name: string, inspection: Inspection, all: readonly Inspection[]): ExaminedServer {
+  if ('failure' in inspection) {
+    return { name, problems: () => [silent(inspection.failure, 'that this user may log in from this machine')] }
+  }
+  const writers = all.flatMap(each => ('row' in each && takesWrites(each) ? [each] : []))
+  return {
+    name,
+    facts: { version: /^[\d.]+(-MariaDB)?/.exec(inspection.row.version ?? '')?.[0] ?? '?', takesWrites: takesWrites(inspection) },
+    problems: (status, hasPrimary) => problemsOf(inspection, status, hasPrimary, writers),
+  }
+}
+
+function problemsOf(facts: ServerFacts, status: ServerStatus, hasPrimary: boolean, writers: readonly ServerFacts[]): Problem[] {
+  const isPrimary = takesWrites(facts)
+  if (isPrimary && !status.usable && hasPrimary) return [secondWriter(status, ADVICE)]
+  const refusal = refusalOf(facts.row, { isPrimary, group: facts.settings })
+  if (refusal !== undefined) {
+    const [found = '', advice = 'use it as the only node'] = refusal.split('. ')
+    return [warning(found, isPrimary ? 'it serves every read, and no replica does' : 'it serves no reads', advice)]
+  }
+  return [
+    ...(status.usable ? [] : [unusable(status)]),
+    ...gaps(facts.row),
+    ...(isPrimary ? relaxedFlushing(facts.settings) : [...replicaProblems(facts), ...errant(facts, writers), ...longLag(status)]),
+  ]
+}
+
+function relaxedFlushing({ innodb_flush_log_at_trx_commit: rows, sync_binlog: log }: Row): Problem[] {
+  const lostRows = 'a crash loses rows whose GTIDs stay, so nobody can tell that they are lost'
+  const lostLog = 'after a power failure the server gives out GTIDs again, and replicas claim writes that they lack'
+  return [
+    ...(rows === '0' || rows === '2' ? [warning(`innodb_flush_log_at_trx_commit = ${rows}`, lostRows, 'set it to 1')] : []),
+    ...(log !== '1' ? [warning(`sync_binlog = ${log}`, lostLog, 'set it to 1')] : []),
+  ]
+}
+
+function gaps({ executed }: Row): Problem[] {
+  return [...parseGtids(executed ?? '')]
+    .filter(([, { complete, highest }]) => complete < highest)
+    .map(([origin, { complete, highest }]) =>
+      warning(
+        `has a gap in its GTIDs: it lacks ${origin}:${complete + 1n}, and has number ${highest}`,
+        'nothing behind a gap counts as applied, so those authors read from the primary',
+        'set replica_preserve_commit_order = ON. If the gap stays, rebuild the server from a new copy',
+      ),
+    )
+}
+
+function replicaProblems({ row, replication: { follows, status } }: ServerFacts): Problem[] {
+  const problems: Problem[] = []
+  if (!isOn(row.read_only)) {
+    const why = 'other programs can write to it, and once it stops replicating it looks like a primary'
+    problems.push(warning('is a replica, but not read-only', why, `set ${isMariadb(row) ? '' : 'super_'}read_only = ON`))
+  }
+  const stopped = Object.entries(status ?? {}).filter(([name, is]) => /_(IO|SQL)_Running$/.test(name) && is !== 'Yes')
+  if (stopped.length > 0) {
+    const found = stopped.map(([name, is]) => `${name} is ${is}`).join(' and ')
+    problems.push(warning(found, 'it gets no new writes', 'look for the error in SHOW REPLICA STATUS, and run START REPLICA'))
+  }
+  if (follows === undefined) {
+    problems.push({
+      severity: 'note',
+      found: 'the user may not see which server it follows',
+      why: 'if two servers take writes, Tidemark knows less about which one is the primary',
+      advice: `grant ${isMariadb(row) ? 'REPLICA MONITOR' : 'REPLICATION CLIENT'}`,
+    })
+  }
+  return problems
+}
+
+/** Transactions that began on the replica itself, and that the primary lacks. */
+function errant(replica: ServerFacts, [primary, ...others]: readonly ServerFacts[]): Problem[] {
+  if (primary?.row.own === undefined || others.length > 0) return []
+  const { own, highest } = executedOf(replica.row, { isPrimary: false, group: replica.settings })
+  const ofPrimary = executedOf(primary.row, { isPrimary: true, group: primary.settings })
+  // The members of a replication group share their name.
+  const origins = own.filter(origin => !ofPrimary.own.includes(origin))
+  return origins
+    .filter(origin => (highest.get(origin) ?? 0n) > (ofPrimary.highest.get(origin) ?? 0n))
+    .map(origin =>
+      warning(
+        `has errant transactions of ${origin}, up to number ${highest.get(origin)}`,
+        'they never reached the primary, so its rows may differ from the primary’s',
+        'if they changed rows, rebuild it from a new copy of the primary',
+      ),
+    )
+}

@@ -1,0 +1,127 @@
+/** `status`, `dashboard` and `demo` on MySQL and MariaDB, and the demo of the proxy. */
+import type { ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
+import pg from 'pg'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import type { StatusReport } from '../../src/cli/status/observer.js'
+import { examined } from '../../src/engines/mysql/admin/server-problems.js'
+import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
+import { describeEachFlavor, describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
+import { CompiledCli } from './compiled-cli.js'
+
+let cli: CompiledCli
+beforeAll(async () => {
+  cli = await CompiledCli.compile()
+}, MYSQL_START_MS)
+afterAll(() => cli?.remove())
+
+/** Resolves to the first group of `pattern` in what a running command prints. */
+async function printed(child: ChildProcess, pattern: RegExp): Promise<string> {
+  let text = ''
+  for await (const chunk of child.stdout!.setEncoding('utf8').iterator({ destroyOnReturn: false })) {
+    text += chunk
+    const found = pattern.exec(text)
+    if (found !== null) return found[1]!
+  }
+  throw new Error(`the command has ended, and printed only: ${text}`)
+}
+
+async function interrupt(child: ChildProcess): Promise<number> {
+  const exited = once(child, 'exit')
+  child.kill('SIGINT')
+  return (await exited)[0]
+}
+
+describeEachFlavor('the commands', flavor => {
+  let cluster: Cluster
+  beforeAll(async () => {
+    cluster = await startMysqlCluster({ flavor, replicas: 1, durable: true })
+    await cluster.query('primary', 'CREATE TABLE notes (n int PRIMARY KEY)')
+    await cluster.caughtUp()
+  }, MYSQL_START_MS)
+  afterAll(() => cluster?.close())
+
+  const urls = () => cluster.nodes.map(node => cluster.url(node))
+  const found = async () => {
+    const report: StatusReport = JSON.parse((await cli.run(['status', ...urls(), '--json'])).stdout)
+    return report.findings.filter(({ severity }) => severity !== 'note').map(finding => finding.found)
+  }
+
+  test('status finds nothing wrong with a sound cluster', async () => {
+    const { code, stdout } = await cli.run(['status', ...urls()])
+    expect(stdout).toMatch(/primary +used[\s\S]+replica +used/)
+    expect(stdout).not.toMatch(/^[!✗]/m)
+    expect(code).toBe(0)
+  })
+
+  test('the dashboard shows the nodes', async () => {
+    const child = cli.start(['dashboard', ...urls(), '--port', '0'])
+    const stream = await fetch(new URL('events', await printed(child, /Open (\S+)\n/)))
+    const reader = stream.body!.pipeThrough(new TextDecoderStream()).getReader()
+    let seen = ''
+    while (!/"role":"replica"/.test(seen)) {
+      const { value, done } = await reader.read()
+      if (done) throw new Error(`the stream has ended after: ${seen}`)
+      seen += value
+    }
+    expect(seen).toContain('"role":"primary"')
+    expect(await interrupt(child)).toBe(0)
+  })
+
+  test('status warns of relaxed flushing, a writable replica and its errant transaction', async () => {
+    await cluster.query('primary', 'SET GLOBAL sync_binlog = 0, GLOBAL innodb_flush_log_at_trx_commit = 2')
+    await cluster.query('replica-1', 'SET GLOBAL read_only = OFF')
+    await cluster.query('replica-1', 'INSERT INTO notes VALUES (1)')
+    expect(await found()).toEqual(
+      expect.arrayContaining([
+        'innodb_flush_log_at_trx_commit = 2',
+        'sync_binlog = 0',
+        'is a replica, but not read-only',
+        expect.stringMatching(/^has errant transactions/),
+      ]),
+    )
+  })
+
+  if (flavor === 'mysql') {
+    test('status warns of a gap', async () => {
+      const uuid = 'aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa'
+      await cluster.query('replica-1', `SET GLOBAL gtid_purged = '+${uuid}:1-3:5'`)
+      expect(await found()).toContain(`has a gap in its GTIDs: it lacks ${uuid}:4, and has number 5`)
+    })
+  }
+})
+
+test('status says what to set if GTIDs are off', () => {
+  const row = { own: 'a', mode: 'OFF', log_bin: '1', read_only: '0', version: '8.0.33' }
+  const server = examined('db', { row, settings: {}, replication: { follows: false } }, [])
+  expect(server.problems({ usable: true } as never, true)).toMatchObject([
+    { found: 'GTIDs are off', advice: expect.stringContaining('gtid_mode = ON') },
+  ])
+})
+
+describeFlavor('mariadb', 'the demo', flavor => {
+  test('misses writes on any replica, and none through Tidemark', async () => {
+    // The replica is later than the run is long, so each of its reads misses.
+    const options = ['--engine', flavor, '--replicas', '1', '--lag', '60000', '--rounds', '2']
+    const { stdout, stderr } = await cli.run(['demo', '--once', '--json', ...options])
+    const [anyReplica, , tidemark] = JSON.parse(stdout || stderr).policies
+    expect(anyReplica.violations).toBeGreaterThan(0)
+    expect(tidemark.writes).toBeGreaterThan(0)
+    expect(tidemark).toMatchObject({ violations: 0, failedRequests: 0 })
+  })
+})
+
+test('demo --proxy prints a URL at which a read sees the write before it', async () => {
+  const child = cli.start(['demo', '--proxy', '--port', '0', '--replicas', '1', '--lag', '60000'])
+  const [url, replica] = (await printed(child, /psql ([\s\S]+without the proxy: \S+)\n/)).split(/\n[\s\S]+: /)
+  const mine = async (from: string, first = 'SELECT') => {
+    const client = new pg.Client(from)
+    onTestFinished(() => client.end())
+    await client.on('error', () => {}).connect()
+    await client.query(first)
+    return (await client.query("SELECT caption FROM photos WHERE author = 'me'")).rows
+  }
+  expect(await mine(url!, "INSERT INTO photos (author, caption) VALUES ('me', 'Hello')")).toEqual([{ caption: 'Hello' }])
+  expect(await mine(replica!)).toEqual([])
+  expect(await interrupt(child)).toBe(0)
+})
