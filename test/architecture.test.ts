@@ -88,6 +88,8 @@ const MAY_USE: Record<string, { readonly layers: readonly string[]; readonly pac
   // A run puts all of it to work, as an application and its users would.
   verify: { layers: ['core', 'engines/sql', 'engines/postgres', 'engines/mysql', 'http', 'proxy', 'testing'], packages: [] },
 }
+const DRIVERS = ['pg', 'mysql2']
+const ENGINE_ROOMS = ['statement', 'server', 'driver', 'connections', 'send', 'pool', 'tables', 'admin']
 /** The build puts it into the package: `scripts/embed-files.mjs`. */
 const EMBEDDED = 'libpg-query'
 /** Only this folder may import everything. Nothing may import it. */
@@ -188,10 +190,10 @@ test('the stores know their clients by shape only', () => {
   expect(new Set(packages)).toEqual(new Set(['node']))
 })
 
-test('nothing is imported in a circle', () => {
+test('nothing is imported in a circle, not even types', () => {
   const graph = new Map<string, string[]>()
-  for (const { file, target, kind } of imports) {
-    if (kind === 'static' && isFile(target)) graph.set(file, [...(graph.get(file) ?? []), target])
+  for (const { file, target } of imports) {
+    if (isFile(target)) graph.set(file, [...(graph.get(file) ?? []), target])
   }
   const done = new Set<string>()
   const circles: string[] = []
@@ -205,15 +207,27 @@ test('nothing is imported in a circle', () => {
   expect(circles).toEqual([])
 })
 
-test('in the core, not even types go in a circle', () => {
-  const core = imports.filter(({ file, target }) => layerOf(file) === 'core' && isFile(target))
-  let rest = new Set(files.filter(file => layerOf(file) === 'core'))
-  for (;;) {
-    const blocked = new Set(core.filter(({ file, target }) => rest.has(file) && rest.has(target)).map(({ file }) => file))
-    if (blocked.size === rest.size) break
-    rest = blocked
-  }
-  expect([...rest]).toEqual([])
+describe.each([
+  ['postgres', ['regions']],
+  ['mysql', []],
+])('the engine %s', (engine, further) => {
+  const roomOf = (file: string) => new RegExp(`^engines/${engine}/([^/]+)/`).exec(file)?.[1]
+
+  test('has the same rooms as the others', () => {
+    expect(new Set(files.flatMap(file => roomOf(file) ?? []))).toEqual(new Set([...ENGINE_ROOMS, ...further]))
+  })
+
+  test('knows statements and servers without a driver, not even its types', () => {
+    const reached = new Set(files.filter(file => ['statement', 'server'].includes(roomOf(file) ?? '')))
+    expect(reached.size).toBeGreaterThan(5)
+    for (const each of reached) for (const { file, target } of imports) if (file === each && isFile(target)) reached.add(target)
+    const wrong = imports.filter(({ file, target }) => reached.has(file) && DRIVERS.includes(target))
+    expect(wrong.map(({ file, target }) => `${file} imports ${target}`)).toEqual([])
+  })
+})
+
+test('what the engines share knows no driver, not even its types', () => {
+  expect(imports.filter(({ file, target }) => layerOf(file) === 'engines/sql' && DRIVERS.includes(target))).toEqual([])
 })
 
 test('only the room of the driver uses private members of pg', () => {

@@ -1,7 +1,8 @@
 /** A simulated server's end of a connection. Runs statements in order, with at most one open transaction. */
 import type { Backend, Connection } from './connection.js'
+import type { KeptDecision, Question } from './protocol.js'
 import { type Answer, type Row, ServerError, type Statement } from './protocol.js'
-import type { ServerProcess } from './server-process.js'
+import type { RowLocks } from './row-locks.js'
 import type { Origin, Version } from './wal.js'
 
 /** The changes of an open transaction. Other connections see them after the commit. */
@@ -20,10 +21,25 @@ export class Transaction {
   }
 }
 
+/** What a connection needs of its server. See `server-process.ts`. */
+interface BackendHost {
+  readonly data: ReadonlyMap<string, Version>
+  readonly backends: Set<ServerBackend>
+  readonly locks: RowLocks
+  readonly writable: boolean
+  whenAwake(run: () => void): void
+  later(ms: number, run: () => void): unknown
+  serviceMs(): number
+  commit(transaction: Transaction, done: () => void): void
+  describe(kind: Question, committed?: readonly Version[]): Answer
+  readLog(from: bigint): Answer
+  decide(decision: KeptDecision): boolean
+}
+
 type Reply = (answer: Answer | ServerError) => void
 
 export class ServerBackend implements Backend {
-  readonly #server: ServerProcess
+  readonly #server: BackendHost
   readonly #connection: Connection
   readonly #queue: Statement[] = []
   #busy = false
@@ -32,7 +48,7 @@ export class ServerBackend implements Backend {
   /** What the last statement has committed. */
   #committed: readonly Version[] | undefined
 
-  constructor(server: ServerProcess, connection: Connection) {
+  constructor(server: BackendHost, connection: Connection) {
     this.#server = server
     this.#connection = connection
   }

@@ -5,11 +5,12 @@
 import { object } from '../../core/support/kinds.js'
 import { checkOptions, withDefaults } from '../../core/support/options.js'
 import { NumberedServer, type NumberingOptions } from './numbered-server.js'
+import type { Geometry } from './protocol.js'
 import { Server } from './server.js'
 import { SERVER_CLUSTER_DEFAULTS, SERVER_CLUSTER_OPTIONS, ServerCluster, type ServerClusterOptions } from './server-cluster.js'
 import type { SimulatedServerSpec } from './server-process.js'
 import type { Simulation } from './simulation.js'
-import { type Geometry, Wal } from './wal.js'
+import { Wal } from './wal.js'
 
 /** The options of a simulated cluster. The first server in the list is the primary. */
 export interface SimulatedClusterOptions extends ServerClusterOptions {

@@ -5,8 +5,7 @@ import type { OlderEpoch } from '../../core/execution/engine.js'
 import { lineageIn } from '../../core/position/executed.js'
 import { lineageOf, type Observation } from '../../core/position/lineage.js'
 import { Position } from '../../core/position/position.js'
-import type { CheckRow, LogEnd, PositionRow, TimelineHistoryRows } from './protocol.js'
-import type { Geometry } from './wal.js'
+import type { CheckRow, Geometry, LogEnd, PositionRow, TimelineHistoryRows } from './protocol.js'
 
 /** What a server says about itself on a new connection. The client keeps this answer as long as the connection is open. */
 export interface ServerIdentity {

@@ -2,7 +2,6 @@
 import type { Decision } from '../../core/cluster/cluster.js'
 import type { LogPart } from '../../core/execution/table-marks.js'
 import type { Executed } from '../../core/position/lineage.js'
-import type { Geometry } from './wal.js'
 
 export type Statement =
   /** Reads several keys in one snapshot. */
@@ -166,4 +165,13 @@ export class ConnectionLostError extends Error {
     super(message)
     this.name = 'ConnectionLostError'
   }
+}
+
+export interface Geometry {
+  /** Bytes in a page. */
+  readonly blockSize: number
+  /** Bytes in a segment. A multiple of `blockSize`. */
+  readonly segmentSize: number
+  /** The 64-bit position of the log's beginning. A multiple of `segmentSize`. */
+  readonly origin: bigint
 }

@@ -5,11 +5,9 @@
 import type { Timer } from '../../core/support/clock.js'
 import { ServerBackend, type Transaction } from './backend.js'
 import type { Connection, Host } from './connection.js'
-import type { Network } from './network.js'
 import type { Answer, KeptDecision, Question } from './protocol.js'
 import type { Random } from './random.js'
 import { RowLocks } from './row-locks.js'
-import type { Server } from './server.js'
 import type { Simulation } from './simulation.js'
 import type { Version } from './wal.js'
 
@@ -42,19 +40,6 @@ export const SERVER_TIMES: ServerTimes = Object.freeze({
   receiverRetryMs: 300,
 } as const)
 
-export interface ServerContext {
-  readonly simulation: Simulation
-  readonly network: Network
-  readonly times: ServerTimes
-  readonly serverOf: (id: string) => Server | undefined
-  /** Called for every value that is committed on any server. */
-  readonly committed: (version: Version) => void
-  /** Called when readers can see a new value on the server that wrote it. */
-  readonly shown: (version: Version) => void
-  /** Called when a server has written more of its log to disk. */
-  readonly flushed: () => void
-}
-
 export interface SimulatedServerSpec {
   readonly id: string
   readonly region?: string
@@ -79,7 +64,7 @@ export abstract class ServerProcess implements Host {
   #frozen = false
   readonly #backlog: (() => void)[] = []
 
-  constructor({ simulation, times }: Pick<ServerContext, 'simulation' | 'times'>, spec: SimulatedServerSpec) {
+  constructor({ simulation, times }: { simulation: Simulation; times: ServerTimes }, spec: SimulatedServerSpec) {
     this.id = spec.id
     this.region = spec.region
     this.#lifeId = `${spec.id}#0`

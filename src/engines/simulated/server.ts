@@ -2,13 +2,17 @@
  * One simulated PostgreSQL server: its copy of the log, and how far it has written that log to disk and applied it.
  * `streaming.ts` has the replication, `backend.ts` the statements.
  */
+
 import type { Timer } from '../../core/support/clock.js'
 import type { Transaction } from './backend.js'
+import type { Network } from './network.js'
 import type { Answer, CheckRow, KeptDecision, PositionRow, Question } from './protocol.js'
-import { type ServerContext, ServerProcess, type SimulatedServerSpec } from './server-process.js'
+import type { ServerTimes } from './server-process.js'
+import { ServerProcess, type SimulatedServerSpec } from './server-process.js'
+import type { Simulation } from './simulation.js'
 import { Receiver, Senders } from './streaming.js'
 import { logFrom } from './table-log.js'
-import type { Wal, WalRecord } from './wal.js'
+import type { Version, Wal, WalRecord } from './wal.js'
 
 export class Server extends ServerProcess {
   readonly system: string
@@ -272,4 +276,17 @@ export class Server extends ServerProcess {
     if (decision !== undefined) this.#learn(decision)
     if (origin !== undefined) this.origins.set(origin.system, origin.position)
   }
+}
+
+export interface ServerContext {
+  readonly simulation: Simulation
+  readonly network: Network
+  readonly times: ServerTimes
+  readonly serverOf: (id: string) => Server | undefined
+  /** Called for every value that is committed on any server. */
+  readonly committed: (version: Version) => void
+  /** Called when readers can see a new value on the server that wrote it. */
+  readonly shown: (version: Version) => void
+  /** Called when a server has written more of its log to disk. */
+  readonly flushed: () => void
 }

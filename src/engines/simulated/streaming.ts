@@ -3,8 +3,23 @@
  * that the standby lacks. The upstream server sends only records that it has on disk. So even after a crash, it has
  * everything that its standbys have.
  */
-import type { Channel } from './network.js'
-import type { Server } from './server.js'
+import type { Channel, Network } from './network.js'
+import type { ServerProcess, ServerTimes } from './server-process.js'
+import type { Wal, WalRecord } from './wal.js'
+
+/** What replication needs of the servers at both ends. See `server.ts`. */
+interface Server extends ServerProcess {
+  readonly context: { readonly network: Network; readonly times: ServerTimes; serverOf(id: string): Server | undefined }
+  readonly wal: Wal
+  readonly flushed: number
+  readonly applied: number
+  readonly recovering: boolean
+  readonly dropsRecords: boolean
+  readonly senders: Senders
+  startFor(standby: Server, count: number): number | undefined
+  received(records: readonly WalRecord[]): void
+  truncate(position: number): void
+}
 
 /** The stream of the log from one server to one standby. Ends when either server or the link between them fails. */
 class Stream {

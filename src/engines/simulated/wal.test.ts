@@ -1,8 +1,9 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { endOfLastRecord } from './position-answers.js'
+import type { Geometry } from './protocol.js'
 import { Random } from './random.js'
-import { type Geometry, Wal } from './wal.js'
+import { Wal } from './wal.js'
 
 const GEOMETRY: Geometry = { blockSize: 1024, segmentSize: 4096, origin: 1n << 62n }
 

@@ -5,7 +5,7 @@
  * Positions here are plain numbers that count from the beginning of the log. {@link Geometry.origin} turns them into
  * 64-bit positions.
  */
-import type { KeptDecision } from './protocol.js'
+import type { Geometry, KeptDecision } from './protocol.js'
 import type { Random } from './random.js'
 
 /** One value of a key. All values of a key are different, so `prev` connects them into a tree. */
@@ -49,15 +49,6 @@ const LONG_PAGE_HEADER = 40
 const ALIGNMENT = 8
 /** The share of records that end exactly at the end of a page. On real servers that is rare, but it must be tested. */
 const PAGE_END_SHARE = 0.1
-
-export interface Geometry {
-  /** Bytes in a page. */
-  readonly blockSize: number
-  /** Bytes in a segment. A multiple of `blockSize`. */
-  readonly segmentSize: number
-  /** The 64-bit position of the log's beginning. A multiple of `segmentSize`. */
-  readonly origin: bigint
-}
 
 export class Wal {
   readonly geometry: Geometry
