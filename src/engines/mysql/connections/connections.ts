@@ -48,7 +48,7 @@ export class Connections implements LeaseHome {
   #idle: PooledLease[] = []
   readonly #waiters = new Set<Waiter>()
   /** Connections that will be free soon: they are being opened or reset. */
-  #coming = 0
+  readonly #coming = new Set<Wire>()
   #sweep: Timer | undefined
   #closed: Promise<void> | undefined
 
@@ -72,12 +72,12 @@ export class Connections implements LeaseHome {
 
   /** The requests that must wait for a release. */
   get queued(): number {
-    return Math.max(0, this.#waiters.size - this.#coming)
+    return Math.max(0, this.#waiters.size - this.#coming.size)
   }
 
   /** Whether one more request would get a connection without waiting for a release. */
   get hasFree(): boolean {
-    return this.#idle.length + this.#coming + this.limit - this.#wires.size > this.#waiters.size
+    return this.#idle.length + this.#coming.size + this.limit - this.#wires.size > this.#waiters.size
   }
 
   take(): PooledLease | undefined {
@@ -141,15 +141,14 @@ export class Connections implements LeaseHome {
     for (const waiter of this.#waiters) waiter(new Error('Pool is closed.'), undefined)
     for (const lease of this.#idle.splice(0)) this.#end(lease)
     const wires = [...this.#wires]
-    const leased = new Set([...this.#leases].map(({ wire }) => wire))
-    for (const wire of wires) if (!leased.has(wire)) wire.cut()
+    for (const wire of this.#coming) wire.cut()
     await settleWithin(this.#context.clock, withinMs, () => Promise.all(wires.map(wire => wire.closed)))
     for (const wire of wires) wire.cut()
   }
 
   /** Opens as many connections as the waiting requests need, within the limit. */
   #open(): void {
-    while (this.#coming < this.#waiters.size && this.#wires.size < this.limit) inBackground(() => void this.#openOne())
+    while (this.#coming.size < this.#waiters.size && this.#wires.size < this.limit) inBackground(() => void this.#openOne())
   }
 
   async #openOne(): Promise<void> {
@@ -170,16 +169,16 @@ export class Connections implements LeaseHome {
     } catch (error) {
       wire.cut()
       this.#wires.delete(wire)
-      if (this.#waiters.size <= this.#coming) return
+      if (this.#waiters.size <= this.#coming.size) return
       const waiter = this.#waiters.values().next().value!
       const fail = () => {
         if (this.#waiters.has(waiter)) waiter(error, undefined)
         this.#open()
       }
       // Tidemark's own connections count towards the server's limits. So a request waits for a release, or for their end.
-      const hasMadeRoom = isFull(error) && this.#leases.size + this.#coming === 0 && makeRoom()
+      const hasMadeRoom = isFull(error) && this.#leases.size + this.#coming.size === 0 && makeRoom()
       if (hasMadeRoom) clock.setTimer(() => this.#open(), AGAIN_MS)
-      if (hasMadeRoom || (isFull(error) && this.#leases.size + this.#coming > 0)) clock.setTimer(fail, connectTimeoutMs)
+      if (hasMadeRoom || (isFull(error) && this.#leases.size + this.#coming.size > 0)) clock.setTimer(fail, connectTimeoutMs)
       else fail()
     }
   }
@@ -188,11 +187,11 @@ export class Connections implements LeaseHome {
   async #comes<T>(wire: Wire, work: () => Promise<T>): Promise<T> {
     const late = () => wire.cut(Object.assign(new Error('connect ETIMEDOUT'), { code: 'ETIMEDOUT' }))
     const timer = this.#context.clock.setTimer(late, this.#context.connectTimeoutMs)
-    this.#coming++
+    this.#coming.add(wire)
     try {
       return await work()
     } finally {
-      this.#coming--
+      this.#coming.delete(wire)
       timer.cancel()
     }
   }
