@@ -257,6 +257,35 @@ describeEachFlavor('the engine', flavor => {
       expect(values).toEqual(Array.from({ length: 30 }, (_, i) => i))
     })
 
+    test('connections that the server ends cost no read, and none of the pool’s places', async () => {
+      const { db } = await opened({ pool: { connectionLimit: 2 } }, 'modest')
+      for (let round = 0; round < 10; round++) {
+        const reads = Promise.all(Array.from({ length: 20 }, (_, i) => scalar(db.eventual, 'SELECT ?', [i])))
+        const own = await cluster.query<{ id: number }>(
+          REPLICA,
+          "SELECT id FROM information_schema.PROCESSLIST WHERE user = 'modest'",
+        )
+        for (const row of own) await cluster.query(REPLICA, 'KILL ?', Object.values(row)).catch(() => {})
+        expect(await reads).toEqual(Array.from({ length: 20 }, (_, i) => i))
+      }
+      expect(await untilServedBy(db.session(), REPLICA, 'SELECT 1')).toEqual([1])
+    })
+
+    test('close() does not wait for a reset that gets no answer', async () => {
+      const proxy = await tcpProxy(portOf(cluster.url('primary')))
+      onTestFinished(() => proxy.close())
+      const { db } = await alone({ primary: withPort(cluster.url('primary'), proxy.port) })
+      const RESET = Buffer.from([1, 0, 0, 0, 0x1f])
+      proxy.onRequest = chunk => {
+        proxy.deaf ||= chunk.equals(RESET)
+      }
+      await db.session().query('SELECT taint()')
+      await until(() => proxy.deaf, 'the reset is sent', PATIENCE_MS)
+      let isClosed = false
+      void db.close().then(() => (isClosed = true))
+      await until(() => isClosed, 'it is closed', PATIENCE_MS / 2)
+    })
+
     test('a statement’s error is the caller’s answer, once', async () => {
       const { db } = await opened()
       await cluster.caughtUp()

@@ -131,6 +131,40 @@ describeFlavor('mysql', 'GTIDs', flavor => {
     expect(await untilServedBy(reader, 'replica-1', READ, [1])).toEqual([1])
   })
 
+  test('in blocks, as Group Replication gives them, they leave all reads to the primary', async () => {
+    const cluster = await started({ flavor, replicas: 1 })
+    const set = (name: string, value: string) => `SET GLOBAL group_replication_${name} = ${value}`
+    const start = [set('bootstrap_group', 'ON'), 'START GROUP_REPLICATION']
+    await runAll(
+      cluster,
+      'primary',
+      "INSTALL PLUGIN group_replication SONAME 'group_replication.so'",
+      set('group_name', "'aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa'"),
+      // The group talks by the server's own port, and opens no other.
+      set('communication_stack', 'MYSQL'),
+      set('local_address', `'127.0.0.1:${portOf(cluster.url('primary'))}'`),
+      set('recovery_get_public_key', 'ON'),
+      `CHANGE REPLICATION SOURCE TO SOURCE_USER = 'root', SOURCE_PASSWORD = '${new URL(cluster.url('primary')).password}'
+        FOR CHANNEL 'group_replication_recovery'`,
+    )
+    const inGroup = async () => {
+      await runAll(cluster, 'primary', ...start)
+      await until(() => cluster.query('primary', WRITE, [2, 0]).then(Boolean, () => false), 'it takes writes', PATIENCE_MS)
+      await cluster.caughtUp()
+      const { db, log } = await open(cluster)
+      return { author: db.session(), log }
+    }
+    const inBlocks = await inGroup()
+    await inBlocks.author.query(WRITE, [1, 1])
+    expect([await scalar(inBlocks.author, READ, [1]), inBlocks.author.lastOutcome?.node]).toEqual([1, 'primary'])
+    expect(inBlocks.log).toEqual([expect.stringContaining('Set group_replication_gtid_assignment_block_size = 1')])
+
+    await runAll(cluster, 'primary', 'STOP GROUP_REPLICATION', set('gtid_assignment_block_size', '1'))
+    const { author } = await inGroup()
+    await author.query(WRITE, [1, 2])
+    expect(await untilServedBy(author, 'replica-1', READ, [1])).toEqual([2])
+  })
+
   test('without them the primary serves everything, and one line says what to set', async () => {
     const cluster = await started({ flavor, replicas: 1, settings: { gtid_mode: 'OFF' } })
     await cluster.query('replica-1', 'SET GLOBAL read_only = OFF')
