@@ -135,7 +135,9 @@ class Application {
   async #write({ writes = [], way }: WorkRequest, session: ToolSession | undefined): Promise<Done> {
     if (session === undefined) throw new ConfigurationError('a write needs a session')
     const replaced = await writeAll(sessionSender(this.#db, session, way), this.#dialect, writes, way)
-    return session.user === undefined ? { replaced } : { replaced, everywhere: await this.#isEverywhere(session, session.user) }
+    // A SELECT of a function that writes is a read, too. So its outcome may be the one that tells of a loss.
+    const done = { replaced, possiblyLost: session.lastOutcome?.possiblyLost === true && this.#flaw !== 'silent' }
+    return session.user === undefined ? done : { ...done, everywhere: await this.#isEverywhere(session, session.user) }
   }
 
   /**
