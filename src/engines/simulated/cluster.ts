@@ -26,8 +26,11 @@ export const SIMULATED_CLUSTER_DEFAULTS = Object.freeze({
 })
 
 interface RebuildOptions {
+  /** How old the copy is, in ms. Default 0. */
   readonly ageMs?: number
+  /** The server that is copied. Default: the primary. */
   readonly from?: string
+  /** Whether a server that numbers its commits gets a new name for its own. Default false. */
   readonly isRenamed?: boolean
 }
 
@@ -100,8 +103,7 @@ export class SimulatedCluster extends ServerCluster {
 
   /**
    * Replaces the server's data by a copy of the data that the server `from` had `ageMs` ago. Then starts the server
-   * again, as a standby of `from`. Default: a copy of the present primary as it is now. `isRenamed`: a server that
-   * numbers its commits gets a new name. Default false.
+   * again, as a standby of `from`.
    */
   rebuild(id: string, { ageMs = 0, from = this.primary?.id, isRenamed = false }: RebuildOptions = {}): void {
     const server = this.server(id)

@@ -40,6 +40,7 @@ const onMysql = await mysql.tidemark({
   store: mysql.mysqlTokenStore(),
 })
 express().use(expressMiddleware.readYourWrites(onMysql))
+export const observedOnMysql = [dashboard(onMysql), await prometheus(onMysql)]
 export const observed = [dashboard(db), await prometheus(db), await openTelemetry(db)]
 export const own: readonly unknown[] = [EngineDatabase, testEngine, await checkHistory([])]
 export type Own = EngineNode
