@@ -185,6 +185,23 @@ describeEachFlavor('the pool', flavor => {
       expect(counts.slice(0, 2)).toEqual([1, 1])
     })
 
+    test('keeps the locks of its first read if the hook has turned autocommit off', async () => {
+      const db = await kit.open()
+      db.pool.on('connection', connection => connection.query('SET autocommit = 0'))
+      await withConnection(db, async connection => {
+        expect(await one(connection, WHERE)).toBe('primary')
+        await connection.query('SELECT * FROM digits FOR UPDATE')
+        await expect(kit.cluster.query('primary', 'SELECT * FROM digits FOR UPDATE NOWAIT')).rejects.toThrow(/lock/i)
+      })
+    })
+
+    test('keeps the state that a raw value leaves', async () => {
+      await withConnection(await kit.open(), async connection => {
+        await connection.query('SELECT ?', [mysql.raw('@a := 5')])
+        expect(await one(connection, 'SELECT @a')).toBe(5)
+      })
+    })
+
     test('sends the values as they were at the call', async () => {
       const db = await kit.open()
       await withConnection(db, async connection => {
@@ -238,6 +255,7 @@ describeEachFlavor('the pool', flavor => {
       ['primary', 'SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; START TRANSACTION READ ONLY'],
       ['primary', 'SET TRANSACTION READ ONLY; /* tidemark: primary */ BEGIN'],
       ['primary', 'SET TRANSACTION READ ONLY; BEGIN; SELECT @@version'],
+      ['primary', 'START TRANSACTION READ ONLY; SELECT 1; /* tidemark: primary */ START TRANSACTION READ ONLY'],
     ])('the %s runs %s, and refuses a write there', async (node, texts) => {
       await withConnection(await kit.open(), async connection => {
         for (const text of texts.split('; ')) await connection.query(text)

@@ -88,7 +88,8 @@ export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
   }
 
   protected override runUntied(statement: ClientStatement<MysqlTypes>): Promise<Result> | undefined {
-    if (!runsAnywhere(statement.classified)) return undefined
+    // Without autocommit, a read that locks rows begins a transaction.
+    if (!runsAnywhere(statement.classified) || !statement.classified.standby) return undefined
     // A forced read could write if it were repeated on the primary.
     if (!statement.classified.forced) this.#lastRead = statement
     this.#reading = new AbortController()

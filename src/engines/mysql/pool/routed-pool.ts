@@ -15,7 +15,7 @@ import { type Method, RoutedQuery } from './routed-query.js'
 import { changedSettings, copyOf } from './settings.js'
 import { forStandIns } from './stand-in-id.js'
 import { type PoolConfig, Template } from './template.js'
-import { statusOf } from './tied-connection.js'
+import { AUTOCOMMIT, statusOf } from './tied-connection.js'
 
 export interface RoutedPoolOptions extends PoolParts<Statements, MysqlNode> {
   readonly driver: Driver
@@ -165,8 +165,11 @@ export class RoutedPool extends EventEmitter {
       if (opening !== undefined) await opening
       // While no node can be used, a connection without a server would hide that: a health check would pass.
       const hasReplica = nodes().some(({ node }) => node.usable && node.role === 'replica')
-      if (scope() === 'primary' || !hasReplica) await connection.checkout.connect()
-      else if (this.template.serverStatus === undefined) await statements.run('eventual', 'SELECT 1', undefined).catch(() => {})
+      const mayRoute = hasReplica && scope() !== 'primary'
+      const { template } = this
+      if (mayRoute && template.serverStatus === undefined) await statements.run('eventual', 'SELECT 1', undefined).catch(() => {})
+      // Without autocommit, the first read begins a transaction.
+      if (!mayRoute || !((template.serverStatus ?? AUTOCOMMIT) & AUTOCOMMIT)) await connection.checkout.connect()
       return connection
     } catch (error) {
       connection.release()

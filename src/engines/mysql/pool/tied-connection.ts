@@ -15,7 +15,7 @@ type KeptLease = Lease & { isSpoiled: boolean }
 
 /** Bits of the status that the server sends with each answer but an error. */
 const IN_TRANSACTION = 1
-const AUTOCOMMIT = 2
+export const AUTOCOMMIT = 2
 
 export const statusOf = (connection: object): number => (connection as { readonly serverStatus: number }).serverStatus
 
