@@ -1,7 +1,7 @@
 /** `db.pool` and sessions, as a user of mysql2 meets them. */
 import { EventEmitter, once } from 'node:events'
 import mysql, { type PoolConnection, type ResultSetHeader, type RowDataPacket } from 'mysql2'
-import type { Connection } from 'mysql2/promise'
+import type { Connection, PoolConnection as PromiseConnection } from 'mysql2/promise'
 import { describe, expect, test } from 'vitest'
 import { NeedsPrimaryError, RolledBackError, type Tidemark } from '../../src/engines/mysql/index.js'
 import { primary, replica, wait } from '../../src/index.js'
@@ -121,6 +121,7 @@ describeEachFlavor('the pool', flavor => {
     const stream = pool.query(MANY).stream({ highWaterMark: 5 })
     stream.on('result', () => emitted++)
     await once(stream, 'readable')
+    await expect.poll(() => emitted).toBeGreaterThanOrEqual(5)
     await kit.cluster.query('primary', 'SELECT 1')
     expect(emitted).toBe(5)
     stream.destroy()
@@ -150,6 +151,7 @@ describeEachFlavor('the pool', flavor => {
       await withConnection(db, async connection => {
         await connection.query('SELECT * FROM digits WHERE n < 4')
         expect(await one(connection, 'SELECT found_rows()')).toBe(4)
+        await connection.beginTransaction()
         await connection.query('INSERT IGNORE INTO digits VALUES (1)')
         expect((await connection.query('SHOW WARNINGS'))[0]).toMatchObject([{ Code: 1062 }])
       })
@@ -317,9 +319,15 @@ describeEachFlavor('the pool', flavor => {
 
     test('under latest, a read of its old snapshot does not wait for the replica', async () => {
       const db = await kit.open({ guarantee: 'latest', ladder: [replica(), wait({ budgetMs: 20_000 }), primary()] })
-      const connection = await db.pool.promise().getConnection()
-      // The first read moves to the primary unless the replica answers at once.
-      await expect.poll(() => connection.query('START TRANSACTION READ ONLY').then(() => one(connection, WHERE))).toBe('replica')
+      let connection!: PromiseConnection
+      const begin = async () => {
+        connection?.release()
+        connection = await db.pool.promise().getConnection()
+        await connection.query('START TRANSACTION READ ONLY')
+        return one(connection, WHERE)
+      }
+      // The first read moves to the primary unless the replica is known to be up to date.
+      await expect.poll(begin).toBe('replica')
       await kit.cluster.pause(REPLICA)
       await kit.cluster.query('primary', ADD, [newTitle()])
       expect(await one(connection, WHERE)).toBe('replica')
