@@ -19,7 +19,7 @@ export function useLabelledCluster(flavor: MysqlFlavor, schema: readonly string[
       const db = await tidemark({
         nodes: ['primary', REPLICA].map(name => ({ name, url: kit.cluster.url(name) })),
         secret: 'a secret of the tests, long enough',
-        ladder: [replica(), primary()],
+        ladder: [replica({ maxLagMs: 600_000 }), primary()],
         pollTimeoutMs: 20_000,
         connectTimeoutMs: 20_000,
         logger: { warn() {} },
