@@ -106,9 +106,18 @@ test('clients that do not read hold up their own servers, and nobody else', asyn
   const blocked = "select from pg_stat_activity where wait_event = 'ClientWrite' and backend_type = 'client backend'"
   const [one, other] = [await onReplica(url), await RawClient.open(url)]
   one.send(query(endless))
-  other.send(query(`/* tidemark: primary */ ${endless}`))
+  await other.value('create sequence made')
+  other.send(query(`${endless}, nextval('made')`))
   for (const node of ['primary', 'replica-1']) await expect.poll(() => cluster.query(node, blocked)).toHaveLength(1)
-  await onReplica(url)
+  const third = await onReplica(url)
+  const made = () => third.value('select last_value from made')
+  // The primary makes no more rows, though the proxy is at work for another client.
+  const standsStill = async () => {
+    const before = await made()
+    for (let round = 0; round < 50; round++) if ((await made()) !== before) return false
+    return true
+  }
+  await expect.poll(standsStill).toBe(true)
   expect(await one.until('D', 20_000)).toHaveLength(20_001)
   for (const client of [one, other]) client.socket.destroy()
   for (const node of ['primary', 'replica-1']) await expect.poll(() => cluster.query(node, blocked)).toEqual([])
