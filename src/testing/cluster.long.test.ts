@@ -272,7 +272,7 @@ describe('promote', () => {
       'select pg_current_wal_lsn() as position',
     )
     await expect.poll(() => cluster.query('replica-3', lsn, [position])).toEqual([{ beyond: true }])
-    await expect(cluster.caughtUp('replica-3', { timeoutMs: 100 })).rejects.toMatchObject({ code: 'TIDEMARK_CLUSTER_TIMEOUT' })
+    await expect(cluster.caughtUp('replica-3', { timeoutMs: 2_000 })).rejects.toMatchObject({ code: 'TIDEMARK_CLUSTER_TIMEOUT' })
   })
 })
 

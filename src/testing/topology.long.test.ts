@@ -68,7 +68,7 @@ describe('a replica whose receiver is paused', () => {
     const id = await write()
     await cluster.caughtUp('replica-2')
     expect(await ids('replica-2')).toContain(id)
-    await expect(cluster.caughtUp('replica-3', { timeoutMs: 100 })).rejects.toMatchObject({ code: 'TIDEMARK_CLUSTER_TIMEOUT' })
+    await expect(cluster.caughtUp('replica-3', { timeoutMs: 2_000 })).rejects.toMatchObject({ code: 'TIDEMARK_CLUSTER_TIMEOUT' })
     await cluster.restart('replica-1')
     for (const node of ['replica-1', 'replica-3']) expect(await ids(node)).not.toContain(id)
     await expect.poll(() => followersOf('primary')).toEqual(['replica-2'])
