@@ -45,6 +45,7 @@ describe('the command line', () => {
     [['status', 'http://localhost'], /begins with http:/],
     [['status', 'postgres://localhost', '--watch', '0'], /--watch takes a number of seconds/],
     [['grants'], /Expected the roles/],
+    [['grants', 'mysql://app:pw@db/shop'], /no URL\. On MySQL, run GRANT/],
     [['use-primary', 'db-1'], /Expected the name of a server/],
     [['use-primary', 'postgres://db-1', 'postgres://db-2'], /Expected the name of a server/],
     [
@@ -52,7 +53,7 @@ describe('the command line', () => {
       /No URL leads to "db-3"; the servers are db-1:5432, db-2:5432/,
     ],
     [['use-primary', 'db', 'postgres://db:1', 'postgres://db:2'], /Several URLs lead to "db"; the servers are db:1, db:2/],
-    [['use-primary', 'db', 'mysql://db'], /begins with mysql:/],
+    [['use-primary', 'db', 'mysql://db'], /MySQL and MariaDB store no decision/],
     [['check'], /Expected the files/],
     [['check', '/not/there.jsonl'], /\/not\/there.jsonl: cannot be read/],
     [['verify'], /Expected --embedded, or --primary URL and --replica URL/],

@@ -13,7 +13,7 @@ import { describeTokenStore } from './token-store-contract.js'
 const A1 = Position.at('a', 1n)
 const A9 = Position.at('a', 9n)
 
-if (redisMissing !== undefined) console.warn(`test/stores/redis-stores.test.ts: ${redisMissing}`)
+if (redisMissing !== undefined) console.warn(`test/stores/redis-stores.long.test.ts: ${redisMissing}`)
 
 interface Connected {
   readonly client: RedisClient

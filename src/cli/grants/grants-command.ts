@@ -3,7 +3,10 @@ import { tableLogGrantsFor } from '../../engines/postgres/server/table-log-grant
 import { type Command, EXIT, parse } from '../command.js'
 import { UsageError } from '../errors.js'
 
-const HELP = `Prints the SQL that grants the rights Tidemark needs, and no other rights.
+const ON_MYSQL = 'On MySQL, run GRANT REPLICATION CLIENT ON *.* TO app instead; on MariaDB, REPLICA MONITOR'
+
+const HELP = `Prints the SQL that grants the rights Tidemark needs on PostgreSQL, and no other rights.
+${ON_MYSQL}.
 
 Usage: tidemark grants [--tables] ROLE…
        tidemark grants app | psql -v ON_ERROR_STOP=1 postgres://postgres@db-1/app
@@ -25,6 +28,7 @@ export const grantsCommand: Command = {
     const { positionals: roles, values } = parse(args, { tables: { type: 'boolean' } })
     if (roles.length === 0 || roles.includes(''))
       throw new UsageError('Expected the roles that Tidemark connects as, such as app')
+    if (roles.some(role => /^\w+:\/\//.test(role))) throw new UsageError(`Expected roles, such as app, and no URL. ${ON_MYSQL}`)
     terminal.print(grantsFor(roles))
     if (values.tables) terminal.print(`\n${tableLogGrantsFor(roles)}`)
     return EXIT.OK

@@ -3,6 +3,7 @@
  * `usePrimary()`. The command stores this decision on the chosen server. All processes of the application read it on
  * that server and follow it (`core/cluster/succession.ts`). So the command does not need to reach these processes.
  */
+
 import { nextOperatorDecision } from '../../core/cluster/claim.js'
 import { systemClock } from '../../core/support/clock.js'
 import { ConfigurationError } from '../../core/support/errors.js'
@@ -13,6 +14,7 @@ import { onOwnConnection } from '../../engines/postgres/driver/own-connection.js
 import { nodeSpecs } from '../../engines/postgres/node-specs.js'
 import { newestDecision, parseStored, STORED } from '../../engines/postgres/server/decisions.js'
 import { quoted } from '../../engines/postgres/server/grants.js'
+import { engineOf } from '../../verify/engines/index.js'
 import { type Command, EXIT, parse } from '../command.js'
 import { describeError, UsageError, usageErrorOf } from '../errors.js'
 import { printable } from '../terminal.js'
@@ -66,6 +68,11 @@ export const usePrimaryCommand: Command = {
     const [name, ...urls] = positionals
     if (name === undefined || urls.length === 0 || URL.canParse(name)) {
       throw new UsageError('Expected the name of a server, such as db-2, and then the URLs of all servers')
+    }
+    if (engineOf(urls[0]!).name !== 'postgres') {
+      throw new UsageError(
+        'MySQL and MariaDB store no decision. Set read_only = ON on every server but the primary, or use an authority',
+      )
     }
     const specs = specsOf(urls)
     const chosen = find(name, specs)

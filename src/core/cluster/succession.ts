@@ -83,6 +83,8 @@ import type { Node } from './node.js'
 import type { Look } from './reign.js'
 import { followsElsewhere, isPointedAt, isPromoted, soleAuthor } from './unnumbered-claims.js'
 
+const NO_SOURCE = 'no replica tells which one it follows (that takes the right REPLICATION CLIENT, on MariaDB REPLICA MONITOR)'
+
 /** A server counts as silent after this many polls in a row without an answer. */
 export const SILENT_AFTER = 3
 
@@ -315,7 +317,9 @@ export class Succession {
     const followed = decided.length === 1 ? decided : decided.filter(claim => isFollowed(claim, nodes))
     const [one, ...others] = followed.length > 0 ? followed : soleAuthor(decided)
     if (one === undefined || others.length > 0) {
-      const who = one === undefined ? 'no standby follows either' : 'standbys follow each'
+      const isUntold = knows.executed && !nodes.some(({ role, executed }) => role === 'replica' && executed?.source !== undefined)
+      const nobody = isUntold ? NO_SOURCE : 'no standby follows either'
+      const who = one === undefined ? nobody : 'standbys follow each'
       return `${names} take writes, and ${who}: nothing here tells which is the primary, so none is used. Stop the wrong one, ${knows.executed ? '' : 'point the standbys at the right one, '}or ${howToChoose(knows)}`
     }
     if (!isLive(one)) return `${one.node.id} is the primary, and cannot be reached. Start it, or ${howToChoose(one.node)}`

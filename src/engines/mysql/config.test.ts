@@ -36,6 +36,7 @@ test.each([
   [{ primary: 'mysql://app:s3cret%@one/shop' }, 'cannot be parsed'],
   [{ primary: 'app:s3cret@one' }, 'cannot be parsed'],
   [{ primary: 'mysql://app:s3cret@one/shop?charset=klingon' }, "Unknown charset 'klingon'"],
+  [{ primary: 'mysql://app:s3cret@one/shop?decimalNumbers=true', replicas: 'mysql://two/shop' }, 'pool: { decimalNumbers: … }'],
   [{ host: 'one', password: 's3cret' }, 'primary: { config: { host: … } }'],
   [{ primary: 'mysql://one', connectionLimit: 3 }, 'pool: { connectionLimit: … }'],
   [{ primary: mysql.createPool('mysql://app:s3cret@one/shop') }, 'use db.pool in its place'],

@@ -1,4 +1,5 @@
 /** The configuration of Tidemark for MySQL and MariaDB: its options, their checks, and the list of its nodes. */
+import { isDeepStrictEqual } from 'node:util'
 import type { ConnectionConfig, PoolOptions } from 'mysql2'
 import type { TokenStore } from '../../core/session/token-store.js'
 import { isObject } from '../../core/support/describe-value.js'
@@ -70,6 +71,11 @@ const OPTIONS: Kinds<TidemarkConfig> = {
 
 const ADVICE = 'expected something like mysql://user:password@host:3306/database'
 const OF_ADDRESS = ['uri', 'host', 'port', 'socketPath', 'database', 'user', 'password']
+/** The options that change what a statement means, or how its rows look. */
+const OF_RESULTS = [
+  ...['timezone', 'charset', 'dateStrings', 'decimalNumbers', 'supportBigNumbers', 'bigNumberStrings', 'jsonStrings'],
+  ...['rowsAsArray', 'nestTables', 'namedPlaceholders', 'stringifyObjects'],
+] as readonly (keyof PoolOptions)[]
 const OF_POOL = ['connectionLimit', 'ssl', 'timezone', 'charset', 'namedPlaceholders', 'multipleStatements', 'waitForConnections']
 
 /** Checks a configuration and lists its nodes, the declared primary first. Throws {@link ConfigurationError}. */
@@ -81,12 +87,25 @@ export function nodeSpecs(config: TidemarkConfig, driver: Driver): MysqlNodeSpec
   }
   checkOptions('tidemark()', config, OPTIONS)
   if (config.monitor !== undefined) checkOptions('monitor', config.monitor, MONITOR_OPTIONS, 'user')
-  return serversOf<PoolOptions, never>(config, addressing(config, driver)).map(server => specOf(server, config, driver))
+  const specs = serversOf<PoolOptions, never>(config, addressing(config, driver)).map(server => specOf(server, config, driver))
+  for (const spec of specs) checkSameResults(spec, specs[0]!)
+  return specs
+}
+
+/** Otherwise one row would read differently, by the server that happens to answer. */
+function checkSameResults(one: MysqlNodeSpec, other: MysqlNodeSpec): void {
+  const name = OF_RESULTS.find(each => !isDeepStrictEqual(one.options[each], other.options[each]))
+  if (name === undefined) return
+  throw new ConfigurationError(
+    `${other.id} and ${one.id} differ in mysql2's option "${name}", so their results would differ. Give it for all nodes, as pool: { ${name}: … }`,
+  )
 }
 
 /** Checks the address of a node that the application adds while it runs. Throws {@link ConfigurationError}. */
 export function joiningSpec(address: NodeAddress, config: TidemarkConfig, driver: Driver): MysqlNodeSpec {
-  return specOf(joiningServer<PoolOptions, never>(address, addressing(config, driver)), config, driver)
+  const spec = specOf(joiningServer<PoolOptions, never>(address, addressing(config, driver)), config, driver)
+  checkSameResults(spec, nodeSpecs(config, driver)[0]!)
+  return spec
 }
 
 function specOf({ spec, options: given }: Server<PoolOptions, never>, config: TidemarkConfig, driver: Driver): MysqlNodeSpec {

@@ -23,13 +23,17 @@ export const ADVICE: Advice = {
   choosePrimary: 'make it the only server with read_only = OFF',
 }
 
+const NEEDS_KEY = 'use TLS. On a network that you trust, add ?allowPublicKeyRetrieval=true to the URL'
+
 const warning = (found: string, why: string, advice: string): Problem => ({ severity: 'warning', found, why, advice })
 const takesWrites = ({ row, replication }: ServerFacts) => !isOn(row.read_only) && replication.follows !== true
 
 /** `all`: the answers of all servers of the cluster. */
 export function examined(name: string, inspection: Inspection, all: readonly Inspection[]): ExaminedServer {
   if ('failure' in inspection) {
-    return { name, problems: () => [silent(inspection.failure, 'that this user may log in from this machine')] }
+    const problem = silent(inspection.failure, 'that this user may log in from this machine')
+    const advice = /public ?key/i.test(inspection.failure) ? NEEDS_KEY : problem.advice
+    return { name, problems: () => [{ ...problem, advice }] }
   }
   const writers = all.flatMap(each => ('row' in each && takesWrites(each) ? [each] : []))
   return {
@@ -90,7 +94,7 @@ function replicaProblems({ row, replication: { follows, status } }: ServerFacts)
     problems.push({
       severity: 'note',
       found: 'the user may not see which server it follows',
-      why: 'if two servers take writes, Tidemark knows less about which one is the primary',
+      why: 'this command cannot see whether it has stopped. And if two servers take writes, a new process uses neither',
       advice: `grant ${isMariadb(row) ? 'REPLICA MONITOR' : 'REPLICATION CLIENT'}`,
     })
   }
