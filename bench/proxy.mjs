@@ -20,12 +20,12 @@ const pgbench = (...args) => promisify(execFile)('pgbench', args)
 export async function run({ quick, rounds = quick ? 1 : 5, progress }) {
   const missing = pgBouncerMissing ?? pgpoolMissing
   if (missing !== undefined) throw new Error(missing)
-  const speed = await speedFigures({ rounds, seconds: quick ? 2 : 4, progress })
+  const speed = await speedFigures({ rounds, seconds: quick ? 2 : 4, warmUp: quick ? 8_000 : 40_000, progress })
   const result = { ...speed, memory: await memoryFigures({ quick, progress }) }
   return { result, table: proxyTables(result) }
 }
 
-async function speedFigures({ rounds, seconds, progress }) {
+async function speedFigures({ rounds, seconds, warmUp, progress }) {
   const cluster = await startCluster({ replicas: 1 })
   const [primary, replica] = cluster.urls
   const running = {}
@@ -38,13 +38,13 @@ async function speedFigures({ rounds, seconds, progress }) {
     running[TIDEMARK] = await startProxyProcess(cluster.urls)
     const options = Object.keys(running)
     const turns = []
-    // Round 0 lets V8 compile the code, and does not count.
-    for (let number = 0; number <= rounds; number++) {
+    // V8 compiles after a number of runs, not after a time. On a busy machine a timed warm-up would leave the code cold.
+    for (const mode of MODES) await turn(running[TIDEMARK], mode, `--transactions=${warmUp / CLIENTS}`)
+    for (let number = 1; number <= rounds; number++) {
       for (const mode of MODES) {
-        for (const option of number === 0 ? [TIDEMARK] : options.map((_, i) => options[(i + number) % options.length])) {
+        for (const option of options.map((_, i) => options[(i + number) % options.length])) {
           progress(`round ${number} of ${rounds}: ${option}, ${mode}`)
-          const measured = await turn(running[option], mode, seconds)
-          if (number > 0) turns.push({ option, mode, ...measured })
+          turns.push({ option, mode, ...(await turn(running[option], mode, `--time=${seconds}`)) })
         }
       }
     }
@@ -55,9 +55,9 @@ async function speedFigures({ rounds, seconds, progress }) {
   }
 }
 
-async function turn({ url, pid }, mode, seconds) {
+async function turn({ url, pid }, mode, length) {
   const before = cpuUsOf(pid)
-  const { stdout } = await pgbench('-S', '--no-vacuum', `--protocol=${mode}`, `--client=${CLIENTS}`, `--time=${seconds}`, url)
+  const { stdout } = await pgbench('-S', '--no-vacuum', `--protocol=${mode}`, `--client=${CLIENTS}`, length, url)
   const transactions = Number(/actually processed: (\d+)/.exec(stdout)[1])
   return { perSecond: Number(/^tps = ([\d.]+)/m.exec(stdout)[1]), cpuUs: (cpuUsOf(pid) - before) / transactions }
 }
