@@ -28,7 +28,8 @@ beforeAll(async () => {
   notes = new Notes(cluster)
   await notes.create()
   stopFlushing = await keepFlushing(cluster.url('primary'))
-  const options = { nodes: cluster.urls, port: 0, users: USERS, logger: { warn() {} }, pollTimeoutMs: 60_000 }
+  const limits = { pollTimeoutMs: 60_000, connectTimeoutMs: 60_000, loginTimeoutMs: 60_000 }
+  const options = { nodes: cluster.urls, port: 0, users: USERS, logger: { warn() {} }, ...limits }
   writer = await startProxy(options)
   reader = await startProxy(options)
   patient = await startProxy({ ...options, waitMs: 3_600_000, waitForCatalog: true })

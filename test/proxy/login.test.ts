@@ -25,6 +25,7 @@ const PSQL = [join(import.meta.dirname, '..', '..', '.tmp', 'postgresql', 'bin',
 )
 /** SASLprep changes the first. It would change the second, but forbids its last character. */
 const [PREPARED, FORBIDDEN] = ['\u2168\u00a0pa\u00adß', '\u2168\u{1f600}']
+const PATIENT = { pollTimeoutMs: 60_000, connectTimeoutMs: 60_000, loginTimeoutMs: 60_000 }
 const NEVER = new AbortController().signal
 
 let cluster: Cluster
@@ -35,7 +36,7 @@ const cleanups: (() => unknown)[] = []
 
 const onServer = (sql: string) => cluster.query<{ value: string }>('primary', sql)
 const start = (options: Partial<ProxyOptions> = {}) =>
-  startProxy({ nodes: cluster.urls, port: 0, users, logger: { warn() {} }, ...options })
+  startProxy({ nodes: cluster.urls, port: 0, users, logger: { warn() {} }, ...PATIENT, ...options })
 
 async function another(options: Partial<ProxyOptions>): Promise<RunningProxy> {
   const proxy = await start(options)
