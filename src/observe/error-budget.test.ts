@@ -1,4 +1,4 @@
-import { hasSubscribers } from 'node:diagnostics_channel'
+import { channel } from 'node:diagnostics_channel'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { Observed, ObservedNode } from '../core/database/observed.js'
 import { type Events, listen, publish } from '../core/events/events.js'
@@ -195,7 +195,22 @@ describe('an error budget', () => {
   })
 })
 
+/** Other test files of this process may have listeners, too. Each listener asks an event for its database once. */
+function listeners(): number {
+  let asked = 0
+  channel('tidemark:canary').publish({
+    get db() {
+      return `nobody's ${++asked}`
+    },
+  })
+  return asked
+}
+
 test('one that cannot be is not left listening', () => {
+  const before = listeners()
   expect(() => errorBudget(new Database() as unknown as Observed, { everyMs: 0 })).toThrow(ConfigurationError)
-  expect(hasSubscribers('tidemark:canary')).toBe(false)
+  expect(listeners()).toBe(before)
+  const budget = errorBudget(new Database() as unknown as Observed)
+  expect(listeners()).toBeGreaterThan(before)
+  budget.close()
 })
