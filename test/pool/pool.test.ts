@@ -40,6 +40,11 @@ describe('the face of pg.Pool', () => {
     await expect(called(done => pool.query('select nonsense', done))).rejects.toMatchObject({ code: '42703' })
   })
 
+  test('query: after a success, a callback gets undefined as its error', async () => {
+    const error = await new Promise(resolve => db.pool.query('select 1', resolve))
+    expect(error).toBeUndefined()
+  })
+
   test('several statements in one text give several results', async () => {
     const results = (await db.pool.query('select 1 as a; select 2 as b')) as unknown as pg.QueryResult[]
     expect(results.map(each => each.rows)).toEqual([[{ a: 1 }], [{ b: 2 }]])

@@ -78,7 +78,8 @@ export class PoolRequests {
     const bound = typeof values === 'function' ? undefined : (values as readonly unknown[] | undefined)
     const result = isSubmittable(input) ? this.#submit(input) : this.#run(input, bound)
     if (done === undefined) return result
-    callBack(result, done)
+    // After a success the driver's pool gives `undefined` as the error, unlike its client.
+    callBack(result, (error, answer) => (error === null ? done(undefined, answer) : done(error)))
     return undefined
   }
 
