@@ -133,7 +133,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     if (cache !== undefined && session !== undefined && !standby && answer.error === undefined) {
       this.keepWhenCommitted(session, cache, answer.rows)
     }
-    return this.#end(turn, answer, (answer.rows?.length ?? 0) > 0)
+    return await this.#end(turn, answer, (answer.rows?.length ?? 0) > 0)
   }
 
   /**

@@ -36,6 +36,11 @@ export interface StatementResult<R> {
 export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = Kept<T>> {
   readonly transaction: Transaction<T['lease'], K>
   protected readonly target: NodeOf<T>
+  /**
+   * For `send` to set, if the statement has run into its time-out. The caller gets this error even after a success: a
+   * cancelled COMMIT may succeed although its synchronous standbys lack it.
+   */
+  protected timeout: Error | undefined
   readonly #statements: SqlStatements<T>
   #mayHaveChangedCatalog = false
 
@@ -103,6 +108,7 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
     const outcome = await this.transaction.run(this.#stepOf(classified, scope, options), plan => this.send(statement, plan))
     this.ended(classified, outcome)
     if (outcome.error !== undefined) throw outcome.error
+    if (this.timeout !== undefined) throw this.timeout
     return outcome
   }
 

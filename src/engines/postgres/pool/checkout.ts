@@ -132,9 +132,9 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
     if (this.#isLost && !error) this.#options.onLoss?.()
   }
 
-  protected async connectFor(scope: Scope, options: TieOptions): Promise<TiedConnection> {
+  protected connectFor(scope: Scope, options: TieOptions): Promise<TiedConnection> {
     const { statements } = this.#options
-    return new TiedConnection(await statements.executor.begin(scope, options, TRANSACTION_LINK), statements)
+    return statements.executor.begin(scope, options, TRANSACTION_LINK).then(begun => new TiedConnection(begun, statements))
   }
 
   protected onTie(tied: TiedConnection | undefined): Promise<void> | undefined {

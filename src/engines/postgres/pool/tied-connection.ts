@@ -3,7 +3,7 @@ import type pg from 'pg'
 import type { Scope } from '../../../core/execution/execution-context.js'
 import type { Transaction } from '../../../core/execution/transaction.js'
 import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../../core/execution/transaction-steps.js'
-import { type ClientStatement, SqlTiedConnection, type StatementResult } from '../../sql/tied-connection.js'
+import { type ClientStatement, SqlTiedConnection } from '../../sql/tied-connection.js'
 import type { Lease } from '../connections/lease.js'
 import { settleOnFailure } from '../driver/cursor-failure.js'
 import { send, sendAndWait } from '../driver/driver.js'
@@ -35,8 +35,6 @@ export const TRANSACTION_LINK: TransactionLink<Lease, KeptLease> = {
 export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> {
   readonly #statements: Statements
   #mayHoldLock = false
-  /** The driver's error for a time-out, if the last statement has run into one. */
-  #timeout: Error | undefined
 
   constructor(transaction: Transaction<Lease, KeptLease>, statements: Statements) {
     super(transaction, statements)
@@ -55,13 +53,6 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
     const { input, signal, stop } = timed(this.lease.connection, statement.input, options.signal)
     if (input === statement.input) return super.read(statement)
     return super.read({ ...statement, input, options: { ...options, signal } }).finally(stop)
-  }
-
-  override async query(statement: ClientStatement<PostgresTypes>): Promise<StatementResult<pg.QueryResult>> {
-    const result = await super.query(statement)
-    // A cancelled COMMIT may succeed although its synchronous standbys lack it.
-    if (this.#timeout !== undefined) throw this.#timeout
-    return result
   }
 
   /** Runs a cursor or a stream to its end. Resolves to the error that the cursor or stream got, if any. */
@@ -100,7 +91,7 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
     return cancelOn(this.lease, this.target, terminate)
   }
 
-  protected async send(
+  protected send(
     { input, values, classified, options }: ClientStatement<PostgresTypes>,
     { asks, policy }: StepPlan,
   ): Promise<StepAnswer<pg.QueryResult>> {
@@ -120,12 +111,12 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
       !target.node.balanced &&
       !this.inTransaction &&
       classified.statement.transactionAfter === 'open'
-    const { answer, asked } = await (checks
-      ? sendCheckedBegin(kept, own)
-      : sendAndAsk(kept, target, own, classified, asks, timer.signal))
-    this.#timeout = timer.stop()
-    await stopWatching?.()
-    return this.#answerOf(answer.result, answer.error, asked)
+    const sent = checks ? sendCheckedBegin(kept, own) : sendAndAsk(kept, target, own, classified, asks, timer.signal)
+    return sent.then(({ answer, asked }) => {
+      this.timeout = timer.stop()
+      const told = this.#answerOf(answer.result, answer.error, asked)
+      return stopWatching === undefined ? told : stopWatching().then(() => told)
+    })
   }
 
   protected override ended(classified: Classified, outcome: StepOutcome<unknown>): void {
