@@ -105,7 +105,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   }
 
   /** Keeps rows in the session cache, until a replica has applied all that the session has written so far. */
-  keepWritten({ author, here }: Session, key: string, rows: readonly Record<string, unknown>[]): void {
+  keepWritten(session: Session, key: string, rows: readonly Record<string, unknown>[]): void {
+    const { author, here } = session
     keepWritten({ author, key }, rows, here.uncertain ? undefined : allWrites(here), this.context)
   }
 
