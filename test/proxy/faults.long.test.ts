@@ -13,16 +13,18 @@ import { RawClient, run } from './raw-client.js'
 const READ = 'select count(*) from three'
 const EVENTUAL = { 'tidemark.guarantee': 'eventual' }
 const SLEEPING = "select from pg_stat_activity where wait_event = 'PgSleep'"
-/** A replica sleeps; the primary answers at once. */
+/** The first replica sleeps; the primary answers at once. */
 const sleepy = (rows: number) =>
-  `select repeat('x', 99), pg_sleep(600 * (n = ${rows} and pg_is_in_recovery())::int) from generate_series(1, ${rows}) n`
+  `select repeat('x', 99), pg_sleep(600 * (n = ${rows} and inet_server_port() = ${replicaPort})::int) from generate_series(1, ${rows}) n`
 
 let cluster: Cluster
+let replicaPort: unknown
 
 beforeAll(async () => {
   cluster = await startCluster({ replicas: 2, links: true })
   await cluster.query('primary', 'CREATE TABLE three AS SELECT generate_series(1, 3) AS n; CREATE TABLE notes (n int)')
   await cluster.caughtUp()
+  replicaPort = (await cluster.query('replica-1', 'SHOW port'))[0]!.port
 })
 afterAll(() => cluster?.close())
 

@@ -3,6 +3,7 @@
  * primary serves only what it must. Through `hasty`, no read waits.
  */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { tableLogGrantsFor } from '../../src/engines/postgres/server/table-log-grants.js'
 import { type RunningProxy, startProxy } from '../../src/proxy/index.js'
 import * as wire from '../../src/proxy/wire/index.js'
 import { FLUSH, FRONT, parse, query, SYNC } from '../../src/proxy/wire/index.js'
@@ -12,7 +13,7 @@ import { describePortal, describeStatement, extended, fetchRows, RawClient, run 
 
 const SCHEMA = `
   CREATE TABLE three AS SELECT generate_series(1, 3) AS n; CREATE TABLE notes (n int); CREATE TABLE loaded (n int);
-  CREATE TABLE growing AS SELECT 1 AS a;
+  CREATE TABLE growing AS SELECT 1 AS a; CREATE TABLE busy (n int);
   CREATE TABLE secrets (tenant text); INSERT INTO secrets VALUES ('ann'), ('bob');
   ALTER TABLE secrets ENABLE ROW LEVEL SECURITY;
   CREATE POLICY own ON secrets USING (tenant = current_setting('app.tenant', true));
@@ -25,6 +26,7 @@ const SCHEMA = `
   CREATE ROLE app LOGIN PASSWORD 'app'; GRANT ALL ON ALL TABLES IN SCHEMA public TO app`
 const READ = 'select count(*) from three'
 const SECRETS = "select string_agg(tenant, ',') from secrets"
+const PATIENT = { port: 0, pollTimeoutMs: 30_000, connectTimeoutMs: 30_000, waitForCatalog: true }
 
 let cluster: Cluster
 let proxy: RunningProxy
@@ -35,7 +37,7 @@ beforeAll(async () => {
   cluster = await startCluster({ replicas: 1, settings: { autovacuum: 'off' } })
   await cluster.query('primary', SCHEMA)
   await cluster.caughtUp()
-  const options = { nodes: cluster.urls, port: 0, pollTimeoutMs: 30_000, connectTimeoutMs: 30_000, waitForCatalog: true }
+  const options = { ...PATIENT, nodes: cluster.urls }
   proxy = await startProxy({ ...options, waitMs: 3_600_000, users: new Map([['app', 'app']]) })
   hasty = await startProxy({ ...options, waitMs: 0, deferBegin: false })
   stopFlushing = await keepFlushing(cluster.url('primary'))
@@ -54,6 +56,7 @@ type Turn = readonly [messages: readonly Buffer[], until?: string, count?: numbe
 const simple = (...texts: string[]) => texts.map((text): Turn => [[query(text)]])
 const copyData = (text: string) => wire.message(FRONT.copyData, text)
 const COPY_DONE = wire.message(FRONT.copyDone)
+const firstRow = (name: string, ...values: string[]) => [wire.bind('', name, values), fetchRows('', 1)]
 const NTH = 'select n from three where n = $1'
 
 /** Each with the server that must have run the last statement. */
@@ -110,6 +113,42 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
     [[parse('', 'table three'), wire.bind('', ''), fetchRows('', 1), SYNC]],
     [[fetchRows('', 1), describePortal(), SYNC]],
   ],
+  'reads with a row limit in a transaction': [
+    'replica',
+    ...simple('begin'),
+    [[parse('s', NTH), describeStatement('s'), FLUSH], 'T'],
+    [[...firstRow('s', '2'), SYNC]],
+    [[...firstRow('s', '4'), SYNC]],
+  ],
+  'a portal that goes on behind its last row': [
+    'primary',
+    ...simple('begin'),
+    [[parse('s', NTH), ...firstRow('s', '2'), SYNC]],
+    [[wire.close('S', 's'), parse('', READ), SYNC]],
+    [[wire.bind('other', ''), wire.execute('other'), SYNC]],
+    [[describePortal(), fetchRows('', 1), ...run(''), SYNC]],
+  ],
+  'a portal that a later read has ended': [
+    'replica',
+    ...simple('begin'),
+    [[parse('', NTH), ...firstRow('', '2'), SYNC]],
+    ...simple(READ),
+    [[fetchRows('', 1), SYNC]],
+    ...simple('rollback'),
+  ],
+  'a portal with an error behind its row limit': [
+    'primary',
+    ...simple('begin'),
+    [[parse('', 'select 1 / (2 - n) from three'), ...firstRow(''), SYNC]],
+    [[fetchRows('', 1), SYNC]],
+    ...simple('rollback'),
+  ],
+  'a portal with long rows': [
+    'primary',
+    ...simple('begin'),
+    [[parse('', "select repeat('x', 300000), n from three"), ...firstRow(''), SYNC]],
+    [[fetchRows('', 1), SYNC]],
+  ],
   'BEGIN and a read with one Sync': [
     'replica',
     [[parse('b', 'BEGIN'), ...run('b'), parse('', READ), wire.bind('', ''), describePortal(), wire.execute(''), SYNC]],
@@ -125,6 +164,16 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
     ...simple('begin', 'select 1/0', READ, 'commit', 'begin read only', READ, 'insert into three values (4)', 'end', 'begin'),
     [[parse('s', 'select nothing'), SYNC, query(READ)], 'Z', 2],
     ...simple('commit', READ),
+  ],
+  'an isolation level that comes too late': [
+    'replica',
+    ...simple('begin', READ, 'set transaction isolation level serializable', 'rollback'),
+    ...simple('begin', 'show timezone', 'set transaction isolation level serializable', 'rollback', READ),
+  ],
+  'questions about the server': [
+    'replica',
+    ...simple('select pg_catalog.pg_is_in_recovery()', 'SHOW transaction_read_only', "select current_setting('in_hot_standby')"),
+    ...simple('select inet_server_port()', 'select pg_postmaster_start_time()', 'select pg_last_wal_replay_lsn()', READ),
   ],
   'COPY in both directions': [
     'replica',
@@ -183,8 +232,31 @@ describe('the guarantee', () => {
     expect(await careless.read(`/* tidemark: primary */ ${count}`)).toBe('1 from the primary')
     await reader.value("set tidemark.guarantee = 'eventual'")
     await expect.poll(() => reader.read(count)).toBe('0 from the replica')
+    expect(await reader.value('show tidemark.guarantee')).toBe('eventual')
     await reader.value('reset tidemark.guarantee')
+    expect(await reader.value('show tidemark.guarantee')).toBe('latest')
     expect(await reader.read(count)).toBe('1 from the primary')
+  })
+
+  test('by table, a read waits only for the tables that it reads', async () => {
+    await cluster.query('primary', tableLogGrantsFor(['postgres']))
+    await cluster.caughtUp()
+    const byTable = await startProxy({ ...PATIENT, nodes: cluster.urls, waitMs: 0, latestByTable: true })
+    onTestFinished(() => byTable.close())
+    const client = await RawClient.open(byTable.url)
+    const count = 'select count(*) from busy'
+    onTestFinished(() => cluster.resume('replica-1'))
+    // Until the proxy has learnt the tables' files, every write counts for all tables. The answers must be right each time.
+    for (let rows = 1, last = ''; last !== '3 from the replica'; rows++) {
+      await cluster.resume('replica-1')
+      await cluster.caughtUp()
+      await cluster.pause('replica-1')
+      await cluster.query('primary', 'insert into busy values (1)')
+      expect(await client.read(count)).toBe(`${rows} from the primary`)
+      client.send(...extended(READ), ...extended(count), SYNC)
+      expect((await client.until()).filter(line => line[0] === 'D')).toEqual(['D 3', `D ${rows}`])
+      last = await client.read(READ)
+    }
   })
 
   test('an unknown guarantee is refused', async () => {
@@ -286,8 +358,9 @@ test('a cancel request reaches the replica, and the read is not repeated', async
   expect(await client.query('commit')).toEqual(['C ROLLBACK', 'Z I'])
 })
 
-test('a session that an operator ends is ended for the client', async () => {
+test.each(['', 'begin'])('a session that an operator ends is ended for the client, after "%s" and a read', async first => {
   const client = await connect()
+  for (const text of [first, READ]) await client.value(text)
   await cluster.query('primary', 'select pg_terminate_backend($1)', [client.server.processId])
   expect(await client.until()).toEqual(['E FATAL 57P01', 'closed'])
 })

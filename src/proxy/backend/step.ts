@@ -18,6 +18,9 @@ export interface Question {
   settle(): void
 }
 
+/** For steps that nobody waits for. */
+export const ownQuestion = (): Question => ({ rows: [], error: undefined, settle() {} })
+
 export class Step {
   readonly type: number
   readonly bytes: Buffer

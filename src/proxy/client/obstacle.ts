@@ -14,10 +14,11 @@ export function obstacleTo(request: Request, { state, statements, transaction, s
     const { type, shape, name, portal } = step
     if (type === FRONT.sync || type === FRONT.close) continue
     if (shape === undefined || (type === FRONT.parse && name && statements.get(name))) return 'it was not understood'
-    if (transaction.isOpen && (portal || step.isPartial)) return 'its portal may stay open'
+    if (transaction.isOpen && (portal || (step.isPartial && step !== request.at(-2)))) return 'its portal may stay open'
     binds += Number(type === FRONT.bind)
     runs += Number(type === FRONT.execute)
     if (type === FRONT.describe || type === FRONT.execute) continue
+    if (shape.asksForServer) return 'it asks about the server'
     const classified = state.classify(shape.text)
     if (!classified.standby)
       return classified.isPending ? 'its names are being looked up' : classified.reason || 'it was not understood'

@@ -3,13 +3,10 @@
  * statement when a request there first needs it.
  */
 import type { ServerConnection } from '../backend/server-connection.js'
-import { type Prepared, type Question, Step } from '../backend/step.js'
+import { ownQuestion, type Prepared, Step } from '../backend/step.js'
 import * as wire from '../wire/index.js'
 import { FRONT } from '../wire/index.js'
 import type { Request } from './request-reader.js'
-
-/** For steps whose answer nobody needs. */
-export const IGNORED: Question = { rows: [], error: undefined, settle() {} }
 
 export class PreparedStatements {
   /** By the answers that the client has got. */
@@ -117,7 +114,7 @@ export class PreparedStatements {
       for (const name of shape.usesPrepared ? this.#known.keys() : shape.deallocates) {
         const own: Step[] = []
         if (name === '' || !this.#bring(own, connection, name)) continue
-        for (const step of [...own, Step.hidden(wire.SYNC)]) steps.push(Object.assign(step, { question: IGNORED }))
+        for (const step of [...own, Step.hidden(wire.SYNC)]) steps.push(Object.assign(step, { question: ownQuestion() }))
       }
     }
   }

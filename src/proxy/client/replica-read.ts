@@ -4,6 +4,9 @@
  * The answer is held back until it is whole, or long. Until then the replica may fail, die or turn out to be unfit, and
  * the client notices nothing: another server gets the request. An error is the primary's to tell, since a replica
  * refuses some reads that the primary can run.
+ *
+ * **A row limit in a transaction** leaves a portal that the client may go on with. The replica's portal ends with the
+ * request, and a new one would have another snapshot. So the replica is asked for one more row, and serves only if it has none.
  */
 import type { Node } from '../../core/cluster/node.js'
 import type { RouteOptions } from '../../core/execution/reads.js'
@@ -12,9 +15,9 @@ import { Reroute } from '../../core/routing/reroute.js'
 import type { Context } from '../backend/context.js'
 import type { Ticket } from '../backend/engine.js'
 import { ConnectionLostError, type Receiver, type ServerConnection } from '../backend/server-connection.js'
-import type { Step } from '../backend/step.js'
+import { ownQuestion, Step } from '../backend/step.js'
 import * as wire from '../wire/index.js'
-import { type ErrorFields, type Refusal, STATUS } from '../wire/index.js'
+import { type ErrorFields, FRONT, type Refusal, STATUS } from '../wire/index.js'
 import type { Output } from './output.js'
 import type { PreparedStatements } from './prepared-statements.js'
 import type { Request } from './request-reader.js'
@@ -23,6 +26,7 @@ import type { SessionState } from './session-state.js'
 import type { DeferredTransaction } from './transaction.js'
 
 const HOLD_BYTES = 64 * 1024
+const ONE_MORE_ROW = wire.message(FRONT.execute, '\0', wire.int32(1))
 
 /** The parts of one client's session. */
 export interface Client {
@@ -52,6 +56,7 @@ export class ReplicaRead implements Receiver {
   writes = false
   readonly #client: Client
   readonly #request: Request
+  readonly #leavesPortal: boolean
   #connection: ServerConnection | undefined
   #opening: AbortController | undefined
   #held: Held | undefined
@@ -63,6 +68,7 @@ export class ReplicaRead implements Receiver {
   constructor(client: Client, request: Request) {
     this.#client = client
     this.#request = request
+    this.#leavesPortal = client.transaction.isOpen && request.at(-2)?.isPartial === true
   }
 
   /** Why no replica has served. */
@@ -110,12 +116,17 @@ export class ReplicaRead implements Receiver {
     this.#hasError = this.#isWhole = false
     this.#connection = connection
     connection.receiver = this
-    connection.send(statements.stepsFor(connection, this.#request))
+    const steps = statements.stepsFor(connection, this.#request)
+    const more = this.#leavesPortal ? Object.assign(Step.hidden(ONE_MORE_ROW), { question: ownQuestion() }) : undefined
+    connection.send(more === undefined ? steps : [...steps.slice(0, -1), more, steps.at(-1)!])
     await this.#woken()
     if (!this.#isWhole && connection.isClosed && this.isCancelled) return NOT_SERVED
     if (!this.#isWhole && connection.isClosed) held.failure = new Reroute('unreachable', new ConnectionLostError(node))
-    if (held.failure === undefined) return { result: connection }
-    throw this.#noted(node, held.failure)
+    if (held.failure !== undefined) throw this.#noted(node, held.failure)
+    if (more === undefined || (more.question.rows.length === 0 && !more.question.error && held.bytes <= HOLD_BYTES))
+      return { result: connection }
+    this.#failure = 'its portal may stay open'
+    throw new Reroute('needs-primary')
   }
 
   async #connect(node: Node, ticket: Ticket): Promise<ServerConnection> {
@@ -144,8 +155,10 @@ export class ReplicaRead implements Receiver {
     const { chunks, changes } = this.#held!
     this.#held = undefined
     for (const [step, isDone] of changes) this.onChange(step, isDone)
-    if (this.#hasError) this.#client.transaction.fail()
-    this.#client.output.write(chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks))
+    const { transaction, output } = this.#client
+    if (this.#hasError) transaction.fail()
+    transaction.noteRead(this.#request)
+    output.write(chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks))
   }
 
   /** Rows have left, so no other server can take over. */
@@ -176,7 +189,7 @@ export class ReplicaRead implements Receiver {
 
   write(bytes: Buffer): void {
     if (this.#held === undefined) this.#client.output.write(bytes)
-    else {
+    else if (!this.#leavesPortal || this.#held.bytes <= HOLD_BYTES) {
       this.#held.chunks.push(bytes)
       this.#held.bytes += bytes.length
     }
@@ -228,7 +241,8 @@ export class ReplicaRead implements Receiver {
 
   onProgress(): void {
     const held = this.#held
-    if (this.#isWhole || (held !== undefined && held.bytes > HOLD_BYTES && !this.#hasError)) this.#wake()
+    const isLong = held !== undefined && held.bytes > HOLD_BYTES
+    if (this.#isWhole || (isLong && !this.#hasError && !this.#leavesPortal)) this.#wake()
   }
 
   onClose(): void {

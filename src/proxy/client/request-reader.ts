@@ -18,6 +18,11 @@ export const BAD_GUARANTEE = {
 /** The server raises the error, so that it also aborts the transaction. */
 const REFUSE_GUARANTEE = `do $$ begin raise '${BAD_GUARANTEE.message}'
   using errcode = '${BAD_GUARANTEE.code}', hint = '${BAD_GUARANTEE.hint}'; end $$`
+/** RESET leaves a custom setting empty. */
+const SHOW_GUARANTEE = `select coalesce(nullif(pg_catalog.current_setting('${GUARANTEE}', true), ''), 'latest') as "${GUARANTEE}"`
+
+const textInPlaceOf = (shape: Shape) =>
+  shape.isBadGuarantee ? REFUSE_GUARANTEE : shape.showsGuarantee ? SHOW_GUARANTEE : undefined
 
 export class RequestReader {
   readonly #messages: MessageReader
@@ -62,14 +67,16 @@ export class RequestReader {
     switch (message[0]) {
       case FRONT.query: {
         const shape = shapeOf(wire.readQuery(message), this.#parameters)
-        const step = new Step(shape.isBadGuarantee ? wire.query(REFUSE_GUARANTEE) : message)
+        const own = textInPlaceOf(shape)
+        const step = new Step(own === undefined ? message : wire.query(own))
         step.shape = shape
         return step
       }
       case FRONT.parse: {
         const { name, text } = wire.readParse(message)
         const shape = shapeOf(text, this.#parameters)
-        return parseStep(shape.isBadGuarantee ? wire.parse(name, REFUSE_GUARANTEE) : message, name, shape)
+        const own = textInPlaceOf(shape)
+        return parseStep(own === undefined ? message : wire.parse(name, own), name, shape)
       }
       case FRONT.bind: {
         const { statement, portal } = wire.readBind(message)

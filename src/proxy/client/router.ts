@@ -201,7 +201,7 @@ export class Router {
     }
     const { socket } = primary.server
     socket.cork()
-    if (transaction.isOpen && reason !== undefined) primary.send([transaction.handOver()])
+    if (transaction.isOpen && reason !== undefined) primary.send(transaction.handOver(request))
     let steps = statements.stepsFor(primary, request)
     if (reason !== undefined) this.#note(request, primary, reason, isCounted)
     else if (request.at(-1)!.type === FRONT.flush && primary.status === STATUS.idle) {

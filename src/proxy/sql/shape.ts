@@ -32,6 +32,8 @@ export class Shape {
   resets: 'settings' | 'all' | undefined
   /** Whether it depends on when its transaction began, or changes that transaction. */
   needsTransaction = false
+  /** Whether it asks which server this is. Health checks must find a primary. */
+  asksForServer = false
   /** Whether it may name or list statements that the protocol has prepared. */
   usesPrepared = false
   /** Whether it may end such statements. */
@@ -40,6 +42,8 @@ export class Shape {
   readonly deallocates: string[] = []
   /** Whether it gives `tidemark.guarantee` a value that does not exist. */
   isBadGuarantee = false
+  /** Whether it is only a SHOW of that setting. */
+  showsGuarantee = false
 }
 
 export const UNKNOWN: Shape = Object.assign(new Shape(), { hides: true })
@@ -81,6 +85,7 @@ const COMMENT = /"[^"]*"|\/\*.*?\*\//g
 const TOKEN = /([ \t-\r]*)((?:"[^"]*")+|'[^']*'|[\w$\P{ASCII}]+|[^ \t-\r])/guy
 const CUSTOM_NAME = /^[a-z_][\w$]*(\.[a-z_][\w$]*)+$/
 const TIMED = /^('now'|now|age|transaction_timestamp|current_(date|time|timestamp)|localtime(stamp)?|set_config)$/
+const OF_SERVER = /^(pg_is_in_recovery|pg_postmaster_start_time|pg_last_(wal|xact)_(receive|replay)_\w+)$/
 const MODE = '( ,)? (isolation level read (un)?committed|read (only|write)|(not )?deferrable)'
 const BEGIN = new RegExp(`^(begin( work| transaction)?|start transaction)(?! ,)(${MODE})*$`)
 /** These statements run no code of the application, and leave nothing but what {@link readStatement} notes. */
@@ -107,18 +112,22 @@ function read(text: string): Shape {
   const [first, ...others] = statements.filter(each => each.length > 0)
   if (first === undefined) return shape
   for (const each of [first, ...others]) readStatement(shape, each)
+  if (others.length > 0) return shape
+  const words = first.map(({ raw }) => raw.toLowerCase()).join(' ')
+  shape.showsGuarantee = shows(words, GUARANTEE)
   // With a hint, BEGIN keeps its whole transaction on the primary.
-  if (others.length === 0 && !/tidemark ?: ?primary/i.test(text))
-    shape.tag = tagOf(first.map(({ raw }) => raw.toLowerCase()).join(' '), shape)
+  if (!/tidemark ?: ?primary/i.test(text)) shape.tag = tagOf(words, shape)
   return shape
 }
+
+const shows = (words: string, name: string) => words.replace(/ \. |"/g, sign => (sign === '"' ? '' : '.')) === `show ${name}`
 
 function tagOf(words: string, { deallocates }: Shape): Shape['tag'] {
   if (BEGIN.test(words)) return words.startsWith('begin') ? 'BEGIN' : 'START TRANSACTION'
   if (/^(commit|end)( work| transaction)?$/.test(words)) return 'COMMIT'
   if (/^(rollback|abort)( work| transaction)?$/.test(words)) return 'ROLLBACK'
   if (/^deallocate( prepare)? \S+$/.test(words) && deallocates.length === 1) return 'DEALLOCATE'
-  return words.replace(/ \. |"/g, sign => (sign === '"' ? '' : '.')) === `show ${LAST}` ? 'SHOW' : undefined
+  return shows(words, LAST) ? 'SHOW' : undefined
 }
 
 function readStatement(shape: Shape, tokens: readonly Token[]): void {
@@ -133,6 +142,8 @@ function readStatement(shape: Shape, tokens: readonly Token[]): void {
   shape.holds ||= head === 'listen' || (head === 'prepare' && second !== 'transaction')
   shape.usesPrepared ||= words.includes('execute') || head === 'prepare' || words.includes('pg_prepared_statements')
   shape.needsTransaction ||= words.some(word => TIMED.test(word))
+  // Beside rows, the address tells who has served them.
+  shape.asksForServer ||= words.some(word => OF_SERVER.test(word) || (word.startsWith('inet_server_') && !words.includes('from')))
   shape.showsHidden ||= words.some(word => /^(current_setting|random\w*|array_(shuffle|sample))$/.test(word))
   if (PLAIN.test(head)) return
   // The classifier would take these calls for unknown state. It is to judge only the rest, so it sees a harmless function.
