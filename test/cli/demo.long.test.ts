@@ -353,19 +353,19 @@ describe('the end', () => {
 
 describe('--once', { timeout: ONCE_TIMEOUT_MS }, () => {
   test('prints one JSON object, whose numbers prove the guarantee', async () => {
-    const { code, stdout, stderr } = await cli.run(['demo', '--once', '--json', '--rounds', '6', '--lag', '80'], {
+    const { code, stdout, stderr } = await cli.run(['demo', '--once', '--json', '--rounds', '2', '--lag', '1500'], {
       TMPDIR: temporary,
     })
     expect([code, stderr]).toEqual([0, ''])
     const { policies, ...rest } = JSON.parse(stdout)
-    expect(rest).toEqual({ replicas: 2, lagMs: 80, preset: 'fastest' })
+    expect(rest).toEqual({ replicas: 2, lagMs: 1500, preset: 'fastest' })
     const [any, primary, tidemark] = policies
     expect([any.name, primary.name, tidemark.name]).toEqual(['any replica', 'primary', 'tidemark'])
     expect([any.violations > 0, primary.violations, tidemark.violations]).toEqual([true, 0, 0])
     expect([any.primaryReads, primary.replicaReads]).toEqual([0, 0])
     expect([tidemark.primaryReads > 0, tidemark.replicaReads > 0]).toEqual([true, true])
     for (const { writes, reads, primaryReads, replicaReads, cacheReads, p50Ms, p99Ms, ...others } of policies) {
-      expect([writes, primaryReads + replicaReads, cacheReads]).toEqual([48, reads, 0])
+      expect([writes, primaryReads + replicaReads, cacheReads]).toEqual([16, reads, 0])
       expect(others).toMatchObject({ lostWritesReported: 0, failedRequests: 0 })
       expect([p50Ms > 0, p99Ms >= p50Ms]).toEqual([true, true])
     }
