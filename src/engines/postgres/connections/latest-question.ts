@@ -9,10 +9,11 @@
  */
 import type { LatestAnswer } from '../../../core/execution/engine.js'
 import type { Clock } from '../../../core/support/clock.js'
-import { settleWithin } from '../../../core/support/settle-within.js'
-import { destroy, OWN_TYPES, sendAndWait } from '../driver/driver.js'
+import { type Connection, destroy, OWN_TYPES, sendAndWait } from '../driver/driver.js'
+import { canSendLean, type LeanStatement, sendLean } from '../driver/lean-query.js'
 import { observationOf, type PositionRow } from '../server/position-query.js'
-import type { Lease } from './lease.js'
+import type { Question } from '../server/questions.js'
+import type { Lease, LeaseCallback } from './lease.js'
 
 interface LatestRow extends PositionRow {
   readonly snapshot: string
@@ -22,33 +23,40 @@ interface LatestRow extends PositionRow {
  * Runs `work` on the connection that `acquire` gives, and releases it. Rejects when there is no answer within `timeoutMs`.
  * Then `work` is not begun any more, or its connection is closed.
  */
-export async function withinOn<T>(
-  acquire: () => Promise<Lease>,
+export function withinOn<T>(
+  acquire: (callback: LeaseCallback) => void,
   clock: Clock,
   timeoutMs: number,
   work: (lease: Lease) => Promise<T>,
 ): Promise<T> {
-  let inUse: Lease | undefined
-  let isLate = false
-  const settled = await settleWithin(clock, timeoutMs, async () => {
-    const lease = await acquire()
-    let hasFailed = false
-    try {
-      if (isLate) throw new Error('too late')
-      inUse = lease
-      hasFailed = true
-      const answer = await work(lease)
-      hasFailed = false
-      return answer
-    } finally {
-      inUse = undefined
-      lease.release(hasFailed)
+  return new Promise((resolve, reject) => {
+    let inUse: Lease | undefined
+    let isLate = false
+    const giveUp = () => {
+      isLate = true
+      if (inUse !== undefined) destroy(inUse.connection)
+      reject(new Error(`no answer within ${timeoutMs} ms`))
     }
+    const timer = clock.setTimer(giveUp, timeoutMs, { keepAlive: true })
+    const end = (hasFailed: boolean) => {
+      timer.cancel()
+      inUse?.release(hasFailed)
+    }
+    const succeed = (answer: T) => {
+      end(false)
+      resolve(answer)
+    }
+    const fail = (error: unknown) => {
+      end(true)
+      reject(error)
+    }
+    acquire((error, lease) => {
+      if (isLate) return lease?.release()
+      inUse = lease
+      if (lease === undefined) fail(error)
+      else work(lease).then(succeed, fail)
+    })
   })
-  if ('value' in settled) return settled.value
-  isLate = true
-  if (inUse !== undefined) destroy(inUse.connection)
-  throw settled.cause
 }
 
 /** Runs a query of Tidemark's own, as the prepared statement `name`. Not through a pooler: its next session may lack that. */
@@ -57,9 +65,20 @@ export async function askOwn<R>(lease: Lease, name: string, text: string, values
   return (await sendAndWait(lease.connection, input)).rows
 }
 
-export async function askLatest(lease: Lease, clock: Clock): Promise<LatestAnswer> {
-  const text = `SELECT q.*, pg_catalog.pg_current_snapshot()::text AS snapshot FROM (${lease.questions.position.text}) q`
+export async function askLatest({ connection, questions, identity }: Lease, clock: Clock): Promise<LatestAnswer> {
   const sentAt = clock.now()
-  const [row] = await askOwn<LatestRow>(lease, 'tidemark_latest', text)
-  return { seen: observationOf(row!, lease.identity, sentAt, clock.now()), ended: row!.snapshot }
+  const row = await rowOf(connection, questions.latest)
+  return { seen: observationOf(row, identity, sentAt, clock.now()), ended: row.snapshot }
+}
+
+function rowOf(connection: Connection, question: Question): Promise<LatestRow> {
+  if (question.name === undefined || !canSendLean(connection))
+    return sendAndWait(connection, question).then(({ rows }) => rows[0])
+  return new Promise((resolve, reject) => {
+    sendLean(connection, question as LeanStatement, (error, row) => {
+      if (row === undefined) return reject(error)
+      const [recovering, received = null, applied = null, timeline = null, snapshot] = row
+      resolve({ recovering: recovering === 't', received, applied, timeline, snapshot: snapshot! })
+    })
+  })
 }

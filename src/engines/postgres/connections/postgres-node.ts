@@ -18,7 +18,7 @@ import { Connections } from './connections.js'
 import { DecisionKeeper } from './decision-keeper.js'
 import { type AsMonitor, Identifier } from './identifier.js'
 import { askLatest, withinOn } from './latest-question.js'
-import type { Lease } from './lease.js'
+import type { Lease, LeaseCallback } from './lease.js'
 import { MonitorConnection } from './monitor-connection.js'
 import { Prober } from './prober.js'
 
@@ -112,7 +112,10 @@ export class PostgresNode implements EngineNode<Lease> {
    * takes no connection from the application. And the store never waits behind the application's statements.
    */
   acquiredForStore(): Promise<Lease> {
-    return this.#acquiredFor('store', STORE_CONNECTIONS)
+    return new Promise((resolve, reject) => {
+      const settle: LeaseCallback = (error, lease) => (lease === undefined ? reject(error) : resolve(lease))
+      this.#acquireFor('store', STORE_CONNECTIONS, this.spec.clientConfig, settle)
+    })
   }
 
   latest(timeoutMs: number): Promise<LatestAnswer> {
@@ -121,16 +124,18 @@ export class PostgresNode implements EngineNode<Lease> {
 
   /** Runs `work` on the connection for the guarantee `latest`, as the monitor's user. Rejects after `timeoutMs`. */
   forLatest<T>(timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
-    return withinOn(() => this.#acquiredFor('latest', 1, this.spec.monitorConfig), this.#clock, timeoutMs, work)
+    return withinOn(
+      callback => this.#acquireFor('latest', 1, this.spec.monitorConfig ?? this.spec.clientConfig, callback),
+      this.#clock,
+      timeoutMs,
+      work,
+    )
   }
 
-  #acquiredFor(purpose: 'store' | 'latest', max: number, config = this.spec.clientConfig): Promise<Lease> {
-    if (this.#closed !== undefined) return Promise.reject(new Error('closed'))
-    const connections = this.#own.get(purpose) ?? this.#ownPool(max, config)
-    this.#own.set(purpose, connections)
-    return new Promise((resolve, reject) => {
-      connections.acquire((error, lease) => (lease === undefined ? reject(error) : resolve(lease)))
-    })
+  #acquireFor(purpose: 'store' | 'latest', max: number, config: pg.PoolConfig, callback: LeaseCallback): void {
+    if (this.#closed === undefined && !this.#own.has(purpose)) this.#own.set(purpose, this.#ownPool(max, config))
+    if (this.#closed === undefined) this.#own.get(purpose)!.acquire(callback)
+    else callback(new Error('closed'), undefined)
   }
 
   #ownPool(max: number, config: pg.PoolConfig): Connections {

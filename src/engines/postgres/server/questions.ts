@@ -42,6 +42,8 @@ export interface Questions {
    * tells which server it is.
    */
   readonly position: Question
+  /** As `position`, and which transactions have ended (`latest-question.ts`). */
+  readonly latest: Question
   /**
    * Through a pooler: which server is this? Short enough to go with every read. The answer is `null` on a database
    * session that has no note of it yet (`pooler.ts`).
@@ -110,6 +112,11 @@ function questionsOf({ received, checkpointer, record, maySee }: RestrictedFacts
          extract(epoch FROM pg_catalog.pg_postmaster_start_time()), extract(epoch FROM (${checkpointer})))`
   const pid = 'pg_catalog.pg_backend_pid() AS pid'
   const whichServer = `${pid}, coalesce(${NOTED}, pg_catalog.set_config('${NOTE}', ${incarnation}, false)) AS incarnation`
+  // Through a pooler nothing is prepared: its next session may lack the statement.
+  const frequent = (name: string, columns: string): Question =>
+    isPooled
+      ? question(`SELECT ${columns}, ${whichServer} FROM ${POSITION}`)
+      : { name, ...question(`SELECT ${columns} FROM ${POSITION}`) }
   return {
     check: question(`SELECT ${where}, ${pid}, ${incarnation} AS incarnation,
        (SELECT system_identifier::text FROM pg_catalog.pg_control_system()) AS system,
@@ -122,9 +129,8 @@ function questionsOf({ received, checkpointer, record, maySee }: RestrictedFacts
        ${VIEW},
        ${STORED}
 FROM ${POSITION}`),
-    position: isPooled
-      ? question(`SELECT ${where}, ${whichServer} FROM ${POSITION}`)
-      : { name: 'tidemark_position', ...question(`SELECT ${where} FROM ${POSITION}`) },
+    position: frequent('tidemark_position', where),
+    latest: frequent('tidemark_latest', `${where}, pg_catalog.pg_current_snapshot()::text AS snapshot`),
     whichServer: question(
       `SELECT pg_catalog.pg_is_in_recovery() AS recovering, NULL AS applied, NULL AS timeline, ${pid}, ${NOTED} AS incarnation`,
     ),
