@@ -157,12 +157,13 @@ function classSection({ name, symbol }, place) {
   return [`### ${name}`, ...proseOf(symbol, place.page), lines.join('\n'), ...optionTables(parameters, place)]
 }
 
-/** The members that a class has from a base class which the package does not export. */
+/** The members that a class has from base classes which the package does not export. */
 function inheritedMembers(symbol) {
   const [base] = checker.getBaseTypes(checker.getDeclaredTypeOfSymbol(symbol))
   const declaration =
     base && !places.has(base.symbol) && isOurs(base.symbol) && base.symbol.declarations.find(ts.isClassDeclaration)
-  return declaration ? publicMembers(declaration).filter(member => !ts.isConstructorDeclaration(member)) : []
+  if (!declaration) return []
+  return [...publicMembers(declaration).filter(member => !ts.isConstructorDeclaration(member)), ...inheritedMembers(base.symbol)]
 }
 
 /** The base classes of SQL engines take their types as one parameter. Puts the engine's type in the place of `T['name']`. */

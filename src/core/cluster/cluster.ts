@@ -1,25 +1,22 @@
 /**
- * What this process knows of the cluster: its nodes, the primary, and the position of each node.
+ * Takes in what this process learns of the cluster, and decides which nodes are used, and which one is the primary.
  *
  * The knowledge comes from answers of nodes (`observe`), from missing answers (`lose`), and from the positions of
  * commits (`primaryAt`). If several servers take writes, `succession.ts` decides which one is the primary.
  */
 
 import { DEFAULT_NAME, publish } from '../events/events.js'
-import { lifePart } from '../position/executed.js'
-import { type Ancestor, Ancestry, type Verdict } from '../position/failover-verdict.js'
-import { hadApplied, lineageOf, type Observation, parseLineage } from '../position/lineage.js'
-import { Position, type PositionEntry } from '../position/position.js'
-import { PrimaryLog } from '../position/primary-log.js'
+import { Ancestry } from '../position/failover-verdict.js'
+import { lineageOf, type Observation, parseLineage } from '../position/lineage.js'
 import { Belonging } from './belonging.js'
 import { type Claim, FIRST_EPOCH, isFromBeforePromotion, type KnownBefore } from './claim.js'
+import { ClusterPositions } from './cluster-positions.js'
 import { leftBehind } from './left-behind.js'
 import type { Node, NodeConfig, NodeProblem } from './node.js'
-import { NodeList } from './node-list.js'
 import { differenceOf, type NodeView, type NodeViews } from './node-view.js'
 import { Numbering } from './numbering.js'
 import { isLook } from './reign.js'
-import { learnLag, replayMs } from './replay-lag.js'
+import { learnLag } from './replay-lag.js'
 import { Succession } from './succession.js'
 import { whyRefused } from './why-refused.js'
 
@@ -44,26 +41,16 @@ export interface Decision {
 /** A server is asked again for its stored decisions on the primary when its last answer is older than this. */
 const DECISIONS_STALE_MS = 5_000
 
-export class Cluster extends NodeList {
+export class Cluster extends ClusterPositions {
   /** The region of this process. Nodes in it are preferred. */
   readonly region: string | undefined
-  /** Where the primary's log ended, and when. */
-  readonly log = new PrimaryLog()
   readonly #belonging = new Belonging(this)
-  /** What is known of servers that number their commits. `undefined`: the servers have one log. */
-  numbering: Numbering | undefined
-
-  /** The primary, even while it cannot be reached: its `usable` is then false. `undefined`: not known. */
-  primary: Node | undefined
-  /** The history that the primary writes. */
-  lineage: string | undefined
   /** When the primary's present history was seen first. */
   #lineageSince = Number.NEGATIVE_INFINITY
   /** The last primary, also after it has lost that role. */
   #lastPrimary: Node | undefined
   /** Why none of the servers that take writes is used as the primary. `undefined`: one is used, or none takes writes. */
   dispute: string | undefined
-  #ancestry: Ancestry | undefined
   #succession = new Succession()
   /** Whether {@link resume} is recording the answers of all nodes. The primary is chosen after the last one. */
   #isEntering = false
@@ -164,7 +151,7 @@ export class Cluster extends NodeList {
   resume(enter: () => void): void {
     this.#succession.resume()
     // The newest entry is from before that time. By it, a replica without the last few commits would seem to be as old.
-    for (const log of this.#reign?.logs.values() ?? [this.log]) log.clear()
+    for (const log of this.reign?.logs.values() ?? [this.log]) log.clear()
     this.#isEntering = true
     try {
       enter()
@@ -241,127 +228,9 @@ export class Cluster extends NodeList {
     }
   }
 
-  /**
-   * Records that the primary's log had reached `offset` when the primary answered a question for its position, sent at
-   * `sentAt`. Such a question follows each write, for example.
-   */
-  primaryAt(lineage: string, offset: bigint, sentAt: number): void {
-    this.#logOf(lineage)?.record(sentAt, offset)
-  }
-
-  /** Whether positions in this lineage are those of the present primary. With numbered commits there may be several. */
-  isWritten(lineage: string): boolean {
-    return lineage === this.lineage || (this.#reign !== undefined && lifePart(lineage) === this.#reign.life)
-  }
-
-  /**
-   * The position of the server that gave this answer. On a primary it includes every commit. With numbered commits, it
-   * also includes everything that a replica's readers have seen. `undefined`: the answer has none.
-   */
-  positionOf(seen: Observation): Position | undefined {
-    if (isLook(seen)) return this.numbering?.positionOf(seen)
-    const { system, epoch, applied } = seen
-    return epoch === undefined || applied === undefined ? undefined : Position.at(lineageOf(system, epoch), applied)
-  }
-
-  /** How far `node` is proven to have applied the lineages that the primary writes, or an older history. */
-  appliedOn({ lineage, applied, executed, origins }: Node): Position | undefined {
-    if (executed !== undefined)
-      return origins !== undefined && origins === this.#reign?.origins ? this.numbering!.appliedBy(executed) : undefined
-    return lineage === undefined || applied === undefined ? undefined : Position.at(lineage, applied)
-  }
-
-  /** Whether a server's answer proves by itself that the server had applied these positions. */
-  proves(seen: Observation, entries: readonly PositionEntry[]): boolean {
-    if (isLook(seen)) return this.numbering?.proves(seen, entries) === true
-    return entries.every(({ lineage, offset }) => hadApplied(seen, lineage, offset))
-  }
-
-  /**
-   * Whether the history that the primary writes now includes the write at this position (rule 4 in ARCHITECTURE.md).
-   * After a failover it may not. `unknown` before the first primary was seen.
-   */
-  verdict(lineage: string, offset: bigint): Verdict {
-    return (this.#reign ? this.numbering : this.#ancestry)?.verdict(lineage, offset) ?? 'unknown'
-  }
-
-  /** Up to which offset the primary's present history includes the older history `lineage`. `undefined`: not known. */
-  ancestor(lineage: string): Ancestor | undefined {
-    const includedUpTo = this.numbering?.keptOf(lineage)
-    return includedUpTo === undefined ? this.#ancestry?.ancestor(lineage) : { lineage, includedUpTo, exact: false }
-  }
-
-  /** Whether all histories before the primary's present one are known, each with its exact branch point. */
-  get ancestryComplete(): boolean {
-    return this.#ancestry?.complete ?? false
-  }
-
-  /** @deprecated Always `undefined`: only a cluster without a primary had several logs. */
-  declare readonly logs: undefined
-
-  /**
-   * Adds older histories that the primary's history `lineage` descends from, and where it branched off from each one.
-   * Changes nothing if the primary writes another history by now.
-   */
-  learnAncestry(lineage: string, ancestors: readonly Ancestor[], complete: boolean): void {
-    if (this.#ancestry?.lineage === lineage) this.#ancestry.learn(ancestors, complete)
-  }
-
-  /**
-   * The greatest possible age of the data on `node`, in milliseconds: how long ago the primary was at the node's
-   * position. 0 for the primary; `undefined` if it is not known.
-   */
-  stalenessMs(node: Node, now: number): number | undefined {
-    if (node === this.primary) return 0
-    if (node.applied === undefined || node.lineage === undefined || node.lineage !== this.lineage) return undefined
-    const at = this.#reign ? this.numbering!.freshAt(node.executed!) : this.log.lastTimeAtOrBefore(node.applied)
-    return at === undefined ? undefined : now - at
-  }
-
-  /**
-   * In about how many milliseconds `node` will have applied `offset`. `Infinity` when the node has another history.
-   * This is an estimate. It decides whether waiting is worth it, and never what a read may see. `others`: further
-   * positions that the node must have applied. Default: none.
-   */
-  expectedWaitMs(node: Node, lineage: string, offset: bigint, now: number, others?: Position): number {
-    if (others !== undefined) {
-      return Math.max(
-        ...[{ lineage, offset }, ...others.entries].map(each => this.expectedWaitMs(node, each.lineage, each.offset, now)),
-      )
-    }
-    if (node.hasApplied(lineage, offset)) return 0
-    const applied = node.lineage === lineage ? node.applied : this.appliedOn(node)?.offsetIn(lineage)
-    if (applied === undefined) return Number.POSITIVE_INFINITY
-    return replayMs(node, this.#logOf(lineage) ?? this.log, applied, offset, now)
-  }
-
-  /** The primary's position, as far as is known. */
-  get reached(): Position {
-    if (this.#reign !== undefined) return this.#reign.reached
-    const { newest } = this.log
-    return this.lineage === undefined || newest === undefined ? Position.zero : Position.at(this.lineage, newest)
-  }
-
   /** Whether the primary takes writes, as far as is known. */
   get writable(): boolean {
     return this.primary?.usable === true
-  }
-
-  /** Whether the replica `node` has not yet applied everything up to the newest known position of the primary. */
-  isBehind(node: Node): boolean {
-    if (this.#reign !== undefined) return node.role === 'replica' && this.appliedOn(node)?.includes(this.reached) !== true
-    const { newest } = this.log
-    return node.role === 'replica' && newest !== undefined && (node.applied === undefined || node.applied < newest)
-  }
-
-  /** `undefined` unless the primary numbers its commits. */
-  get #reign() {
-    const reign = this.numbering?.reign
-    return reign !== undefined && reign.lineage === this.lineage ? reign : undefined
-  }
-
-  #logOf(lineage: string): PrimaryLog | undefined {
-    return lineage === this.lineage ? this.log : this.#reign?.logs.get(lineage)
   }
 
   #divergenceOf(node: Node): NodeProblem | undefined {
@@ -384,7 +253,7 @@ export class Cluster extends NodeList {
     const { appointed } = this.#succession
     this.#succession = new Succession()
     this.#succession.appoint(appointed, false)
-    this.primary = this.#lastPrimary = this.lineage = this.#ancestry = this.numbering = undefined
+    this.primary = this.#lastPrimary = this.lineage = this.ancestry = this.numbering = undefined
     this.log.clear()
     for (const other of this.nodes) {
       if (other === node) continue
@@ -424,7 +293,7 @@ export class Cluster extends NodeList {
     this.dispute = typeof decided === 'string' ? decided : undefined
     if (typeof decided === 'object') this.#accept(decided)
     else if (decided !== undefined) this.primary = undefined
-    if (this.#reign !== undefined) this.#compareReplicas(this.numbering!)
+    if (this.reign !== undefined) this.#compareReplicas(this.numbering!)
     for (const { stray, primary } of this.#succession.takeStrays()) {
       publish('tidemark:stray', () => ({ db: this.name, node: stray.node.id, primary: primary.id, lineage: stray.lineage }))
     }
@@ -445,7 +314,7 @@ export class Cluster extends NodeList {
     if (lineage !== this.lineage && !isLook(seen)) {
       this.log.clear()
       this.#lineageSince = seen.sentAt
-      this.#ancestry = this.#ancestryOf(lineage, seen, before)
+      this.ancestry = this.#ancestryOf(lineage, seen, before)
     }
     const isNew = this.primary !== node
     const previous = this.#lastPrimary
@@ -463,7 +332,7 @@ export class Cluster extends NodeList {
    * applied as a standby.
    */
   #ancestryOf(lineage: string, seen: Observation, before: KnownBefore): Ancestry {
-    const known = this.#ancestry
+    const known = this.ancestry
     const wasStandby = before.role === 'replica' && before.incarnation === seen.incarnation
     const witnessed = known !== undefined && wasStandby && before.lineage === known.lineage
     if (!witnessed || before.applied === undefined) return new Ancestry(lineage)

@@ -1,0 +1,146 @@
+/**
+ * Compares positions with the primary's: what a server has applied, how far it is behind, and which writes a failover
+ * has kept. The answers mean the same for servers with one log and with numbered commits. `cluster.ts` keeps the facts current.
+ */
+
+import { lifePart } from '../position/executed.js'
+import type { Ancestor, Ancestry, Verdict } from '../position/failover-verdict.js'
+import { hadApplied, lineageOf, type Observation } from '../position/lineage.js'
+import { Position, type PositionEntry } from '../position/position.js'
+import { PrimaryLog } from '../position/primary-log.js'
+import type { Node } from './node.js'
+import { NodeList } from './node-list.js'
+import type { Numbering } from './numbering.js'
+import { isLook } from './reign.js'
+import { replayMs } from './replay-lag.js'
+
+export class ClusterPositions extends NodeList {
+  /** Where the primary's log ended, and when. */
+  readonly log = new PrimaryLog()
+  /** What is known of servers that number their commits. `undefined`: the servers have one log. */
+  numbering: Numbering | undefined
+  /** The primary, even while it cannot be reached: its `usable` is then false. `undefined`: not known. */
+  primary: Node | undefined
+  /** The history that the primary writes. */
+  lineage: string | undefined
+  /** @internal */
+  protected ancestry: Ancestry | undefined
+
+  /**
+   * Records that the primary's log had reached `offset` when the primary answered a question for its position, sent at
+   * `sentAt`. Such a question follows each write, for example.
+   */
+  primaryAt(lineage: string, offset: bigint, sentAt: number): void {
+    this.#logOf(lineage)?.record(sentAt, offset)
+  }
+
+  /** Whether positions in this lineage are those of the present primary. With numbered commits there may be several. */
+  isWritten(lineage: string): boolean {
+    return lineage === this.lineage || (this.reign !== undefined && lifePart(lineage) === this.reign.life)
+  }
+
+  /**
+   * The position of the server that gave this answer. On a primary it includes every commit. With numbered commits, it
+   * also includes everything that a replica's readers have seen. `undefined`: the answer has none.
+   */
+  positionOf(seen: Observation): Position | undefined {
+    if (isLook(seen)) return this.numbering?.positionOf(seen)
+    const { system, epoch, applied } = seen
+    return epoch === undefined || applied === undefined ? undefined : Position.at(lineageOf(system, epoch), applied)
+  }
+
+  /** How far `node` is proven to have applied the lineages that the primary writes, or an older history. */
+  appliedOn({ lineage, applied, executed, origins }: Node): Position | undefined {
+    if (executed !== undefined)
+      return origins !== undefined && origins === this.reign?.origins ? this.numbering!.appliedBy(executed) : undefined
+    return lineage === undefined || applied === undefined ? undefined : Position.at(lineage, applied)
+  }
+
+  /** Whether a server's answer proves by itself that the server had applied these positions. */
+  proves(seen: Observation, entries: readonly PositionEntry[]): boolean {
+    if (isLook(seen)) return this.numbering?.proves(seen, entries) === true
+    return entries.every(({ lineage, offset }) => hadApplied(seen, lineage, offset))
+  }
+
+  /**
+   * Whether the history that the primary writes now includes the write at this position (rule 4 in ARCHITECTURE.md).
+   * After a failover it may not. `unknown` before the first primary was seen.
+   */
+  verdict(lineage: string, offset: bigint): Verdict {
+    return (this.reign ? this.numbering : this.ancestry)?.verdict(lineage, offset) ?? 'unknown'
+  }
+
+  /** Up to which offset the primary's present history includes the older history `lineage`. `undefined`: not known. */
+  ancestor(lineage: string): Ancestor | undefined {
+    const includedUpTo = this.numbering?.keptOf(lineage)
+    return includedUpTo === undefined ? this.ancestry?.ancestor(lineage) : { lineage, includedUpTo, exact: false }
+  }
+
+  /** Whether all histories before the primary's present one are known, each with its exact branch point. */
+  get ancestryComplete(): boolean {
+    return this.ancestry?.complete ?? false
+  }
+
+  /** @deprecated Always `undefined`: only a cluster without a primary had several logs. */
+  declare readonly logs: undefined
+
+  /**
+   * Adds older histories that the primary's history `lineage` descends from, and where it branched off from each one.
+   * Changes nothing if the primary writes another history by now.
+   */
+  learnAncestry(lineage: string, ancestors: readonly Ancestor[], complete: boolean): void {
+    if (this.ancestry?.lineage === lineage) this.ancestry.learn(ancestors, complete)
+  }
+
+  /**
+   * The greatest possible age of the data on `node`, in milliseconds: how long ago the primary was at the node's
+   * position. 0 for the primary; `undefined` if it is not known.
+   */
+  stalenessMs(node: Node, now: number): number | undefined {
+    if (node === this.primary) return 0
+    if (node.applied === undefined || node.lineage === undefined || node.lineage !== this.lineage) return undefined
+    const at = this.reign ? this.numbering!.freshAt(node.executed!) : this.log.lastTimeAtOrBefore(node.applied)
+    return at === undefined ? undefined : now - at
+  }
+
+  /**
+   * In about how many milliseconds `node` will have applied `offset`. `Infinity` when the node has another history.
+   * This is an estimate. It decides whether waiting is worth it, and never what a read may see. `others`: further
+   * positions that the node must have applied. Default: none.
+   */
+  expectedWaitMs(node: Node, lineage: string, offset: bigint, now: number, others?: Position): number {
+    if (others !== undefined) {
+      return Math.max(
+        ...[{ lineage, offset }, ...others.entries].map(each => this.expectedWaitMs(node, each.lineage, each.offset, now)),
+      )
+    }
+    if (node.hasApplied(lineage, offset)) return 0
+    const applied = node.lineage === lineage ? node.applied : this.appliedOn(node)?.offsetIn(lineage)
+    if (applied === undefined) return Number.POSITIVE_INFINITY
+    return replayMs(node, this.#logOf(lineage) ?? this.log, applied, offset, now)
+  }
+
+  /** The primary's position, as far as is known. */
+  get reached(): Position {
+    if (this.reign !== undefined) return this.reign.reached
+    const { newest } = this.log
+    return this.lineage === undefined || newest === undefined ? Position.zero : Position.at(this.lineage, newest)
+  }
+
+  /** Whether the replica `node` has not yet applied everything up to the newest known position of the primary. */
+  isBehind(node: Node): boolean {
+    if (this.reign !== undefined) return node.role === 'replica' && this.appliedOn(node)?.includes(this.reached) !== true
+    const { newest } = this.log
+    return node.role === 'replica' && newest !== undefined && (node.applied === undefined || node.applied < newest)
+  }
+
+  /** @internal `undefined` unless the primary numbers its commits. */
+  protected get reign() {
+    const reign = this.numbering?.reign
+    return reign !== undefined && reign.lineage === this.lineage ? reign : undefined
+  }
+
+  #logOf(lineage: string): PrimaryLog | undefined {
+    return lineage === this.lineage ? this.log : this.reign?.logs.get(lineage)
+  }
+}
