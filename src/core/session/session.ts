@@ -1,7 +1,6 @@
 /** A session: what one user has written and read, who the user is, and which tokens the session began with. */
 
 import { DEFAULT_NAME, publish } from '../events/events.js'
-import type { Outcome } from '../events/outcome.js'
 import type { Caller } from '../fairness/fair-queue.js'
 import { Position } from '../position/position.js'
 import type { Ladder } from '../routing/ladder.js'
@@ -19,8 +18,9 @@ import {
 } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
 import { type AcceptedTokens, acceptTokens, openToken } from './accept-tokens.js'
-import { CausalHistory, SOMEWHERE } from './causal-history.js'
+import { SOMEWHERE } from './causal-history.js'
 import type { LastWrite } from './last-write.js'
+import { ServedReads } from './served-reads.js'
 import { SESSION_OPTIONS, type SessionOptions } from './session-options.js'
 import type { SharedBySessions } from './shared-by-sessions.js'
 import type { StoredPositions } from './stored-positions.js'
@@ -40,7 +40,7 @@ export type Tokens = ConsistencyToken | readonly ConsistencyToken[] | undefined
  *
  * Concurrent work may share a session. Each read must see what the session had written when the read began.
  */
-export class Session extends CausalHistory {
+export class Session extends ServedReads {
   readonly guarantee: Guarantee
   readonly ladder: Ladder | undefined
   /** @internal See {@link SessionOptions}. */
@@ -72,11 +72,6 @@ export class Session extends CausalHistory {
   /** Whether this session has fetched the primary's position. That position includes all earlier writes of the user. */
   #settled = false
   #ended = false
-  #lastOutcome: Outcome | undefined
-  #gaveLess = false
-  /** Every read of this session has seen at least the state at this position. `null`: not known for some read. */
-  #readAt: Position | null | undefined
-  #readStaleMs = 0
   #token: { readonly of: History; readonly text: ConsistencyToken } | undefined
 
   constructor(context: SessionContext, tokens: Tokens, options: SessionOptions, origin?: Session) {
@@ -215,25 +210,6 @@ export class Session extends CausalHistory {
     return this.#context.db ?? DEFAULT_NAME
   }
 
-  /**
-   * How the last read of this session was served. Of concurrent reads, the one that ended last counts. Statements of a
-   * transaction on the primary change this value only if a write from another region has not arrived.
-   */
-  get lastOutcome(): Outcome | undefined {
-    return this.#lastOutcome
-  }
-
-  /** @internal */
-  set lastOutcome(outcome: Outcome | undefined) {
-    this.#lastOutcome = outcome
-    this.#gaveLess ||= outcome?.guarantee === 'eventual'
-  }
-
-  /** @internal Whether some read of this session got a weaker guarantee than it had asked for. */
-  get gaveLess(): boolean {
-    return this.#gaveLess
-  }
-
   /** Whether the client needs a new token: what the session's reads must see has changed since the session began. */
   get changed(): boolean {
     // No other process could read the token, and none needs it.
@@ -301,7 +277,7 @@ export class Session extends CausalHistory {
   }
 
   /**
-   * @internal Makes an uncertain session certain again: see {@link CausalHistory.settle}. Also removes lost writes from
+   * @internal Makes an uncertain session certain again: see `CausalHistory.settle`. Also removes lost writes from
    * the token store, after the user was told of the loss.
    */
   override settle(position: Position, doubts: number, told = Position.zero): Position {
@@ -312,33 +288,6 @@ export class Session extends CausalHistory {
     const left = Position.of(settled.entries.filter(({ lineage }) => position.offsetIn(lineage) === undefined))
     if (!settled.isZero || this.#unknown) void this.#store(position, left)
     return settled
-  }
-
-  /**
-   * @internal Records how far a read of this session could see: it has shown the state at `position`, or a later one.
-   * The node that served it was at most `staleMs` behind the primary. If `position` is `undefined`, it is not known.
-   */
-  readFrom(position: Position | undefined, staleMs = Number.POSITIVE_INFINITY): void {
-    this.#readStaleMs = Math.max(this.#readStaleMs, staleMs)
-    if (position === undefined || this.#readAt === null) this.#readAt = null
-    else if (this.#readAt === undefined || this.#readAt.includes(position)) this.#readAt = position
-    else if (!position.includes(this.#readAt)) this.#readAt = null
-  }
-
-  /**
-   * Every read of this session has seen at least the state at this position. `undefined` when there was no read, or
-   * when the position of some read is not known.
-   */
-  get readAt(): Position | undefined {
-    return this.#readAt ?? undefined
-  }
-
-  /**
-   * How far the nodes that served this session's reads were behind the primary: the greatest value, in milliseconds.
-   * Infinity: not known.
-   */
-  get readStaleMs(): number {
-    return this.#readStaleMs
   }
 
   /**
