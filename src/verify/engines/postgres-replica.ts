@@ -3,6 +3,7 @@
  * and replay, which it pauses and resumes.
  */
 import type pg from 'pg'
+import { onConnection } from '../../engines/postgres/admin/inspect.js'
 import { loadDriver } from '../../engines/postgres/driver/driver.js'
 import { confirmDelay, pauseReplay, resumeReplay } from '../../testing/postgres/replay-control.js'
 import { despiteConflicts } from '../despite-conflicts.js'
@@ -91,23 +92,8 @@ function adminOf(client: pg.Client) {
 }
 
 /** Runs `action` on a connection of its own. Repeats it if a standby cancels it, so `action` must be safe to repeat. */
-function connected<R>(url: string, action: (client: pg.Client) => Promise<R>): Promise<R> {
-  return despiteConflicts(() => connectedOnce(url, action))
-}
-
-async function connectedOnce<R>(url: string, action: (client: pg.Client) => Promise<R>): Promise<R> {
+async function connected<R>(url: string, action: (client: pg.Client) => Promise<R>): Promise<R> {
   const driver = await loadDriver()
-  const client = new driver.Client({
-    connectionString: url,
-    application_name: 'tidemark verify',
-    connectionTimeoutMillis: TIMEOUT_MS,
-    query_timeout: TIMEOUT_MS,
-  })
-  client.on('error', () => {}) // A broken connection also fails the query.
-  try {
-    await client.connect()
-    return await action(client)
-  } finally {
-    client.end().catch(() => {})
-  }
+  const server = { clientConfig: { connectionString: url } }
+  return despiteConflicts(() => onConnection(server, driver, action, { command: 'verify', timeoutMs: TIMEOUT_MS }))
 }

@@ -86,17 +86,18 @@ export async function inspect(spec: PostgresNodeSpec, driver: Driver): Promise<I
   }
 }
 
-/** Runs `action` on a new connection to a server, as the user in the server's URL. */
+/** Runs `action` on a new connection, as the user in the server's URL. `timeoutMs`: for connecting, and for each query. */
 export async function onConnection<R>(
-  spec: PostgresNodeSpec,
+  spec: Pick<PostgresNodeSpec, 'clientConfig'>,
   driver: Driver,
   action: (client: pg.Client) => Promise<R>,
+  { command = 'status', timeoutMs = TIMEOUT_MS } = {},
 ): Promise<R> {
   const client = new driver.Client({
     ...spec.clientConfig,
-    application_name: 'tidemark status',
-    connectionTimeoutMillis: TIMEOUT_MS,
-    query_timeout: TIMEOUT_MS,
+    application_name: `tidemark ${command}`,
+    connectionTimeoutMillis: timeoutMs,
+    query_timeout: timeoutMs,
   })
   client.on('error', () => {}) // A broken connection also fails the query.
   try {
