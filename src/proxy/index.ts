@@ -55,7 +55,8 @@ export async function startProxy(options: ProxyOptions): Promise<RunningProxy> {
   const nodes = routing.nodes.flatMap(splitUrls).map(withLibpqModes)
   const certificate = tls && certificateOf(tls)
   const accounts = await accountsOf(secretsOf(nodes.map(destinationOf), users, host))
-  const backend = await openBackend({ ...routing, nodes })
+  const authority = typeof routing.authority === 'string' && { authority: withLibpqModes(routing.authority) }
+  const backend = await openBackend({ ...routing, nodes, ...authority })
   const connect: Backend['connect'] = (login, signal) => backend.connect(login, signal)
   const listener = new Listener({ accounts, certificate, allowPlaintext, maxClients, loginTimeoutMs, connect })
   const address = await listener.listen(host, port).catch(async error => {

@@ -1,11 +1,9 @@
 /** What happens at the proxy before the first statement. */
-import { execFile, spawnSync } from 'node:child_process'
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { once } from 'node:events'
 import { chmodSync } from 'node:fs'
-import { connect } from 'node:net'
-import { join } from 'node:path'
+import { connect, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
-import { promisify } from 'node:util'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { type ProxyOptions, type RunningProxy, startProxy } from '../../src/proxy/index.js'
@@ -18,11 +16,8 @@ import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { createWorkspace } from '../../src/testing/workspace.js'
 import { tlsMissing } from '../support/tls-only.js'
 import { selfSigned } from './certificate.js'
+import { psqlMissing, runPsql } from './psql.js'
 
-/** libpq 18 knows direct TLS and version 3.2. */
-const PSQL = [join(import.meta.dirname, '..', '..', '.tmp', 'postgresql', 'bin', 'psql'), 'psql'].find(
-  program => Number(/\d+/.exec(String(spawnSync(program, ['--version']).stdout))) >= 18,
-)
 /** SASLprep changes the first. It would change the second, but forbids its last character. */
 const [PREPARED, FORBIDDEN] = ['\u2168\u00a0pa\u00adß', '\u2168\u{1f600}']
 const PATIENT = { pollTimeoutMs: 60_000, connectTimeoutMs: 60_000, loginTimeoutMs: 60_000 }
@@ -53,10 +48,8 @@ async function open(config: pg.ClientConfig = {}, { host, port } = plain): Promi
 
 const userOf = async (client: Promise<pg.Client>) => (await (await client).query('select current_user')).rows[0].current_user
 
-async function psql({ port }: RunningProxy, options: string, password = 'secret', sql = 'select current_user') {
-  const target = `host=127.0.0.1 port=${port} dbname=postgres user=ann ${options}`
-  return (await promisify(execFile)(PSQL!, ['-XAt', '-c', sql, target], { env: { PGPASSWORD: password } })).stdout.trim()
-}
+const psql = async ({ port }: RunningProxy, options: string, password?: string) =>
+  (await runPsql(port, options, 'select current_user', password)).stdout.trim()
 
 function raw({ port, host } = plain): Conversation {
   const socket = connect(port, host)
@@ -70,6 +63,16 @@ async function refusalOf(talk: Conversation, ...messages: Buffer[]) {
     const message = await talk.next()
     if (message[0] === wire.BACK.error) return wire.readError(message)
   }
+}
+
+const sleepers = () => onServer(`select from pg_stat_activity where wait_event = 'PgSleep'`)
+
+/** Sends a cancel request without TLS. `wrongBits` are flipped in its secret. */
+async function cancel(proxy: RunningProxy, client: pg.Client, wrongBits = 0): Promise<void> {
+  const { processID, secretKey } = client as pg.Client & { processID: number; secretKey: number }
+  const talk = raw(proxy)
+  talk.send(wire.cancelRequest(Buffer.from(wire.int32(processID) + wire.int32(secretKey ^ wrongBits), 'latin1')))
+  await expect(talk.some()).rejects.toThrow('closed')
 }
 
 const startup = (version?: number, ...more: [string, string][]) => wire.startupMessage([['user', 'ann'], ...more], version)
@@ -132,7 +135,7 @@ describe('a user logs in', () => {
     ])
   })
 
-  test.skipIf(PSQL === undefined)('with a password that SASLprep changes, or forbids', async () => {
+  test.skipIf(psqlMissing)('with a password that SASLprep changes, or forbids', async () => {
     expect(await psql(plain, 'user=jörg', PREPARED)).toBe('jörg')
     expect(await psql(plain, 'user=emoji', FORBIDDEN)).toBe('emoji')
   })
@@ -220,19 +223,13 @@ describe('limits', () => {
 
   test('a full proxy refuses clients, takes cancel requests by the right key only, and has room again when one leaves', async () => {
     const proxy = await another({ maxClients: 1 })
-    const client = (await open({}, proxy)) as pg.Client & { processID: number; secretKey: number }
+    const client = await open({}, proxy)
     await expect(open({}, proxy)).rejects.toMatchObject({ code: '53300', message: 'sorry, too many clients already' })
-    const sleepers = () => onServer(`select from pg_stat_activity where wait_event = 'PgSleep'`)
-    const cancel = async (secret: number) => {
-      const talk = raw(proxy)
-      talk.send(wire.cancelRequest(Buffer.from(wire.int32(client.processID) + wire.int32(secret), 'latin1')))
-      await expect(talk.some()).rejects.toThrow('closed')
-    }
     const sleeping = client.query('select pg_sleep(600)').catch(error => error.code)
     await expect.poll(sleepers).toHaveLength(1)
-    await cancel(client.secretKey ^ 1)
+    await cancel(proxy, client, 1)
     expect(await sleepers()).toHaveLength(1)
-    await cancel(client.secretKey)
+    await cancel(proxy, client)
     expect(await sleeping).toBe('57014')
     await client.end()
     await expect.poll(() => proxy.listener.clients).toBe(0)
@@ -257,7 +254,7 @@ describe('limits', () => {
 
 describe.skipIf(tlsMissing)('TLS', () => {
   test
-    .skipIf(PSQL === undefined)
+    .skipIf(psqlMissing)
     .each([
       '-newkey rsa:2048 -sha256',
       '-newkey rsa:2048 -sha512',
@@ -269,6 +266,28 @@ describe.skipIf(tlsMissing)('TLS', () => {
     const strict = `sslmode=verify-full sslrootcert=${tls.certFile} channel_binding=require`
     expect(await psql(proxy, strict)).toBe('ann')
     expect(await psql(proxy, `${strict} sslnegotiation=direct min_protocol_version=3.2 max_protocol_version=3.2`)).toBe('ann')
+  })
+
+  test('another machine needs TLS to log in, or consent, but not to cancel', async () => {
+    const tls = selfSigned(workspace.directory, 'proxy')
+    const [strict, lenient] = [await another({ tls }), await another({ tls, allowPlaintext: true })]
+    expect(await userOf(open({}, strict))).toBe('ann')
+    // The connections stay on loopback. Only the address that an accepted socket reports is another.
+    const disguise = (event: unknown) =>
+      Object.defineProperty((event as { socket: Socket }).socket, 'remoteAddress', { value: '192.0.2.1' })
+    subscribe('net.server.socket', disguise)
+    cleanups.push(() => unsubscribe('net.server.socket', disguise))
+
+    // The refusal comes before any question for a password.
+    const talk = raw(strict)
+    talk.send(startup())
+    expect(wire.readError(await talk.next())).toMatchObject({ code: '28000', message: expect.stringContaining('only TLS') })
+    expect(await userOf(open({}, lenient))).toBe('ann')
+    const client = await open({ ssl: { ca: tls.cert } }, strict)
+    const sleeping = client.query('select pg_sleep(600)').catch(error => error.code)
+    await expect.poll(sleepers).toHaveLength(1)
+    await cancel(strict, client)
+    expect(await sleeping).toBe('57014')
   })
 
   test('somebody in between is noticed', async () => {
