@@ -119,8 +119,10 @@ test('a transaction that outlasts --drain-timeout is rolled back', async () => {
   const busy = await open(proxy.url)
   await busy.query('begin; insert into notes values (-3)')
   proxy.child.kill('SIGTERM')
+  expect(await busy.lost).toMatchObject({ code: '57P01' })
   expect(await proxy.ended).toEqual([0, null])
-  expect(await cluster.query('primary', 'select from notes where id = -3')).toEqual([])
+  // This waits for the transaction's end, and would fail after a commit.
+  await cluster.query('primary', 'insert into notes values (-3)')
 })
 
 test.skipIf(pgBouncerMissing)('with PgBouncer in front, many clients share few connections and miss no write', async () => {
@@ -146,5 +148,5 @@ test('without a primary, the health check fails and a new client is told why', a
   const proxy = await start()
   await cluster.kill('primary')
   await expect.poll(async () => (await proxy.ask('health')).text()).toBe('no primary\n')
-  await expect(open(proxy.url)).rejects.toMatchObject({ severity: 'FATAL' })
+  await expect(open(proxy.url)).rejects.toMatchObject({ severity: 'FATAL', code: '57P03' })
 })

@@ -1,12 +1,13 @@
 /** What clients of the proxy notice when servers fail. The tests share one cluster, and the last ones replace its primary. */
-import { once } from 'node:events'
-import { type AddressInfo, connect, createServer } from 'node:net'
+import { connect } from 'node:net'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import type { ProxyOptions } from '../../src/proxy/index.js'
 import { startProxy } from '../../src/proxy/index.js'
-import { parse, query, SYNC } from '../../src/proxy/wire/index.js'
+import { Conversation } from '../../src/proxy/login/conversation.js'
+import { cancelRequest, parse, query, readError, SYNC, startupMessage } from '../../src/proxy/wire/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { portOf, withPort } from '../support/database.js'
+import { tcpProxy } from '../support/tcp-proxy.js'
 import { keepFlushing } from './flushing.js'
 import { RawClient, run } from './raw-client.js'
 
@@ -71,7 +72,7 @@ test('a read leaves a replica that has fallen silent', async () => {
 })
 
 test("a new connection is checked: the replica's address may lead to a server that is behind", async () => {
-  const relay = await startRelay(cluster.url('replica-1'))
+  const relay = await relayTo('replica-1')
   const stopFlushing = await keepFlushing(cluster.url('primary'))
   await cluster.caughtUp()
   await cluster.pause('replica-2')
@@ -81,25 +82,16 @@ test("a new connection is checked: the replica's address may lead to a server th
   const [first, second] = [await RawClient.open(url), await RawClient.open(url)]
   await expect.poll(() => first.read('table notes')).toBe('1 from the replica')
   // The monitor keeps its connection to the first server.
-  relay.leadTo(cluster.url('replica-2'))
+  relay.target = portOf(cluster.url('replica-2'))
   expect(await second.read('table notes')).toBe('1 from the primary')
   await stopFlushing()
 })
 
-/** An address whose new connections can be sent to another server. */
-async function startRelay(url: string) {
-  let port = portOf(url)
-  const server = createServer(socket => {
-    const other = connect(port, '127.0.0.1')
-    for (const each of [socket, other]) each.on('error', () => {}).on('close', () => [socket, other].map(it => it.destroy()))
-    socket.pipe(other).pipe(socket)
-  })
-  await once(server.listen(0, '127.0.0.1'), 'listening')
-  onTestFinished(() => void server.close())
-  const leadTo = (other: string) => {
-    port = portOf(other)
-  }
-  return { url: withPort(url, (server.address() as AddressInfo).port), leadTo }
+/** An address whose new connections can be held up, or sent to another server. */
+async function relayTo(node: string) {
+  const relay = await tcpProxy(portOf(cluster.url(node)))
+  onTestFinished(() => relay.close())
+  return Object.assign(relay, { url: withPort(cluster.url(node), relay.port) })
 }
 
 test('clients that do not read hold up their own servers, and nobody else', async () => {
@@ -125,13 +117,49 @@ test('clients that do not read hold up their own servers, and nobody else', asyn
   for (const node of ['primary', 'replica-1']) await expect.poll(() => cluster.query(node, blocked)).toEqual([])
 })
 
+test('a cancel request ends a read that waits for its replica, and no later one', async () => {
+  const proxy = await proxyOf(['primary', 'replica-1'], { waitMs: 3_600_000, pollTimeoutMs: 600_000 })
+  onTestFinished(await keepFlushing(cluster.url('primary')))
+  const client = await RawClient.open(proxy.url)
+  await expect.poll(() => client.read(READ)).toBe('3 from the replica')
+  await cluster.freeze('replica-1')
+  onTestFinished(() => cluster.thaw('replica-1'))
+  await client.value('update three set n = n')
+  client.send(query(READ))
+  await expect.poll(() => proxy.db.waiting).toBe(1)
+  await client.server.cancel()
+  await cluster.thaw('replica-1')
+  expect(await client.until()).toEqual(['E ERROR 57014', 'Z I'])
+  expect(await client.value(READ)).toBe('3')
+  await client.server.cancel()
+  expect(await client.value(READ)).toBe('3')
+})
+
+test("a cancel request is over only when the server has it, so it cannot hit the client's next statement", async () => {
+  const relay = await relayTo('primary')
+  const client = await RawClient.open((await proxyOf([], { nodes: [relay.url] })).url)
+  client.send(query('select pg_sleep(600)'))
+  await expect.poll(() => cluster.query('primary', SLEEPING)).toHaveLength(1)
+  let arrived = 0
+  relay.onRequest = chunk => (arrived += Number(chunk.includes(cancelRequest(Buffer.alloc(8)).subarray(0, 8))))
+  relay.acceptAfterMs = 100
+  await client.server.cancel()
+  expect(arrived).toBe(1)
+  expect((await client.until()).slice(-2)).toEqual(['E ERROR 57014', 'Z I'])
+})
+
 test('a proxy that stops lets transactions and reads end', async () => {
   const proxy = await proxyOf(['primary', 'replica-1'])
   const [idle, writing, reading] = [await onReplica(proxy.url), await onReplica(proxy.url), await onReplica(proxy.url)]
   await writing.value('begin')
   reading.send(query(sleepy(1)))
   await expect.poll(() => cluster.query('replica-1', SLEEPING)).toHaveLength(1)
+  const arriving = new Conversation(connect(proxy.port, proxy.host), new AbortController().signal)
+  arriving.send(startupMessage([['user', 'postgres']]))
+  await arriving.next()
   const closed = proxy.close({ drainMs: 600_000 })
+  expect(readError(await arriving.next()).code).toBe('57P03')
+  arriving.socket.destroy()
   expect(await idle.until()).toEqual(['E FATAL 57P01', 'closed'])
   await writing.value('insert into notes values (2)')
   expect([...(await writing.query('commit')), ...(await writing.until())]).toEqual(['C COMMIT', 'Z I', 'E FATAL 57P01', 'closed'])

@@ -38,6 +38,7 @@ export interface Served {
   start(socket: Socket): void
   cancel(): unknown
   drain(): void
+  /** Also closes the socket. */
   destroy(): void
 }
 
@@ -61,7 +62,7 @@ export class Listener {
   /** Clients that wait for their server connection. */
   readonly #connecting = new Set<AbortController>()
   /** By their cancel key, in hex. */
-  readonly #clients = new Map<string, { readonly served: Served; readonly socket: Socket }>()
+  readonly #clients = new Map<string, Served>()
 
   constructor(parts: ListenerParts) {
     this.#parts = parts
@@ -83,12 +84,9 @@ export class Listener {
   async close(drainMs: number): Promise<void> {
     const closed = new Promise(resolve => this.#server.close(resolve))
     for (const login of [...this.#strangers, ...this.#connecting]) login.abort(STOPPING)
-    for (const { served } of this.#clients.values()) served.drain()
+    for (const served of this.#clients.values()) served.drain()
     const deadline = setTimeout(() => {
-      for (const { served, socket } of this.#clients.values()) {
-        served.destroy()
-        socket.destroy()
-      }
+      for (const served of this.#clients.values()) served.destroy()
     }, drainMs)
     await closed
     clearTimeout(deadline)
@@ -111,7 +109,7 @@ export class Listener {
       const first = await opening(talk, this.#parts.certificate)
       if (first.kind === 'startup') return await this.#logIn(talk, first, login)
       // A client takes the end of this connection to mean that the server has its request.
-      await this.#clients.get(first.key.toString('hex'))?.served.cancel()
+      await this.#clients.get(first.key.toString('hex'))?.cancel()
       dismiss(talk.socket)
     } catch (error) {
       this.#refuse(talk.socket, login.signal.aborted ? login.signal.reason : error)
@@ -152,7 +150,7 @@ export class Listener {
   }
 
   #serve(id: string, served: Served, socket: Socket): void {
-    this.#clients.set(id, { served, socket })
+    this.#clients.set(id, served)
     socket.on('close', () => this.#clients.delete(id))
     served.start(socket)
   }
