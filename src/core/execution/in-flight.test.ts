@@ -53,6 +53,13 @@ test('when a standby replaces a silent primary, all statements there are cut', (
   expect(inFlight.enter(cluster.node('p'), write.lease, false).successor).toBe('r1')
 })
 
+test('when another server is appointed, writes are cut at once, though the old primary still answers', () => {
+  promote('r1', 10)
+  cluster.observe(cluster.node('p'), answer('primary', 110, 20))
+  cluster.appoint(cluster.node('r1'))
+  expect(cuts).toEqual([write.lease])
+})
+
 test('after a switchover, reads may finish on the old primary, which is a standby now', () => {
   cluster.observe(cluster.node('p'), answer('replica', 100, 10))
   promote('r1', 20)
