@@ -123,14 +123,22 @@ export class Router {
   }
 
   #answerPart(request: Request, length: number): Routed {
+    const { output, servers, state, statements } = this.#client
     const steps = request.slice(0, length)
-    const shown = steps.at(-1)!.shape!.tag === 'SHOW' ? this.#describeLast() : undefined
-    for (const step of steps) if (step.isChange) this.#client.statements.change(step, true)
+    const { shape, isFinal } = steps.at(-1)!
+    const shown = shape!.tag === 'SHOW' ? this.#describeLast() : undefined
+    for (const step of steps) if (step.isChange) statements.change(step, true)
     const answers = steps.flatMap(step => answerTo(step, shown))
     const rest = request.slice(length)
-    if (steps.at(-1)!.isFinal || rest[0]?.type === FRONT.sync) return this.#answer(answers)
-    this.#client.output.write(Buffer.concat(answers))
-    return rest.length === 0 ? undefined : this.route(rest)
+    const isWhole = isFinal || rest[0]?.type === FRONT.sync
+    // Only the primary knows whether the session, with its locks, has lived to the end of the transaction. A Sync is the
+    // cheapest way to ask. With `eventual`, reads do not wait for the primary, and neither does their end.
+    const isEnd = shape!.tag === 'COMMIT' || shape!.tag === 'ROLLBACK'
+    const confirmer = isEnd && state.settings.guarantee !== 'eventual' ? servers.primary : undefined
+    if (isWhole && confirmer === undefined) return this.#answer(answers)
+    output.write(Buffer.concat(answers))
+    if (isWhole) confirmer!.send([new Step(wire.SYNC)])
+    return isWhole || rest.length === 0 ? undefined : this.route(rest)
   }
 
   #answer(messages: readonly Buffer[]): undefined {
