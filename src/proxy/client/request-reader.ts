@@ -1,6 +1,6 @@
 /** Cuts what a client sends into requests. A request runs on one server. */
 import { Step } from '../backend/step.js'
-import { GUARANTEE, GUARANTEES, type Shape, shapeOf } from '../sql/shape.js'
+import { GUARANTEE, GUARANTEES, LAST, type Shape, shapeOf } from '../sql/shape.js'
 import * as wire from '../wire/index.js'
 import { FRONT, MessageReader, ProtocolError } from '../wire/index.js'
 
@@ -19,10 +19,13 @@ export const BAD_GUARANTEE = {
 const REFUSE_GUARANTEE = `do $$ begin raise '${BAD_GUARANTEE.message}'
   using errcode = '${BAD_GUARANTEE.code}', hint = '${BAD_GUARANTEE.hint}'; end $$`
 /** RESET leaves a custom setting empty. */
-const SHOW_GUARANTEE = `select coalesce(nullif(pg_catalog.current_setting('${GUARANTEE}', true), ''), 'latest') as "${GUARANTEE}"`
+const show = (name: string, empty: string) =>
+  `select coalesce(nullif(pg_catalog.current_setting('${name}', true), ''), '${empty}') as "${name}"`
 
-const textInPlaceOf = (shape: Shape) =>
-  shape.isBadGuarantee ? REFUSE_GUARANTEE : shape.showsGuarantee ? SHOW_GUARANTEE : undefined
+function textInPlaceOf({ isBadGuarantee, showsGuarantee, tag }: Shape): string | undefined {
+  if (isBadGuarantee) return REFUSE_GUARANTEE
+  return showsGuarantee ? show(GUARANTEE, 'latest') : tag === 'SHOW' ? show(LAST, 'primary') : undefined
+}
 
 export class RequestReader {
   readonly #messages: MessageReader
@@ -31,7 +34,7 @@ export class RequestReader {
   #bytes = 0
 
   constructor(maxMessageBytes: number, parameters: ReadonlyMap<string, string>) {
-    this.#messages = new MessageReader(maxMessageBytes, 'Send less at once, or raise --max-message-bytes.')
+    this.#messages = new MessageReader(maxMessageBytes, 'Send less at once, or raise --max-message-mb.')
     this.#parameters = parameters
   }
 
