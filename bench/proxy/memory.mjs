@@ -13,6 +13,8 @@ export async function memoryFigures({ quick, progress }) {
   const [clients, resultMb] = quick ? [200, 100] : [2_000, 1_024]
   const cluster = await startCluster({ replicas: 1, settings: { max_connections: String(clients + 50) } })
   try {
+    await cluster.query('primary', 'CREATE TABLE one AS SELECT 1 AS n')
+    await cluster.caughtUp()
     progress(`${resultMb} MB to a slow reader`)
     const slowReader = { resultMb, ...(await watched(cluster, connect => readSlowly(connect, resultMb))) }
     progress(`${clients} idle clients`)
@@ -32,7 +34,7 @@ async function watched(cluster, work) {
     opened.push(client)
     await client.connect()
     // With a read, the client has a connection to the replica, too.
-    await client.query('select 1 from generate_series(1, 1)')
+    await client.query('TABLE one')
     return client
   }
   let timer
@@ -56,7 +58,7 @@ async function stayIdle(connect, clients) {
 async function readSlowly(connect, resultMb) {
   const client = await connect()
   const { stream } = client.connection
-  const text = `select repeat('x', ${2 ** 20 / ROWS_PER_MB}) from generate_series(1, ${resultMb * ROWS_PER_MB})`
+  const text = `select repeat('x', ${2 ** 20 / ROWS_PER_MB}) from one, generate_series(1, ${resultMb * ROWS_PER_MB})`
   let rows = 0
   const query = client.query(new pg.Query(text)).on('row', () => {
     if (rows++ % (READER.stepMb * ROWS_PER_MB) !== 0) return

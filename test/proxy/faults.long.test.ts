@@ -16,7 +16,8 @@ const EVENTUAL = { 'tidemark.guarantee': 'eventual' }
 const SLEEPING = "select from pg_stat_activity where wait_event = 'PgSleep'"
 /** The first replica sleeps; the primary answers at once. */
 const sleepy = (rows: number) =>
-  `select repeat('x', 99), pg_sleep(600 * (n = ${rows} and inet_server_port() = ${replicaPort})::int) from generate_series(1, ${rows}) n`
+  `select repeat('x', 99), pg_sleep(600 * (n = ${rows} and inet_server_port() = ${replicaPort})::int)
+  from generate_series(1, ${rows}) n where exists (table three)`
 
 let cluster: Cluster
 let replicaPort: unknown
@@ -96,7 +97,7 @@ async function relayTo(node: string) {
 
 test('clients that do not read hold up their own servers, and nobody else', async () => {
   const { url } = await proxyOf(['primary', 'replica-1'])
-  const endless = "select repeat('x', 1000), generate_series(1, 100000000)"
+  const endless = "select repeat('x', 1000), generate_series(1, 100000000), exists (table three)"
   const blocked = "select from pg_stat_activity where wait_event = 'ClientWrite' and backend_type = 'client backend'"
   const [one, other] = [await onReplica(url), await RawClient.open(url)]
   one.send(query(endless))

@@ -22,6 +22,7 @@ const SCHEMA = `
   CREATE TABLE visits (who text);
   CREATE FUNCTION on_visit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM become(NEW.who); RETURN NULL; END';
   CREATE TRIGGER visit AFTER INSERT ON visits FOR EACH ROW EXECUTE FUNCTION on_visit();
+  CREATE FUNCTION largest() RETURNS int STABLE LANGUAGE sql AS 'SELECT max(n) FROM three';
   CREATE VIEW clock AS SELECT now() AS at;
   CREATE ROLE app LOGIN PASSWORD 'app'; GRANT ALL ON ALL TABLES IN SCHEMA public TO app`
 const READ = 'select count(*) from three'
@@ -62,6 +63,11 @@ const NTH = 'select n from three where n = $1'
 /** Each with the server that must have run the last statement. */
 const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
   'a simple query': ['replica', ...simple('', ';', `${READ}; select 2`)],
+  'a ping': ['primary', ...simple(READ, 'SELECT 1')],
+  'a built-in function': ['primary', ...simple(READ, 'select pg_sleep(0)')],
+  'a function that reads a table': ['replica', ...simple('select largest()')],
+  'an empty ping': ['primary', ...simple(READ), [[...extended(''), SYNC]]],
+  'a ping in a transaction': ['replica', ...simple('begin', 'SELECT 1', READ)],
   'a named statement on both servers': [
     'primary',
     [[parse('s', NTH), ...run('s', '1'), SYNC]],
@@ -78,10 +84,10 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
   ],
   'a name that is taken, closed and taken again': [
     'replica',
-    [[parse('s', 'select 1'), ...run('s'), SYNC]],
-    [[parse('s', 'select 2'), ...run('s'), SYNC]],
+    [[parse('s', 'select 1 from three'), ...run('s'), SYNC]],
+    [[parse('s', 'select 2 from three'), ...run('s'), SYNC]],
     [[wire.close('S', 's'), SYNC, ...run('s'), SYNC], 'Z', 2],
-    [[parse('s', 'select 3'), SYNC, ...run('s'), SYNC], 'Z', 2],
+    [[parse('s', 'select 3 from three'), SYNC, ...run('s'), SYNC], 'Z', 2],
   ],
   'the unnamed statement after a simple query': ['primary', [[parse('', READ), SYNC]], ...simple(READ), [[...run(''), SYNC]]],
   'SQL that names prepared statements': [
@@ -189,13 +195,13 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
   'notices and notifications': ['replica', ...simple('listen news', "do 'begin raise notice ''a''; end'", 'notify news', READ)],
   'long rows': [
     'replica',
-    ...simple("select repeat('x', 300000 * n), n from three", "select repeat('y', 70), generate_series(1, 3000)"),
+    ...simple("select repeat('x', 300000 * n), n from three", "select repeat('y', 70), generate_series(1, 1000) from three"),
   ],
   'an error behind many rows': ['replica', ...simple('begin', 'select 1 / (9000 - n) from generate_series(1, 9000) n', 'commit')],
   'settings that are rolled back': [
     'replica',
     ...simple("set timezone = 'Asia/Tokyo'", 'begin', "set timezone = 'America/Lima'", 'rollback'),
-    ...simple("select set_config('DateStyle', 'German', false)", "select '2020-01-02 00:00Z'::timestamptz"),
+    ...simple("select set_config('DateStyle', 'German', false)", "select '2020-01-02 00:00Z'::timestamptz from three"),
   ],
 }
 
@@ -318,7 +324,7 @@ describe("a client's state", () => {
     const client = await connectAsApp()
     await client.value(READ)
     await client.value('select travel()')
-    expect(await client.value("select '2020-01-02 00:00Z'::timestamptz")).toBe('2020-01-02 09:00:00+09')
+    expect(await client.value("select '2020-01-02 00:00Z'::timestamptz from three")).toBe('2020-01-02 09:00:00+09')
   })
 
   test('its temporary table hides the other one, until it is dropped', async () => {
@@ -351,7 +357,7 @@ test('a cancel request reaches the replica, and the read is not repeated', async
   const client = await connect()
   const sleeping = "select from pg_stat_activity where wait_event = 'PgSleep'"
   await client.value('begin')
-  client.send(query('select pg_sleep(600)'))
+  client.send(query('select pg_sleep(600) from three'))
   await expect.poll(() => cluster.query('replica-1', sleeping)).toHaveLength(1)
   await client.server.cancel()
   expect((await client.until()).slice(-2)).toEqual(['E ERROR 57014', 'Z E'])
@@ -363,4 +369,27 @@ test.each(['', 'begin'])('a session that an operator ends is ended for the clien
   for (const text of [first, READ]) await client.value(text)
   await cluster.query('primary', 'select pg_terminate_backend($1)', [client.server.processId])
   expect(await client.until()).toEqual(['E FATAL 57P01', 'closed'])
+})
+
+test.each(['commit', 'rollback'])('%s does not succeed in a session that an operator has ended a moment ago', async end => {
+  const client = await connect()
+  const { processId } = client.server
+  for (const text of ['begin', READ]) await client.value(text)
+  // The process has its signal, but cannot tell anybody yet.
+  process.kill(processId, 'SIGSTOP')
+  try {
+    await cluster.query('primary', 'select pg_terminate_backend($1)', [processId])
+    client.send(query(end))
+    await client.until('C')
+  } finally {
+    process.kill(processId, 'SIGCONT')
+  }
+  expect(await client.until()).toEqual(['E FATAL 57P01', 'closed'])
+})
+
+test('where the primary must answer SHOW tidemark.last, it names itself, also after RESET ALL', async () => {
+  const client = await connect()
+  for (const text of ['reset all', 'begin', 'insert into notes values (0)']) await client.value(text)
+  client.send(parse('', 'show tidemark.last'), describeStatement(''), FLUSH, ...run(''), SYNC)
+  expect(await client.until()).toContain('D primary')
 })

@@ -18,6 +18,12 @@ import { askSettings, type Settings } from './settings.js'
 /** With more names of settings, or more statements that wait for the catalog, the state counts as hidden. */
 const MAX_NAMES = 200
 
+/**
+ * A read that can show no table has nothing to wait for, and as a rule costs the primary no more than the question for its
+ * position. Most are pings, which are meant to check the connection that takes the writes.
+ */
+export const readsNoTable = ({ statement, reachesCode }: Classified): boolean => statement.relations.length === 0 && !reachesCode
+
 export class SessionState {
   readonly catalog: DatabaseCatalog
   /** As they were when last asked for. */
@@ -61,7 +67,7 @@ export class SessionState {
     let isRead = shape.suspects.length > 0 && !shape.sets
     for (const text of shape.suspects) {
       const classified = this.classify(text)
-      isRead &&= classified.statement.kind === 'read'
+      isRead &&= classified.statement.kind === 'read' && !readsNoTable(classified)
       this.#changesCatalog ||= classified.statement.changesCatalog
       if (!this.#judge(classified)) {
         this.#mustAsk = true
