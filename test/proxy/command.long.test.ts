@@ -83,7 +83,7 @@ test('variables configure it, and its HTTP port tells how it is', async () => {
   })
   const client = await open(proxy.url.replace(/\/\/.*@/, '//ann:secret@'))
   expect((await client.query('select current_user')).rows).toEqual([{ current_user: 'ann' }])
-  await client.query('table notes')
+  await client.query('select from pg_class limit 1')
   await expect(open(proxy.url)).rejects.toMatchObject({ code: '53300' })
 
   const metrics = await (await proxy.ask('metrics')).text()
