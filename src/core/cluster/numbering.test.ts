@@ -4,14 +4,14 @@ import type { Observation } from '../position/lineage.js'
 import { Cluster } from './cluster.js'
 
 type Numbers = Record<string, number>
+const vector = (numbers: Numbers) => new Map(Object.entries(numbers).map(([origin, number]) => [origin, BigInt(number)]))
 
 /** Three servers. Each answer is later than all earlier ones. */
 function servers() {
   const cluster = new Cluster([{ id: 'a', definesCluster: true }, { id: 'b' }, { id: 'c' }])
   let now = 0
-  /** Without `source`, the server takes writes. */
-  const says = (id: string, numbers: Numbers, source?: string, life = 1): Observation => {
-    const applied = new Map(Object.entries(numbers).map(([origin, number]) => [origin, BigInt(number)]))
+  /** Without `source`, the server takes writes. `beyondGaps`: numbers that it has without all smaller ones. */
+  const says = (id: string, numbers: Numbers, source?: string, life = 1, beyondGaps: Numbers = {}): Observation => {
     const seen: Observation = {
       sentAt: ++now,
       receivedAt: ++now,
@@ -20,7 +20,7 @@ function servers() {
       epoch: undefined,
       applied: undefined,
       incarnation: `${id}${life}`,
-      executed: { server: id, source, own: [id], applied, highest: applied },
+      executed: { server: id, source, own: [id], applied: vector(numbers), highest: vector({ ...numbers, ...beyondGaps }) },
     }
     cluster.observe(cluster.node(id), seen)
     return seen
@@ -40,6 +40,39 @@ test('a position leaves out 200 old origins, but not one that a replica lacks', 
   says('c', { ...old, 'old-9': 4, a: 7 }, 'a')
   expect(cluster.positionOf(primary)?.entries).toHaveLength(2)
   expect(cluster.node('c').hasApplied(cluster.lineage!, 7n)).toBe(false)
+})
+
+test('a replica counts only while it has what the primary has inherited', () => {
+  const { cluster, says } = servers()
+  says('a', { old: 5, a: 7 })
+  /** By the replica's remembered position, and by this answer alone, as behind a balanced address. */
+  const counts = (old: number, beyondGaps?: Numbers) => {
+    const seen = says('b', { old, a: 7 }, 'a', 1, beyondGaps)
+    return [cluster.node('b').hasApplied(cluster.lineage!, 7n), cluster.proves(seen, cluster.reached.entries)]
+  }
+  expect(counts(3, { old: 5 })).toEqual([false, false])
+  expect(counts(5)).toEqual([true, true])
+  expect(counts(4)).toEqual([false, false])
+  // Of two answers that overlap in time, only the new life shows that commits are lost.
+  const seen = says('b', { old: 5, a: 7 }, 'a')
+  const executed = { ...seen.executed!, applied: vector({ old: 4, a: 7 }) }
+  cluster.observe(cluster.node('b'), { ...seen, incarnation: 'b2', executed })
+  expect(cluster.node('b').hasApplied(cluster.lineage!, 7n)).toBe(false)
+})
+
+test.each(['a', 'b'])('after a failover, a replica counts only when it has the inherited commits of %s', origin => {
+  const { cluster, says, dies } = servers()
+  // The successor has been a primary before, so the old primary has inherited its origin.
+  const all = { a: 5, b: 5 }
+  says('a', all)
+  says('b', all, 'a')
+  says('c', { a: 4, b: origin === 'a' ? 5 : 4 }, 'a')
+  dies('a')
+  says('b', all)
+  says('c', { ...all, [origin]: 4 }, 'b')
+  expect([cluster.primary?.id, cluster.node('c').lineage]).toEqual(['b', undefined])
+  says('c', all, 'b')
+  expect(cluster.node('c').lineage).toBe(cluster.lineage)
 })
 
 test('a replica has diverged only if a later look at the primary lacks its numbers', () => {
