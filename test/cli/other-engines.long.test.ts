@@ -4,7 +4,6 @@ import { once } from 'node:events'
 import pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import type { StatusReport } from '../../src/cli/status/observer.js'
-import { examined } from '../../src/engines/mysql/admin/server-problems.js'
 import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
 import { describeEachFlavor, describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { CompiledCli } from './compiled-cli.js'
@@ -68,7 +67,8 @@ describeEachFlavor('the commands', flavor => {
     expect(await interrupt(child)).toBe(0)
   })
 
-  test('status warns of relaxed flushing, a writable replica and its errant transaction', async () => {
+  test('status warns of relaxed flushing, and of a stopped, writable replica with an errant transaction', async () => {
+    await cluster.pause('replica-1')
     await cluster.query('primary', 'SET GLOBAL sync_binlog = 0, GLOBAL innodb_flush_log_at_trx_commit = 2')
     await cluster.query('replica-1', 'SET GLOBAL read_only = OFF')
     await cluster.query('replica-1', 'INSERT INTO notes VALUES (1)')
@@ -77,6 +77,7 @@ describeEachFlavor('the commands', flavor => {
         'innodb_flush_log_at_trx_commit = 2',
         'sync_binlog = 0',
         'is a replica, but not read-only',
+        expect.stringMatching(/^\w+_SQL_Running is No$/),
         expect.stringMatching(/^has errant transactions/),
       ]),
     )
@@ -89,14 +90,6 @@ describeEachFlavor('the commands', flavor => {
       expect(await found()).toContain(`has a gap in its GTIDs: it lacks ${uuid}:4, and has number 5`)
     })
   }
-})
-
-test('status says what to set if GTIDs are off', () => {
-  const row = { own: 'a', mode: 'OFF', log_bin: '1', read_only: '0', version: '8.0.33' }
-  const server = examined('db', { row, settings: {}, replication: { follows: false } }, [])
-  expect(server.problems({ usable: true } as never, true)).toMatchObject([
-    { found: 'GTIDs are off', advice: expect.stringContaining('gtid_mode = ON') },
-  ])
 })
 
 describeFlavor('mariadb', 'the demo', flavor => {

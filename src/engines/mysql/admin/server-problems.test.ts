@@ -1,0 +1,39 @@
+import { expect, test } from 'vitest'
+import type { ServerStatus } from '../../sql/admin/admin.js'
+import type { Row } from '../server/questions.js'
+import { examined, type Inspection, type ServerFacts } from './server-problems.js'
+
+function primary(row: Row = {}, settings: Row = {}): ServerFacts {
+  const sound = { own: 'a', executed: 'a:1-9', mode: 'ON', log_bin: '1', read_only: '0', version: '8.4.0' }
+  return { row: { ...sound, ...row }, settings: { sync_binlog: '1', ...settings }, replication: { follows: false } }
+}
+const replica = (row: Row = {}) => ({ ...primary({ own: 'b', read_only: '1', ...row }), replication: { follows: true } })
+
+/** The findings about the first server, each with its advice. */
+function found(servers: Inspection[], status: Partial<ServerStatus> = {}): string[] {
+  const problems = examined('db', servers[0]!, servers).problems({ usable: true, ...status } as ServerStatus, true)
+  return problems.map(({ found, advice }) => `${found}: ${advice}`)
+}
+
+test.each<[RegExp, Inspection, Partial<ServerStatus>?]>([
+  [/^GTIDs are off: Set gtid_mode = ON/, primary({ mode: 'OFF' })],
+  [/^innodb_flush_log_at_trx_commit = 0/, primary({}, { innodb_flush_log_at_trx_commit: '0' })],
+  [/^is a stray: rebuild it/, primary(), { usable: false, problem: 'is a stray. It gets nothing.' }],
+  [/^is not used: has diverged/, replica(), { usable: false, problem: 'has diverged' }],
+  [/^shows the primary as it was/, replica(), { stalenessMs: 60_000 }],
+  [/: grant REPLICATION CLIENT$/, { ...replica(), replication: { follows: undefined } }],
+  [/^does not answer: refused: check/, { failure: 'refused' }],
+  [/: use TLS/, { failure: 'the public key is not available' }],
+])('status finds %s', (finding, server, status) => {
+  expect(found([server], status)).toEqual([expect.stringMatching(finding)])
+})
+
+test('only transactions of the replica itself that the one primary lacks are errant', () => {
+  const written = replica({ executed: 'a:1-9,b:1-2' })
+  expect(found([written, primary()])).toEqual([expect.stringMatching(/^has errant transactions of b, up to number 2/)])
+  // The replica has been the primary before.
+  expect(found([written, primary({ executed: 'a:1-9,b:1-2' })])).toEqual([])
+  expect(found([written, primary(), primary({ own: 'c' })])).toEqual([])
+  // A member of the primary's group is ahead of the primary's answer.
+  expect(found([replica({ own: 'a', executed: 'a:1-10' }), primary()])).toEqual([])
+})
