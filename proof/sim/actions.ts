@@ -126,7 +126,7 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
         })
   noted.reads = valuesOf(rows)
   const outcome = session.lastOutcome
-  noted.trusted = [...(noted.trusted ?? []), ...trusted(outcome?.node, noted.reads)]
+  noted.trusted = [...(noted.trusted ?? []), ...trusted()]
   noteOutcome(noted, outcome, strategy)
   const after = before && context.replicas(needed)
   const letGo =

@@ -31,24 +31,19 @@ export function excludeSilentLosses(operations: readonly Noted[], losses: Silent
  * `newest-primary` check whether the router could have known better.) Or one failover has lost a write, and a second one
  * brings it back later.
  *
- * This takes the claim `latest` from a read only if the router's primary itself lacked a write that the read had to show. The
- * read must still keep its session's guarantee.
+ * This takes the claim `latest` from a read only if the router's primary itself lacked every write that the read has missed.
+ * The read must still keep its session's guarantee.
  */
 export function excludeMisledReads(operations: readonly Noted[], truth: Truth): readonly Noted[] {
-  const isMisled = ({ trusted = [], reads = [], start }: Noted) =>
-    trusted.some(values =>
-      operations.some(
-        ({ status, end, writes = [] }) =>
-          status === 'ok' &&
-          end! <= start &&
-          writes.some(
-            ([key, value]) =>
-              reads.some(([read]) => read === key) &&
-              truth.isKept(key, value) &&
-              !truth.includes(key, values.get(key) ?? null, value),
-          ),
-      ),
-    )
+  const isMisled = ({ trusted = [], reads = [], start }: Noted) => {
+    if (trusted.length === 0) return false
+    const missed = operations
+      .flatMap(({ status, end, writes = [] }) => (status === 'ok' && end! <= start ? writes : []))
+      .filter(([key, value]) => reads.some(([read, shown]) => read === key && !truth.includes(key, shown, value)))
+      .filter(([key, value]) => truth.isKept(key, value))
+    const isLacked = ([key, value]: WrittenValue) => trusted.some(values => !truth.includes(key, values.get(key) ?? null, value))
+    return missed.length > 0 && missed.every(isLacked)
+  }
   return operations.map(noted => {
     if ((noted.achieved ?? noted.asked) !== 'latest' || !isMisled(noted)) return noted
     const own = noted.asked === 'latest' ? 'read-your-writes' : noted.asked

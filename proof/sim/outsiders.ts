@@ -87,7 +87,7 @@ export async function readSessionless(step: SessionlessReadStep, world: SimWorld
     const rows = await running.db.readLatest(step.keys, { ladder: step.ladder && ladderOf(step.ladder) })
     noted.reads = valuesOf(rows)
     noted.status = 'ok'
-    noted.trusted = trusted(world.lastOutcome?.node, noted.reads)
+    noted.trusted = trusted()
     noteOutcome(noted, world.lastOutcome, step.ladder ?? router.plan.strategy)
   } catch (error) {
     noted.status = 'failed'

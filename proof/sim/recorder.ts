@@ -4,8 +4,8 @@ import type { AskedGuarantee, OperationRecord, ReadValue, WrittenValue } from '.
 /** The value of each key on one server. */
 export type Values = ReadonlyMap<string, string>
 
-/** Gives `Noted.trusted`. Takes the node that has served the read and what it has shown, if those are known. */
-export type Trusted = (node?: string, reads?: Noted['reads']) => readonly Values[]
+/** Gives `Noted.trusted`. */
+export type Trusted = () => readonly Values[]
 
 /** An operation while it is running, with more facts than its record will have. */
 export interface Noted {

@@ -174,28 +174,27 @@ export class SimWorld {
   /**
    * Call this when a read begins, and the returned function when its server has answered. That gives the values of the server
    * that the router takes for the primary, for {@link excludeMisledReads}. A router that has changed its primary meanwhile is
-   * bound by the new one. The old one is looked at twice, since it may be rebuilt from the new one at any time.
+   * bound by the new one.
+   *
+   * A server misleads only while it takes writes: a standby or a dead server excuses nothing. But it may have answered, and
+   * then died or been rebuilt. So if its life has changed during the read, its values from before count, too.
    */
   watchTrusted({ db }: Running): Trusted {
-    const look = (id: string | undefined) => (id === undefined || this.plan.latest === undefined ? [] : [this.look(id)!.values])
+    if (this.plan.latest === undefined) return () => []
     const first = db.core.cluster.primary?.id
-    const before = look(first)
-    const wasWriting = this.#takesWrites(first)
-    return (node, reads = []) => {
-      const last = db.core.cluster.primary?.id ?? first
-      // That server has answered itself. It may have been rebuilt while its answer was on the way.
-      if (this.rivalHistories && node !== undefined && node === last) {
-        const shown = reads.flatMap(([key, value]) => (value === null ? [] : [[key, value] as const]))
-        return [new Map(shown), ...(last === first ? before : [])]
-      }
-      const counts = (isWriting: boolean) => isWriting || this.rivalHistories
-      return [...(last === first && counts(wasWriting) ? before : []), ...(counts(this.#takesWrites(last)) ? look(last) : [])]
+    const lookAt = (id: string) => {
+      const { state, recovering } = this.cluster.server(id)
+      return { ...this.look(id)!, isWriting: state === 'running' && !recovering }
     }
-  }
-
-  #takesWrites(id: string | undefined): boolean {
-    const server = id === undefined ? undefined : this.cluster.server(id)
-    return server?.state === 'running' && !server.recovering
+    const before = new Map(this.cluster.ids.map(id => [id, lookAt(id)]))
+    return () => {
+      const id = db.core.cluster.primary?.id ?? first
+      if (id === undefined) return []
+      const [earlier, now] = [before.get(id), lookAt(id)]
+      // A rival may even have begun to take writes, and ended, within this read.
+      const hasEnded = earlier !== undefined && earlier.life !== now.life && (earlier.isWriting || this.rivalHistories)
+      return [...(hasEnded ? [earlier.values] : []), ...(now.isWriting ? [now.values] : [])]
+    }
   }
 
   /** The primary with the latest timeline. `undefined` while it is down: an older primary must not count as the newest then. */
