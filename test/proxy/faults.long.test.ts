@@ -118,6 +118,14 @@ test('clients that do not read hold up their own servers, and nobody else', asyn
   for (const node of ['primary', 'replica-1']) await expect.poll(() => cluster.query(node, blocked)).toEqual([])
 })
 
+test('a read that the replica itself cancels, as at a time-out, is not repeated', async () => {
+  const client = await onReplica((await proxyOf(['primary', 'replica-1'])).url)
+  client.send(query(sleepy(1)))
+  await expect.poll(() => cluster.query('replica-1', SLEEPING)).toHaveLength(1)
+  await cluster.query('replica-1', SLEEPING.replace('select', 'select pg_cancel_backend(pid)'))
+  expect((await client.until()).slice(-2)).toEqual(['E ERROR 57014', 'Z I'])
+})
+
 test('a cancel request ends a read that waits for its replica, and no later one', async () => {
   const proxy = await proxyOf(['primary', 'replica-1'], { waitMs: 3_600_000, pollTimeoutMs: 600_000 })
   onTestFinished(await keepFlushing(cluster.url('primary')))
