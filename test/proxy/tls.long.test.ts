@@ -21,7 +21,7 @@ const CANCEL_CODE = cancelRequest(Buffer.alloc(0)).subarray(4)
 /** For each server, a statement that sleeps there. */
 const SLEEPS = [
   ['primary', '/* tidemark: primary */ select pg_sleep(600)'],
-  ['replica-1', 'select pg_sleep(600)'],
+  ['replica-1', 'select pg_sleep(600) from one'],
 ]
 
 describe.skipIf(tlsMissing)('with servers that demand TLS', () => {
