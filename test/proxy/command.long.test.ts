@@ -115,13 +115,17 @@ test('SIGTERM ends idle clients, takes no new ones, and lets a transaction commi
   expect(await cluster.query('primary', 'select from notes where id in (-1, -2)')).toHaveLength(2)
 })
 
-test('a transaction that outlasts --drain-timeout is rolled back', async () => {
+test('what outlasts --drain-timeout is rolled back: a transaction, and a running write', async () => {
   const proxy = await start(['--drain-timeout', '1'])
   const busy = await open(proxy.url)
   await busy.query('begin; insert into notes values (-3)')
+  const sleepers = () => cluster.query('primary', "select from pg_stat_activity where wait_event = 'PgSleep'")
+  const running = (await open(proxy.url)).query('insert into notes select -4 from pg_sleep(600)').catch(error => error.code)
+  await expect.poll(sleepers).toHaveLength(1)
   proxy.child.kill('SIGTERM')
-  expect(await busy.lost).toMatchObject({ code: '57P01' })
+  expect([await busy.lost, await running]).toMatchObject([{ code: '57P01' }, '57P01'])
   expect(await proxy.ended).toEqual([0, null])
+  await expect.poll(sleepers).toEqual([])
   // This waits for the transaction's end, and would fail after a commit.
   await cluster.query('primary', 'insert into notes values (-3)')
 })

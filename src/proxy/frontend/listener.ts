@@ -85,11 +85,17 @@ export class Listener {
     const closed = new Promise(resolve => this.#server.close(resolve))
     for (const login of [...this.#strangers, ...this.#connecting]) login.abort(STOPPING)
     for (const served of this.#clients.values()) served.drain()
+    const cancels: unknown[] = []
     const deadline = setTimeout(() => {
-      for (const served of this.#clients.values()) served.destroy()
+      for (const served of this.#clients.values()) {
+        // A server does not notice that its client has gone. It would finish the statement, and commit it.
+        cancels.push(served.cancel())
+        served.destroy()
+      }
     }, drainMs)
     await closed
     clearTimeout(deadline)
+    await Promise.all(cancels)
   }
 
   async #accept(socket: Socket): Promise<void> {
