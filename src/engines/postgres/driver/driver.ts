@@ -129,6 +129,7 @@ function ownQuery(connection: Connection, input: QueryInput, values: unknown, ca
     const Remembering = rememberingClass(Query)
     const query = new (extend?.(Remembering) ?? Remembering)(input.text, values || input.values, callback)
     query.name = input.name
+    query.query_timeout = (input as TimedQuery).query_timeout
     return query
   }
   if (extend === undefined) return undefined
@@ -137,10 +138,10 @@ function ownQuery(connection: Connection, input: QueryInput, values: unknown, ca
   return query
 }
 
-/** Whether a statement has a name and a text, and no other settings than its values. */
+/** Whether a statement has a name and a text, and no other settings than its values and a time-out. */
 function isOnlyNamed(input: QueryInput): input is pg.QueryConfig & { readonly name: string } {
   if (typeof input === 'string' || typeof input.name !== 'string' || input.name === '') return false
-  for (const key in input) if (key !== 'name' && key !== 'text' && key !== 'values') return false
+  for (const key in input) if (key !== 'name' && key !== 'text' && key !== 'values' && key !== 'query_timeout') return false
   return typeof input.text === 'string'
 }
 

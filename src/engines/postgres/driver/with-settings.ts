@@ -5,7 +5,13 @@ import type { QueryInput } from './driver-query.js'
  * the statement may be frozen, or an instance of a class with getters. A spread would lose those.
  */
 export function withSettings(input: QueryInput, settings: object): Exclude<QueryInput, string> {
-  const config = typeof input === 'string' ? { text: input } : input
-  const properties = Object.assign(Object.getOwnPropertyDescriptors(config), Object.getOwnPropertyDescriptors(settings))
-  return Object.create(Object.getPrototypeOf(config), properties)
+  if (typeof input === 'string') return { text: input, ...settings }
+  if (isPlain(input)) return { ...input, ...settings }
+  const properties = Object.assign(Object.getOwnPropertyDescriptors(input), Object.getOwnPropertyDescriptors(settings))
+  return Object.create(Object.getPrototypeOf(input), properties)
+}
+
+/** Most statements are, and a spread is many times cheaper. */
+function isPlain(input: object): boolean {
+  return Object.getPrototypeOf(input) === Object.prototype && Reflect.ownKeys(input).length === Object.keys(input).length
 }

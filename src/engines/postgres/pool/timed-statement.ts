@@ -27,7 +27,7 @@ export function timed(connection: Connection, input: QueryInput, signal: AbortSi
   const limitMs = timeoutOf(connection, input)
   if (limitMs === undefined) return { input, signal, stop: () => undefined }
   // Not `AbortSignal.any`: on Node 20, a long-lived signal would grow with each statement.
-  const ended = new AbortController()
+  const ended = controllerFor(connection)
   const onAbort = () => ended.abort(signal?.reason)
   if (signal?.aborted) onAbort()
   signal?.addEventListener('abort', onAbort)
@@ -45,4 +45,12 @@ export function timed(connection: Connection, input: QueryInput, signal: AbortSi
       return timeout
     },
   }
+}
+
+const controllers = new WeakMap<Connection, AbortController>()
+
+/** A connection runs one statement at a time. They share a controller until it aborts, since a new one is dear. */
+function controllerFor(connection: Connection): AbortController {
+  if (controllers.get(connection)?.signal.aborted !== false) controllers.set(connection, new AbortController())
+  return controllers.get(connection)!
 }
