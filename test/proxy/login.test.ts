@@ -328,6 +328,8 @@ describe.skipIf(tlsMissing)('TLS', () => {
     expect(await isEncrypted('sslmode=disable')).toBe(false)
     expect(await isEncrypted('sslmode=require&channel_binding=require')).toBe(true)
     expect(await isEncrypted(`sslmode=verify-full&sslrootcert=${own.certFile}&sslnegotiation=direct`)).toBe(true)
+    for (const options of ['sslrootcert=system', 'sslrootcert=system&sslmode=require'])
+      await expect(isEncrypted(options)).rejects.toThrow(/self.signed/)
     await expect(isEncrypted('sslmode=verify-full')).rejects.toThrow(/self.signed/)
     await expect(isEncrypted(`sslmode=verify-ca&sslrootcert=${other.certFile}`)).rejects.toThrow(/self.signed/)
     await expect(isEncrypted('sslmode=require', plain.url)).rejects.toThrow('the server does not accept TLS')

@@ -22,6 +22,12 @@ const optionOf = (url: string, name: string) => new URLSearchParams(url.split('?
 
 /** Makes `pg` read `sslmode` as libpq does: `require` then encrypts, and only `verify-ca` and `verify-full` verify. */
 export function withLibpqModes(url: string): string {
+  if (optionOf(url, 'sslrootcert') === 'system') {
+    // `pg` would look for a file of that name. Without one it trusts the well-known authorities.
+    const [address, options = ''] = url.split('?')
+    const others = options.split('&').filter(each => !/^(sslrootcert|sslmode)=/.test(each))
+    return withLibpqModes(`${address}?${[...others, 'sslmode=verify-full'].join('&')}`)
+  }
   const isMeant = !['no-verify', undefined].includes(optionOf(url, 'sslmode')) && optionOf(url, 'uselibpqcompat') === undefined
   return isMeant ? `${url}&uselibpqcompat=true` : url
 }
