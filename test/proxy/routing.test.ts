@@ -96,6 +96,12 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
     ...simple('deallocate a', 'deallocate a', 'select 1; deallocate b', 'execute c', 'select name from pg_prepared_statements'),
     [[query('deallocate all'), parse('c', 'select 4'), ...run('c'), SYNC, ...run('b'), SYNC], 'Z', 3],
   ],
+  'views of the connection': [
+    'replica',
+    ...simple('prepare p as select', 'declare c cursor with hold for select', 'listen news'),
+    ...simple('select name from pg_prepared_statements', 'select name from pg_cursors'),
+    ...simple('select n from three, pg_listening_channels()', READ),
+  ],
   'a pipeline in which a Parse is skipped': [
     'replica',
     [[parse('s', READ), ...run('s'), SYNC]],

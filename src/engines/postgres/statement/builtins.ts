@@ -50,6 +50,8 @@ const OF_ONE_SERVER: ReadonlySet<string> = new Set(
     'pg_current_snapshot txid_current_snapshot pg_current_xact_id_if_assigned txid_current_if_assigned',
     // only useful together with `pg_cancel_backend` and the like, on the same server
     'pg_backend_pid',
+    // the connection's own cursors, prepared statements and channels
+    'pg_cursor pg_prepared_statement pg_listening_channels',
     // the server's settings, slots, files and start time
     'pg_show_all_settings pg_get_replication_slots pg_config pg_available_extensions pg_available_extension_versions',
     'pg_extension_update_paths pg_postmaster_start_time pg_conf_load_time',
