@@ -96,6 +96,13 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
     ...simple('deallocate a', 'deallocate a', 'select 1; deallocate b', 'execute c', 'select name from pg_prepared_statements'),
     [[query('deallocate all'), parse('c', 'select 4'), ...run('c'), SYNC, ...run('b'), SYNC], 'Z', 3],
   ],
+  'such SQL that is described before it runs': [
+    'primary',
+    [[parse('a', READ), ...run('a'), SYNC]],
+    ...simple('begin isolation level repeatable read'),
+    [[parse('', 'execute a'), describeStatement(''), FLUSH], 'TnE'],
+    [[...run(''), SYNC]],
+  ],
   'views of the connection': [
     'replica',
     ...simple('prepare p as select', 'declare c cursor with hold for select', 'listen news'),

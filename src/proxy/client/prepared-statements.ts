@@ -4,6 +4,7 @@
  */
 import type { ServerConnection } from '../backend/server-connection.js'
 import { ownQuestion, type Prepared, Step } from '../backend/step.js'
+import type { Shape } from '../sql/shape.js'
 import * as wire from '../wire/index.js'
 import { FRONT } from '../wire/index.js'
 import type { Request } from './request-reader.js'
@@ -109,8 +110,10 @@ export class PreparedStatements {
 
   /** SQL can name and list these statements, too. Each gets a Sync: after an error, the server would skip a simple query. */
   #bringForSql(steps: Step[], connection: ServerConnection, request: Request): void {
-    for (const { shape, type } of request) {
-      if (shape === undefined || (type !== FRONT.query && type !== FRONT.bind)) continue
+    let last: Shape | undefined
+    for (const { shape } of request) {
+      if (shape === undefined || shape === last) continue
+      last = shape
       for (const name of shape.usesPrepared ? this.#known.keys() : shape.deallocates) {
         const own: Step[] = []
         if (name === '' || !this.#bring(own, connection, name)) continue
