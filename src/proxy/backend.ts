@@ -43,6 +43,7 @@ export interface Backend {
   readonly db: Observed & Pick<ProxyDatabase, 'explain'>
   /** Opens the client's connection to the primary. Rejects with a {@link Refusal}. */
   connect(login: Login, signal: AbortSignal): Promise<ClientSession>
+  warn(message: string): void
   /** End the sessions first. */
   close(): Promise<void>
 }
@@ -79,8 +80,9 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     await close()
     throw error
   })
-  tellDifferences(database.cluster, message => database.warn(message))
-  return { db: observed(database), connect: (login, signal) => connect(context, login, signal), close }
+  const warn = (message: string) => database.warn(message)
+  tellDifferences(database.cluster, warn)
+  return { db: observed(database), connect: (login, signal) => connect(context, login, signal), warn, close }
 }
 
 async function connect(context: Context, login: Login, signal: AbortSignal): Promise<ClientSession> {

@@ -57,8 +57,8 @@ export async function startProxy(options: ProxyOptions): Promise<RunningProxy> {
   const accounts = await accountsOf(secretsOf(nodes.map(destinationOf), users, host))
   const authority = typeof routing.authority === 'string' && { authority: withLibpqModes(routing.authority) }
   const backend = await openBackend({ ...routing, nodes, ...authority })
-  const connect: Backend['connect'] = (login, signal) => backend.connect(login, signal)
-  const listener = new Listener({ accounts, certificate, allowPlaintext, maxClients, loginTimeoutMs, connect })
+  const { connect, warn } = backend
+  const listener = new Listener({ accounts, certificate, allowPlaintext, maxClients, loginTimeoutMs, connect, warn })
   const address = await listener.listen(host, port).catch(async error => {
     await backend.close()
     throw new Error(`cannot listen on port ${port} of ${host} (${error.code}); choose another address with --listen`)

@@ -168,6 +168,13 @@ describe("the error is PostgreSQL's own for", () => {
   })
 })
 
+test('the log tells of a failed login, in one line', async () => {
+  const lines: string[] = []
+  const proxy = await another({ logger: { warn: line => lines.push(line) } })
+  await expect(open({ user: 'jö\nrg' }, proxy)).rejects.toMatchObject({ code: '28P01' })
+  expect(lines).toContain('"jö\\nrg" from 127.0.0.1 could not log in: the password is wrong, or --users lacks this user')
+})
+
 test('an unknown user gets the same salt each time, as a known one does', async () => {
   const saltOf = async (user: string) => {
     const talk = raw()

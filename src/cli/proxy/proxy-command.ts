@@ -1,4 +1,5 @@
 import { once } from 'node:events'
+import type { Logger } from '../../core/database/operator-log.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { BACKEND_DEFAULTS } from '../../proxy/backend.js'
 import { PROXY_DEFAULTS, startProxy } from '../../proxy/index.js'
@@ -41,7 +42,7 @@ export const proxyCommand: Command = {
   async run(args, terminal) {
     const { options, http, drainMs } = settingsOf(args, terminal.env)
     terminal.signal.throwIfAborted()
-    const logger = { warn: (message: string) => terminal.warn(`warning: ${message}`) }
+    const logger: Logger = { info: message => terminal.warn(message), warn: message => terminal.warn(`warning: ${message}`) }
     const proxy = await startProxy({ ...options, logger }).catch(error => {
       // With a cause, a server has not answered. The command line may be right.
       throw error instanceof ConfigurationError && error.cause !== undefined ? error : usageErrorOf(error)

@@ -12,12 +12,13 @@ import type { Account } from './users.js'
 const FIRST = /^(n,,|y,,|p=tls-server-end-point,,)(n=[^,]*,r=([\x21-\x2b\x2d-\x7e]+)(?:,.*)?)$/s
 const FINAL = /^(c=([^,]*),r=([^,]*)(?:,.*)?),p=([A-Za-z\d+/]{43}=)$/s
 
-/** `binding`: the hash of the proxy's certificate, if the client has come by TLS. Rejects with a {@link Refusal}. */
-export async function authenticate(talk: Conversation, user: string, account: Account, binding?: Buffer): Promise<Credential> {
+/**
+ * `binding`: the hash of the proxy's certificate, if the client has come by TLS. Resolves to `undefined` for a wrong password.
+ * Rejects with a {@link Refusal}.
+ */
+export async function authenticate(talk: Conversation, account: Account, binding?: Buffer): Promise<Credential | undefined> {
   if (account.method === 'trust') return {}
-  const credential = await (account.method === 'md5' ? byMd5(talk, account.md5) : byScram(talk, account, binding))
-  if (credential === undefined) throw new Refusal({ code: '28P01', message: `password authentication failed for user "${user}"` })
-  return credential
+  return account.method === 'md5' ? byMd5(talk, account.md5) : byScram(talk, account, binding)
 }
 
 async function ask(talk: Conversation, kind: number, data: string): Promise<Fields> {

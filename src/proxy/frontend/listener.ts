@@ -17,6 +17,8 @@ const SPARE_OPENINGS = 100
 /** A socket that is closed with unread bytes is reset, and the client may lose the error. So it has this long to close first. */
 const LINGER_MS = 1_000
 const KEEP_ALIVE_MS = 60_000
+/** Anybody can fail to log in, so the log gets at most one such line in this time. */
+const QUIET_MS = 10_000
 
 const TOO_MANY = new Refusal({
   code: '53300',
@@ -50,6 +52,7 @@ export interface ListenerParts {
   readonly maxClients: number
   readonly loginTimeoutMs: number
   connect(login: Login, signal: AbortSignal): Promise<Served>
+  warn(message: string): void
 }
 
 export class Listener {
@@ -63,6 +66,7 @@ export class Listener {
   readonly #connecting = new Set<AbortController>()
   /** By their cancel key, in hex. */
   readonly #clients = new Map<string, Served>()
+  #quietUntil = 0
 
   constructor(parts: ListenerParts) {
     this.#parts = parts
@@ -137,7 +141,8 @@ export class Listener {
     const database = parameters.get('database') || user
     for (const name of ['user', 'database']) parameters.delete(name)
     this.#needRoom()
-    const credential = await authenticate(talk, user, accounts(user), isEncrypted ? certificate?.binding : undefined)
+    const credential = await authenticate(talk, accounts(user), isEncrypted ? certificate?.binding : undefined)
+    if (credential === undefined) throw this.#failed(user, talk.socket)
     this.#needRoom()
     this.#strangers.delete(login)
     this.#connecting.add(login)
@@ -153,6 +158,16 @@ export class Listener {
     const statuses = [...served.parameters].map(([name, value]) => wire.parameterStatus(name, value))
     talk.send(...statuses, wire.backendKey(key), wire.readyForQuery(wire.STATUS.idle))
     this.#serve(key.toString('hex'), served, talk.release())
+  }
+
+  /** The client learns no more than PostgreSQL would tell it. */
+  #failed(user: string, { remoteAddress }: Socket): Refusal {
+    if (performance.now() >= this.#quietUntil) {
+      this.#quietUntil = performance.now() + QUIET_MS
+      const name = JSON.stringify(Buffer.from(user, 'latin1').toString().slice(0, 63))
+      this.#parts.warn(`${name} from ${remoteAddress} could not log in: the password is wrong, or --users lacks this user`)
+    }
+    return new Refusal({ code: '28P01', message: `password authentication failed for user "${user}"` })
   }
 
   #serve(id: string, served: Served, socket: Socket): void {
