@@ -82,6 +82,13 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
     [[query('select 1'), ...run('s'), SYNC]],
     ...simple(READ),
   ],
+  'an error without Flush or Sync': [
+    'replica',
+    [[...extended(READ), ...extended('select 1 / (2 - n) from three')], 'E'],
+    [[...extended(READ), SYNC]],
+    ...simple(READ),
+  ],
+  'a Sync that comes later': ['replica', [[...extended('begin'), FLUSH], 'C'], [[SYNC]], ...simple(READ), [[SYNC]]],
   'a name that is taken, closed and taken again': [
     'replica',
     [[parse('s', 'select 1 from three'), ...run('s'), SYNC]],

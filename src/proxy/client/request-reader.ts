@@ -4,7 +4,7 @@ import { GUARANTEE, GUARANTEES, LAST, type Shape, shapeOf } from '../sql/shape.j
 import * as wire from '../wire/index.js'
 import { FRONT, MessageReader, ProtocolError } from '../wire/index.js'
 
-/** The steps up to a Sync, a Flush or a simple query. A longer run of steps comes in parts. */
+/** The steps up to a Sync, a Flush or a simple query. A long run of steps, or one with pauses, comes in parts. */
 export type Request = readonly Step[]
 
 const MAX_REQUEST_BYTES = 1024 * 1024
@@ -56,7 +56,9 @@ export class RequestReader {
       const isFull = this.#bytes > MAX_REQUEST_BYTES || this.#steps.length >= MAX_STEPS
       if (step.isFinal || step.type === FRONT.flush || step.type === FRONT.terminate || isFull) return this.#take()
     }
-    return this.#steps.at(-1)?.isCopy ? this.#take() : undefined
+    // A server runs a statement without waiting for Sync, and sends an error at once. The client may be waiting for that.
+    const isDue = this.#messages.buffered === 0 && this.#steps.some(({ type }) => type === FRONT.execute)
+    return isDue || this.#steps.at(-1)?.isCopy ? this.#take() : undefined
   }
 
   #take(): Request {

@@ -71,7 +71,6 @@ export class Router {
     statements.resolve(request, primary)
     if (isOpen || last.isCopy) return this.#toPrimary(request, 'an earlier part of the request ran there')
     if (isQuiet && request.length === 1 && last.type === FRONT.flush) return undefined
-    if (isQuiet && request.length === 1 && last.type === FRONT.sync) return this.#answer([])
     const leading = leadingStatement(request, name => statements.get(name) !== undefined)
     if (leading?.shape.tag === 'SHOW' && !isQuiet) return request
     if (leading !== undefined && isQuiet && this.#takesOver(request[leading.length - 1]!))
