@@ -96,6 +96,14 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
     [[wire.close('S', 's'), SYNC, ...run('s'), SYNC], 'Z', 2],
     [[parse('s', 'select 3 from three'), SYNC, ...run('s'), SYNC], 'Z', 2],
   ],
+  'a name that is taken, in a failed transaction': [
+    'replica',
+    [[parse('s', READ), ...run('s'), SYNC]],
+    ...simple('begin', 'insert into nothing values (1)'),
+    [[parse('s', 'rollback'), SYNC]],
+    ...simple('rollback', 'execute s'),
+    [[...run('s'), SYNC]],
+  ],
   'the unnamed statement after a simple query': ['primary', [[parse('', READ), SYNC]], ...simple(READ), [[...run(''), SYNC]]],
   'SQL that names prepared statements': [
     'primary',

@@ -77,23 +77,27 @@ export class PreparedStatements {
       if (name !== undefined && type !== FRONT.query && name !== seen && !(seen instanceof Set && seen.has(name))) {
         // Nearly every request has one name.
         seen = seen === undefined ? name : seen instanceof Set ? seen.add(name) : new Set([seen, name])
-        // A name that the client has used already must be refused, so the server needs the old statement.
-        const isNeeded = type !== FRONT.close && (type !== FRONT.parse || name !== '')
-        if (isNeeded && this.#bring(steps, connection, name)) this.#checkColumns(steps, name, request)
+        // A name that the client has used already must be refused. For that, the server needs only the name.
+        if (type === FRONT.parse && name !== '') this.#bring(steps, connection, name, true)
+        else if (!step.isChange && this.#bring(steps, connection, name)) this.#checkColumns(steps, name, request)
       }
       steps.push(step)
     }
     return steps
   }
 
-  /** Makes the server's statement of this name the client's. Returns whether that takes steps. */
-  #bring(steps: Step[], { expected }: ServerConnection, name: string): boolean {
+  /**
+   * Makes the server's statement of this name the client's. Returns whether that takes steps. `isEmpty`: without
+   * its text, which a failed transaction would refuse.
+   */
+  #bring(steps: Step[], { expected }: ServerConnection, name: string, isEmpty = false): boolean {
     const prepared = this.#known.get(name)
     const changing = expected.changing.size === 0 ? undefined : expected.changing.get(name)
     // A hidden step that is under way may be skipped after an error. Then it must come again.
     if (changing === undefined ? expected.prepared.get(name) === prepared : !changing.isHidden) return false
     steps.push(Step.hidden(wire.close('S', name), name))
-    if (prepared !== undefined) steps.push(Step.hidden(prepared.bytes, name, prepared))
+    const sent = prepared && isEmpty ? { ...prepared, bytes: wire.parse(name, '') } : prepared
+    if (sent !== undefined) steps.push(Step.hidden(sent.bytes, name, sent))
     return true
   }
 
