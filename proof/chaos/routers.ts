@@ -28,6 +28,8 @@ export class Router {
   readonly #config: ApplicationConfig
   readonly #client: HttpClient
   #process: ChildProcess | undefined
+  /** The last words of a process that has ended by itself. */
+  #crash: string | undefined
 
   constructor(config: ApplicationConfig, client: HttpClient) {
     this.#config = config
@@ -49,6 +51,9 @@ export class Router {
       const listens = await Promise.race([once(child, 'message').then(() => true), once(child, 'exit').then(() => false)])
       if (listens) {
         this.#process = child
+        child.once('close', () => {
+          if (!child.killed) this.#crash = said
+        })
         return
       }
       if (performance.now() > deadline) throw new Error(`the router at ${this.origin} did not start: ${said}`)
@@ -73,8 +78,9 @@ export class Router {
     return answer.json()
   }
 
-  /** The router's status of the nodes. `undefined` if the router does not answer. */
+  /** The router's status of the nodes. `undefined` if the router does not answer. Rejects if it has ever crashed. */
   async status(): Promise<readonly ToolNodeStatus[] | undefined> {
+    if (this.#crash !== undefined) throw new Error(`the router at ${this.origin} has crashed: ${this.#crash}`)
     try {
       return (await this.get('/status')) as readonly ToolNodeStatus[]
     } catch {
