@@ -63,6 +63,8 @@ function poolAt(url: string, port: number, options?: string): pg.Pool {
   const connectionString = Object.assign(new URL(url), { port }).href
   const timeOuts = { connectionTimeoutMillis: CLIENT_TIMEOUT_MS, query_timeout: CLIENT_TIMEOUT_MS }
   const pool = new pg.Pool({ connectionString, ssl: false, max: 4, options, ...timeOuts })
+  // A server that is killed may send its error right behind an answer, while the pool hands the client on.
+  pool.on('connect', client => client.on('error', () => {}))
   return pool.on('error', () => {}) // The pool replaces a broken idle connection.
 }
 

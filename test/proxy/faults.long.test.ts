@@ -171,9 +171,9 @@ test('a proxy that stops lets transactions and reads end', async () => {
   arriving.socket.destroy()
   expect(await idle.until()).toEqual(['E FATAL 57P01', 'closed'])
   await writing.value('insert into notes values (2)')
-  expect([...(await writing.query('commit')), ...(await writing.until())]).toEqual(['C COMMIT', 'Z I', 'E FATAL 57P01', 'closed'])
+  expect([...(await writing.query('commit')), ...(await writing.until())]).toEqual(['C COMMIT', 'Z I', 'closed'])
   await endSleep()
-  expect((await reading.until('Z', 2)).slice(-4)).toEqual(['C SELECT 1', 'Z I', 'E FATAL 57P01', 'closed'])
+  expect((await reading.until('Z', 2)).slice(-3)).toEqual(['C SELECT 1', 'Z I', 'closed'])
   await closed
 })
 

@@ -102,10 +102,13 @@ export class ClientSession implements Client, Receiver {
     return this.#router.cancel()
   }
 
-  /** Ends the session as soon as it is outside a transaction. */
+  /**
+   * Ends the session as soon as it is outside a transaction. Only an idle client is told why. An error right behind an answer
+   * would reach `pg` while its pool hands the connection to the next caller. Nobody listens then, and the process crashes.
+   */
   drain(): void {
     this.#isDraining = true
-    if (this.#socket !== undefined) this.#work()
+    if (!this.#isBusy && this.#isIdle && this.#waiting === undefined) this.end(STOPPING)
   }
 
   destroy(): void {
@@ -151,7 +154,7 @@ export class ClientSession implements Client, Receiver {
 
   /** Returns whether the next request may follow at once. */
   #routeNext(): boolean {
-    if (this.#isDraining && this.#isIdle && this.#waiting === undefined) this.end(STOPPING)
+    if (this.#isDraining && this.#isIdle && this.#waiting === undefined) this.end()
     const request = this.#isEnded || this.#isCongested ? undefined : (this.#waiting ?? this.#requests.next())
     if (request === undefined) return false
     if (request.at(-1)!.type === FRONT.terminate) {
