@@ -82,6 +82,11 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
     [[query('select 1'), ...run('s'), SYNC]],
     ...simple(READ),
   ],
+  'stray data of COPY behind such an error': [
+    'replica',
+    [[describeStatement('none'), FLUSH, COPY_DONE, wire.close('S', ''), SYNC]],
+    ...simple(READ),
+  ],
   'an error without Flush or Sync': [
     'replica',
     [[...extended(READ), ...extended('select 1 / (2 - n) from three')], 'E'],
