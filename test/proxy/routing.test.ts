@@ -225,6 +225,11 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
     [[copyData('4\n'), COPY_DONE, SYNC]],
     ...simple('copy loaded to stdout'),
   ],
+  'a prepared statement right behind COPY': [
+    'primary',
+    [[parse('s', READ), ...run('s'), SYNC]],
+    [[query('copy loaded from stdin'), COPY_DONE, ...run('s'), ...extended('truncate loaded'), SYNC], 'Z', 2],
+  ],
   'notices and notifications': ['replica', ...simple('listen news', "do 'begin raise notice ''a''; end'", 'notify news', READ)],
   'long rows': [
     'replica',

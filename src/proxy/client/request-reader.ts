@@ -54,7 +54,9 @@ export class RequestReader {
       this.#steps.push(step)
       this.#bytes += message.length
       const isFull = this.#bytes > MAX_REQUEST_BYTES || this.#steps.length >= MAX_STEPS
-      if (step.isFinal || step.type === FRONT.flush || step.type === FRONT.terminate || isFull) return this.#take()
+      // The data of COPY passes unexamined, so nothing else may travel with it.
+      const endsCopy = step.isCopy && this.#messages.nextType !== FRONT.copyData
+      if (step.isFinal || step.type === FRONT.flush || step.type === FRONT.terminate || endsCopy || isFull) return this.#take()
     }
     // A server runs a statement without waiting for Sync, and sends an error at once. The client may be waiting for that.
     const isDue = this.#messages.buffered === 0 && this.#steps.some(({ type }) => type === FRONT.execute)

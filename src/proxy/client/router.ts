@@ -62,7 +62,7 @@ export class Router {
     const isQuiet = primary?.isQuiet ?? true
     if (isQuiet) this.#isBarrier = this.#hidesSync = false
     const isOpen = primary?.expected.isOpen === true
-    if (this.#isBarrier && !isOpen && (this.#hidesSync || !request[0]!.isCopy)) return request
+    if (this.#isBarrier && !isOpen && !request[0]!.isCopy) return request
     const last = request.at(-1)!
     if (this.#isSkipping && last.type !== FRONT.terminate) {
       this.#isSkipping = last.type !== FRONT.sync
