@@ -87,6 +87,12 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
     [[describeStatement('none'), FLUSH, COPY_DONE, wire.close('S', ''), SYNC]],
     ...simple(READ),
   ],
+  'a simple query that an error skips': [
+    'replica',
+    [[parse('s', READ), ...run('s'), SYNC]],
+    [[wire.execute('none'), query(READ), ...extended('execute s'), SYNC]],
+    ...simple(READ),
+  ],
   'an error without Flush or Sync': [
     'replica',
     [[...extended(READ), ...extended('select 1 / (2 - n) from three')], 'E'],

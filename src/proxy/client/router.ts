@@ -218,6 +218,8 @@ export class Router {
     }
     // After an error, a deferred transaction has failed.
     this.#isBarrier ||= transaction.isOpen || statements.mayOutlive(request, primary)
+    // A simple query ends a request only if no earlier step of that request fails.
+    this.#isBarrier ||= request.at(-1)!.type === FRONT.query && (request.length > 1 || primary.expected.isOpen)
     primary.send(steps)
     socket.uncork()
     return undefined
