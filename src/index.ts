@@ -9,6 +9,8 @@ export {
 export type { Logger } from './core/database/operator-log.js'
 export type { CanaryResult, Events, RerouteReason } from './core/events/events.js'
 export type { Outcome } from './core/events/outcome.js'
+export type { PrimaryReason } from './core/events/primary-reason.js'
+export type { PrimaryStatement } from './core/events/primary-statements.js'
 export { LostWriteError, type LostWrites, NotArrivedError } from './core/execution/errors.js'
 export type { Verdict } from './core/position/failover-verdict.js'
 export { type Ordering, Position, type PositionEntry } from './core/position/position.js'

@@ -104,6 +104,9 @@ export const MEASURES: readonly Measure[] = Object.freeze([
   counter('read.fallbacks', '{read}', 'Reads that fell back to a later rung, by reason.', ['reason'], ({ reads }) =>
     each(reads.fallbacks, 'reason'),
   ),
+  counter('primary_reads', '{read}', 'Reads that the primary served, by reason.', ['reason'], ({ reads }) =>
+    each(reads.onPrimary, 'reason'),
+  ),
   counter('reads.refused', '{read}', 'Reads that failed, by error code.', ['code'], ({ reads }) => each(reads.refused, 'code')),
   counter('reroutes', '{read}', 'Reads that moved to another node, by reason.', ['reason'], ({ reads }) =>
     each(reads.reroutes, 'reason'),

@@ -1,5 +1,6 @@
 /** The outcome of a read: where it was served and what was guaranteed. */
 import type { Guarantee } from '../token/history.js'
+import type { PrimaryReason } from './primary-reason.js'
 
 /**
  * Why a read fell back: the primary served it, or a rung with a weaker guarantee, although the ladder has an earlier
@@ -38,6 +39,8 @@ export interface Outcome {
   readonly rung: string
   /** Why the read fell back to this rung. `undefined` when it did not, or when no earlier rung spares the primary. */
   readonly fallback: FallbackReason | undefined
+  /** Why the primary served the read, also one that never could have run elsewhere. `undefined`: another server did. */
+  readonly reason?: PrimaryReason | undefined
   /**
    * The result of waiting for a replica. `skipped`: no replica was expected to catch up in time. `undefined`:
    * the read did not have to wait.

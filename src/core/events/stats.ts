@@ -35,6 +35,8 @@ export interface Stats {
     readonly byRungAndGuarantee: Counts
     /** Reads that fell back to the primary or to a weaker rung, by reason. See `Outcome.fallback`. */
     readonly fallbacks: Counts
+    /** All reads that the primary served, by reason. See `Outcome.reason`. */
+    readonly onPrimary: Counts
     readonly possiblyLost: number
     /** Reads that failed, by the code of the error. */
     readonly refused: Counts
@@ -117,6 +119,7 @@ export class StatsCollector {
   #unlisten = () => {}
   readonly #reads = new ReadCounter()
   readonly #fallbacks = new Counter()
+  readonly #onPrimary = new Counter()
   readonly #refused = new Counter()
   readonly #reroutes = new Counter()
   readonly #waits = new Counter()
@@ -162,6 +165,7 @@ export class StatsCollector {
         total: plain.reads,
         ...this.#reads.snapshot(),
         fallbacks: this.#fallbacks.snapshot(),
+        onPrimary: this.#onPrimary.snapshot(),
         possiblyLost: plain.possiblyLost,
         refused: this.#refused.snapshot(),
         reroutes: this.#reroutes.snapshot(),
@@ -206,11 +210,12 @@ export class StatsCollector {
     const plain = this.#plain
     return {
       'tidemark:read': outcome => {
-        const { fallback, wait, waitedMs, possiblyLost } = outcome
+        const { fallback, reason, wait, waitedMs, possiblyLost } = outcome
         plain.reads++
         this.#reads.add(outcome)
         this.#addedLatency.record(waitedMs)
         if (fallback !== undefined) this.#fallbacks.add(fallback)
+        if (reason !== undefined) this.#onPrimary.add(reason)
         if (wait !== undefined) this.#waits.add(wait)
         if (possiblyLost) plain.possiblyLost++
       },

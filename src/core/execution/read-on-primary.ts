@@ -7,8 +7,11 @@ import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../cluster/node.js'
 import { publish } from '../events/events.js'
 import type { FallbackReason, Outcome } from '../events/outcome.js'
+import type { PrimaryReason } from '../events/primary-reason.js'
+import type { PrimaryStatements } from '../events/primary-statements.js'
 import type { Position } from '../position/position.js'
-import { type Fence, isLeftMeanwhile } from '../routing/fence.js'
+import { type Fence, isLeftMeanwhile, NO_FENCE } from '../routing/fence.js'
+import { primaryReasonFor } from '../routing/outcome-of.js'
 import type { Session } from '../session/session.js'
 
 /** A read that the primary has served. */
@@ -20,6 +23,8 @@ export interface PrimaryRead {
   readonly doubts: number
   /** Why the replica that was tried first did not serve. */
   readonly fallback: FallbackReason | undefined
+  /** Why the primary has served. By default it follows from `fallback`. */
+  readonly reason?: PrimaryReason | undefined
   /** See `WriteOptions.reroutes`. */
   readonly reroutes?: number | undefined
   /** Whether the read has asked for the guarantee `latest`. Default false. */
@@ -38,7 +43,7 @@ export function needsPosition({ guarantee }: Session, fence: Fence): boolean {
  * Publishes the outcome of a read that the primary has served. If the session did not know where all its writes are, it
  * takes over the primary's `position`, which includes them.
  */
-export function noteRead(read: PrimaryRead, position: Position | undefined, cluster: Cluster): void {
+export function noteRead(read: PrimaryRead, position: Position | undefined, cluster: Cluster): Outcome {
   const { session, node, fence, doubts, reroutes, fallback = reroutes ? 'needs-primary' : undefined } = read
   const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
   if ((possiblyLost || fence.kind === 'primary') && position !== undefined)
@@ -48,6 +53,7 @@ export function noteRead(read: PrimaryRead, position: Position | undefined, clus
     node: node.id,
     rung: 'primary',
     fallback: fence.lacksAbroad ? 'other-region' : fallback,
+    reason: read.reason ?? primaryReasonFor(fallback),
     wait: undefined,
     waitedMs: 0,
     guarantee: possiblyLost || fence.lacksAbroad ? 'eventual' : asked,
@@ -58,6 +64,31 @@ export function noteRead(read: PrimaryRead, position: Position | undefined, clus
   }
   if (session !== undefined) session.lastOutcome = outcome
   if (session?.quiet !== true) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
+  return outcome
+}
+
+/**
+ * Counts a read without a session that went to the primary `node` at once, and enters its `text` into `statements`. It is
+ * no fallback, so no alert counts it.
+ */
+export function countPrimaryRead(
+  cluster: Cluster,
+  node: Node,
+  reason: PrimaryReason,
+  text: string | undefined,
+  statements: PrimaryStatements,
+): void {
+  noteRead(
+    { session: undefined, node, fence: NO_FENCE, doubts: 0, fallback: undefined, reason, isLatest: true },
+    undefined,
+    cluster,
+  )
+  statements.add(text, reason)
+}
+
+/** Counts one more read that ran where the read with this `outcome` did, and had no wait of its own. */
+export function countFurtherRead(cluster: Cluster, outcome: Outcome): void {
+  publish('tidemark:read', () => ({ db: cluster.name, ...outcome, wait: undefined, waitedMs: 0, reroutes: 0 }))
 }
 
 /**

@@ -40,6 +40,8 @@ export interface RouteOptions {
   readonly tables?: (() => readonly string[] | undefined) | undefined
   /** The only scopes (keys, objects or tables) that the read touches. Default: it may touch everything. */
   readonly scopes?: readonly ScopeId[] | undefined
+  /** Called when the read has been served and counted. Must not throw. */
+  readonly onServed?: ((outcome: Outcome) => void) | undefined
 }
 
 export interface ReadOptions<R> extends RouteOptions {
@@ -122,6 +124,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
       }
       read.outcome = router.served(walk, rung, node)
       if (session !== undefined) session.lastOutcome = read.outcome
+      options.onServed?.(read.outcome)
       return result
     }
   }

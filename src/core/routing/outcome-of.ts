@@ -2,6 +2,7 @@
 import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../cluster/node.js'
 import type { FallbackReason, Outcome } from '../events/outcome.js'
+import type { PrimaryReason } from '../events/primary-reason.js'
 import { isLeftMeanwhile } from './fence.js'
 import type { Rung } from './ladder.js'
 import { isTooOld } from './pick-replica.js'
@@ -18,10 +19,12 @@ export function outcomeOf(walk: Walk, node: Node | undefined, rung: Rung, cluste
   const { guarantee, fence } = walk.request
   // A failover during the read can also mean a loss, because the fence was computed for the history before it.
   const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
+  const fallback = fallbackReason(walk, node, rung, cluster)
   return {
     node: node?.id ?? SESSION_CACHE,
     rung: reportedRungName(walk, node, rung, cluster),
-    fallback: fallbackReason(walk, node, rung, cluster),
+    fallback,
+    reason: node?.role === 'primary' ? (walk.primaryReason ?? primaryReasonFor(fallback)) : undefined,
     wait: walk.wait,
     waitedMs: walk.waitedMs,
     guarantee: rung.fenced && !possiblyLost && !fence.lacksAbroad && guarantee !== undefined ? guarantee : 'eventual',
@@ -30,6 +33,12 @@ export function outcomeOf(walk: Walk, node: Node | undefined, rung: Rung, cluste
     tooOld: node !== undefined && rung.maxLagMs !== undefined && isTooOld(node, rung.maxLagMs, cluster),
     reroutes: walk.reroutes,
   }
+}
+
+/** Why the primary has served a read with this `fallback`. Without one, the ladder has chosen the primary. */
+export function primaryReasonFor(fallback: FallbackReason | undefined): PrimaryReason {
+  if (fallback === undefined) return 'requested'
+  return fallback === 'needs-primary' ? 'primary-only' : fallback === 'no-replica' ? fallback : 'behind'
 }
 
 /** The name of the rung that served. For a rung that combines several ways, the name of the way that the read took. */

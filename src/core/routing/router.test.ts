@@ -163,7 +163,7 @@ describe('down the ladder', () => {
     expect(bench.tried).toEqual([])
     await bench.clock.advance(1)
     expect((await served).outcome).toEqual(
-      expected({ node: 'p', rung: 'primary', fallback: 'behind', wait: 'timed-out', waitedMs: 20 }),
+      expected({ node: 'p', rung: 'primary', fallback: 'behind', reason: 'behind', wait: 'timed-out', waitedMs: 20 }),
     )
     await bench.expectIdle()
   })
@@ -356,7 +356,14 @@ describe('the outcome admits what was achieved', () => {
     const bench = new Bench(clusterAt(100, 100))
     const { outcome } = await bench.read({ fence: LOST })
     expect(outcome).toEqual(
-      expected({ node: 'p', rung: 'primary', fallback: 'possibly-lost', guarantee: 'eventual', possiblyLost: true }),
+      expected({
+        node: 'p',
+        rung: 'primary',
+        fallback: 'possibly-lost',
+        reason: 'behind',
+        guarantee: 'eventual',
+        possiblyLost: true,
+      }),
     )
   })
 

@@ -94,6 +94,7 @@ export class Router {
     publish('tidemark:reroute', () => ({ db: this.cluster.name, node: node?.id ?? rung.name, reason, cause }))
     if (++walk.reroutes > MAX_REROUTES) throw cause ?? this.#refused(walk, notServed(walk, this.cluster))
     walk.lastCause = cause ?? walk.lastCause
+    walk.primaryReason = error.primaryReason ?? walk.primaryReason
     if (node === undefined) {
       // Another try would not find a quorum sooner.
       walk.index++

@@ -1,6 +1,7 @@
 /** The state of one read on its way down the ladder. */
 import type { Node } from '../cluster/node.js'
 import type { Outcome } from '../events/outcome.js'
+import type { PrimaryReason } from '../events/primary-reason.js'
 import type { Caller, Leave } from '../fairness/fair-queue.js'
 import type { Guarantee } from '../token/history.js'
 import type { Fence } from './fence.js'
@@ -47,6 +48,8 @@ export class Walk {
   excluded: Set<Node> | undefined
   /** A replica refused the statement because it writes. */
   needsPrimary = false
+  /** Why the last node that was tried did not serve. */
+  primaryReason: PrimaryReason | undefined
   /** The rung whose wait for a replica succeeded. */
   servedByWait: Rung | undefined
   wait: Outcome['wait']

@@ -1,0 +1,19 @@
+/** Why a read ran on the primary. The list is the same for the library and the proxy. */
+
+/** Each reason, and its meaning in words. docs/observability.md says what to do about each. */
+export const PRIMARY_REASONS = Object.freeze({
+  behind: 'no replica was known to have every commit that it must see',
+  'no-replica': 'no replica is usable',
+  'replica-failed': 'a replica failed, or answered with an error',
+  transaction: 'its transaction may write, or is pinned to the primary',
+  isolation: 'its isolation level needs the primary',
+  'primary-only': 'it locks, calls a volatile function, or uses an object that only the primary has',
+  'catalog-pending': 'its names have not been looked up yet',
+  'connection-state': 'its connection has state or settings that a replica cannot get',
+  'no-table': 'it reads no table',
+  'no-session': 'it belongs to no session',
+  requested: 'a hint, an option or the ladder asks for the primary',
+  'not-understood': 'its text or its protocol messages were not understood',
+})
+
+export type PrimaryReason = keyof typeof PRIMARY_REASONS
