@@ -1,8 +1,11 @@
 /** Analyses an SQL text without asking a server: is it a read or a write, and which tables and functions does it name? */
 import { hintOf } from './hint.js'
-import { isFields, list, NameCollector } from './names.js'
+import { NameCollector } from './names.js'
 import { type Fields, parse } from './parser.js'
+import { ANY_USE, joined, LEAVES_ANYTHING, NO_USE } from './session-use.js'
 import type { Statement } from './statement.js'
+import { onlySetsLocally } from './text-settings.js'
+import { isFields, list } from './tree.js'
 
 /** One statement of a text that may hold several. */
 interface Part {
@@ -62,6 +65,7 @@ export function analyse(text: string): Statement {
     leavesState: names.leavesState || parts.some(part => part.leavesState),
     changesReading: names.changesReading,
     showsSettings: names.showsSettings,
+    ...settingsOf(parsed.statements, parts, names),
     prepared: names.prepared,
     hasBackslash: text.includes('\\'),
     isMulti: parts.length > 1,
@@ -86,9 +90,18 @@ export function unknownStatement(reason: string, hint?: 'primary' | 'replica'): 
     changesCatalog: false,
     copyTo: false,
     hasNames: false,
+    sets: [],
+    onlySetsLocally: false,
+    ownUse: ANY_USE,
   }
   const redefining = { leavesState: true, changesReading: true, showsSettings: false, prepared: undefined, hasBackslash: true }
   return { kind: 'unknown', reason, ...redefining, transactionAfter: 'unchanged', ...nothing, hint, ...NO_NAMES, targets: [] }
+}
+
+function settingsOf(statements: readonly Fields[], parts: readonly Part[], { settings, usesTemporary }: NameCollector) {
+  const { sets, use } = settings
+  const holds = usesTemporary || parts.some((part, at) => part.leavesState && statements[at]?.VariableSetStmt === undefined)
+  return { sets, onlySetsLocally: onlySetsLocally(statements, sets), ownUse: joined(use, holds ? LEAVES_ANYTHING : NO_USE) }
 }
 
 const NOTHING_NAMED = { functions: [], operators: [], relations: [], types: [], attributes: [], fields: [] } as const

@@ -12,6 +12,7 @@ import {
   StatementCache,
   unknownStatement,
 } from './index.js'
+import { ANY_USE } from './session-use.js'
 
 export const CATALOG_DEFAULTS: { readonly waitForCatalog: boolean } = Object.freeze({ waitForCatalog: false })
 
@@ -20,7 +21,12 @@ const WARN_AGAIN_MS = 60_000
 /** A statement waits for at most this many look-ups and checks. Some may have begun before it came. */
 const MAX_WAITS = 5
 
-const unknown = (reason: string): Classified => ({ statement: unknownStatement(reason), standby: false, state: 'any' })
+const unknown = (reason: string): Classified => ({
+  statement: unknownStatement(reason),
+  standby: false,
+  state: 'any',
+  ...ANY_USE,
+})
 const NOTHING = unknown('it has no text')
 const AMBIGUOUS = unknown('it has a backslash, and the meaning of backslashes on its connection is not known')
 const NOT_YET = unknown('the parser is not loaded yet')
@@ -58,10 +64,21 @@ export class CatalogClassifier {
     const scopes = this.#options.tableScopes && isCertain && this.#watch.isPrimarys && path !== null ? anywhere.scopes : undefined
     const reachesCode = anywhere.reachesCode || (!isCertain && statement.relations.length > 0)
     const { onlyReads } = anywhere
+    const use = reachesCode ? ANY_USE : statement.ownUse
     if (statement.hint !== undefined) {
       const standby = anywhere.verdict.allowed
       const { reason } = anywhere.verdict
-      return { statement, standby, reason, onlyReads, reachesCode, forced: standby && !onlyReads, state: anywhere.state, scopes }
+      return {
+        statement,
+        standby,
+        reason,
+        onlyReads,
+        reachesCode,
+        forced: standby && !onlyReads,
+        state: anywhere.state,
+        scopes,
+        ...use,
+      }
     }
     // The catalog has an obstacle, but perhaps in another function of the same name. The search path tells which
     // function the statement calls.
@@ -70,7 +87,7 @@ export class CatalogClassifier {
     const { verdict, state } = isDoubtful ? known.judgedBy(catalog.onPath(expected)) : anywhere
     const standby = verdict.allowed && !anywhere.isRefused
     const onPath = isDoubtful || statement.hasBackslash ? expected : undefined
-    return { statement, standby, reason: verdict.reason, onlyReads, reachesCode, state, scopes, path: onPath }
+    return { statement, standby, reason: verdict.reason, onlyReads, reachesCode, state, scopes, path: onPath, ...use }
   }
 
   /**
@@ -124,7 +141,9 @@ export class CatalogClassifier {
     this.#watch.want(NameList.of(statement))
     const { verdict, onlyReads, state, reachesCode } = known.judgedBy(emptyCatalog)
     if (statement.hasBackslash) return AMBIGUOUS
-    return reachesCode ? pending(known) : { statement, standby: verdict.allowed, reason: verdict.reason, onlyReads, state }
+    return reachesCode
+      ? pending(known)
+      : { statement, standby: verdict.allowed, reason: verdict.reason, onlyReads, state, ...statement.ownUse }
   }
 
   async #learn(known: ClassifiedStatement): Promise<void> {
@@ -151,4 +170,10 @@ export class CatalogClassifier {
   }
 }
 
-const pending = ({ statement }: ClassifiedStatement): Classified => ({ statement, standby: false, state: 'any', isPending: true })
+const pending = ({ statement }: ClassifiedStatement): Classified => ({
+  statement,
+  standby: false,
+  state: 'any',
+  isPending: true,
+  ...ANY_USE,
+})

@@ -1,9 +1,9 @@
 /** The facts about a statement that decide where it runs. */
 import type { SqlClassified } from '../../sql/classified.js'
-import type { SearchPath, Statement, StateUse } from './index.js'
+import type { SearchPath, SessionUse, Statement, StateUse } from './index.js'
 
-/** Everything that routing needs to know about a statement. */
-export interface Classified extends SqlClassified {
+/** Everything that routing needs to know about a statement. While the catalog cannot tell, `SessionUse` says the worst. */
+export interface Classified extends SqlClassified, SessionUse {
   readonly statement: Statement
   readonly state: StateUse
   /**

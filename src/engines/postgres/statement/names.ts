@@ -3,6 +3,8 @@ import { STATEFUL } from './builtins.js'
 import type { Fields } from './parser.js'
 import { READING_SETTINGS } from './search-path.js'
 import type { Name, Target } from './statement.js'
+import { TextSettings } from './text-settings.js'
+import { argumentsOf, constant, isFields, list, strings, text } from './tree.js'
 
 /** Names without repetition, in no particular order. */
 class NameSet {
@@ -66,10 +68,14 @@ export class NameCollector {
   changesReading = false
   showsSettings = false
   prepared: string | undefined
+  readonly settings = new TextSettings()
+  /** Whether a temporary object is made or named. */
+  usesTemporary = false
 
   readonly #pending: { readonly value: unknown; readonly scope: Scope }[] = []
 
-  collect(tree: unknown): void {
+  collect(tree: Fields): void {
+    this.settings.noteStatement(tree)
     this.#pending.push({ value: tree, scope: undefined })
     for (let next = this.#pending.pop(); next !== undefined; next = this.#pending.pop()) {
       const { value, scope } = next
@@ -81,6 +87,7 @@ export class NameCollector {
   #visit(node: Fields, outer: Scope): void {
     const scope = isFields(node.withClause) ? this.#enter(node.withClause, outer) : outer
     this.#note(node, scope)
+    this.settings.noteNode(node)
     for (const [key, value] of Object.entries(node)) {
       if (key === 'withClause') continue
       if (/^[A-Z]/.test(key) && !READING.has(key)) this.#noteOtherNode(key, value)
@@ -123,6 +130,7 @@ export class NameCollector {
     if (node.indirection !== undefined) {
       for (const part of strings(node.indirection)) {
         this.fields.add(part)
+        this.settings.noteField(part)
         if (STATEFUL.has(part)) this.leavesState = true
         if (part === 'xmax') this.showsLocks = true
       }
@@ -144,7 +152,7 @@ export class NameCollector {
   #noteRelation(node: Fields, scope: Scope): void {
     const name = text(node.relname)
     const schema = typeof node.schemaname === 'string' ? node.schemaname : undefined
-    if (node.relpersistence === 't') this.leavesState = true
+    if (node.relpersistence === 't') this.leavesState = this.usesTemporary = true
     for (let query = scope; schema === undefined && query !== undefined; query = query.outer) if (query.name === name) return
     this.#add(this.relations, { schema, name })
   }
@@ -185,7 +193,7 @@ export class NameCollector {
 
   #add(set: NameSet, name: Name): void {
     set.add(name)
-    if (name.schema !== undefined && isTemporarySchema(name.schema)) this.leavesState = true
+    if (name.schema !== undefined && isTemporarySchema(name.schema)) this.leavesState = this.usesTemporary = true
   }
 }
 
@@ -205,37 +213,4 @@ function comparesByEquality(node: Fields): boolean {
   const simpleCase = node.arg !== undefined && node.args !== undefined
   const inQuery = node.subLinkType === 'ANY_SUBLINK' && node.operName === undefined
   return joins || simpleCase || inQuery || node.cycle_col_list !== undefined
-}
-
-/**
- * The arguments of a function call, in the order of the parameters in `names`. Also finds arguments that the call
- * gives by name (`is_local => true`).
- */
-function argumentsOf(args: unknown, names: readonly string[]): unknown[] {
-  const given = list(args)
-  const named = given.map(each => (isFields(each) && isFields(each.NamedArgExpr) ? each.NamedArgExpr : undefined))
-  return names.map((name, index) => named.find(each => each?.name === name)?.arg ?? given[index])
-}
-
-/** The value of a parse node that is a constant: a string (`sval`) or a boolean (`boolval`). `undefined` for any other node. */
-function constant(value: unknown, kind: 'sval' | 'boolval'): unknown {
-  if (!isFields(value) || !isFields(value.A_Const) || !isFields(value.A_Const[kind])) return undefined
-  return value.A_Const[kind][kind]
-}
-
-export function isFields(value: unknown): value is Fields {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
-}
-
-export function list(value: unknown): readonly unknown[] {
-  return Array.isArray(value) ? value : []
-}
-
-function text(value: unknown): string {
-  return typeof value === 'string' ? value : ''
-}
-
-/** The names in a list of parse nodes. Leaves out other elements, such as subscripts and `*`. */
-function strings(value: unknown): string[] {
-  return list(value).flatMap(each => (isFields(each) && isFields(each.String) ? [text(each.String.sval)] : []))
 }

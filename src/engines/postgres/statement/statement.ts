@@ -1,3 +1,5 @@
+import type { SessionUse } from './session-use.js'
+
 /** A name as it is written in SQL. Without a schema, the server looks it up by the `SearchPath`. */
 export interface Name {
   readonly schema: string | undefined
@@ -10,6 +12,18 @@ export interface Name {
 export interface Target extends Name {
   /** Whether the statement writes the relation by INSERT only, and without ON CONFLICT DO UPDATE. */
   readonly inserts: boolean
+}
+
+/** A SET, a RESET or a call of `set_config`. */
+export interface SettingChange {
+  /** In lower case: `role` for SET ROLE, `timezone` for SET TIME ZONE. `undefined`: the text does not tell it. */
+  readonly name: string | undefined
+  /** Whether the change certainly ends with its transaction. */
+  readonly isLocal: boolean
+  /** If the name is a parameter: its number, 1 for `$1`. */
+  readonly parameter?: number
+  /** True for RESET ALL. */
+  readonly isAll?: boolean
 }
 
 /**
@@ -46,6 +60,15 @@ export interface Statement {
   readonly changesReading: boolean
   /** Whether the text shows a setting that may differ between servers: SHOW, or `current_setting()` of a built-in setting. */
   readonly showsSettings: boolean
+  /** The settings that the text itself may change, in its order. SET TRANSACTION and SET CONSTRAINTS are not listed. */
+  readonly sets: readonly SettingChange[]
+  /**
+   * Whether the text does nothing but make settings for its transaction: by SET LOCAL, or by a SELECT of
+   * `set_config(…, true)` with constants, parameters, casts, and elements of a JSON array.
+   */
+  readonly onlySetsLocally: boolean
+  /** What the text itself does with its session. `Classified` adds the code that it reaches. */
+  readonly ownUse: SessionUse
   /**
    * The prepared transaction that the statement names (two-phase commit). If the statement is an `end`, it prepares
    * that transaction. If it is a `write`, it commits or rolls back that transaction.

@@ -1,0 +1,64 @@
+/** Which settings a statement reads, and what it leaves in its session. */
+
+export interface SessionUse {
+  /**
+   * The settings with a dot in their name that may be read, in lower case and sorted. `pg_settings` may not list
+   * them. `any`: a name is computed, or code is not understood.
+   */
+  readonly readsSettings: readonly string[] | 'any'
+  /**
+   * What may outlast the statement in its session. The values of sequences do not count, nor do locks and cursors
+   * that end with the transaction.
+   *
+   * - `settings`: only settings. Code that makes a setting for its transaction counts, too.
+   * - `anything`: also session locks, temporary objects, prepared statements, channels, the seed of `random()`.
+   *
+   * `Statement.sets` tells the text's own local settings, and its calls of `set_config` with a constant name. Those
+   * do not count here.
+   */
+  readonly leaves: 'nothing' | 'settings' | 'anything'
+  /** Whether it may use the time at which its transaction began, as `now()` does, or may make a setting. */
+  readonly dependsOnTransaction: boolean
+}
+
+export const NO_USE: SessionUse = Object.freeze({ readsSettings: [], leaves: 'nothing', dependsOnTransaction: false })
+export const ANY_USE: SessionUse = Object.freeze({ readsSettings: 'any', leaves: 'anything', dependsOnTransaction: true })
+export const USES_TIME: SessionUse = Object.freeze({ ...NO_USE, dependsOnTransaction: true })
+export const LEAVES_SETTINGS: SessionUse = Object.freeze({ ...USES_TIME, leaves: 'settings' })
+export const LEAVES_ANYTHING: SessionUse = Object.freeze({ ...NO_USE, leaves: 'anything' })
+
+/** `name` is `undefined` if it is computed. */
+export function reading(name: string | undefined): SessionUse {
+  if (name === undefined) return { ...NO_USE, readsSettings: 'any' }
+  return name.includes('.') ? { ...NO_USE, readsSettings: [name] } : NO_USE
+}
+
+/** `SET seed` is `setseed()`: no query can ask for its effect. */
+export const changing = (name: string | undefined): SessionUse =>
+  name === 'seed' ? { ...LEAVES_SETTINGS, leaves: 'anything' } : LEAVES_SETTINGS
+
+/** PostgreSQL compares names of settings without regard to case, but only in ASCII. */
+export const settingName = (name: string): string => name.replace(/[A-Z]+/g, part => part.toLowerCase())
+
+const LEAVES = ['nothing', 'settings', 'anything'] as const
+
+export const leavesMore = (one: SessionUse, other: SessionUse): boolean =>
+  LEAVES.indexOf(one.leaves) > LEAVES.indexOf(other.leaves)
+
+export function joined(one: SessionUse, other: SessionUse): SessionUse {
+  if (one === NO_USE || one === other) return other
+  if (other === NO_USE) return one
+  const [a, b] = [one.readsSettings, other.readsSettings]
+  return {
+    readsSettings: a === 'any' || b === 'any' ? 'any' : [...new Set([...a, ...b])].sort(),
+    leaves: leavesMore(one, other) ? one.leaves : other.leaves,
+    dependsOnTransaction: one.dependsOnTransaction || other.dependsOnTransaction,
+  }
+}
+
+/** As a date or a time, such a string depends on the start of the transaction. */
+export const TIME_LITERAL = /^\W*(?:now|today|tomorrow|yesterday)\b/i
+
+/** Built-in functions and key words whose value depends on the transaction. */
+export const OF_TRANSACTION =
+  /^(now|age|transaction_timestamp|current_(date|time|timestamp)|localtime(stamp)?|txid_current\w*|pg_current_xact_id\w*)$/

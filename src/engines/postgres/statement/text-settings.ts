@@ -1,0 +1,145 @@
+/** Finds the settings that a parsed SQL text reads and changes by itself, without the code that it reaches. */
+import { STATEFUL } from './builtins.js'
+import type { Fields } from './parser.js'
+import {
+  changing,
+  joined,
+  LEAVES_ANYTHING,
+  NO_USE,
+  OF_TRANSACTION,
+  reading,
+  type SessionUse,
+  settingName,
+  TIME_LITERAL,
+  USES_TIME,
+} from './session-use.js'
+import type { SettingChange } from './statement.js'
+import { argumentsOf, builtInName, constant, isFields, list, nodeOf, strings, text } from './tree.js'
+
+export class TextSettings {
+  readonly #sets: { readonly change: SettingChange; readonly at: number }[] = []
+  /** How many of `#sets` belong to earlier statements. */
+  #earlier = 0
+  use: SessionUse = NO_USE
+
+  /** In the order of the text. */
+  get sets(): SettingChange[] {
+    return this.#sets.map(({ change }) => change)
+  }
+
+  /** Call it before the nodes of each statement. A SET inside another statement, such as ALTER ROLE, does not run. */
+  noteStatement(statement: Fields): void {
+    this.#earlier = this.#sets.length
+    const shown = nodeOf(statement, 'VariableShowStmt')
+    if (shown !== undefined) this.#add(reading(shown.name === 'all' ? undefined : settingName(text(shown.name))))
+    const set = nodeOf(statement, 'VariableSetStmt')
+    if (set === undefined) return
+    this.#add(USES_TIME)
+    for (const change of changesBy(set)) this.#noteChange(change, 0, !change.isLocal)
+  }
+
+  noteNode(node: Fields): void {
+    if (node.funcname !== undefined) this.#noteCall(node)
+    if (TIME_LITERAL.test(text(constant(node, 'sval')))) this.#add(USES_TIME)
+    if (typeof node.op === 'string' && /^SVFOP_.*(DATE|TIME)/.test(node.op)) this.#add(USES_TIME)
+  }
+
+  /** `(value).name` may call the function `name`. */
+  noteField(name: string): void {
+    if (name === 'current_setting') this.#add(reading(undefined))
+    if (STATEFUL.has(name)) this.#add(LEAVES_ANYTHING)
+  }
+
+  #noteCall(call: Fields): void {
+    const name = builtInName(call.funcname)
+    const [setting, , isLocal] = argumentsOf(call.args, ['setting_name', 'new_value', 'is_local'])
+    if (name === 'current_setting') this.#add(reading(constantName(setting)))
+    if (OF_TRANSACTION.test(name)) this.#add(USES_TIME)
+    // It only takes locks away. Pools send it when they take a connection back.
+    if (STATEFUL.has(strings(call.funcname).at(-1) ?? '') && name !== 'pg_advisory_unlock_all') this.#add(LEAVES_ANYTHING)
+    if (name !== 'set_config') return
+    const parameter = nodeOf(uncast(setting), 'ParamRef')?.number
+    const change = { name: constantName(setting), isLocal: isTrue(isLocal), ...(typeof parameter === 'number' && { parameter }) }
+    this.#noteChange(change, Number(call.location ?? 0), change.name === undefined && !change.isLocal)
+  }
+
+  #noteChange(change: SettingChange, at: number, counts: boolean): void {
+    // The tree is not walked in the order of the text.
+    const later = this.#sets.findIndex((each, index) => index >= this.#earlier && each.at > at)
+    this.#sets.splice(later < 0 ? this.#sets.length : later, 0, { change, at })
+    this.#add(counts || change.name === 'seed' ? changing(change.name) : USES_TIME)
+  }
+
+  #add(use: SessionUse): void {
+    this.use = joined(this.use, use)
+  }
+}
+
+function changesBy({ kind, name, args, is_local }: Fields): SettingChange[] {
+  if (kind === 'VAR_RESET_ALL') return [{ name: undefined, isLocal: false, isAll: true }]
+  const isLocal = is_local === true
+  if (kind !== 'VAR_SET_MULTI') return [{ name: settingName(text(name)), isLocal }]
+  if (name !== 'SESSION CHARACTERISTICS') return []
+  return list(args).map(each => ({ name: `default_${text(nodeOf(each, 'DefElem')?.defname)}`, isLocal }))
+}
+
+/** Takes away casts that change no value. PostgreSQL writes one behind each string of a view or a policy. */
+function uncast(value: unknown): unknown {
+  for (let inner = value; ; ) {
+    const cast = nodeOf(inner, 'TypeCast')
+    const type = isFields(cast?.typeName) ? cast.typeName : {}
+    if (type.typmods !== undefined || !/^(text|varchar|bool)$/.test(builtInName(type.names))) return inner
+    inner = cast?.arg
+  }
+}
+
+const isTrue = (value: unknown) => constant(uncast(value), 'boolval') === true
+
+/** No setting is called `''` or `'now'`. The proxy puts these in place of strings that it has taken out. */
+function constantName(value: unknown): string | undefined {
+  const name = constant(uncast(value), 'sval')
+  return typeof name !== 'string' || name === '' || name === 'now' ? undefined : settingName(name)
+}
+
+/** These have the effect of SET TRANSACTION, or outlast the transaction. */
+const NOT_LOCAL = /^(transaction_(isolation|read_only|deferrable)|seed)$/
+/** A cast to another type may run code of the application, or depend on the time. */
+const PLAIN_TYPE = /^(text|varchar|bpchar|name|bool|int[248]|numeric|uuid|jsonb?)$/
+const PLAIN_SELECT = /^(targetList|fromClause|limitOption|op)$/
+
+/** See `Statement.onlySetsLocally`. */
+export function onlySetsLocally(statements: readonly Fields[], sets: readonly SettingChange[]): boolean {
+  if (sets.length === 0 || sets.some(({ name = '', isLocal }) => !isLocal || NOT_LOCAL.test(name))) return false
+  return statements.every(statement => {
+    const set = nodeOf(statement, 'VariableSetStmt')
+    if (set !== undefined) return set.kind !== 'VAR_SET_MULTI'
+    const select = nodeOf(statement, 'SelectStmt')
+    if (select === undefined || !Object.keys(select).every(key => PLAIN_SELECT.test(key))) return false
+    const calls = list(select.targetList).map(target => nodeOf(target, 'ResTarget')?.val)
+    return calls.length > 0 && calls.every(call => isPlainCall(call, /^set_config$/)) && list(select.fromClause).every(isElements)
+  })
+}
+
+/** `json_array_elements($1::json)` in FROM. */
+function isElements(from: unknown): boolean {
+  const [only, ...others] = list(nodeOf(from, 'RangeFunction')?.functions)
+  return others.length === 0 && isPlainCall(list(nodeOf(only, 'List')?.items)[0], /^jsonb?_array_elements$/)
+}
+
+function isPlainCall(value: unknown, name: RegExp): boolean {
+  const call = nodeOf(value, 'FuncCall')
+  if (call === undefined || !Object.keys(call).every(key => /^(funcname|args|funcformat|location)$/.test(key))) return false
+  return name.test(builtInName(call.funcname)) && list(call.args).every(isPlainValue)
+}
+
+/** A constant, a parameter, or a part of an element from FROM, perhaps with casts. */
+function isPlainValue(value: unknown): boolean {
+  for (let inner = value; ; ) {
+    const [cast, part] = [nodeOf(inner, 'TypeCast'), nodeOf(inner, 'A_Expr')]
+    if (isFields(cast?.typeName) && PLAIN_TYPE.test(builtInName(cast.typeName.names))) inner = cast.arg
+    else if (part !== undefined && builtInName(part.name) === '->>' && nodeOf(part.rexpr, 'A_Const')) inner = part.lexpr
+    else return (nodeOf(inner, 'A_Const') ?? nodeOf(inner, 'ParamRef')) !== undefined || isBareColumn(inner)
+  }
+}
+
+const isBareColumn = (value: unknown) => list(nodeOf(value, 'ColumnRef')?.fields).length === 1
