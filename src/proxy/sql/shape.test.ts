@@ -1,8 +1,8 @@
 import { beforeAll, describe, expect, test } from 'vitest'
 import { loadParser } from '../../engines/postgres/statement/index.js'
 import { parse } from '../../engines/postgres/statement/parser.js'
+import { withoutValues } from '../../engines/postgres/without-values.js'
 import { shapeOf, UNKNOWN } from './shape.js'
-import { withoutValues } from './without-values.js'
 
 const USUAL = new Map([
   ['standard_conforming_strings', 'on'],

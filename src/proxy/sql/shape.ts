@@ -4,7 +4,7 @@
  */
 import { LRUCache } from 'lru-cache'
 import { STATEMENT_CACHE_DEFAULTS } from '../../engines/postgres/statement/index.js'
-import { withoutValues } from './without-values.js'
+import { withoutValues } from '../../engines/postgres/without-values.js'
 
 export const GUARANTEE = 'tidemark.guarantee'
 export const GUARANTEES: readonly string[] = ['latest', 'eventual']
