@@ -88,9 +88,18 @@ describeEachFlavor('a failover', flavor => {
     expect([await scalar(author, READ, [1]), author.lastOutcome?.possiblyLost]).toEqual([1, false])
     expect(await untilServedBy(author, 'replica-1', READ, [1])).toEqual([1])
 
+    // The authority leaves the primary before its successor takes writes.
+    const held = await db.pool.promise().getConnection()
+    await held.query('BEGIN')
+    await held.query(WRITE, [2, 9])
+    writer.target = portOf(cluster.url('replica-1'))
+    await until(() => db.authority?.primary === 'replica-1', 'the address is followed', PATIENCE_MS)
+    await expect(held.query('COMMIT')).rejects.toMatchObject({ fatal: true })
+    held.release()
+    expect(await cluster.query('primary', READ, [2])).toEqual([{ v: 1 }])
+
     await cluster.caughtUp()
     await cluster.promote('replica-1')
-    writer.target = portOf(cluster.url('replica-1'))
     await cluster.follow('primary')
     await untilPrimary(db, 'replica-1')
     await author.query(WRITE, [1, 2])

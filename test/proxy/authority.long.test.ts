@@ -69,12 +69,14 @@ test('when the address moves, clients follow, and a transaction on the old prima
   await expect.poll(() => idle.read(NOTES), SLOWLY).toBe('d e from the replica')
 })
 
-test('while the address leads to a replica, statements and new clients get 57P03', async () => {
-  const idle = await RawClient.open(proxy.url)
+test('while the address leads to a replica, a transaction is ended, and statements and new clients get 57P03', async () => {
+  const [idle, busy] = [await RawClient.open(proxy.url), await RawClient.open(proxy.url)]
+  await busy.value(`begin; ${write('g')}`)
   address.target = portOf(cluster.url('replica-2'))
   // A change among the servers makes the proxy ask at once.
   await cluster.stop('primary')
   await expect.poll(primaries, SLOWLY).toEqual([])
+  expect(await busy.until()).toEqual(['E FATAL 08006', 'closed'])
   const answers = [idle.query(write('f')), RawClient.open(proxy.url).catch(error => error.code)]
   expect(await Promise.all(answers)).toEqual([['E FATAL 57P03', 'closed'], '57P03'])
   expect(await notesOn('replica-1')).toBe('d e')

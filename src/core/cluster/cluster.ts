@@ -164,11 +164,13 @@ export class Cluster extends ClusterPositions {
 
   /** Records that an authority or the operator has chosen `node` as the primary. `undefined`: the choice is taken back. */
   appoint(node: Node | undefined, isOperators = false): void {
-    const before = this.primary
+    const { primary, dispute } = this
     this.#succession.appoint(node, isOperators)
     this.#choose()
     // The old primary may still take writes. Its connections must not commit any until the next poll.
-    if (this.primary !== undefined && this.primary !== before) this.changed(this.primary)
+    const last = this.#lastPrimary
+    if ((this.primary !== primary || this.dispute !== dispute) && last !== undefined && this.nodes.includes(last))
+      this.changed(last)
   }
 
   /**

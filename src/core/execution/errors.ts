@@ -82,7 +82,7 @@ export class OutcomeUnknownError extends TidemarkError {
   declare readonly code: 'TIDEMARK_OUTCOME_UNKNOWN'
   /** The node that was the primary. */
   readonly node: string
-  /** The node that is the primary now. It equals `node` when another server has taken over the address. */
+  /** The node that is the primary now, or is chosen to be. It equals `node` when another server has taken over the address. */
   readonly successor: string
   constructor(node: string, successor: string) {
     const change = node === successor ? `another server took over ${node}` : `${successor} took over from ${node} as the primary`

@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { answer, clusterAt, fallSilent, T1, T2 } from '../../../test/core/kit.js'
 import type { Cluster } from '../cluster/cluster.js'
+import { Node } from '../cluster/node.js'
 import type { Lease } from './engine.js'
 import { InFlight, type Use } from './in-flight.js'
 
@@ -31,6 +32,12 @@ describe('no statement is cut when', () => {
     expect(cuts).toEqual([])
   })
 
+  test('the appointed primary is read-only for a time', () => {
+    cluster.appoint(cluster.node('p'))
+    cluster.observe(cluster.node('p'), answer('replica', 100, 10))
+    expect([cluster.primary, cuts]).toEqual([undefined, []])
+  })
+
   test('a standby is promoted, and the primary has not been asked since', () => {
     promote('r1', 10)
     expect([cluster.isContested, cuts]).toEqual([true, []])
@@ -58,6 +65,19 @@ test('when another server is appointed, writes are cut at once, though the old p
   cluster.observe(cluster.node('p'), answer('primary', 110, 20))
   cluster.appoint(cluster.node('r1'))
   expect(cuts).toEqual([write.lease])
+})
+
+describe('writes on a deposed primary are cut before there is a successor, when', () => {
+  test.each<[string, () => void]>([
+    ['a standby is appointed', () => cluster.appoint(cluster.node('r1'))],
+    ['a server is appointed that is none of the nodes', () => cluster.appoint(new Node({ id: 'elsewhere' }))],
+    ['its address leads to a standby', () => cluster.observe(cluster.node('p'), answer('replica', 90, 10, { incarnation: 'b' }))],
+    ['a standby follows a newer primary', () => cluster.observe(cluster.node('r1'), answer('replica', 110, 10, { epoch: 2 }))],
+  ])('%s', (_, depose) => {
+    depose()
+    expect([cluster.primary, cuts]).toEqual([undefined, [write.lease]])
+    expect(inFlight.enter(cluster.node('p'), write.lease, false).successor).toBeDefined()
+  })
 })
 
 test('after a switchover, reads may finish on the old primary, which is a standby now', () => {

@@ -12,7 +12,7 @@ export interface Use<L extends Lease> {
   /** Whether this use is a read that another node can serve as well. */
   readonly movesOn: boolean
   /**
-   * The name of the node that became the primary instead of this connection's server. The connection was cut then, and
+   * The name of the node that replaces this connection's server as the primary. The connection was cut then, and
    * any later answer on it does not count. `undefined`: the connection was not cut for that reason.
    */
   successor: string | undefined
@@ -33,9 +33,12 @@ export interface Use<L extends Lease> {
  * 2. Another server becomes the primary: everything is cut that was sent to the old server as the primary. The new
  *    server may be another node, or have the same address. Reads that another node can serve may finish if the old
  *    server still answers.
+ * 3. The old primary is deposed, and no successor takes writes yet: the same is cut. It is deposed when the authority or
+ *    other evidence speaks against it, or when its address leads to a replica. To wait for the successor would be too
+ *    late: the old server goes on committing, and the successor may never get these commits.
  *
- * While the primary is only silent, nothing is cut. It may come back, and may have executed the statements. A
- * promotion cuts nothing either, until Tidemark has accepted the new primary (`succession.ts`).
+ * While the primary is only silent or read-only, nothing is cut. It may come back, and may have executed the statements.
+ * A promotion cuts nothing either, until Tidemark has accepted the new primary (`succession.ts`).
  */
 export class InFlight<L extends Lease> {
   readonly #cluster: Cluster
@@ -118,7 +121,10 @@ export class InFlight<L extends Lease> {
       this.#end(use => use.movesOn && use.node === changed)
       this.#turnAway(({ node, toPrimary }) => node === changed && !toPrimary)
     }
-    if (primary === undefined) return
+    if (primary === undefined) {
+      this.#endDeposed()
+      return
+    }
     const isBack = primary.reachable && this.#wasLost
     this.#wasLost = !primary.reachable
     const isReborn = isBack && primary.incarnation !== this.#incarnation
@@ -132,6 +138,17 @@ export class InFlight<L extends Lease> {
     this.#turnAway(({ toPrimary }) => toPrimary)
   }
 
+  #endDeposed(): void {
+    const { dispute, appointed } = this.#cluster
+    const isDeposed = ({ node, lease, movesOn }: Use<L>) =>
+      node === this.#primary &&
+      lease.writes !== undefined &&
+      !movesOn &&
+      (dispute !== undefined || lease.incarnation !== node.incarnation)
+    this.#end(isDeposed, appointed?.id ?? 'another server')
+    if (dispute !== undefined) this.#turnAway(({ toPrimary }) => toPrimary)
+  }
+
   #turnAway(isMeant: (arrival: { readonly node: Node; readonly toPrimary: boolean }) => boolean): void {
     for (const [giveUp, arrival] of this.#arriving) {
       if (!isMeant(arrival)) continue
@@ -140,20 +157,19 @@ export class InFlight<L extends Lease> {
     }
   }
 
-  #end(isOver: (use: Use<L>) => boolean): void {
-    const { primary } = this.#cluster
+  #end(isOver: (use: Use<L>) => boolean, successor = this.#cluster.primary?.id): void {
     // Cutting one connection may end other uses at once.
     for (const use of [...this.#uses]) {
       if (this.#uses[use.index] !== use) continue
       if (use.successor !== undefined || !isOver(use)) continue
       const { node, lease } = use
-      if (lease.writes === undefined || primary === undefined) {
+      if (lease.writes === undefined || successor === undefined) {
         this.#cut(node, lease)
         continue
       }
-      use.successor = primary.id
-      this.#successors.set(lease, primary.id)
-      this.#cut(node, lease, new OutcomeUnknownError(node.id, primary.id))
+      use.successor = successor
+      this.#successors.set(lease, successor)
+      this.#cut(node, lease, new OutcomeUnknownError(node.id, successor))
     }
   }
 }

@@ -69,6 +69,20 @@ describe('the servers are listed one by one', () => {
     expect(db.authority).toEqual({ name: `127.0.0.1:${address.port}`, primary: 'replica-1', problem: undefined })
   })
 
+  test('the address leads to a standby: checked-out clients commit nothing more on the old primary', async () => {
+    const [busy, held] = [await db.pool.connect(), await db.pool.connect()]
+    for (const client of [busy, held]) client.on('error', () => {})
+    await held.query("SET application_name = 'worker'")
+    await busy.query('BEGIN')
+    await busy.query(SAVE, ['open'])
+    moveTo('replica-1')
+    await until(() => db.authority?.primary === 'replica-1', 'the address is followed', 20_000)
+    const errors = [await failure(busy.query('COMMIT')), await failure(held.query(SAVE, ['single']))]
+    for (const client of [busy, held]) client.release()
+    expect(errors).toMatchObject([{ code: 'TIDEMARK_OUTCOME_UNKNOWN' }, { code: 'TIDEMARK_OUTCOME_UNKNOWN' }])
+    expect(await bodies('primary')).toEqual(['before'])
+  })
+
   test('a failover: the promoted server gets writes once the address leads to it, and not before', async () => {
     await cluster.kill('primary')
     await cluster.promote('replica-1')
