@@ -145,3 +145,56 @@ describe('a driver that lacks what Tidemark relies on is refused by name', () =>
     expect(() => joiningSpec(new pg.Pool({ Client }), {})).toThrow(message)
   })
 })
+
+describe('a request for TLS is obeyed, or refused by name', () => {
+  test.each([
+    ['?sslMode=require', 'sslMode'],
+    ['?ssl-mode=REQUIRED', 'ssl-mode'],
+    ['?schema=public?sslmode=require', 'sslmode'],
+    ['?schema=public&amp;sslmode=require', 'sslmode'],
+    ['?schema=public;sslmode=require', 'sslmode'],
+    ['?schema=public& sslmode=require', 'sslmode'],
+    ['?sslmode%3Drequire', 'sslmode'],
+    ['&sslmode=require', 'sslmode'],
+    ['#sslmode=require', 'sslmode'],
+    ['?ssl', 'ssl'],
+    ['?useSSL=true', 'useSSL'],
+    ['?tls=true', 'tls'],
+    ['?requiressl=1', 'requiressl'],
+    ['?channel_binding=require', 'channel_binding'],
+    ['?sslmode=no-verify&sslaccept=strict', 'sslaccept'],
+    ['?sslmode=require&uselibpqcompat=true&sslRootCert=ca.pem', 'sslRootCert'],
+  ])('%s', (options, name) => {
+    expect(() => nodeSpecs({ primary: PRIMARY + options })).toThrow(`would ignore the option "${name}"`)
+    expect(() => joiningSpec(ONE + options, {})).toThrow(`would ignore the option "${name}"`)
+  })
+
+  test('among the options of a pool', () => {
+    expect(() => nodeSpecs({ primary: PRIMARY, pool: { sslmode: 'require' } as pg.PoolConfig })).toThrow('"sslmode"')
+  })
+
+  test.each([
+    ['PGSSLMODE', 'require\r'],
+    ['PGSSLMODE', 'Require'],
+    ['PGSSLMODE', '"verify-full"'],
+    ['PGREQUIRESSL', '1'],
+    ['PGSSLROOTCERT', 'system'],
+    ['PGCHANNELBINDING', 'require'],
+  ])('%s=%j', (name, value) => {
+    setVariable(name, value)
+    expect(() => nodeSpecs({ primary: PRIMARY })).toThrow(name)
+    for (const mode of ['disable', 'verify-full']) expect(namesOf({ primary: `${PRIMARY}?sslmode=${mode}` })).toHaveLength(1)
+  })
+
+  test.each([
+    `${PRIMARY}?sslmode=disable&sslrootcert=ca.pem`,
+    `${PRIMARY}?sslMode=disable`,
+    `${PRIMARY}?sslmode=`,
+    `${PRIMARY}?ssl=0`,
+    `${PRIMARY}?sslmode=verify-full&sslaccept=strict&channel_binding=require`,
+    `${PRIMARY}?application_name=ssl&password=;ssl=1`,
+    'postgres://ssl:;tls=1@tls/ssl',
+  ])('%s asks for nothing that it does not get', primary => {
+    expect(namesOf({ primary })).toHaveLength(1)
+  })
+})

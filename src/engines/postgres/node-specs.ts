@@ -7,6 +7,7 @@ import { DEFAULTS, MONITOR_OPTIONS, NODES, SQL_OPTIONS, unquoted } from '../sql/
 import { type Addressing, joiningServer, type Server, serversIn, serversOf, toOptions } from '../sql/node-specs.js'
 import type { NodeAddress, NodeOptions, PostgresNodeSpec, TidemarkConfig } from './config.js'
 import { checkDriver } from './driver/check-driver.js'
+import { checkTls } from './driver/check-tls.js'
 import { copyOf, destinationOf, withUser } from './driver/client-config.js'
 import { type Driver, requireDriver } from './driver/driver.js'
 import { refusePoolOptions } from './pool-options.js'
@@ -137,6 +138,7 @@ function specOf({ spec, options }: Server<pg.PoolConfig, pg.Pool>, config: Tidem
   const { monitor } = config
   const clientConfig = clientConfigFor(options, config)
   checkDriver((pool as { Client?: unknown } | undefined)?.Client ?? clientConfig().Client, `the pool of ${spec.id}`)
+  checkTls(clientConfig(), driver)
   return {
     ...spec,
     get clientConfig() {

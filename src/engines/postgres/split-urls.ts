@@ -18,6 +18,9 @@ export function splitUrls(text: string): string[] {
 
 function checked(url: string): string {
   const scheme = SCHEME.exec(url)?.[1]
+  if (/^["'“‘]/.test(url)) throw new ConfigurationError(`a node's URL cannot be parsed: it begins with a quote; ${ADVICE}`)
+  if (/^(host|hostaddr|port|dbname|user|service|server)\s*=/i.test(url))
+    throw new ConfigurationError(`a node's URL cannot be parsed: keywords such as host=… are not read; ${ADVICE}`)
   // The driver would take any other text for the name of a database, and the server would quote it in its error.
   if (scheme === undefined && !/^(\/(?!\/)|socket:|postgres(ql)?:)/i.test(url)) throw unreadableUrl()
   if (scheme === undefined) return url

@@ -9,6 +9,7 @@ import { describeValue } from '../../../core/support/describe-value.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import { functionAuthority } from '../../sql/function-authority.js'
 import { DEFAULTS, type TidemarkConfig } from '../config.js'
+import { checkTls } from '../driver/check-tls.js'
 import { destinationOf } from '../driver/client-config.js'
 import type { Driver } from '../driver/driver.js'
 import { onOwnConnection } from '../driver/own-connection.js'
@@ -86,6 +87,7 @@ function checkedUrls(url: unknown): readonly string[] {
 function addressAuthority(own: pg.ClientConfig, config: TidemarkConfig, driver: Driver, clock: Clock): Authority {
   const clientConfig = clientConfigOf(own, config)
   const name = destinationOf(clientConfig, driver).address
+  checkTls(clientConfig, driver)
   const timeoutMs = config.pollTimeoutMs ?? DEFAULTS.pollTimeoutMs
   return {
     name,
