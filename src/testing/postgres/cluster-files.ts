@@ -23,8 +23,7 @@ export async function initialize(dataDirectory: string, password: string, enviro
   const passwordFile = join(directory, 'password')
   writeAs(user, passwordFile, password)
   const locale = ['--encoding=UTF8', '--locale=C', '--locale-provider=builtin', '--builtin-locale=C.UTF-8']
-  // One iteration instead of 4096 makes logins fast. A password that lives for minutes needs no protection against slow guessing.
-  const access = ['--username=postgres', '--auth=scram-sha-256', `--pwfile=${passwordFile}`, '-c', 'scram_iterations=1']
+  const access = ['--username=postgres', '--auth=scram-sha-256', `--pwfile=${passwordFile}`]
   const args = ['-D', dataDirectory, '--no-sync', '--no-instructions', ...locale, ...access, ...limitArguments(environment)]
   try {
     await createFirstDirectory(dataDirectory, [binaries.initdb, ...args], environment, signal)

@@ -23,7 +23,6 @@ const SETTINGS = {
   wal_retrieve_retry_interval: '100ms',
   recovery_target_timeline: 'latest',
   max_standby_streaming_delay: '5s',
-  scram_iterations: '1',
   default_text_search_config: 'pg_catalog.english',
 }
 
