@@ -108,7 +108,7 @@ test('SIGTERM ends idle clients, takes no new ones, and lets a transaction commi
   proxy.child.kill('SIGTERM')
   expect(await idle.lost).toMatchObject({ code: '57P01' })
   expect((await proxy.ask('health')).status).toBe(503)
-  await expect(open(proxy.url)).rejects.toMatchObject({ code: 'ECONNREFUSED' })
+  await expect(open(proxy.url)).rejects.toMatchObject({ code: '57P03' })
   await busy.query('insert into notes values (-2)')
   await busy.query('commit')
   expect(await proxy.ended).toEqual([0, null])

@@ -200,6 +200,12 @@ describe('the first messages', () => {
     expect(await talk.next()).toEqual(wire.authentication(wire.AUTH.sasl, 'SCRAM-SHA-256\0\0'))
   })
 
+  test('Terminate in place of a startup message gets no answer', async () => {
+    const talk = raw()
+    talk.send(wire.TERMINATE)
+    await expect(talk.some()).rejects.toThrow('closed')
+  })
+
   test('a later version and unknown extensions are negotiated', async () => {
     const talk = raw()
     talk.send(startup(0x30009, ['_pq_.fancy', 'on']))
@@ -241,6 +247,18 @@ describe('limits', () => {
     await client.end()
     await expect.poll(() => proxy.listener.clients).toBe(0)
     expect(await userOf(open({}, proxy))).toBe('ann')
+  })
+
+  test('a proxy that stops refuses new clients, and still takes cancel requests', async () => {
+    const proxy = await another({})
+    const client = await open({}, proxy)
+    const sleeping = client.query('select pg_sleep(600)').catch(error => error.code)
+    await expect.poll(sleepers).toHaveLength(1)
+    const closed = proxy.close({ drainMs: 600_000 })
+    await expect(open({}, proxy)).rejects.toMatchObject({ code: '57P03' })
+    await cancel(proxy, client)
+    expect(await sleeping).toBe('57014')
+    await closed
   })
 
   test('connections that stay silent lock nobody out: the oldest goes', async () => {

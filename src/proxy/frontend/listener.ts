@@ -38,6 +38,8 @@ export interface Served {
   readonly parameters: ReadonlyMap<string, string>
   readonly processId: number
   start(socket: Socket): void
+  /** Settles when the answer that waits for replicas has left. `undefined`: there is none. */
+  readonly held?: Promise<unknown> | undefined
   cancel(): unknown
   drain(): void
   /** Also closes the socket. */
@@ -67,6 +69,8 @@ export class Listener {
   /** By their cancel key, in hex. */
   readonly #clients = new Map<string, Served>()
   #quietUntil = 0
+  /** Set while the proxy stops. */
+  #onDrained: (() => void) | undefined
 
   constructor(parts: ListenerParts) {
     this.#parts = parts
@@ -84,22 +88,25 @@ export class Listener {
     return this.#server.address() as AddressInfo
   }
 
-  /** Takes no more clients. Ends each one once it is outside a transaction, and all after `drainMs`. */
+  /**
+   * Takes no more clients. Ends each one once it is outside a transaction, and all after `drainMs`. The port stays open
+   * until then: a cancel request comes on a new connection.
+   */
   async close(drainMs: number): Promise<void> {
-    const closed = new Promise(resolve => this.#server.close(resolve))
-    for (const login of [...this.#strangers, ...this.#connecting]) login.abort(STOPPING)
+    const drained = new Promise<void>(resolve => {
+      this.#onDrained = resolve
+    })
+    for (const login of this.#connecting) login.abort(STOPPING)
     for (const served of this.#clients.values()) served.drain()
-    const cancels: unknown[] = []
+    let ends: Promise<unknown>[] = []
     const deadline = setTimeout(() => {
-      for (const served of this.#clients.values()) {
-        // A server does not notice that its client has gone. It would finish the statement, and commit it.
-        cancels.push(served.cancel())
-        served.destroy()
-      }
+      ends = [...this.#clients.values()].map(cutOff)
     }, drainMs)
-    await closed
+    if (this.#clients.size > 0) await drained
     clearTimeout(deadline)
-    await Promise.all(cancels)
+    const closed = new Promise(resolve => this.#server.close(resolve))
+    for (const login of this.#strangers) login.abort(STOPPING)
+    await Promise.all([closed, ...ends])
   }
 
   async #accept(socket: Socket): Promise<void> {
@@ -117,9 +124,9 @@ export class Listener {
     this.#strangers.add(login)
     try {
       const first = await opening(talk, this.#parts.certificate)
-      if (first.kind === 'startup') return await this.#logIn(talk, first, login)
+      if (first?.kind === 'startup') return await this.#logIn(talk, first, login)
       // A client takes the end of this connection to mean that the server has its request.
-      await this.#clients.get(first.key.toString('hex'))?.cancel()
+      if (first !== undefined) await this.#clients.get(first.key.toString('hex'))?.cancel()
       dismiss(talk.socket)
     } catch (error) {
       this.#refuse(talk.socket, login.signal.aborted ? login.signal.reason : error)
@@ -172,11 +179,15 @@ export class Listener {
 
   #serve(id: string, served: Served, socket: Socket): void {
     this.#clients.set(id, served)
-    socket.on('close', () => this.#clients.delete(id))
+    socket.on('close', () => {
+      this.#clients.delete(id)
+      if (this.#clients.size === 0) this.#onDrained?.()
+    })
     served.start(socket)
   }
 
   #needRoom(): void {
+    if (this.#onDrained !== undefined) throw STOPPING
     if (this.clients >= this.#parts.maxClients) throw TOO_MANY
   }
 
@@ -188,6 +199,15 @@ export class Listener {
     socket.write(bytes)
     dismiss(socket)
   }
+}
+
+async function cutOff(served: Served): Promise<unknown> {
+  // A write that is committed already must not be reported as failed.
+  if (served.held !== undefined) await served.held
+  // A server does not notice that its client has gone. It would finish the statement, and commit it.
+  const cancelled = served.cancel()
+  served.destroy()
+  return cancelled
 }
 
 function dismiss(socket: Socket): void {

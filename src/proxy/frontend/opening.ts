@@ -4,7 +4,7 @@ import { createSecureContext, type SecureContext, TLSSocket } from 'node:tls'
 import { ConfigurationError } from '../../core/support/errors.js'
 import type { Conversation } from '../login/conversation.js'
 import { bindingOf } from '../login/scram.js'
-import { type Opening, ProtocolError, readOpening } from '../wire/index.js'
+import { FRONT, type Opening, ProtocolError, readOpening } from '../wire/index.js'
 
 /** The first byte of a TLS handshake. No startup message begins with it: it would be too long. */
 const TLS_HANDSHAKE = 0x16
@@ -26,7 +26,10 @@ export function certificateOf({ cert, key }: { readonly cert: string | Buffer; r
   }
 }
 
-/** Answers requests for encryption, and resolves to the startup message or the cancel request behind them. */
+/**
+ * Answers requests for encryption, and resolves to the startup message or the cancel request behind them. `undefined`: the
+ * client has sent Terminate instead, as `pg` does if it is ended while it connects. PostgreSQL answers nothing to that.
+ */
 export async function opening(talk: Conversation, certificate: Certificate | undefined) {
   const encrypt = ({ context }: Certificate) =>
     talk.upgrade(socket => new TLSSocket(socket, { isServer: true, secureContext: context, ALPNProtocols: [ALPN] }))
@@ -35,6 +38,7 @@ export async function opening(talk: Conversation, certificate: Certificate | und
   const direct = isDirect ? encrypt(certificate!) : undefined
   const asked = new Set<Opening['kind']>()
   for (;;) {
+    if ((await talk.peek()) === FRONT.terminate) return undefined
     const first = readOpening(await talk.nextUntyped())
     // Without ALPN, a client of another protocol could have been led here.
     if (direct !== undefined && direct.alpnProtocol !== ALPN) {
