@@ -42,6 +42,10 @@ const SESSION_STATEMENTS: Readonly<Record<string, Part>> = {
  */
 const WITHOUT_DDL = /^(Insert|Update|Delete|Merge|Copy|Truncate|Lock|Notify|Vacuum|CheckPoint|Execute|Call|Refresh)/
 
+/** The exceptions in PostgreSQL's `PlannedStmtRequiresSnapshot`. */
+const WITHOUT_SNAPSHOT =
+  /^(Transaction|Lock|VariableSet|VariableShow|ConstraintsSet|Fetch|Listen|Notify|Unlisten|CheckPoint)Stmt$/
+
 const CURSOR_WITH_HOLD = 0x20
 
 /**
@@ -67,6 +71,8 @@ export function analyse(text: string): Statement {
     showsSettings: names.showsSettings,
     ...settingsOf(parsed.statements, parts, names),
     prepared: names.prepared,
+    takesSnapshot: parsed.statements.flatMap(Object.keys).some(tag => !WITHOUT_SNAPSHOT.test(tag)),
+    declaresCursor: parsed.statements.some(each => each.DeclareCursorStmt !== undefined),
     hasBackslash: text.includes('\\'),
     isMulti: parts.length > 1,
     transactionAfter: last?.transactionAfter ?? 'unchanged',
@@ -90,6 +96,8 @@ export function unknownStatement(reason: string, hint?: 'primary' | 'replica'): 
     changesCatalog: false,
     copyTo: false,
     hasNames: false,
+    takesSnapshot: true,
+    declaresCursor: false,
     sets: [],
     onlySetsLocally: false,
     ownUse: ANY_USE,

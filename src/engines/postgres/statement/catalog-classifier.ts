@@ -64,7 +64,7 @@ export class CatalogClassifier {
     const scopes = this.#options.tableScopes && isCertain && this.#watch.isPrimarys && path !== null ? anywhere.scopes : undefined
     const reachesCode = anywhere.reachesCode || (!isCertain && statement.relations.length > 0)
     const { onlyReads } = anywhere
-    const use = reachesCode ? ANY_USE : statement.ownUse
+    const use = reachesCode === anywhere.reachesCode ? anywhere.use : ANY_USE
     if (statement.hint !== undefined) {
       const standby = anywhere.verdict.allowed
       const { reason } = anywhere.verdict

@@ -11,11 +11,12 @@ export interface CatalogRow {
    *
    * - `every`: a reason why no statement at all may run on a standby.
    * - `attribute`: a function that can be called as `row.function`.
+   * - `lock`: `uses` runs when rows of the relation are locked: a policy for UPDATE.
    * - `path`: `uses` is the search path of the connection that ran the query (see `SearchPath`).
    *
    * `ScopeKind` describes the kinds that begin with `scope-`.
    */
-  readonly kind: 'function' | 'operator' | 'relation' | 'type' | 'attribute' | 'path' | 'every' | ScopeKind
+  readonly kind: 'function' | 'operator' | 'relation' | 'type' | 'attribute' | 'lock' | 'path' | 'every' | ScopeKind
   readonly schema: string
   readonly name: string
   /** Why the object may not be used on a standby. Completes a sentence that begins with its name: `is volatile`. */
@@ -40,6 +41,10 @@ export interface CatalogRow {
   readonly operands?: string | null
   /** The user-defined types that the results of a function or an operator can have: their names, as JSON. */
   readonly results?: string | null
+  /** For a function or an operator in C: its library. Not for comparisons, which read no settings. */
+  readonly library?: string | null
+  /** Whether a function or an operator may do anything: it is volatile and in C, or in a language that is not read here. */
+  readonly isOpaque?: boolean | null
 }
 
 /**
@@ -51,6 +56,8 @@ const namesOf = (types: string) => `(
     from pg_catalog.pg_type t left join pg_catalog.pg_type element on element.oid = t.typelem and t.typcategory = 'A'
     where t.oid >= 16384 and t.oid = any (${types}))`
 
+const COMPARISONS = "'=', '<>', '<', '<=', '>', '>='"
+
 /**
  * An SQL condition: operator `o` is a comparison that PostgreSQL uses only for operands of the operator's own types.
  * For all other operands, PostgreSQL prefers a built-in operator, which compares untyped literals as text, and rows
@@ -59,7 +66,7 @@ const namesOf = (types: string) => `(
  * The condition is false for some types, because values of another type can turn into them: domains, rows of tables
  * (by inheritance), and types with an implicit cast.
  */
-const comparesItsOwn = `o.oid >= 16384 and o.oprname in ('=', '<>', '<', '<=', '>', '>=') and not exists (
+const comparesItsOwn = `o.oid >= 16384 and o.oprname in (${COMPARISONS}) and not exists (
     select from pg_catalog.pg_type t left join pg_catalog.pg_class c on c.oid = t.typrelid
     where t.oid in (o.oprleft, o.oprright)
       and (t.oid < 16384 or t.typtype not in ('b', 'c', 'e', 'r') or t.typcategory = 'A' or c.relkind <> 'c'
@@ -77,7 +84,15 @@ const isVolatile = (ids: string) => `exists (select from pg_proc v where v.oid i
 
 /** An SQL expression: calls of those functions with these ids that are the application's. NULL if there are none. */
 const callsOf = (ids: string) =>
-  `(select string_agg(format('%I()', v.proname), ' ') from pg_proc v where v.oid in (${ids}) and ${isOwn('v')})`
+  `(select string_agg(format('%I()', v.proname), ' ') from pg_proc v where v.oid in (${ids}) and (${isOwn('v')} or v.proname = 'current_setting'))`
+
+/** An SQL expression: the library of a user-defined function in C with one of these ids. */
+const libraryOf = (ids: string) =>
+  `(select min(v.probin) from pg_proc v where v.oid in (${ids}) and v.oid >= 16384 and v.prolang = 13)`
+
+/** An SQL condition: one of the functions with these ids is volatile, and has no source to read. */
+const isVolatileInC = (ids: string) =>
+  `exists (select from pg_proc v where v.oid in (${ids}) and v.provolatile = 'v' and not ${isOwn('v')})`
 
 const AGGREGATE_PARTS = 'a.aggtransfn, a.aggfinalfn, a.aggcombinefn, a.aggmtransfn, a.aggminvtransfn, a.aggmfinalfn'
 
@@ -133,12 +148,12 @@ unreadable(oid, obstacle) as (
   where relkind in ('f', 'S') or relpersistence = 'u'
 ),
 -- The type CatalogRow describes the columns.
-callable(kind, namespace, name, procedure, obstacle, body, least, most, hidden, operands, results) as (
+callable(kind, namespace, name, procedure, obstacle, body, least, most, hidden, operands, results, library, opaque) as (
   select 'function', p.pronamespace, p.proname, p.oid,
     case when p.oid >= 16384 and p.proname ~ '^dblink' then '${REMOTE}'
       when p.provolatile = 'v' or p.prorettype = 2278 and ${isOwn('p')} or ${isVolatile(AGGREGATE_PARTS)} then 'is volatile' end,
     case when not ${isOwn('p')} then ${callsOf(AGGREGATE_PARTS)}
-      when p.prosrc = '' then pg_get_functiondef(p.oid)
+      when p.prosrc = '' then substr(pg_get_functiondef(p.oid), length('CREATE '))
       when l.lanname in ('sql', 'plpgsql') then p.prosrc
       -- In other languages, SQL stands inside strings.
       else regexp_replace(p.prosrc, '[^[:alnum:]_(]', ' ', 'g') end,
@@ -146,7 +161,10 @@ callable(kind, namespace, name, procedure, obstacle, body, least, most, hidden, 
     p.oid >= 16384 and p.provariadic = 0 and p.pronargdefaults = 0 and exists (
       select from pg_proc own
       where own.pronamespace = 11 and own.proname = p.proname and own.proargtypes = p.proargtypes and own.provariadic = 0),
-    null, case when p.oid >= 16384 then ${namesOf('array_append(p.proallargtypes, p.prorettype)')} end
+    null, case when p.oid >= 16384 then ${namesOf('array_append(p.proallargtypes, p.prorettype)')} end,
+    case when p.oid >= 16384 then ${libraryOf(`p.oid, ${AGGREGATE_PARTS}`)} end,
+    case when ${isOwn('p')} then l.lanname not in ('sql', 'plpgsql')
+      when p.oid >= 16384 then ${isVolatileInC(`p.oid, ${AGGREGATE_PARTS}`)} end
   from procs p join pg_language l on l.oid = p.prolang left join pg_aggregate a on a.aggfnoid = p.oid
   union all
   select 'operator', o.oprnamespace, o.oprname, o.oprcode,
@@ -156,7 +174,9 @@ callable(kind, namespace, name, procedure, obstacle, body, least, most, hidden, 
       select from pg_operator own
       where own.oprnamespace = 11 and own.oprname = o.oprname and own.oprleft = o.oprleft and own.oprright = o.oprright),
     case when ${comparesItsOwn} then ${namesOf('array[o.oprleft, o.oprright]')} end,
-    case when o.oid >= 16384 then ${namesOf('array[o.oprresult]')} end
+    case when o.oid >= 16384 then ${namesOf('array[o.oprresult]')} end,
+    case when o.oid >= 16384 and o.oprname not in (${COMPARISONS}) then ${libraryOf('o.oprcode')} end,
+    o.oid >= 16384 and ${isVolatileInC('o.oprcode')}
   from ops o
 ),
 argument_use(procedure, uses) as (
@@ -166,10 +186,10 @@ argument_use(procedure, uses) as (
   select p.oid, 'select null::' || format_type(argument.type, null) from procs p, unnest(p.proargtypes) argument(type)
   where ${isCustom('argument.type')} and p.oid >= 16384
 ),
-called(kind, namespace, name, obstacle, uses, body, least, most, hidden, operands, results) as (
-  select kind, namespace, name, obstacle, null, body, c.least, most, hidden, operands, results from callable c
+called(kind, namespace, name, obstacle, uses, body, least, most, hidden, operands, results, library, opaque) as (
+  select kind, namespace, name, obstacle, null, body, c.least, most, hidden, operands, results, library, opaque from callable c
   union
-  select kind, namespace, name, null, u.uses, null, c.least, most, hidden, operands, results
+  select kind, namespace, name, null, u.uses, null, c.least, most, hidden, operands, results, null, null
   from callable c join argument_use u on u.procedure = c.procedure where c.kind = 'function'
 ),
 fact(kind, namespace, name, obstacle, uses, body) as (
@@ -183,8 +203,9 @@ fact(kind, namespace, name, obstacle, uses, body) as (
   from procs p join pg_type t on t.oid = p.proargtypes[0] left join pg_type base on base.oid = t.typbasetype
   where p.pronargs - p.pronargdefaults <= 1 and (t.typtype in ('c', 'p') or base.typtype = 'c')
   union
-  select 'relation', c.relnamespace, c.relname, null, 'select ' || coalesce(pg_get_expr(p.polqual, p.polrelid), '?'), null
-  from rels c join pg_policy p on p.polrelid = c.oid where c.relrowsecurity and p.polcmd in ('r', '*') and p.polqual is not null
+  select case when p.polcmd = 'w' then 'lock' else 'relation' end, c.relnamespace, c.relname, null,
+    'select ' || coalesce(pg_get_expr(p.polqual, p.polrelid), '?'), null
+  from rels c join pg_policy p on p.polrelid = c.oid where c.relrowsecurity and p.polcmd in ('r', '*', 'w') and p.polqual is not null
   union
   select 'relation', c.relnamespace, c.relname, null, 'select ' || coalesce(pg_get_expr(k.conbin, 0), '?'), null
   from inside i join pg_constraint k on k.contypid = i.type and k.contype = 'c' join rels c on c.oid = i.relation
@@ -209,8 +230,9 @@ fact(kind, namespace, name, obstacle, uses, body) as (
   union all ${scopeFacts}
   union all ${familyFacts(withFamilies ? '(select oid from rels union select oid from targets)' : '(select oid from targets)')}
 )
-select f.kind, n.nspname::text as schema, f.name::text as name, f.obstacle, f.uses, f.body, f.least, f.most, f.hidden, f.operands, f.results
+select f.kind, n.nspname::text as schema, f.name::text as name, f.obstacle, f.uses, f.body, f.least, f.most, f.hidden, f.operands, f.results,
+  f.library, f.opaque as "isOpaque"
 from (
-  table called union all select *, null, null, null, null, null from fact
-  union all select 'path', 11, 'search_path', null, ${searchPath("(select reset_val from pg_settings where name = 'search_path')")}, null, null, null, null, null, null
+  table called union all select *, null, null, null, null, null, null, null from fact
+  union all select 'path', 11, 'search_path', null, ${searchPath("(select reset_val from pg_settings where name = 'search_path')")}, null, null, null, null, null, null, null, null
 ) f join pg_namespace n on n.oid = f.namespace`

@@ -13,6 +13,7 @@ import type { Clock, Timer } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { codeOf } from './error-code.js'
 import { type AskCatalog, Catalog, type FingerprintRow, fingerprintQuery, lookUp, NameList } from './index.js'
+import { leavesMoreThan } from './reached-use.js'
 
 /** The shortest time between two checks of the fingerprint. With more than 1,000 known objects it grows with their number. */
 const CHECK_EVERY_MS = 400
@@ -244,7 +245,7 @@ export class CatalogWatch {
     const [refusal] = await from.askMany(ask => this.#addOrSplit(names, known, ask), LOOK_UP_TIMEOUT_MS, options)
     this.#known = known
     // Statements may have run the new code in the second before it was noticed.
-    if (known !== old && known.catalog.hasMoreCodeThan(old.catalog))
+    if (known !== old && (known.catalog.hasMoreCodeThan(old.catalog) || leavesMoreThan(known.catalog, old.catalog)))
       for (const node of this.#options.nodes()) node.resetConnections()
     const { obstacle } = known.catalog
     if (obstacle !== undefined && !hadObstacle)

@@ -157,7 +157,7 @@ export class Catalog {
     else if (kind.startsWith('scope-')) facts.scopes.add(row)
     else if (kind === 'every') {
       if (obstacleOf(row, facts.effects) !== undefined) facts.obstacle ??= `${name} is volatile and makes implicit casts`
-    } else {
+    } else if (kind !== 'lock') {
       const bySchema = valueIn(facts.entries, `${kind} ${name}`, () => new Map())
       merge(
         entryOf(row, facts.effects),
@@ -165,7 +165,7 @@ export class Catalog {
       )
     }
     const ways = valueIn(facts.waysToCode, name, () => new Set())
-    if (body != null) ways.add(kind)
+    if (body != null && kind !== 'scope-target') ways.add(kind)
     else if (/^(type|scope-(target|action|child))$/.test(kind)) ways.add(`${kind} ${obstacle} ${uses}`)
   }
 }
@@ -174,7 +174,7 @@ function valueIn<V>(map: Map<string, V>, key: string, make: () => NoInfer<V>): V
   return map.get(key) ?? map.set(key, make()).get(key)!
 }
 
-type NamedKind = Exclude<CatalogRow['kind'], 'path' | 'every' | ScopeKind>
+type NamedKind = Exclude<CatalogRow['kind'], 'path' | 'every' | 'lock' | ScopeKind>
 
 /**
  * Adds the schema `pg_catalog` to all names without a schema. Only for the SQL of views and the like, as

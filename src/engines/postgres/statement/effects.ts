@@ -10,8 +10,12 @@
  */
 import { STATEFUL } from './builtins.js'
 import type { CatalogRow } from './catalog-query.js'
+import { EVERY, NameList } from './name-list.js'
 import { READS_UNLOGGED, REMOTE, UNLOGGED } from './obstacles.js'
 import { tokens } from './parser.js'
+import { ANY_USE } from './session-use.js'
+import { type SourceUse, sourceUse } from './source-use.js'
+import { nameOf } from './token-names.js'
 
 const ACTS = 'is volatile, whatever its label says'
 /** The worst one first. */
@@ -23,37 +27,66 @@ const ACTING = String.raw`set_config|nextval|setval|currval|lastval|pg_backend_p
 const HIDING = String.raw`execute|\w+_to_xml\w*|crosstab\w*|connectby|xpath_table`
 const ACTING_WORD = new RegExp(`^(${ACTING}|${HIDING}|${[...STATEFUL].join('|')})$`)
 
-const WORD = /^[a-z_\P{ASCII}][\w$\P{ASCII}]*$/iu
-const OPERATOR = /^[-+*/<>=~!@#%^&|`?]+$/
+/** Functions that run SQL, or the checks of a domain, which they get as a text. */
+export const RUNS_UNSEEN_SQL = new RegExp(`^(${HIDING}|dblink\\w*|ts_stat|ts_rewrite|pg_input_is_valid|pg_input_error_info)$`)
+
 /** Nearly all code has these operators. One volatile overload would make all of it count. */
 const COMMON_OPERATOR = /^([-+*/%=<>]|<>|<=|>=|\|\|)$/
 /** Longer source counts as volatile, since scanning it would hold up the process. */
 const MAX_CHARACTERS = 64 * 1024
-const MAX_NAME_BYTES = 63
 
 /** What some code does by itself, and the objects that it names. A key is a way to use a name, a space, and the name. */
 interface Code {
   readonly obstacles: Set<string>
   readonly keys: Set<string>
+  readonly session: SourceUse
+}
+
+/** The way to use a name that leads to a row of this kind. */
+const WAYS: Partial<Record<CatalogRow['kind'], string>> = {
+  function: 'call',
+  attribute: 'attribute',
+  operator: 'word',
+  relation: 'word',
+  type: 'word',
+  lock: 'lock',
+  'scope-target': 'target',
+  'scope-view': 'target',
+  'scope-every': 'every',
 }
 
 export class Effects {
   readonly #rows = new Map<string, CatalogRow[]>()
   readonly #scanned = new Map<string, Code>()
   readonly #reached = new Map<string, ReadonlySet<string>>()
+  /** The settings that the functions of each library may read: see `libraries.ts`. */
+  readonly libraries = new Map<string, readonly string[] | 'any'>()
+  /** The keys of the objects that have SQL or source. */
+  readonly keysOfCode = new Set<string>()
 
   add(row: CatalogRow): void {
-    const { kind, name } = row
-    const way = kind === 'function' ? 'call' : kind === 'attribute' ? kind : 'word'
-    if (kind.startsWith('scope-') || kind === 'every' || kind === 'path') return
-    const rows = this.#rows.get(`${way} ${name}`)
-    if (rows === undefined) this.#rows.set(`${way} ${name}`, [row])
+    const way = WAYS[row.kind]
+    if (way === undefined) return
+    const key = `${way} ${way === 'every' ? EVERY : row.name}`
+    const rows = this.#rows.get(key)
+    if (rows === undefined) this.#rows.set(key, [row])
     else rows.push(row)
+    if (row.uses !== null || row.body != null) this.keysOfCode.add(key)
+  }
+
+  rowsOf(key: string): readonly CatalogRow[] {
+    return this.#rows.get(key) ?? []
   }
 
   /** The names in a function's source. Their rows must be added before {@link obstacleIn} is called for that source. */
-  namesIn(body: string): string[] {
-    return [...this.#scan(body).keys].map(key => key.slice(key.indexOf(' ') + 1))
+  namesIn(body: string): NameList {
+    const keys = [...this.useIn(body).keys]
+    const nameIn = (key: string) => key.slice(key.indexOf(' ') + 1)
+    return new NameList(keys.map(nameIn), keys.filter(key => key.startsWith('write ')).map(nameIn))
+  }
+
+  useIn(body: string): SourceUse {
+    return this.#scan(body).session
   }
 
   /** Why a function with this source may not run on a standby. Completes a sentence that begins with its name. */
@@ -95,13 +128,16 @@ export class Effects {
 
 function codeOf(source: string): Code {
   const all = source.length > MAX_CHARACTERS ? undefined : tokens(source)
-  if (all === undefined) return { obstacles: new Set([/dblink/i.test(source) ? REMOTE : ACTS]), keys: new Set() }
-  const code: Code = { obstacles: new Set(), keys: new Set() }
+  if (all === undefined) {
+    const obstacles = new Set([/dblink/i.test(source) ? REMOTE : ACTS])
+    return { obstacles, keys: new Set(), session: { use: ANY_USE, keys: new Set() } }
+  }
+  const code: Code = { obstacles: new Set(), keys: new Set(), session: sourceUse(all) }
   all.forEach((token, at) => {
     // An identifier that is written with character codes may be any name.
     if (/^u&"/i.test(token)) code.obstacles.add(ACTS)
     const name = nameOf(token)
-    if (name === undefined) return
+    if (name === undefined || COMMON_OPERATOR.test(token)) return
     if (name.startsWith('dblink')) code.obstacles.add(REMOTE)
     if (ACTING_WORD.test(name)) code.obstacles.add(ACTS)
     code.keys.add(`word ${name}`)
@@ -111,14 +147,4 @@ function codeOf(source: string): Code {
     else if (isSelected) code.keys.add(`attribute ${name}`)
   })
   return code
-}
-
-/** The name that a token stands for, as the catalog has it. `undefined` for constants and punctuation. */
-function nameOf(token: string): string | undefined {
-  if (OPERATOR.test(token)) return COMMON_OPERATOR.test(token) ? undefined : token
-  const isQuoted = token.startsWith('"')
-  if (!isQuoted && !WORD.test(token)) return undefined
-  const name = isQuoted ? token.slice(1, -1).replaceAll('""', '"') : token.replace(/[A-Z]+/g, part => part.toLowerCase())
-  const bytes = Buffer.from(name)
-  return bytes.length > MAX_NAME_BYTES ? bytes.toString('utf8', 0, MAX_NAME_BYTES).replace(/\uFFFD$/, '') : name
 }

@@ -4,6 +4,7 @@ import { setImmediate } from 'node:timers/promises'
 import type { Catalog } from './catalog.js'
 import { type CatalogRow, catalogQuery } from './catalog-query.js'
 import { type FingerprintRow, fingerprintQuery } from './fingerprint-query.js'
+import { isPlainLibrary, settingsOfLibrary } from './libraries.js'
 import { NameList } from './name-list.js'
 
 /** Runs a text of several statements on a server, and resolves to the rows of the last one. */
@@ -37,6 +38,11 @@ export async function lookUp(
     await inSlices(collecting(further, found, asked, catalog))
     names = further.without(asked).without(catalog.names)
   }
+  const { libraries } = catalog.effects
+  for (const { library } of rows) {
+    if (library == null || isPlainLibrary(library) || libraries.has(library)) continue
+    libraries.set(library, await settingsOfLibrary(library, ask))
+  }
   await inSlices(catalog.adding(asked, rows))
   return fingerprints
 }
@@ -48,7 +54,8 @@ function* collecting(further: NameList, rows: readonly CatalogRow[], asked: Name
       const tables = [name, uses ?? '']
       further.add(new NameList(tables, tables.some(table => asked.written.has(table)) ? tables : []))
     } else if (uses !== null && kind !== 'path') further.add(NameList.of(catalog.analysed(uses)))
-    yield further.add(new NameList([...catalog.effects.namesIn(body ?? ''), ...JSON.parse(results ?? '[]')]))
+    further.add(catalog.effects.namesIn(body ?? ''))
+    yield further.add(new NameList(JSON.parse(results ?? '[]')))
   }
 }
 

@@ -73,6 +73,9 @@ export class NameCollector {
   usesTemporary = false
 
   readonly #pending: { readonly value: unknown; readonly scope: Scope }[] = []
+  /** Each `relation.name` of the statement, and each function in its FROM. */
+  readonly #selected: string[][] = []
+  readonly #scalars: Fields[] = []
 
   collect(tree: Fields): void {
     this.settings.noteStatement(tree)
@@ -82,6 +85,7 @@ export class NameCollector {
       if (Array.isArray(value)) for (const each of value) this.#pending.push({ value: each, scope })
       else if (isFields(value)) this.#visit(value, scope)
     }
+    this.#noteCallsOnScalars()
   }
 
   #visit(node: Fields, outer: Scope): void {
@@ -126,16 +130,33 @@ export class NameCollector {
       const parts = strings(node.fields)
       if (parts.includes('xmax')) this.showsLocks = true
       for (const part of parts.slice(1)) this.attributes.add(part)
+      if (parts.length === 2) this.#selected.push(parts)
     }
-    if (node.indirection !== undefined) {
-      for (const part of strings(node.indirection)) {
-        this.fields.add(part)
-        this.settings.noteField(part)
-        if (STATEFUL.has(part)) this.leavesState = true
-        if (part === 'xmax') this.showsLocks = true
-      }
-    }
+    if (node.indirection !== undefined) for (const part of strings(node.indirection)) this.#noteField(part)
+    if (isFields(node.RangeFunction)) this.#scalars.push(node.RangeFunction)
     if (node.intoClause !== undefined) this.otherNodes.add('IntoClause')
+  }
+
+  #noteField(name: string): void {
+    this.fields.add(name)
+    this.settings.noteField(name)
+    if (STATEFUL.has(name)) this.leavesState = true
+    if (name === 'xmax') this.showsLocks = true
+  }
+
+  /**
+   * A function in FROM may return a scalar. Then `alias.name` may call any function or cast that takes one argument, as
+   * `(alias).name` does. Without an alias, PostgreSQL derives one from the expression.
+   */
+  #noteCallsOnScalars(): void {
+    for (const { alias, coldeflist } of this.#scalars.splice(0)) {
+      if (coldeflist !== undefined) continue
+      const { aliasname, colnames } = isFields(alias) ? alias : ({} as Fields)
+      const columns = strings(colnames)
+      for (const [relation, name = ''] of this.#selected)
+        if ((aliasname ?? relation) === relation && !columns.includes(name)) this.#noteField(name)
+    }
+    this.#selected.length = 0
   }
 
   #noteOtherNode(tag: string, node: unknown): void {

@@ -4,7 +4,8 @@
  * - `scope-function`, `scope-operator`, `scope-type`: the use of this object may read or write any table.
  * - `scope-view`: a view, which has no rows of its own.
  * - `scope-relation`: a relation whose rows may change although no statement names it, such as a foreign table.
- * - `scope-target`: a write to this relation runs the SQL in `uses`, or does something unknown (`obstacle`).
+ * - `scope-target`: a write to this relation runs the SQL in `uses`, or does something else (`obstacle`). For a
+ *   trigger, `body` calls its function.
  * - `scope-child`: the relation inherits from the one named in `uses`, or is its partition.
  * - `scope-action`: a change of this relation also changes the one named in `uses`, by a foreign key's ON DELETE or
  *   ON UPDATE.
@@ -41,6 +42,13 @@ const isOpaque = (proc: string) =>
 const isPlain = (tree: string) =>
   `${tree}::text ~ '^[{](CONST |SQLVALUEFUNCTION |FUNCEXPR :funcid 1299 |(FUNCEXPR :funcid 480 [^{]*[{])?FUNCEXPR :funcid 1574 [^{]*[{]CONST )'`
 
+/**
+ * An SQL condition: a statement may run this cast without naming its type. PostgreSQL applies assignment casts not only
+ * in writes, but also behind WHERE and LIMIT and in subscripts. `to_json` casts to `json` (114) or `jsonb` (3802), and
+ * `||` and `quote_literal` cast to `text` (25).
+ */
+const isUnseen = (cast: string) => `(${cast}.castcontext <> 'e' or ${cast}.casttarget in (25, 114, 3802))`
+
 const expression = (tree: string, relation: string) => `'select ' || coalesce(pg_catalog.pg_get_expr(${tree}, ${relation}), '?')`
 
 /** The SQL for the rows of each `ScopeKind` but `scope-child`, as a part of `fact` in `catalogQuery`. Rows may be repeated. */
@@ -54,10 +62,6 @@ export const scopeFacts = `select *, null from (
   select 'scope-type', t.typnamespace, t.typname, 'has a user-defined cast', null
   from types t join pg_cast c on c.casttarget = t.oid join pg_proc p on p.oid = c.castfunc where c.oid >= 16384 and ${isOpaque('p')}
   union all
-  select 'scope-every', p.pronamespace, p.proname, 'is user-defined and makes casts that no text shows', null
-  from every_cast c join pg_proc p on p.oid = c.castfunc
-  where ${isOpaque('p')} and (c.castcontext = 'i' or c.casttarget in (114, 3802))
-  union all
   select 'scope-type', t.typnamespace, t.typname, 'measures by a user-defined function', null
   from types t join pg_range r on r.rngtypid = t.oid join pg_proc p on p.oid = r.rngsubdiff where t.oid >= 16384 and ${isOpaque('p')}
   union all
@@ -67,9 +71,6 @@ export const scopeFacts = `select *, null from (
   from rels where relkind in ('v', 'S', 'f') or (relkind in ('r', 'p') and relpersistence = 't')
   union all
   select 'scope-target', relnamespace, relname, 'is a materialized view', null from targets where relkind = 'm'
-  union all
-  select 'scope-target', c.relnamespace, c.relname, 'has a trigger', null
-  from targets c join pg_trigger t on t.tgrelid = c.oid where (not t.tgisinternal or t.tgfoid >= 16384) and t.tgenabled <> 'D'
   union all
   select 'scope-target', c.relnamespace, c.relname, 'has a rule', null
   from targets c join pg_rewrite r on r.ev_class = c.oid where r.ev_type <> '1' and c.oid >= 16384
@@ -97,7 +98,17 @@ export const scopeFacts = `select *, null from (
   join pg_constraint k on k.oid = t.tgconstraint and k.confrelid = referenced.oid
   join pg_class referencing on referencing.oid = k.conrelid
   where k.contype = 'f' and (k.confdeltype in ('c', 'n', 'd') or k.confupdtype in ('c', 'n', 'd'))
-) scope`
+) scope
+  union all
+  select 'scope-every', p.pronamespace, p.proname, 'is user-defined and makes casts that no text shows', null, format('%I()', p.proname)
+  from every_cast c join pg_proc p on p.oid = c.castfunc where ${isOpaque('p')} and ${isUnseen('c')}
+  union all
+  -- Only the whole definition shows the condition behind WHEN.
+  select 'scope-target', c.relnamespace, c.relname, 'has a trigger', null,
+    case when t.tgqual is null then format('%I()', p.proname)
+      else replace(substr(pg_get_triggerdef(t.oid), length('CREATE ')), ' EXECUTE FUNCTION ', ' ') end
+  from targets c join pg_trigger t on t.tgrelid = c.oid join pg_proc p on p.oid = t.tgfoid
+  where (not t.tgisinternal or t.tgfoid >= 16384) and t.tgenabled <> 'D'`
 
 /** The SQL for the rows of the kind `scope-child`. `tables` is a query for the ids of the children or parents. */
 export const familyFacts = (tables: string): string => `

@@ -2,8 +2,8 @@
 
 export interface SessionUse {
   /**
-   * The settings with a dot in their name that may be read, in lower case and sorted. `pg_settings` may not list
-   * them. `any`: a name is computed, or code is not understood.
+   * The settings that may be read by name, or by an extension in C: in lower case, and sorted. `pg_settings` may not
+   * list those with a dot. `any`: a name is computed, or code is not understood.
    */
   readonly readsSettings: readonly string[] | 'any'
   /**
@@ -28,10 +28,10 @@ export const LEAVES_SETTINGS: SessionUse = Object.freeze({ ...USES_TIME, leaves:
 export const LEAVES_ANYTHING: SessionUse = Object.freeze({ ...NO_USE, leaves: 'anything' })
 
 /** `name` is `undefined` if it is computed. */
-export function reading(name: string | undefined): SessionUse {
-  if (name === undefined) return { ...NO_USE, readsSettings: 'any' }
-  return name.includes('.') ? { ...NO_USE, readsSettings: [name] } : NO_USE
-}
+export const reading = (name: string | undefined): SessionUse => ({
+  ...NO_USE,
+  readsSettings: name === undefined ? 'any' : [name],
+})
 
 /** `SET seed` is `setseed()`: no query can ask for its effect. */
 export const changing = (name: string | undefined): SessionUse =>

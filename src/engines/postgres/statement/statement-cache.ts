@@ -3,7 +3,9 @@ import { LRUCache } from 'lru-cache'
 import { analyse, unknownStatement } from './analyse.js'
 import type { Catalog } from './catalog.js'
 import { CRASHED, isParserUsable, requireParser } from './parser.js'
+import { reachedUse } from './reached-use.js'
 import { reachesCode } from './reaches-code.js'
+import type { SessionUse } from './session-use.js'
 import { type StateUse, stateUse } from './state-use.js'
 import type { Statement } from './statement.js'
 import { tableScopes } from './table-scopes.js'
@@ -21,6 +23,7 @@ export class Judgement {
   #isRemote: boolean | undefined
   #reachesCode: boolean | undefined
   #state: StateUse | undefined
+  #use: SessionUse | undefined
   #scopes: { readonly names: readonly string[] | undefined } | undefined
   #isRefused = false
 
@@ -55,6 +58,12 @@ export class Judgement {
   get state(): StateUse {
     this.#state ??= stateUse(this.#statement, this.catalog)
     return this.#state
+  }
+
+  /** See `reachedUse`. */
+  get use(): SessionUse {
+    this.#use ??= reachedUse(this.#statement, this.catalog, !this.onlyReads)
+    return this.#use
   }
 
   /** See `tableScopes`. */

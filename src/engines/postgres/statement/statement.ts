@@ -74,6 +74,10 @@ export interface Statement {
    * that transaction. If it is a `write`, it commits or rolls back that transaction.
    */
   readonly prepared: string | undefined
+  /** Whether PostgreSQL takes a snapshot for some part of the text. Under REPEATABLE READ, the first one lasts. */
+  readonly takesSnapshot: boolean
+  /** Whether some part of the text is a DECLARE. */
+  readonly declaresCursor: boolean
   /** Whether the text has a backslash. */
   readonly hasBackslash: boolean
   /** Whether the text has more than one statement. */
