@@ -4,6 +4,9 @@ import { REMOTE, SEQUENCE, UNLOGGED } from './obstacles.js'
 import { familyFacts, type ScopeKind, scopeFacts } from './scope-query.js'
 import { searchPath } from './search-path.js'
 
+/** Runs a text of several statements on a server, and resolves to the rows of the last one. */
+export type AskCatalog = <Row>(text: string) => Promise<readonly Row[]>
+
 /** One row that `catalogQuery` returns: a table, function or other object that a statement may name, and a fact about it. */
 export interface CatalogRow {
   /**

@@ -1,9 +1,9 @@
 /** Tells what an SQL text does, and whether it may run on a replica. Code outside this folder imports only this file. */
 export { analyse, unknownStatement } from './analyse.js'
 export { buildCatalog, Catalog, emptyCatalog } from './catalog.js'
-export type { CatalogRow } from './catalog-query.js'
+export type { AskCatalog, CatalogRow } from './catalog-query.js'
 export { type FingerprintRow, fingerprintQuery } from './fingerprint-query.js'
-export { type AskCatalog, lookUp } from './look-up.js'
+export { lookUp } from './look-up.js'
 export { NameList } from './name-list.js'
 export { isParserLoaded, loadParser, parserReplacement } from './parser.js'
 export { type SearchPath, searchPath } from './search-path.js'

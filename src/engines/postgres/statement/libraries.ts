@@ -4,8 +4,9 @@
  * `pg_settings` lists them only in a session that has loaded the extension's library. LOAD is for superusers. But any
  * role that may execute a function may validate it, and that loads its library.
  */
+
+import type { AskCatalog } from './catalog-query.js'
 import { codeOf } from './error-code.js'
-import type { AskCatalog } from './look-up.js'
 import { CATALOG_SETTINGS, literal } from './name-list.js'
 
 /** Libraries that come with PostgreSQL, have no setting that a query depends on, and leave nothing in a session. */

@@ -2,13 +2,10 @@
 import { performance } from 'node:perf_hooks'
 import { setImmediate } from 'node:timers/promises'
 import type { Catalog } from './catalog.js'
-import { type CatalogRow, catalogQuery } from './catalog-query.js'
+import { type AskCatalog, type CatalogRow, catalogQuery } from './catalog-query.js'
 import { type FingerprintRow, fingerprintQuery } from './fingerprint-query.js'
 import { isPlainLibrary, settingsOfLibrary } from './libraries.js'
 import { NameList } from './name-list.js'
-
-/** Runs a text of several statements on a server, and resolves to the rows of the last one. */
-export type AskCatalog = <Row>(text: string) => Promise<readonly Row[]>
 
 /** After this much work without a pause, the application gets a turn of the event loop. */
 const SLICE_MS = 5
