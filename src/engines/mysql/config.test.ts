@@ -5,6 +5,7 @@ import { ConfigurationError } from '../../core/support/errors.js'
 import { nodeSpecs, type TidemarkConfig } from './config.js'
 import { Tidemark } from './database.js'
 import { checkedDriver } from './driver/driver.js'
+import { asDriver } from './pool/as-driver.js'
 
 const specsOf = (config: TidemarkConfig) => nodeSpecs(config, mysql)
 
@@ -52,6 +53,53 @@ test.each([
   expect(error).toBeInstanceOf(ConfigurationError)
   expect(String(error)).toContain(advice)
   expect(inspect(error)).not.toContain('s3cret')
+})
+
+const ENCRYPTED = { rejectUnauthorized: false }
+const VERIFIED = { rejectUnauthorized: true, verifyIdentity: true }
+
+test.each([
+  ['?ssl-mode=REQUIRED', undefined, ENCRYPTED],
+  ['?sslMode=Required%0D', undefined, ENCRYPTED],
+  ['?sslmode=require', { ca: 'mine' }, { ca: 'mine', rejectUnauthorized: true }],
+  ['?SSL_MODE=verify_ca', ENCRYPTED, { rejectUnauthorized: true }],
+  ['?sslmode=verify-full', { ca: 'mine' }, { ca: 'mine', ...VERIFIED }],
+  ['?ssl=true', undefined, VERIFIED],
+  ['?ssl=true', { ca: 'mine' }, { ca: 'mine', ...VERIFIED }],
+  ['?ssl=false&ssl-mode=REQUIRED', undefined, ENCRYPTED],
+  ['?sslcert=ca.pem', { ca: 'mine' }, { ca: 'mine', rejectUnauthorized: true }],
+  ['?ssl-mode=DISABLED&useSSL=false', undefined, undefined],
+  ['_tls?ssl-mode=PREFERRED&insecureAuth=true&socketPath=/run/tls/my.sock', undefined, undefined],
+])('a request for TLS is obeyed: %s', (rest, ssl, expected) => {
+  const [spec] = specsOf({ primary: `mysql://app:a;ssl@one/shop${rest}`, pool: ssl ? { ssl: { ...ssl } } : {} })
+  expect(spec!.options.ssl).toEqual(expected)
+})
+
+test.each([
+  [{ primary: 'mysql://one/shop?sslaccept=strict' }, 'sslaccept'],
+  [{ primary: 'mysql://one/shop?useSSL=true' }, 'useSSL'],
+  [{ primary: 'mysql://one/shop?tls=skip-verify' }, 'tls'],
+  [{ primary: 'mysql://one/shop?ssl' }, 'ssl'],
+  [{ primary: 'mysql://one/shop?ssl-mode=requird' }, 'ssl-mode'],
+  [{ primary: 'mysql://one/shop?timezone=Z?ssl={}' }, 'ssl'],
+  [{ primary: 'mysql://one/shop?timezone=Z&amp;ssl={}' }, 'ssl'],
+  [{ primary: 'mysql://one/shop&ssl={}' }, 'ssl'],
+  [{ primary: 'mysql://one/shop#sslmode=require' }, 'sslmode'],
+  [{ primary: 'mysqls://one/shop' }, 'mysqls://'],
+  [{ primary: 'mysql://one/shop', replicas: 'mysql://two/shop?ssl_ca=/ca.pem' }, 'ssl_ca'],
+  [{ primary: 'mysql://one/shop', pool: { SSL: {} } }, 'SSL'],
+  [{ primary: { config: { host: 'one', rejectUnauthorized: true } } }, 'rejectUnauthorized'],
+  [{ primary: { config: { host: 'one', dialectOptions: { ssl: {} } } } }, 'dialectOptions'],
+])('a request for TLS that mysql2 would ignore is refused by name: %j', (config, name) => {
+  expect(() => specsOf(config as TidemarkConfig)).toThrow(`asks for TLS by "${name}"`)
+})
+
+test('a library’s request for TLS is refused unless the pool has it', async () => {
+  const config = { primary: 'mysql://one/shop', secret: 'a secret that only the tests know' }
+  await using plain = new Tidemark(config, mysql)
+  await using encrypted = new Tidemark({ ...config, pool: { ssl: {} } }, mysql)
+  expect(() => asDriver(plain.pool).createPool({ ssl: {} })).toThrow('pool: { ssl: { … } }')
+  expect(asDriver(encrypted.pool).createPool({ ssl: {} }).config).toBeDefined()
 })
 
 test('a driver without connection.reset() is refused by name', () => {

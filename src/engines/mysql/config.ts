@@ -20,6 +20,7 @@ import { type Addressing, joiningServer, type Server, type SqlNodeSpec, serversO
 import { SCHEME, showsPassword, splitHosts, splitList } from '../sql/split-urls.js'
 import type { Driver } from './driver/driver.js'
 import type { MysqlTokenStoreFactory } from './tables/mysql-token-store.js'
+import { withRequestedTls } from './tls-request.js'
 
 /** One server, or one address that leads to several. `config` takes the options of mysql2's `createPool()`. */
 export interface NodeOptions extends Omit<SqlNodeOptions<PoolOptions, never>, 'pool'> {}
@@ -163,7 +164,7 @@ function optionsOf(
     // The driver's error quotes the URL.
     throw unreadableUrl()
   }
-  const options: PoolOptions = Object.fromEntries([pool ?? {}, parts, own].flatMap(given))
+  const options = withRequestedTls(Object.fromEntries([pool ?? {}, parts, own].flatMap(given)), uri, pool?.ssl)
   try {
     new Config(options)
   } catch (cause) {

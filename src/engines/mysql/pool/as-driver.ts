@@ -21,8 +21,8 @@ const MULTI_STATEMENTS = 0x1_0000
  * option `driver`, and Sequelize's `dialectModule`.
  *
  * The library's options for values and rows count, such as `typeCast` and `timezone`. Its address, login and
- * `charset` do not. If it asks for `multipleStatements` or `-FOUND_ROWS`, and the option `pool` of `tidemark()` does
- * not, its first connection fails with {@link ConfigurationError}.
+ * `charset` do not. If it asks for `ssl`, `multipleStatements` or `-FOUND_ROWS`, and the option `pool` of
+ * `tidemark()` does not, its first connection fails with {@link ConfigurationError}.
  */
 export function asDriver(pool: Pool): PoolAsDriver {
   const routed: unknown = pool
@@ -30,7 +30,7 @@ export function asDriver(pool: Pool): PoolAsDriver {
   const forLibrary = (options: ConnectionOptions = {}) => {
     const own = routed.fork()
     const config = own.config.connectionConfig
-    checkFlags(options, (config as { clientFlags: number }).clientFlags)
+    checkLogin(options, config)
     for (const name of SETTINGS) if (options[name] !== undefined) Object.assign(config, { [name]: options[name] })
     // mysql2 takes no name of a time zone, and uses UTC then.
     if (!/^(?:local|Z|[+-]\d\d:\d\d)$/.test(config.timezone!)) config.timezone = 'Z'
@@ -46,9 +46,11 @@ export function asDriver(pool: Pool): PoolAsDriver {
   }
 }
 
-function checkFlags({ flags = [], multipleStatements }: ConnectionOptions, given: number): void {
+function checkLogin({ flags = [], multipleStatements, ssl }: ConnectionOptions, config: ConnectionOptions): void {
+  const given = (config as { clientFlags: number }).clientFlags
   const lacks = (option: string) =>
     new ConfigurationError(`the library needs connections with ${option}. Give tidemark() the option pool: { ${option} }`)
   if (String(flags).includes('-FOUND_ROWS') && given & FOUND_ROWS) throw lacks("flags: ['-FOUND_ROWS']")
   if (multipleStatements && !(given & MULTI_STATEMENTS)) throw lacks('multipleStatements: true')
+  if (ssl && !config.ssl) throw lacks('ssl: { … }')
 }
