@@ -11,8 +11,10 @@
  * promise reactions and ticks between two such callbacks. So Prisma has sent one session's batch before the next
  * session's operations arrive. Operations of one session are still batched.
  */
+
 import { describeValue } from '../core/support/describe-value.js'
 import { ConfigurationError } from '../core/support/errors.js'
+import { setImmediate } from '../core/support/timers.js'
 
 /** The part of a database that the extension needs. */
 export interface PrismaDatabase {

@@ -1,9 +1,8 @@
 /** The clock that all code in `src/core` uses. The simulator replaces it by a clock with virtual time. */
 // Imported once: each access to the global `performance` would run a getter.
 import { performance } from 'node:perf_hooks'
-// Not the global one: the fake timers of an application's tests would never call back.
-import { setImmediate } from 'node:timers'
 import { inBackground } from './in-background.js'
+import { clearTimeout, setImmediate, setTimeout } from './timers.js'
 
 /**
  * The only source of time, timers and randomness in the core. The simulator replaces this one object and runs

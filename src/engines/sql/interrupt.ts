@@ -1,5 +1,7 @@
 /** Lets a signal end a running statement. */
+
 import type { Lease } from '../../core/execution/engine.js'
+import { clearTimeout, setTimeout } from '../../core/support/timers.js'
 
 /** The node of a statement that may be cancelled. */
 export interface Cancelling<L> {

@@ -4,9 +4,11 @@
  * Clients are recognised by their methods. No client package is imported, not even its types. So the
  * application may use either package, in any version that has these methods.
  */
+
 import { createHash } from 'node:crypto'
 import { having, number } from '../../core/support/kinds.js'
 import type { Kinds } from '../../core/support/options.js'
+import { clearTimeout, setTimeout } from '../../core/support/timers.js'
 
 /** A client of the package `redis` (node-redis), or any object that sends a command given as strings. */
 export interface NodeRedisClient {

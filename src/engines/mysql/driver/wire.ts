@@ -1,9 +1,11 @@
 /** One connection of mysql2, with its socket. */
+
 import { connect, type Socket } from 'node:net'
 import type { Connection, ConnectionOptions } from 'mysql2'
 import type { Clock } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { settleWithin } from '../../../core/support/settle-within.js'
+import { setImmediate } from '../../../core/support/timers.js'
 import type { Row } from '../server/questions.js'
 import type { Driver } from './driver.js'
 

@@ -2,9 +2,11 @@
  * What `getConnection` gives. Each checkout gets a new object: a library that notes on it "this connection is set up"
  * sets up the next one again, as the reset in between requires.
  */
+
 import { EventEmitter } from 'node:events'
 import type { Connection, ConnectionOptions, PrepareStatementInfo, QueryOptions } from 'mysql2'
 import type { PoolConnection as PromiseConnection } from 'mysql2/promise'
+import { setImmediate } from '../../../core/support/timers.js'
 import { type Callback, callBack } from '../../sql/callback.js'
 import type { Driver } from '../driver/driver.js'
 import type { Request, Result } from '../driver/request.js'

@@ -4,7 +4,9 @@
  * `pg-cursor` waits for the server to confirm its end, even if the connection has broken. Applications release their
  * client only after that. So each cursor that a failover cuts would cost the pool one connection.
  */
+
 import { promisify } from 'node:util'
+import { setImmediate } from '../../../core/support/timers.js'
 import type { Submittable } from './submittable.js'
 
 type Callback = (error?: unknown) => void

@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net'
 import type pg from 'pg'
+import { clearTimeout, setTimeout } from '../../../core/support/timers.js'
 import type { Connection, Driver } from './driver.js'
 
 /** The time limit of a cancel request. */

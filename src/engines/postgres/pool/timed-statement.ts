@@ -4,6 +4,7 @@
  * At a time-out, the driver closes a connection that pipelines. The client would lose its settings and locks. So
  * Tidemark cancels the statement first, and the connection stays. The driver's own timer is only the last resort.
  */
+import { clearTimeout, setTimeout } from '../../../core/support/timers.js'
 import type { Connection, QueryInput } from '../driver/driver.js'
 import { DRIVER_TIMEOUT } from '../driver/driver-errors.js'
 import { timeoutOf } from '../driver/query-timeout.js'
