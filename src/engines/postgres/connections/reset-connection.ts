@@ -6,7 +6,7 @@
  * So Tidemark sends the other parts of `DISCARD ALL`.
  */
 import type pg from 'pg'
-import { type Connection, forgetPrepared, OWN_TYPES, send, sendAndWait } from '../driver/driver.js'
+import { type Connection, destroy, forgetPrepared, OWN_TYPES, send, sendAndWait } from '../driver/driver.js'
 
 /**
  * The statements that reset a connection, in the order of the manual's page on DISCARD. The last statement lists the
@@ -24,9 +24,9 @@ const RESET = [
   'SELECT name, from_sql FROM pg_catalog.pg_prepared_statements',
 ].join('; ')
 
-/** Clears the values that `lastval()` and `currval()` would show from earlier users. */
+/** Clears the values that `lastval()` and `currval()` would show from earlier users. If that fails, closes the connection. */
 export function forgetSequences(connection: Connection): void {
-  send(connection, 'DISCARD SEQUENCES', undefined, () => {})
+  send(connection, 'DISCARD SEQUENCES', undefined, error => error && destroy(connection, error))
 }
 
 /** Resets the connection. If it rejects, the connection must be closed. */

@@ -199,7 +199,10 @@ export function inputForRetry(input: QueryInput, connection: Connection, spentMs
   return withSettings(input, { name: undefined, query_timeout: limitMs && Math.max(1, limitMs - spentMs) })
 }
 
-/** Sends each statement when the previous one has been answered. Calls back with all answers. */
+/**
+ * Sends the statements of a transaction, each when the previous one has been answered. Calls back with all answers.
+ * Statements behind one that fails are not sent, and get its error. Only the last one is, since it ends the transaction.
+ */
 export function sendInTurn(
   connection: Connection,
   statements: readonly (readonly [QueryInput, (readonly unknown[] | undefined)?])[],
@@ -212,7 +215,8 @@ export function sendInTurn(
     return
   }
   send(connection, statement[0], statement[1], (error, result) => {
-    sendInTurn(connection, statements, callback, [...answers, error ? { error } : { result }])
+    const skipped = statements.slice(answers.length + 1, -1).map(() => ({ error: error! }))
+    sendInTurn(connection, statements, callback, [...answers, ...(error ? [{ error }, ...skipped] : [{ result }])])
   })
 }
 

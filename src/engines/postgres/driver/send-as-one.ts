@@ -33,7 +33,10 @@ export function sendAsOne(
 ): void {
   const { Query } = connection.constructor as unknown as { readonly Query?: QueryClass }
   if (isMulti || Query === undefined) {
-    sendInTurn(connection, [['BEGIN'], ...statements, ['COMMIT']], answers => callback(answers.slice(1, -1)))
+    sendInTurn(connection, [['BEGIN'], ...statements, ['COMMIT']], answers => {
+      const commit = answers.at(-1)!
+      callback(answers.slice(1, -1).map(answer => (answer.error === undefined && commit.error !== undefined ? commit : answer)))
+    })
     return
   }
   const safe = statements.map(([input, values]): OneStatement => [withSafeName(input), values])

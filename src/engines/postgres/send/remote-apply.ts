@@ -5,14 +5,16 @@
  * Tidemark itself waits for enough nodes in any case. The setting adds durability: an acknowledged write survives the
  * loss of the primary, if one of those standbys is promoted.
  *
- * The setting is sent before the statement and reset after it, in the same pipeline. So no other user of the
- * connection gets it. `SET LOCAL` would need a transaction block, and some statements cannot run in one.
+ * The setting is made before the statement and reset after it. So no other user of the connection gets it. `SET LOCAL`
+ * would need a transaction block, and some statements cannot run in one. The statement waits for the answer to the SET:
+ * pipelined behind a SET that fails, it would commit without the standbys.
  */
 import type { Clock, Timer } from '../../../core/support/clock.js'
 import type { Lease } from '../connections/lease.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
 import type { Captured } from '../driver/capture-query.js'
-import { type Answer, destroy, pipelined, type QueryInput, send } from '../driver/driver.js'
+import { type Answer, destroy, pipelined, type QueryCallback, type QueryInput, send } from '../driver/driver.js'
+import { timeoutOf } from '../driver/query-timeout.js'
 import { sendWithCapture } from './capture.js'
 
 /** Makes the COMMIT of an open transaction wait for standbys. To be sent before the COMMIT. */
@@ -25,7 +27,7 @@ const BACK = 'RESET synchronous_commit'
  * commit then returns as committed, with a warning from the server. Tidemark itself then finds out whether enough
  * nodes have applied the write.
  */
-export function sendDurably(
+export async function sendDurably(
   lease: Lease,
   target: PostgresNode,
   input: QueryInput,
@@ -34,10 +36,14 @@ export function sendDurably(
   clock: Clock,
 ): Promise<{ readonly answer: Answer; readonly captured: Captured }> {
   const { connection } = lease
+  const set = await new Promise<Answer>(resolve => {
+    const answered: QueryCallback = (error, result) => resolve(error ? { error } : { result })
+    send(connection, { text: REMOTE_APPLY, query_timeout: timeoutOf(connection, input) } as QueryInput, undefined, answered)
+  })
+  if (set.error !== undefined) return { answer: set, captured: undefined }
   const stopWatching = endLongCommit(lease, target, timeoutMs, clock)
   return new Promise(resolve => {
     pipelined(connection, input, restore => {
-      send(connection, REMOTE_APPLY, undefined, () => {})
       sendWithCapture(connection, input, values, (answer, captured) => {
         // This is the last answer. The connection must not be given back earlier, nor while a request to stop waiting
         // is under way.

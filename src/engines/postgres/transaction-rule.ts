@@ -1,0 +1,22 @@
+/**
+ * The rule for a transaction whose statements run on more than one server. The library and the proxy both follow it.
+ *
+ * **Under READ COMMITTED, a transaction that has only read can move.** Each of its statements takes its own snapshot, so
+ * no statement can tell that the one before it ran elsewhere.
+ *
+ * - It moves only to a server that has all commits that it has seen.
+ * - Its local settings travel with it, by their values. They pin it to no server.
+ * - A lock, a locking clause, a write, a cursor or a volatile function pins it to the server that runs the statement.
+ * - Under REPEATABLE READ, its first read pins it, since a snapshot cannot move.
+ * - It never waits for a replica's replay while it holds table locks there. The replay of a migration would wait for
+ *   those locks, and both would stand still.
+ *
+ * A move drops the transaction's table locks, and may change `now()`.
+ */
+import type { Classified } from './statement/classified.js'
+
+/** Whether a statement may leave more in its transaction than table locks and the local settings in `Statement.sets`. */
+export function pinsTransaction({ statement, onlyReads, leaves }: Classified): boolean {
+  if (statement.onlySetsLocally) return false
+  return onlyReads !== true || leaves !== 'nothing' || statement.sets.some(({ isLocal }) => !isLocal)
+}
