@@ -63,6 +63,6 @@ export { type ScopeId, scopeIds } from './core/token/scope.js'
 
 /**
  * Says for whom a statement runs: a session, no session on any replica (`eventual`), or no session on the `primary`. The
- * executor also takes `latest`: see {@link ReadScope}.
+ * executor also takes `latest` and `commit-wait`: see {@link ReadScope}.
  */
-export type Scope = Exclude<AnyScope, 'latest'>
+export type Scope = Exclude<AnyScope, 'latest' | 'commit-wait'>

@@ -1,5 +1,5 @@
 /** The messages between the clients and the application of a chaos run. */
-import type { ReadValue } from '../../src/testing/history/record.js'
+import type { AskedGuarantee, ReadValue } from '../../src/testing/history/record.js'
 
 /** How the application runs the statements of a request. */
 export const WAYS = ['pool', 'session', 'transaction'] as const
@@ -20,7 +20,7 @@ export interface Done {
   /** The replaced values, in the order of the writes, if the database has returned them. */
   readonly replaced?: readonly (string | null)[] | undefined
   /** The guarantee that the read claims. */
-  readonly achieved?: 'eventual' | 'read-your-writes' | 'monotonic-reads' | 'latest'
+  readonly achieved?: AskedGuarantee
   readonly possiblyLost?: boolean
   /** Whether a replica served a read that had a guarantee. */
   readonly onReplica?: boolean

@@ -116,6 +116,7 @@ export class RouterProcess {
     const exchanges = {
       'read-your-writes': tokenExchange(http, { guarantee: 'read-your-writes' }),
       'monotonic-reads': tokenExchange(http, { guarantee: 'monotonic-reads' }),
+      'commit-wait': tokenExchange(http, { guarantee: 'commit-wait' }),
       latest: tokenExchange(http, this.plan.isLatest ? {} : { guarantee: 'latest' }),
     }
     this.running = { db, exchanges, cache: fencedCache(cacheStore, { clock: this.clock }) }

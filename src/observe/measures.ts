@@ -124,6 +124,13 @@ export const MEASURES: readonly Measure[] = Object.freeze([
   counter('acknowledgements', '{write}', 'Writes that waited for a write policy.', ['policy', 'reached'], ({ writes }) =>
     byFlag(each(writes.reached, 'policy'), each(writes.unreached, 'policy'), 'reached'),
   ),
+  counter(
+    'commit_wait.timeouts',
+    '{write}',
+    'Writes held for the whole bound, by the node that lacked them.',
+    ['node'],
+    ({ writes }) => each(writes.heldBy ?? {}, 'node'),
+  ),
   counter('tokens', '{token}', 'Tokens issued, accepted, and merged with other tokens.', ['event'], ({ tokens }) => [
     [tokens.issued, { event: 'issued' }],
     [tokens.accepted, { event: 'accepted' }],

@@ -7,6 +7,7 @@ import { wait } from '../core/routing/wait.js'
 import { systemClock } from '../core/support/clock.js'
 import { keepAliveFor } from '../core/support/keep-alive.js'
 import { withDefaults } from '../core/support/options.js'
+import type { TokenlessGuarantee } from '../core/token/history.js'
 import { DEFAULTS, type TidemarkConfig } from '../engines/postgres/config.js'
 import { loadDriver } from '../engines/postgres/driver/driver.js'
 import { nodeSpecs } from '../engines/postgres/node-specs.js'
@@ -24,12 +25,14 @@ import { Refusal } from './wire/index.js'
 
 export const BACKEND_DEFAULTS = Object.freeze({ deferBegin: true, waitMs: 10, maxMessageBytes: 256 * 2 ** 20 })
 
-type Shared = 'name' | 'authority' | 'monitor' | 'logger' | 'latestByTable' | 'waitForCatalog'
+type Shared = 'name' | 'authority' | 'monitor' | 'logger' | 'latestByTable' | 'waitForCatalog' | 'commitWaitMs' | 'secret'
 type Limits = 'pollIntervalMs' | 'pollTimeoutMs' | 'connectTimeoutMs'
 
 export interface BackendOptions extends Pick<TidemarkConfig, Shared | Limits> {
   /** The servers' URLs, in any order. */
   readonly nodes: readonly string[]
+  /** The guarantee of clients that choose none. Default `latest`. */
+  readonly guarantee?: TokenlessGuarantee | undefined
   /** Whether the proxy answers BEGIN itself, so that a transaction's first reads may run on replicas. Default true. */
   readonly deferBegin?: boolean | undefined
   /** How long a read may wait for a replica that is expected to catch up by then. Default 10. */
@@ -58,7 +61,8 @@ const NO_REPLICATION = new Refusal({
 export async function openBackend(options: BackendOptions): Promise<Backend> {
   const { deferBegin, waitMs, maxMessageBytes, ...shared } = withDefaults(BACKEND_DEFAULTS, options)
   const driver = await loadDriver()
-  const config: TidemarkConfig = { ...shared, guarantee: 'latest', ladder: [replica(), wait({ budgetMs: waitMs }), primary()] }
+  const { guarantee = 'latest' } = options
+  const config: TidemarkConfig = { ...shared, guarantee, ladder: [replica(), wait({ budgetMs: waitMs }), primary()] }
   const specs = nodeSpecs(config, driver)
   const engine = postgresEngine(driver, systemClock, config, undefined, () => catalogs.main.classifier.invalidate())
   const database: ProxyDatabase = new Database(proxyEngine(engine), specs, config)
@@ -68,6 +72,8 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     database,
     connector,
     catalogs,
+    guarantee,
+    hasSecret: config.secret !== undefined,
     deferBegin,
     maxMessageBytes,
     waitForCatalog: config.waitForCatalog === true,

@@ -177,7 +177,8 @@ class StoredCache implements FencedCache {
       publishResult('bypassed')
       return load(session)
     }
-    const { isLatest } = session
+    // Commit wait waits for replicas, not for caches. So a recent position would not do here.
+    const isLatest = session.tokenless !== undefined
     const needed = isLatest ? await session.latestPosition() : neededBy(session.here, session.guarantee, scopeIds(options.scope))
     if (needed === undefined) {
       publishResult('bypassed')

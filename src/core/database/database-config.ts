@@ -20,7 +20,7 @@ import {
   oneOf,
   WRITE_POLICY,
 } from '../support/kinds.js'
-import type { Kinds } from '../support/options.js'
+import { checkOptions, type Kinds } from '../support/options.js'
 import { SECRET } from '../token/codec.js'
 import type { Guarantee } from '../token/history.js'
 import type { Logger } from './operator-log.js'
@@ -35,7 +35,7 @@ export interface DatabaseConfig {
   /**
    * Signs tokens. At least 16 bytes, and the same in all processes. A list allows rotation: the first secret signs, and
    * all are accepted. Default: a random secret, with a warning. With `NODE_ENV=production` there is no default. The
-   * guarantee `latest` needs no secret.
+   * guarantees `latest` and `commit-wait` need no secret.
    */
   readonly secret?: string | readonly string[] | undefined
   /** The region of this process. Nodes in the same region are preferred. */
@@ -57,10 +57,16 @@ export interface DatabaseConfig {
   /** Limits the size of the session cache: users' own recent values, which `sessionCache` rungs serve. */
   readonly sessionCache?: SessionCacheLimits
   /**
-   * The guarantee of sessions that choose none. Default `read-your-writes`. `latest` also holds for statements without a
-   * session, so replicas serve those, too.
+   * The guarantee of sessions that choose none. Default `read-your-writes`. `latest` and `commit-wait` also hold for
+   * statements without a session, so replicas serve those, too.
    */
   readonly guarantee?: Guarantee
+  /**
+   * The bound of commit wait: a write is acknowledged when every replica has it, or after this many milliseconds. It must
+   * be the same in all processes, from 10 to 10 000. Beside another `guarantee` it only makes the writes wait. Default 100
+   * with the guarantee `commit-wait`; otherwise writes do not wait.
+   */
+  readonly commitWaitMs?: number | undefined
   /**
    * A read with the guarantee `latest` waits only for commits to the tables that it reads. So a replica that lags still
    * serves reads of quiet tables. Tidemark learns the tables of each commit from the primary's log. On PostgreSQL that
@@ -113,6 +119,10 @@ export const DATABASE_DEFAULTS = Object.freeze({
 /** Checks an option: a number above 0, and small enough for a timer. */
 const BOUND = number({ above: 0, max: MAX_TIMER_MS })
 
+/** With less, no replica could be asked in time. With more, one dead replica would stop the application. */
+const COMMIT_WAIT_MS = number({ integer: true, min: 10, max: 10_000 })
+const DEFAULT_COMMIT_WAIT_MS = 100
+
 /** Option checks for engines: `checkOptions('myDatabase()', config, { ...DATABASE_OPTIONS, own: … })`. */
 export const DATABASE_OPTIONS: Kinds<DatabaseConfig> = {
   name: NAME,
@@ -124,6 +134,7 @@ export const DATABASE_OPTIONS: Kinds<DatabaseConfig> = {
   lostWrites: oneOf('error', 'reissue'),
   sessionCache: object('an object of limits'),
   guarantee: GUARANTEE,
+  commitWaitMs: COMMIT_WAIT_MS,
   latestByTable: FLAG,
   storeTimeoutMs: BOUND,
   pollIntervalMs: BOUND,
@@ -137,6 +148,12 @@ export const DATABASE_OPTIONS: Kinds<DatabaseConfig> = {
   logger: having('an object with a warn method, such as console or pino', 'warn'),
   onWarning: CALLBACK,
   clock: CLOCK,
+}
+
+/** The bound of commit wait. `undefined`: writes do not wait. Throws `ConfigurationError` if it makes no sense. */
+export function commitWaitMsOf({ guarantee, commitWaitMs }: DatabaseConfig): number | undefined {
+  checkOptions('commit wait', { commitWaitMs }, { commitWaitMs: COMMIT_WAIT_MS })
+  return commitWaitMs ?? (guarantee === 'commit-wait' ? DEFAULT_COMMIT_WAIT_MS : undefined)
 }
 
 /** The ladder and the write policy that a configuration chooses. */

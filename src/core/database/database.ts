@@ -30,12 +30,13 @@ import { type Clock, systemClock } from '../support/clock.js'
 import { ConfigurationError } from '../support/errors.js'
 import { inBackground } from '../support/in-background.js'
 import { TokenCodec } from '../token/codec.js'
-import { DATABASE_DEFAULTS, type DatabaseConfig, strategyOf } from './database-config.js'
+import { commitWaitMsOf, DATABASE_DEFAULTS, type DatabaseConfig, strategyOf } from './database-config.js'
 import { Decisions } from './decisions.js'
 import { loggerOf } from './deprecated-config.js'
 import { appliedByAll, Expiry } from './expiry.js'
 import { type ExplainOptions, explainNextRead } from './explain-next-read.js'
 import { followAuthority } from './follow-authority.js'
+import { tellHeldWrites } from './held-writes.js'
 import { Membership } from './membership.js'
 import { type NodeStatus, statusOf } from './node-status.js'
 import { Notices } from './notices.js'
@@ -75,6 +76,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   #stored: StoredPositions | undefined
   #expiry: Expiry | undefined
   #regions: Regions | undefined
+  #stopTelling: (() => void) | undefined
   #closed: Promise<void> | undefined
 
   /** Opens no connection: `start` does. Throws {@link ConfigurationError} when the configuration cannot work. */
@@ -143,6 +145,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       caches: new SessionCaches(this.#config.sessionCache),
       ladder,
       writePolicy: this.writePolicy,
+      commitWaitMs: commitWaitMsOf(this.#config),
       lostWrites: this.#config.lostWrites ?? 'reissue',
       pollTimeoutMs: this.#config.pollTimeoutMs ?? DATABASE_DEFAULTS.pollTimeoutMs,
       latestByTable: this.#config.latestByTable,
@@ -194,6 +197,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       codec: this.#codec,
       clock: this.clock,
       guarantee: this.#config.guarantee,
+      hasCommitWait: this.executor.commitWait !== undefined,
       missSecret: this.#missSecret,
       ignoredTokens: this.#ignoredTokens,
       stored: this.#stored,
@@ -303,6 +307,8 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#expiry?.start()
     this.#notices.start()
     this.#decisions.start()
+    const { commitWait } = this.executor
+    this.#stopTelling = commitWait && tellHeldWrites(this.cluster, commitWait.boundMs, this.clock, this.#log)
   }
 
   /**
@@ -348,7 +354,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
 
   /**
    * Closes the database: stops polling the servers, and closes what the engine has opened. Reads that wait for a
-   * replica go on down their ladders. May be called again.
+   * replica go on down their ladders. Writes that commit wait holds are acknowledged first, after the bound. May be called again.
    */
   close(): Promise<void> {
     this.#closed ??= this.#shutDown()
@@ -363,6 +369,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   async #shutDown(): Promise<void> {
     this.#monitor.stop()
     this.#notices.close()
+    this.#stopTelling?.()
     this.#stored?.close()
     this.#regions?.ownLog.close()
     this.#expiry?.stop()
@@ -371,6 +378,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     const admitting = this.executor.admitAll()
     if (admitting !== undefined) await admitting
     await Promise.all(this.nodes.map(node => node.close()))
+    if (this.executor.commitWait !== undefined) await this.executor.commitWait.ended()
     this.#stats.close()
   }
 }

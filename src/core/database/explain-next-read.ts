@@ -11,7 +11,7 @@ import type { Router } from '../routing/router.js'
 import { LADDER, text } from '../support/kinds.js'
 import { checkOptions, type Kinds } from '../support/options.js'
 import type { TokenCodec } from '../token/codec.js'
-import { EMPTY_HISTORY, type Guarantee, UNCERTAIN_HISTORY } from '../token/history.js'
+import { EMPTY_HISTORY, type Guarantee, isTokenless, UNCERTAIN_HISTORY } from '../token/history.js'
 import { TokenRejectedError } from '../token/layout.js'
 
 export interface ExplainOptions {
@@ -51,7 +51,8 @@ export function explainNextRead(token: string | undefined, options: ExplainOptio
   const seconds = Math.round(ageMs / 1_000)
   const idle =
     ageMs === 0 ? '' : ` This process is idle: the read would ask the servers first. They answered last ${seconds} s ago.`
-  const latest =
-    guarantee === 'latest' ? " The guarantee is latest: the read also needs the primary's position, which is not asked here." : ''
+  const latest = isTokenless(guarantee)
+    ? ` The guarantee is ${guarantee}: the read also needs the primary's position, which is not asked here.`
+    : ''
   return { ...explained, needs: rejected + explained.needs + latest + unasked + idle }
 }

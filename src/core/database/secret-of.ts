@@ -1,14 +1,15 @@
 /** Chooses the secret that signs a database's tokens. */
 import { randomBytes } from 'node:crypto'
 import { secretOrRandom } from '../token/codec.js'
+import { isTokenless } from '../token/history.js'
 import type { DatabaseConfig } from './database-config.js'
 
 /**
- * The guarantee `latest` needs no token, so it needs no secret. But one session may still choose another guarantee. Its
+ * `latest` and commit wait need no token, and so no secret. But one session may still choose another guarantee. Its
  * tokens would be refused by every other process, and its reads would be stale in silence. `missSecret` tells of that.
  */
 export function secretOf({ secret, guarantee }: DatabaseConfig, warn: (message: string) => void) {
-  if (guarantee !== 'latest' || (secret !== undefined && secret !== '')) {
+  if (!isTokenless(guarantee) || (secret !== undefined && secret !== '')) {
     return { secret: secretOrRandom(secret, warn), missSecret: undefined }
   }
   let isTold = false

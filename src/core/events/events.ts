@@ -51,9 +51,15 @@ export interface Events {
   'tidemark:possibly-lost': About & { readonly position: string; readonly verdict: Verdict; readonly lineage: string | undefined }
   /**
    * Tidemark has held back a write's acknowledgement until enough nodes had applied the write, as its write
-   * policy asks. `reached` tells whether they did so in time.
+   * policy asks. `reached` tells whether they did so in time. Commit wait has the policy `commit-wait`, and `lacking`
+   * names the nodes that have cost the write the whole bound.
    */
-  'tidemark:acknowledged': About & { readonly policy: string; readonly reached: boolean; readonly waitedMs: number }
+  'tidemark:acknowledged': About & {
+    readonly policy: string
+    readonly reached: boolean
+    readonly waitedMs: number
+    readonly lacking?: readonly string[]
+  }
   /** A quorum read has asked `size` nodes for their positions. */
   'tidemark:quorum': About & { readonly size: number }
   /**

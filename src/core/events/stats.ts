@@ -54,6 +54,8 @@ export interface Stats {
     /** Writes that enough nodes had applied in time, by the name of their write policy. `unreached` counts the others. */
     readonly reached: Counts
     readonly unreached: Counts
+    /** Writes that commit wait has held for the whole bound, by the node that lacked them. Absent while there is none. */
+    readonly heldBy?: Counts
   }
   readonly tokens: { readonly issued: number; readonly accepted: number; readonly merged: number; readonly rejected: Counts }
   /** Quorum reads, by the number of nodes that were asked. */
@@ -125,6 +127,7 @@ export class StatsCollector {
   readonly #waits = new Counter()
   readonly #reached = new Counter()
   readonly #unreached = new Counter()
+  readonly #heldBy = new Counter()
   readonly #rejected = new Counter()
   readonly #quorums = new Counter()
   readonly #caches = { fenced: new Counter(), session: new Counter() }
@@ -181,6 +184,7 @@ export class StatsCollector {
         uncertain: plain.uncertain,
         reached: this.#reached.snapshot(),
         unreached: this.#unreached.snapshot(),
+        ...(this.#heldBy.entries().length > 0 && { heldBy: this.#heldBy.snapshot() }),
       },
       tokens: { issued: plain.issued, accepted: plain.accepted, merged: plain.merged, rejected: this.#rejected.snapshot() },
       quorums: this.#quorums.snapshot(),
@@ -228,7 +232,11 @@ export class StatsCollector {
         if (position === undefined) plain.uncertain++
         else plain.certain++
       },
-      'tidemark:acknowledged': ({ policy, reached }) => (reached ? this.#reached : this.#unreached).add(policy),
+      'tidemark:acknowledged': ({ policy, reached, lacking = [] }) => {
+        const counter = reached ? this.#reached : this.#unreached
+        counter.add(policy)
+        for (const node of lacking) this.#heldBy.add(node)
+      },
       'tidemark:token': ({ issued, accepted, merged }) => {
         plain.issued += issued
         plain.accepted += accepted

@@ -117,17 +117,19 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
   /**
    * After a commit, makes the caller wait until the write policy is met. Returns `undefined` when there is no policy,
    * so there is nothing to wait for. Rejects with `NotAppliedError` if the policy is not met in time and asks for an
-   * error.
+   * error. `held`: the commit's hold by commit wait, which comes first and ignores `signal`.
    */
   acknowledged(
     sessions: Iterable<Session>,
     position: Position | undefined,
     policy: WritePolicy | undefined,
     signal: AbortSignal | undefined,
+    held?: Promise<LastWrite>,
   ): Promise<void> | undefined {
     const note = (write: LastWrite) => {
       for (const session of sessions) session.lastWrite = session.lacksEarlier ? { ...write, lacksEarlier: true } : write
     }
+    if (held !== undefined) return held.then(policy ? () => this.acknowledged(sessions, position, policy, signal) : note)
     if (policy !== undefined) {
       return acknowledge(policy, position, this.#context, signal).then(write => {
         note(write)

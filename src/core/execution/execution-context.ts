@@ -11,6 +11,7 @@ import type { Router } from '../routing/router.js'
 import type { SessionCaches } from '../routing/session-cache.js'
 import { COMMITTED, type WritePolicy } from '../routing/write-policy.js'
 import type { Session } from '../session/session.js'
+import type { TokenlessGuarantee } from '../token/history.js'
 import type { Engine, EngineNode, Lease, NodeSpec } from './engine.js'
 import type { LostWrites } from './errors.js'
 import type { Judge } from './judge.js'
@@ -21,16 +22,22 @@ import type { Judge } from './judge.js'
  * - A session: on a server that has reached the session's position.
  * - `eventual`: for no session, on any replica.
  * - `latest`: for no session, on a server that has every acknowledged commit.
+ * - `commit-wait`: for no session, on a server that has every write that was acknowledged with commit wait.
  * - `primary`: for no session, on the primary.
  */
 export type Scope = ReadScope | 'primary'
 
 /** A {@link Scope} in which a replica may serve. */
-export type ReadScope = Session | 'eventual' | 'latest'
+export type ReadScope = Session | 'eventual' | TokenlessGuarantee
 
-/** Whether a read in this scope, with these options, has the guarantee `latest`. */
-export function isLatest(scope: Scope | undefined, options?: { readonly guarantee?: 'latest' | undefined }): boolean {
-  return options?.guarantee === 'latest' || (typeof scope === 'object' ? scope.isLatest : scope === 'latest')
+/** The guarantee of a read in this scope, with these options, if it holds for the writes of all users. */
+export function tokenlessOf(
+  scope: Scope,
+  options?: { readonly guarantee?: 'latest' | undefined },
+): TokenlessGuarantee | undefined {
+  if (options?.guarantee === 'latest') return 'latest'
+  if (typeof scope === 'object') return scope.tokenless
+  return scope === 'primary' || scope === 'eventual' ? undefined : scope
 }
 
 export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> extends AdmissionOptions {
@@ -43,6 +50,8 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   readonly caches: SessionCaches
   readonly ladder: Ladder
   readonly writePolicy: WritePolicy | undefined
+  /** The bound of commit wait, in milliseconds. Default: writes do not wait. */
+  readonly commitWaitMs?: number | undefined
   readonly lostWrites: LostWrites
   /** How long a server may take to tell its position. Milliseconds. */
   readonly pollTimeoutMs: number

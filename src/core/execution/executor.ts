@@ -10,14 +10,16 @@ import type { OtherRegion } from '../regions/regions.js'
 import type { Ladder } from '../routing/ladder.js'
 import { Reroute } from '../routing/reroute.js'
 import type { WritePolicy } from '../routing/write-policy.js'
+import type { LastWrite } from '../session/last-write.js'
 import type { Session } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
 import { untilAborted } from '../support/until-aborted.js'
-import { allWrites } from '../token/history.js'
+import { allWrites, isTokenless } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
+import { CommitWait } from './commit-wait.js'
 import { Commits, type SentCommit } from './commits.js'
 import type { EngineNode, Lease } from './engine.js'
-import { type ExecutionContext, isLatest, type NodeLease, type ReadScope, type Scope } from './execution-context.js'
+import { type ExecutionContext, type NodeLease, type ReadScope, type Scope, tokenlessOf } from './execution-context.js'
 import { Fences } from './fences.js'
 import { InFlight } from './in-flight.js'
 import { LatestFences } from './latest-fences.js'
@@ -41,6 +43,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    * that keeps a connection for several statements must register it here, as {@link begin} does.
    */
   readonly inFlight: InFlight<L>
+  /** Holds the answers to commits. `undefined`: commit wait is not configured. */
+  readonly commitWait: CommitWait | undefined
   readonly #admission: Admission
   readonly #fences: Fences<L, N>
   readonly #latest: LatestFences<L, N>
@@ -56,9 +60,11 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     this.#primary = new PrimaryAccess(context, this.inFlight)
     this.#fences = new Fences(context, this.#primary)
     this.#latest = new LatestFences(context, this.#fences)
+    const { commitWaitMs } = context
+    this.commitWait = commitWaitMs === undefined ? undefined : new CommitWait(commitWaitMs, context, () => this.latestPosition())
     this.#commits = new Commits(context)
     this.#reads = new Reads(context, this.#fences, this.#latest, this.inFlight)
-    this.#writes = new Writes(context, this.#fences, this.#primary, this.inFlight, this.#commits)
+    this.#writes = new Writes(context, this.#fences, this.#primary, this.inFlight, this.#commits, this.commitWait)
   }
 
   get clock(): Clock {
@@ -122,7 +128,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
       return this.#whenReady(session, options.signal, () => this.read(scope, options, send, true))
     }
     // No value in the session cache is known to show the commits of others.
-    if (isLatest(scope, options)) return this.#reads.read({ session, options, send, isLatest: true })
+    const tokenless = tokenlessOf(scope, options)
+    if (tokenless !== undefined) return this.#reads.read({ session, options, send, tokenless })
     if (session === undefined || options.own === undefined) return this.#reads.read({ session, options, send })
     return this.#reads.readOwn(session, options.own, options, send)
   }
@@ -157,14 +164,15 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
       }
       return new Transaction(this, link, { lease, node })
     })
-    result.needsLatest = outcome.guarantee === 'latest' && !result.onPrimary
+    result.needsLatest = isTokenless(outcome.guarantee) && !result.onPrimary
+    result.isRecentEnough = outcome.guarantee === 'commit-wait'
     return result
   }
 
   /** Runs a read-only transaction. Chooses the node; `attempt` sends the reads, and must release the connection. */
   route<R>(scope: ReadScope, options: RouteOptions, attempt: ReadAttempt<L, R>): Promise<Served<R>> {
     const session = typeof scope === 'object' ? scope : undefined
-    const read = { session, options, attempt, isLatest: isLatest(scope, options) }
+    const read = { session, options, attempt, tokenless: tokenlessOf(scope, options) }
     return this.#whenReady(session, options.signal, () => this.#reads.readServed(read))
   }
 
@@ -201,8 +209,9 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     position: Position | undefined,
     policy: WritePolicy | undefined,
     signal: AbortSignal | undefined,
+    held?: Promise<LastWrite>,
   ): Promise<void> | undefined {
-    return this.#commits.acknowledged(sessions, position, policy, signal)
+    return this.#commits.acknowledged(sessions, position, policy, signal, held)
   }
 
   /**
@@ -231,9 +240,10 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   /**
    * Waits up to `budgetMs` until the replica behind `lease` has every commit that was acknowledged before this call.
    * Resolves to whether it has. For a read on a connection that the caller has kept. Rejects only when `signal` aborts.
+   * `isRecentEnough`: the read has commit wait, so only the writes that were acknowledged with it count.
    */
-  reachesLatest(node: Node, lease: L, budgetMs: number, signal?: AbortSignal): Promise<boolean> {
-    return this.#whenReady(undefined, signal, () => this.#latest.reaches(node, lease, budgetMs, signal))
+  reachesLatest(node: Node, lease: L, budgetMs: number, signal?: AbortSignal, isRecentEnough = false): Promise<boolean> {
+    return this.#whenReady(undefined, signal, () => this.#latest.reaches(node, lease, budgetMs, signal, isRecentEnough))
   }
 
   /** Lets sessions that wait behind a flood go on. Await it before the pools are closed. `undefined`: none waits. */

@@ -1,8 +1,11 @@
-/** Computes the fence of a read with the guarantee `latest`: it must see every commit that was acknowledged before it began. */
+/**
+ * Computes the fence of a read with the guarantee `latest`: it must see every commit that was acknowledged before it began.
+ * A read with commit wait gets the same fence whenever a recent position does not serve (`recent-fences.ts`).
+ */
 
 import type { Node } from '../cluster/node.js'
 import { Position } from '../position/position.js'
-import { entriesOf, type Fence, type FencePosition, NO_FENCE, opens, splitPosition } from '../routing/fence.js'
+import { entriesOf, type Fence, type FencePosition, isOvertaken, NO_FENCE, opens, splitPosition } from '../routing/fence.js'
 import type { Ladder, Rung } from '../routing/ladder.js'
 import { isReadable } from '../routing/pick-replica.js'
 import { replicaTarget } from '../routing/single-replica.js'
@@ -13,6 +16,7 @@ import type { EngineNode, Lease } from './engine.js'
 import type { ExecutionContext } from './execution-context.js'
 import type { Fences } from './fences.js'
 import { LatestQuestions } from './latest-questions.js'
+import { RecentFences } from './recent-fences.js'
 
 /** What the fence of a read depends on. */
 interface LatestRead {
@@ -31,11 +35,14 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
   readonly #fences: Fences<L, N>
   readonly #questions: LatestQuestions<L, N>
+  readonly #recent: RecentFences<L, N> | undefined
 
   constructor(context: ExecutionContext<L, N>, fences: Fences<L, N>) {
     this.#context = context
     this.#fences = fences
     this.#questions = new LatestQuestions(context)
+    const { commitWaitMs } = context
+    this.#recent = commitWaitMs === undefined ? undefined : new RecentFences(commitWaitMs, context, this.#questions)
   }
 
   /** Whether a read waits for the primary's answer. */
@@ -54,6 +61,14 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
     return this.#beyond(own, keepsOwn, ladder, options)
   }
 
+  /** As {@link of}, for a read with commit wait. */
+  recent(session: Session | undefined, options: LatestRead, ladder: Ladder): Fence | Promise<Fence> {
+    if (session === undefined) return this.#recentFence() ?? this.#beyond(NO_FENCE, false, ladder, options)
+    const own = this.#fences.of(session, options.scopes, options.signal)
+    const join = (fence: Fence) => this.#recentWith(fence, session) ?? this.#beyond(fence, false, ladder, options)
+    return own instanceof Promise ? own.then(join) : join(own)
+  }
+
   /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
   async position(): Promise<Position | undefined> {
     const latest = await this.#questions.ask()
@@ -61,13 +76,37 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** See `Executor.reachesLatest`. */
-  async reaches(node: Node, lease: L, budgetMs: number, signal: AbortSignal | undefined): Promise<boolean> {
+  async reaches(node: Node, lease: L, budgetMs: number, signal: AbortSignal | undefined, isRecent: boolean): Promise<boolean> {
     const { cluster, router } = this.#context
-    const latest = await untilAborted(this.#questions.ask(), signal)
+    const recent = isRecent ? this.#recent?.fence() : undefined
+    const latest = recent && !isOvertaken(recent, cluster, node) ? recent : await untilAborted(this.#questions.ask(), signal)
     if (latest === undefined) return false
     const fence = fenceAt(latest, NO_FENCE, false)
     if (!opens(fence, node)) await router.waitingRoom.waitForAll(entriesOf(latest), budgetMs, signal, replicaTarget(node.id))
     return opens(fence, node) && lease.incarnation === node.incarnation && latest.lineage === cluster.lineage
+  }
+
+  /** With marks of tables, a replica that lags by more than the bound may still serve a read with `latest`. */
+  #recentFence() {
+    const { cluster, latestByTable } = this.#context
+    const fence = this.#recent?.fence()
+    const isOfUse = fence && (!latestByTable || cluster.nodes.some(node => isReadable(node, undefined) && opens(fence, node)))
+    return isOfUse ? fence : undefined
+  }
+
+  /**
+   * Joins a recent position with the session's own, which may be of a write that skipped the wait. `undefined`: the
+   * primary must be asked. A known user without a token is uncertain, too, but that user's earlier writes have waited.
+   */
+  #recentWith(own: Fence, session: Session): Fence | undefined {
+    const { cluster, regions } = this.#context
+    const isInDoubt = own.kind === 'primary' && (session.doubts > 0 || regions !== undefined)
+    const recent = isInDoubt || own.kind === 'possibly-lost' ? undefined : this.#recentFence()
+    const position = positionOf(own)
+    if (recent === undefined || (position === undefined && !own.lacksAbroad)) return recent
+    if (position?.entries.some(({ lineage }) => !cluster.isWritten(lineage))) return undefined
+    const joined = splitPosition(Position.of([...entriesOf(recent), ...(position?.entries ?? [])]))
+    return { ...fenceAt(joined, own, false), incarnations: recent.incarnations }
   }
 
   /** Makes the fence `latest`. `own`: the session's fence. `keepsOwn`: a node must satisfy that one as well. */

@@ -33,6 +33,8 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
   readonly log: LogFollower<L, N> | undefined
   /** When the last question was sent. */
   askedAt = Number.NEGATIVE_INFINITY
+  /** Called just before each question is sent. The function that it returns gets the position, if the answer counts. */
+  onSend: (() => (position: Latest) => void) | undefined
   #known: Known | undefined
   /** The question that is under way. */
   #sent: Promise<Latest | undefined> | undefined
@@ -90,9 +92,11 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
     const { primary } = cluster
     if (primary?.usable !== true) return undefined
     try {
+      const onAnswer = this.onSend?.()
       const answer = await this.#answerOf(primary)
       this.#isFailing = false
       const position = answer && this.#enter(primary, answer)
+      if (position !== undefined) onAnswer?.(position)
       if (position === undefined) monitor.nudge()
       else if (this.log !== undefined) await this.log.follow(primary, answer!, position)
       return position
@@ -139,5 +143,5 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
 
 function unanswered({ id }: Node, error: unknown): string {
   const reason = error instanceof Error ? error.message : String(error)
-  return `${id} did not tell its position (${reason}). Until it does, no replica serves a read with the guarantee latest`
+  return `${id} did not tell its position (${reason}). Until it does, no replica serves a read with the guarantee latest or commit-wait`
 }

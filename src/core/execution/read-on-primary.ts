@@ -13,6 +13,7 @@ import type { Position } from '../position/position.js'
 import { type Fence, isLeftMeanwhile, NO_FENCE } from '../routing/fence.js'
 import { primaryReasonFor } from '../routing/outcome-of.js'
 import type { Session } from '../session/session.js'
+import type { TokenlessGuarantee } from '../token/history.js'
 
 /** A read that the primary has served. */
 export interface PrimaryRead {
@@ -29,6 +30,8 @@ export interface PrimaryRead {
   readonly reroutes?: number | undefined
   /** Whether the read has asked for the guarantee `latest`. Default false. */
   readonly isLatest?: boolean
+  /** The guarantee that the read has asked for, if it needs no token. Default: the session's. */
+  readonly guarantee?: TokenlessGuarantee | undefined
 }
 
 /**
@@ -48,7 +51,7 @@ export function noteRead(read: PrimaryRead, position: Position | undefined, clus
   const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
   if ((possiblyLost || fence.kind === 'primary') && position !== undefined)
     session?.settle(position, doubts, fence.kind === 'possibly-lost' ? fence.position : undefined)
-  const asked = read.isLatest ? 'latest' : (session?.guarantee ?? 'eventual')
+  const asked = read.isLatest ? 'latest' : (read.guarantee ?? session?.guarantee ?? 'eventual')
   const outcome: Outcome = {
     node: node.id,
     rung: 'primary',

@@ -9,6 +9,7 @@ import { Reroute } from '../routing/reroute.js'
 import { type ReadRequest, Walk } from '../routing/walk.js'
 import type { Session } from '../session/session.js'
 import { untilAborted } from '../support/until-aborted.js'
+import type { TokenlessGuarantee } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
 import type { EngineNode, Lease } from './engine.js'
 import type { ExecutionContext } from './execution-context.js'
@@ -57,13 +58,13 @@ export type ReadAttempt<L extends Lease, R> = (lease: L, node: Node, fence: Fenc
  * names. Releases the lease when the read has ended. Rejects with the driver's own error. The engine's
  * `rerouteReasonOf` then tells whether another node is to be tried.
  */
-export type SendRead<L extends Lease, R> = (lease: L, node: Node, form: ReadForm) => Promise<ReadAnswer<R>>
+export type SendRead<L extends Lease, R> = (lease: L, node: Node, form: ReadForm, fence?: Fence) => Promise<ReadAnswer<R>>
 
 /** One read request: either a single statement (`send`), or several statements on one connection (`attempt`). */
 interface Read<L extends Lease, R> {
-  /** `undefined`: a read for no session. It has no fence, unless it `isLatest`. */
+  /** `undefined`: a read for no session. It has no fence, unless it has a `tokenless` guarantee. */
   readonly session: Session | undefined
-  readonly isLatest?: boolean
+  readonly tokenless?: TokenlessGuarantee | undefined
   readonly options: ReadOptions<R>
   readonly send?: SendRead<L, R>
   readonly attempt?: ReadAttempt<L, R>
@@ -145,7 +146,8 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
 
   #fenceOf<R>(read: Read<L, R>): Fence | Promise<Fence> {
     const { session, options } = read
-    if (read.isLatest) return this.#latest.of(session, options, this.#ladderOf(read))
+    if (read.tokenless === 'commit-wait') return this.#latest.recent(session, options, this.#ladderOf(read))
+    if (read.tokenless === 'latest') return this.#latest.of(session, options, this.#ladderOf(read))
     return session === undefined ? NO_FENCE : this.#fences.of(session, options.scopes, options.signal)
   }
 
@@ -158,7 +160,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     return {
       fence,
       ladder: this.#ladderOf(read),
-      guarantee: read.isLatest ? 'latest' : session?.guarantee,
+      guarantee: read.tokenless ?? session?.guarantee,
       signal: options.signal,
       by: session,
       quiet: session?.quiet,
@@ -222,7 +224,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     const { lineage } = node
     const use = this.#inFlight.enter(node, lease, true)
     try {
-      const answer = await send(lease, node, form)
+      const answer = await send(lease, node, form, fence)
       if (form === 'checked' && !covers(answer.checked, fence, cluster)) throw new Reroute('not-caught-up')
       if (isReplaced(fence, cluster, node)) throw new Reroute('not-caught-up')
       if (rung.fenced && isOvertaken(fence, cluster, node)) throw new Reroute('not-caught-up')

@@ -7,6 +7,7 @@ import type { KeptWrite } from '../routing/session-cache.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import type { Session } from '../session/session.js'
 import type { ScopeId } from '../token/scope.js'
+import { waitsWith } from './commit-wait.js'
 import type { EngineNode, Lease } from './engine.js'
 import { type ExecutionContext, policyOf } from './execution-context.js'
 import { keepWritten } from './own-values.js'
@@ -19,6 +20,8 @@ export class TransactionRecord<L extends Lease> {
   mayHaveWritten = false
   /** It holds back the answer to the COMMIT until enough nodes have applied it. */
   policy: WritePolicy | undefined
+  /** Whether commit wait holds the answer to the statement that ends the transaction. */
+  mustWait = false
   /** The scopes that the transaction may have written. `undefined`: possibly everything. */
   scopes: Set<ScopeId> | undefined = new Set()
   readonly #context: ExecutionContext<L, EngineNode<L>>
@@ -33,12 +36,13 @@ export class TransactionRecord<L extends Lease> {
   }
 
   /** To be called before a statement is sent. */
-  add({ statement, standby, session, scopes, writePolicy }: Step): void {
+  add({ statement, standby, session, scopes, writePolicy = session?.writePolicy, onlySets }: Step): void {
     if (session !== undefined) this.sessions.add(session)
     // A `session` statement counts as a write, too: FETCH runs the query of its cursor.
     if (standby || statement.kind === 'begin' || statement.kind === 'end') return
     this.mayHaveWritten = true
     this.policy = policyOf(writePolicy, this.#context)
+    this.mustWait ||= this.#context.commitWaitMs !== undefined && waitsWith(writePolicy) && onlySets !== true
     if (scopes === undefined) this.scopes = undefined
     else for (const scope of scopes) this.scopes?.add(scope)
   }
@@ -62,7 +66,7 @@ export class TransactionRecord<L extends Lease> {
    * too. The writes have met other users' rows, and the caller may have given up because of these rows.
    */
   get needsPosition(): boolean {
-    return this.mayHaveWritten && (this.sessions.size > 0 || this.policy !== undefined)
+    return this.mayHaveWritten && (this.sessions.size > 0 || this.policy !== undefined || this.mustWait)
   }
 
   /** Tells the sessions that a COMMIT may have happened at an unknown position. So their next read goes to the primary. */
@@ -103,6 +107,6 @@ export class TransactionRecord<L extends Lease> {
     this.sessions.clear()
     this.scopes = new Set()
     this.policy = undefined
-    this.mayHaveWritten = false
+    this.mayHaveWritten = this.mustWait = false
   }
 }

@@ -44,8 +44,12 @@ export interface Step {
   readonly session: Session | undefined
   /** The only scopes that it writes. Default: it may write everything. */
   readonly scopes?: readonly ScopeId[] | undefined
-  /** Overrides the database's write policy. */
+  /** Overrides the session's and the database's write policy. `COMMITTED` also skips commit wait. */
   readonly writePolicy?: WritePolicy | undefined
+  /** Whether it only changes a setting or a savepoint, and so gives commit wait nothing to wait for. Default false. */
+  readonly onlySets?: boolean | undefined
+  /** Whether the text may commit, even if a transaction is open afterwards. Default: by {@link StatementFacts}. */
+  readonly mayCommit?: boolean | undefined
   /** The key under which the session cache keeps the rows of a write, if the transaction commits. Default: none. */
   readonly cache?: string | undefined
 }
@@ -90,8 +94,8 @@ export interface StepOutcome<R> {
   /** The sessions that took part in a transaction that has ended well with this statement. */
   readonly authors: readonly Session[] | undefined
   /**
-   * Set after a commit. Call it, and wait for it, before the caller gets the result: it waits for the write policy, and
-   * may reject with `NotAppliedError`. It needs no connection.
+   * Call it, and wait for it, before the caller gets the result: it waits for commit wait and for the write policy, and
+   * may reject with `NotAppliedError`. It needs no connection. `undefined`: there is nothing to wait for.
    */
   readonly acknowledge: ((signal?: AbortSignal) => Promise<void> | undefined) | undefined
 }

@@ -7,12 +7,15 @@
  * 3. If no transaction is open afterwards, the position is taken on the same connection (ARCHITECTURE.md, rule 2). The
  *    server's answer decides that, not the text: a COMMIT may be answered with ROLLBACK, and DDL may commit.
  * 4. Every session that took part gets the position. Without one, as after a lost answer, they all become uncertain.
- * 5. The caller waits for the write policy, and holds no connection for that.
+ * 5. The caller waits for commit wait and for the write policy, and holds no connection for that. Commit wait also holds
+ *    a ROLLBACK after writes, and an error outside a transaction: they may tell of other users' rows.
  */
 import type { Node } from '../cluster/node.js'
 import type { Position } from '../position/position.js'
 import { NotServedError } from '../routing/not-served-error.js'
+import type { LastWrite } from '../session/last-write.js'
 import type { Session } from '../session/session.js'
+import type { CommitWait } from './commit-wait.js'
 import type { Commits } from './commits.js'
 import type { EngineNode, Lease } from './engine.js'
 import { OutcomeUnknownError } from './errors.js'
@@ -26,8 +29,9 @@ import type { StatementFacts, Step, StepAnswer, StepOutcome, StepPlan, Transacti
 interface TransactionContext<L extends Lease> extends Pick<Commits<L, EngineNode<L>>, 'entered' | 'acknowledged'> {
   readonly context: ExecutionContext<L, EngineNode<L>>
   readonly inFlight: InFlight<L>
+  readonly commitWait: CommitWait | undefined
   waitForOtherRegions(session: Session, mayWrite: boolean, signal: AbortSignal | undefined): Promise<void> | undefined
-  reachesLatest(node: Node, lease: L, budgetMs: number, signal?: AbortSignal): Promise<boolean>
+  reachesLatest(node: Node, lease: L, budgetMs: number, signal?: AbortSignal, isRecentEnough?: boolean): Promise<boolean>
 }
 
 /** A statement, and whether a transaction will be open after it, by its text. */
@@ -49,6 +53,13 @@ export class Transaction<L extends Lease, K extends L = L> {
   readonly kept: K
   /** @internal Whether each read must see every commit that was acknowledged before it, and runs on a replica. */
   needsLatest = false
+  /** @internal Whether those reads have commit wait, so that a recent position of the primary is enough. */
+  isRecentEnough = false
+  /**
+   * Resolves when commit wait lets the last statement be acknowledged. The answer to a later statement would tell of that
+   * commit, too, so send none before. `undefined`: nothing is held. Never rejects.
+   */
+  held: Promise<unknown> | undefined
   readonly #host: TransactionContext<L>
   readonly #link: TransactionLink<L, K>
   readonly #use: Use<L>
@@ -148,7 +159,9 @@ export class Transaction<L extends Lease, K extends L = L> {
     const answer = await send(() => {
       if (!this.isOpen && this.#needsEndPosition) this.#record.doubt(this.lease)
     })
-    return this.#end(turn, answer, true)
+    const outcome = await this.#end(turn, answer, true)
+    await this.held
+    return outcome
   }
 
   /** Puts rows into the session cache (the user's own recent values) if the open transaction commits. */
@@ -169,7 +182,8 @@ export class Transaction<L extends Lease, K extends L = L> {
     if (this.#keepsSnapshot) return true
     const { clock } = this.#host.context
     const startedAt = clock.now()
-    const hasLatest = await this.#host.reachesLatest(this.node, this.lease, canMove ? MOVABLE_WAIT_MS : FIXED_WAIT_MS, signal)
+    const budgetMs = canMove ? MOVABLE_WAIT_MS : FIXED_WAIT_MS
+    const hasLatest = await this.#host.reachesLatest(this.node, this.lease, budgetMs, signal, this.isRecentEnough)
     this.#hasRead ||= hasLatest
     if (hasLatest || canMove) return hasLatest
     const why = `${this.node.id} runs this read-only transaction, and is not known to have that commit`
@@ -216,6 +230,9 @@ export class Transaction<L extends Lease, K extends L = L> {
     // A ROLLBACK TO a savepoint may have undone the statement of a staged value. So it drops all staged values, too.
     const isUndone = error !== undefined || answer.isRolledBack === true
     const position = enters || bounds ? await answer.position(bounds || isUndone ? 'shown' : 'commit') : undefined
+    // Nothing else is held inside a transaction: it has locks.
+    const waits = this.onPrimary && record.mustWait && (!isOpen || (step.mayCommit ?? mayHaveCommitted(statement, false)))
+    const held = waits ? this.#hold(enters ? position : undefined) : undefined
     const putStaged = isUndone || !isOpen ? record.takeStaged() : undefined
     const authors = isUndone || isOpen ? undefined : [...record.sessions]
     const { policy } = record
@@ -229,9 +246,21 @@ export class Transaction<L extends Lease, K extends L = L> {
     if (bounds && position !== undefined) session!.saw(position)
     else if (bounds) session!.sawUnbounded(this.node.lineage)
     if (!isOpen) record.clear()
+    if (held !== undefined && error !== undefined) await held
     const acknowledge =
-      enters && authors ? (signal?: AbortSignal) => this.#host.acknowledged(authors, position, policy, signal) : undefined
+      enters && authors
+        ? (signal?: AbortSignal) => this.#host.acknowledged(authors, position, policy, signal, held)
+        : held && (async () => void (await held))
     return { result, error, isOpen, authors, acknowledge }
+  }
+
+  #hold(position: Position | undefined): Promise<LastWrite> | undefined {
+    const held = this.#host.commitWait?.hold(position)
+    this.held = held
+    void held?.then(() => {
+      if (this.held === held) this.held = undefined
+    })
+    return held
   }
 
   /** Gives the position of the commit to every session that took part in the transaction. */

@@ -15,10 +15,11 @@ import type { WritePolicy } from '../routing/write-policy.js'
 import type { Session } from '../session/session.js'
 import { untilAborted } from '../support/until-aborted.js'
 import type { ScopeId } from '../token/scope.js'
+import { type CommitWait, waitsWith } from './commit-wait.js'
 import type { Commits } from './commits.js'
 import type { EngineNode, Lease } from './engine.js'
 import { NoPrimaryError, OutcomeUnknownError } from './errors.js'
-import { type ExecutionContext, isLatest, type NodeLease, policyOf, type Scope } from './execution-context.js'
+import { type ExecutionContext, type NodeLease, policyOf, type Scope, tokenlessOf } from './execution-context.js'
 import type { Fences } from './fences.js'
 import type { InFlight } from './in-flight.js'
 import { noteError } from './node-errors.js'
@@ -39,7 +40,7 @@ export interface WriteOptions<R, L extends Lease = Lease> {
    * end a statement that runs already: the function that sends the statement must do that.
    */
   readonly signal?: AbortSignal | undefined
-  /** Overrides the database's write policy. */
+  /** Overrides the session's and the database's write policy. `COMMITTED` also skips commit wait. */
   readonly writePolicy?: WritePolicy | undefined
   /** The only scopes (keys, objects or tables) that the write touches. Default: it may touch everything. */
   readonly scopes?: readonly ScopeId[] | undefined
@@ -79,6 +80,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
   readonly #primary: PrimaryAccess<L, N>
   readonly #inFlight: InFlight<L>
   readonly #commits: Commits<L, N>
+  readonly #commitWait: CommitWait | undefined
 
   constructor(
     context: ExecutionContext<L, N>,
@@ -86,12 +88,14 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     primary: PrimaryAccess<L, N>,
     inFlight: InFlight<L>,
     commits: Commits<L, N>,
+    commitWait: CommitWait | undefined,
   ) {
     this.#context = context
     this.#fences = fences
     this.#primary = primary
     this.#inFlight = inFlight
     this.#commits = commits
+    this.#commitWait = commitWait
   }
 
   async write<R>(scope: Scope, options: WriteOptions<R, L>, send: SendWrite<L, R>): Promise<R> {
@@ -101,7 +105,9 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     const session = typeof scope === 'object' ? scope : undefined
     const judged = this.#fenceOf(session, isRead, signal)
     const fence = judged instanceof Promise ? await untilAborted(judged, signal) : judged
-    const policy = mayWrite ? policyOf(options.writePolicy, this.#context) : undefined
+    const ownPolicy = options.writePolicy ?? session?.writePolicy
+    const policy = mayWrite ? policyOf(ownPolicy, this.#context) : undefined
+    const commitWait = mayWrite && waitsWith(ownPolicy) ? this.#commitWait : undefined
     const { lease, node } =
       options.on ?? checkArrived(session, this.#primary.take() ?? (await this.#acquire(isRead, signal, session)))
     // The session has written in a later history. So this server is not the primary any more, and lacks that write.
@@ -113,11 +119,12 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     const keepsOwn = own !== undefined && session !== undefined && !isRead
     const turn = keepsOwn ? caches.begin(session.author, own.key, cluster.reached) : undefined
     const sentAt = clock.now()
-    const capture = policy !== undefined || (session !== undefined && (mayWrite || needsPosition(session, fence)))
+    const capture = (policy ?? commitWait) !== undefined || (session !== undefined && (mayWrite || needsPosition(session, fence)))
     const sent = await this.#send(send, { lease, node }, { capture, policy }, !mayWrite && options.on === undefined, signal)
     if (sent === undefined) return this.write(scope, options, send)
 
     const { captured, error } = sent
+    const held = commitWait?.hold(captured)
     if (error !== undefined) noteError(error, node, false, this.#context)
     else if (isRead) {
       noteRead(
@@ -128,7 +135,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
           doubts,
           fallback: options.fallback,
           reroutes: options.reroutes,
-          isLatest: isLatest(scope, options),
+          guarantee: tokenlessOf(scope, options),
         },
         captured,
         cluster,
@@ -153,10 +160,14 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     const released = sent.release()
     const shown = released instanceof Promise ? await released : released
     if (stored !== undefined) await stored
-    if (shown !== undefined) throw shown
+    if (shown !== undefined) {
+      // The statement may have committed before it failed, or its error may tell of somebody's row.
+      await held
+      throw shown
+    }
     const sessions = session === undefined ? [] : [session]
-    const held = mayWrite ? this.#commits.acknowledged(sessions, captured, policy, signal) : undefined
-    if (held !== undefined) await held
+    const acknowledged = mayWrite ? this.#commits.acknowledged(sessions, captured, policy, signal, held) : undefined
+    if (acknowledged !== undefined) await acknowledged
     return sent.result!
   }
 

@@ -28,9 +28,16 @@ import type { ScopeId } from '../token/scope.js'
  * `lacksAbroad`: the session also needs data that have not arrived from another region. The read is served without
  * them, and its outcome says so.
  *
- * `isLatest`: the fence stands for the guarantee `latest`. If only the primary may serve, `because` says why.
+ * `isLatest`: the fence stands for the guarantee `latest`, or for commit wait. If only the primary may serve, `because`
+ * says why.
+ *
+ * `incarnations`: the position proves enough only on these incarnations of the replicas (`execution/recent-fences.ts`).
  */
-export type Fence = FenceKind & { readonly lacksAbroad?: true; readonly isLatest?: true }
+export type Fence = FenceKind & {
+  readonly lacksAbroad?: true
+  readonly isLatest?: true
+  readonly incarnations?: ReadonlyMap<Node, string | undefined> | undefined
+}
 
 type FenceKind =
   | { readonly kind: 'none' }
@@ -116,9 +123,11 @@ export function isReplaced(fence: Fence, cluster: Cluster, node: Node): boolean 
 /**
  * Whether another server has become the primary since the fence of a `latest` read was computed, and `node` is not that
  * server. The new primary may have acknowledged commits before the read began, while this process still asked the old one.
+ * With commit wait, also whether `node` has restarted since.
  */
 export function isOvertaken(fence: Fence, cluster: Cluster, node: Node): boolean {
   if (fence.isLatest !== true || node === cluster.primary) return false
+  if (fence.incarnations !== undefined && !node.balanced && fence.incarnations.get(node) !== node.incarnation) return true
   return fence.kind !== 'at' || !cluster.isWritten(fence.lineage) || node.role === 'primary'
 }
 

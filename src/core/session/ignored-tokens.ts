@@ -1,6 +1,6 @@
 /** Tells the operator when a session ignores a token by a mistake of the program. Its reads may then be old in silence. */
 import { describeValue } from '../support/describe-value.js'
-import type { Guarantee } from '../token/history.js'
+import { type Guarantee, isTokenless } from '../token/history.js'
 import type { TokenRejection } from '../token/layout.js'
 import type { SessionOptions } from './session-options.js'
 
@@ -29,7 +29,7 @@ export class IgnoredTokens {
     }
     // The middleware always passes `address`, even an undefined one. Its clients also bring the cookies of a site's
     // other databases, and that is no mistake.
-    if (reason === 'unknown-key' && !this.#hasToldOfSecret && guarantee !== 'latest' && !('address' in options)) {
+    if (reason === 'unknown-key' && !this.#hasToldOfSecret && !isTokenless(guarantee) && !('address' in options)) {
       this.#hasToldOfSecret = true
       this.#warn(OTHER_SECRET)
     }

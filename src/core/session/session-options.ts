@@ -1,7 +1,8 @@
 /** The options of a session. */
 
 import type { Ladder } from '../routing/ladder.js'
-import { CALLBACK, FLAG, GUARANTEE, LADDER } from '../support/kinds.js'
+import type { WritePolicy } from '../routing/write-policy.js'
+import { CALLBACK, FLAG, GUARANTEE, LADDER, WRITE_POLICY } from '../support/kinds.js'
 import type { Kinds } from '../support/options.js'
 import type { Guarantee } from '../token/history.js'
 
@@ -28,6 +29,8 @@ export interface SessionOptions {
   readonly guarantee?: Guarantee | undefined
   /** The ladder of this session's reads. Default: the database's. */
   readonly ladder?: Ladder | undefined
+  /** The policy of this session's writes. `COMMITTED` also skips commit wait, for a bulk job. Default: the database's. */
+  readonly writePolicy?: WritePolicy | undefined
   /**
    * @internal Marks a session of Tidemark itself, not of a user. Its reads publish no events and are not counted.
    * Default false.
@@ -48,5 +51,6 @@ export const SESSION_OPTIONS: Kinds<SessionOptions> = {
   device: CALLBACK,
   guarantee: GUARANTEE,
   ladder: LADDER,
+  writePolicy: WRITE_POLICY,
   quiet: FLAG,
 }

@@ -5,14 +5,18 @@ import type { Caller } from '../fairness/fair-queue.js'
 import { Position } from '../position/position.js'
 import type { Ladder } from '../routing/ladder.js'
 import type { Author } from '../routing/session-cache.js'
+import type { WritePolicy } from '../routing/write-policy.js'
+import { ConfigurationError } from '../support/errors.js'
 import { checkOptions } from '../support/options.js'
 import type { ConsistencyToken, TokenCodec } from '../token/codec.js'
 import {
   EMPTY_HISTORY,
   type Guarantee,
   type History,
+  isTokenless,
   joinHistories,
   sameHistory,
+  type TokenlessGuarantee,
   UNCERTAIN_HISTORY,
   withoutPastLateWrites,
 } from '../token/history.js'
@@ -27,6 +31,9 @@ import type { StoredPositions } from './stored-positions.js'
 
 /** How far the clock of the host that reads a token may be ahead, without ending its late writes too early. */
 const CLOCKS_MAY_DIFFER_MS = 5_000
+
+const NO_COMMIT_WAIT =
+  "session(): the guarantee 'commit-wait' holds only if writes wait. Give the database the option commitWaitMs, in every process"
 
 export type { SessionOptions }
 export type SessionContext = SharedBySessions<Session>
@@ -43,6 +50,8 @@ export type Tokens = ConsistencyToken | readonly ConsistencyToken[] | undefined
 export class Session extends ServedReads {
   readonly guarantee: Guarantee
   readonly ladder: Ladder | undefined
+  /** See {@link SessionOptions}. */
+  readonly writePolicy: WritePolicy | undefined
   /** @internal See {@link SessionOptions}. */
   readonly quiet: boolean
   /** The session's last write that did not fail. Of concurrent writes, the one that was answered last. */
@@ -80,9 +89,11 @@ export class Session extends ServedReads {
     this.#context = context
     this.#user = origin === undefined ? options.user : origin.user
     // Tidemark's own sessions read back their own writes, and need no more.
-    const inherited = options.quiet && context.guarantee === 'latest' ? undefined : context.guarantee
+    const inherited = options.quiet && isTokenless(context.guarantee) ? undefined : context.guarantee
     this.guarantee = options.guarantee ?? inherited ?? 'read-your-writes'
+    if (this.guarantee === 'commit-wait' && context.hasCommitWait !== true) throw new ConfigurationError(NO_COMMIT_WAIT)
     this.ladder = options.ladder
+    this.writePolicy = options.writePolicy
     this.quiet = options.quiet ?? false
     if (this.#needsTokens && !this.quiet) context.missSecret?.()
     this.#client = origin === undefined ? { address: options.address } : origin.#client
@@ -190,9 +201,10 @@ export class Session extends ServedReads {
     else this.#context.warn(message)
   }
 
-  /** @internal Whether a read that begins now has the guarantee `latest`. */
-  get isLatest(): boolean {
-    return this.guarantee === 'latest' || this.history.lateUntil !== undefined
+  /** @internal The guarantee of a read that begins now, if it holds for the writes of all users. */
+  get tokenless(): TokenlessGuarantee | undefined {
+    if (this.history.lateUntil !== undefined) return 'latest'
+    return isTokenless(this.guarantee) ? this.guarantee : undefined
   }
 
   /** @internal A position that includes every commit that was acknowledged before this call. `undefined`: not known. */
@@ -200,9 +212,9 @@ export class Session extends ServedReads {
     return this.#context.latestPosition?.()
   }
 
-  /** Whether the guarantee relies on tokens. With `latest`, only writes in other regions do. */
+  /** Whether the guarantee relies on tokens. With `latest` and commit wait, only writes in other regions do. */
   get #needsTokens(): boolean {
-    return this.guarantee !== 'latest' || this.#context.hasRegions === true
+    return !isTokenless(this.guarantee) || this.#context.hasRegions === true
   }
 
   /** The name of the session's database. */

@@ -13,6 +13,8 @@ export interface SharedBySessions<S> {
   readonly clock: Clock
   /** The guarantee of sessions that name none. Default `read-your-writes`. */
   readonly guarantee?: Guarantee | undefined
+  /** Whether the database's writes wait, so that a session may have the guarantee `commit-wait`. Default false. */
+  readonly hasCommitWait?: boolean | undefined
   readonly stored?: StoredPositions | undefined
   /**
    * Whether a known position in the present primary's log includes everything that the session's reads must see.

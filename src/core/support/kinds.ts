@@ -76,7 +76,7 @@ export const HEADER: Kind = {
   fits: value => typeof value === 'string' && /^[\w-]+$/.test(value),
 }
 
-export const GUARANTEE = oneOf('read-your-writes', 'monotonic-reads', 'latest')
+export const GUARANTEE = oneOf('read-your-writes', 'monotonic-reads', 'latest', 'commit-wait')
 
 export const SCOPE: Kind = {
   expected: 'the name of a scope, or a list of names',

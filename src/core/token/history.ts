@@ -22,6 +22,18 @@ export type Guarantee =
    * With several regions, that is the primary of this process's region.
    */
   | 'latest'
+  /**
+   * A read sees every write that was acknowledged with commit wait before the read began, in any process, and all other
+   * commits after `commitWaitMs`. It needs no token, and the read asks no server. Writes wait for the replicas instead.
+   */
+  | 'commit-wait'
+
+/** The guarantees that hold for the writes of all users, and so need no session and no token. */
+export type TokenlessGuarantee = Extract<Guarantee, 'latest' | 'commit-wait'>
+
+export function isTokenless(guarantee: string | undefined): guarantee is TokenlessGuarantee {
+  return guarantee === 'latest' || guarantee === 'commit-wait'
+}
 
 export interface History {
   /** A position that includes every write of the session, except for writes recorded in `marks`. All reads must see it. */

@@ -123,6 +123,11 @@ export class SimulatedDatabase {
     return readKeys(this.#context.executor, 'latest', keys, options)
   }
 
+  /** Reads with commit wait, outside any session. Without the option `commitWaitMs` that is the same as `latest`. */
+  readWithCommitWait(keys: readonly string[], options: ReadOptions = {}): Promise<readonly Row[]> {
+    return readKeys(this.#context.executor, 'commit-wait', keys, options)
+  }
+
   /** Writes on the primary, outside any session. */
   write(values: WriteValues, options: WriteOptions = {}): Promise<readonly Row[]> {
     return writeValues(this.#context.executor, 'primary', values, options)

@@ -1,5 +1,5 @@
 /** Sessions on simulated servers, with their reads, writes and transactions. */
-import { isLatest, type ReadScope } from '../../core/execution/execution-context.js'
+import { type ReadScope, tokenlessOf } from '../../core/execution/execution-context.js'
 import type { Executor } from '../../core/execution/executor.js'
 import type { OwnValue } from '../../core/execution/own-values.js'
 import { readSoonest } from '../../core/regions/read-soonest.js'
@@ -58,7 +58,7 @@ export class SimulatedSession extends Session {
   /** Reads the keys in one snapshot. */
   read(keys: readonly string[], options: ReadOptions = {}): Promise<readonly Row[]> {
     const { executor } = this.#context
-    const elsewhere = isLatest(this, options) ? undefined : executor.elsewhere(this)
+    const elsewhere = tokenlessOf(this, options) ? undefined : executor.elsewhere(this)
     if (elsewhere === undefined || elsewhere.length === 0) return readKeys(executor, this, keys, options)
     return readSoonest({
       session: this,

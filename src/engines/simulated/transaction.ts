@@ -71,6 +71,7 @@ export async function runTransaction<T>(
     committed = await run({ kind: 'commit' })
   } catch (error) {
     if (transaction.isOpen && !transaction.isLost) await run({ kind: 'rollback' }).catch(() => {})
+    if (transaction.held !== undefined) await transaction.held
     throw error
   } finally {
     transaction.release(transaction.isOpen)

@@ -92,7 +92,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
 
   /**
    * Runs one statement when the client's previous ones have ended. A write policy may hold back the result of a
-   * commit until enough nodes have applied it. Meanwhile the client can run other statements, or be released.
+   * commit until enough nodes have applied it. Meanwhile the client can run other statements, or be released. Commit
+   * wait holds the later statements, too.
    */
   async run(input: Input<T>, values?: Values<T>, options: QueryOptions = {}): Promise<T['result']> {
     const { result, acknowledge } = await this.enqueue(() => this.runNow(input, values, options)).catch(error => {
@@ -156,6 +157,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     const { statements } = this.#options
     const text = statements.textOf(input)
     const scope = this.#options.scope(text)
+    if (this.tied?.transaction.held !== undefined) await this.tied.transaction.held
     const opening = this.readyFor(scope, text, options)
     if (opening !== undefined) await opening
     this.queue.throwIfAborted()
@@ -205,6 +207,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     work: (tied: C, classify: () => T['classified'], scope: Scope) => Promise<R>,
   ): Promise<R> {
     const scope = this.#options.scope(text)
+    if (this.tied?.transaction.held !== undefined) await this.tied.transaction.held
     const opening = this.readyFor(scope, text)
     if (opening !== undefined) await opening
     const classify = () => this.#options.statements.classify(text, undefined, this.tied?.transaction.kept)

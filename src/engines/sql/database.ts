@@ -11,6 +11,7 @@ import { systemClock } from '../../core/support/clock.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { inBackground } from '../../core/support/in-background.js'
 import { keepAliveFor } from '../../core/support/keep-alive.js'
+import { isTokenless } from '../../core/token/history.js'
 import { type Canary, type CanaryOptions, RunningCanary } from './canary.js'
 import { hasUndefinedPrimary, type SqlConfig, UNDEFINED_PRIMARY } from './config.js'
 import type { Core, DatabaseTypes, SqlDialect, StatementsOf } from './dialect.js'
@@ -22,7 +23,7 @@ import { WriteGuard } from './writes-without-session.js'
 
 /**
  * Work that belongs to no session on purpose, so its writes are not logged. No token covers them. Its reads go to the
- * primary, unless the option `guarantee` is `latest`.
+ * primary, unless the option `guarantee` is `latest` or `commit-wait`.
  */
 export interface SqlBackground<Pool> {
   /** For a library with timers of its own, such as a job queue. It has no session even within a request. */
@@ -45,7 +46,8 @@ export async function whenStarted<D extends { start(): Promise<void>; close(): P
 export abstract class SqlDatabase<T extends DatabaseTypes> {
   /**
    * Takes the place of the driver's pool. Its statements belong to the current session, which `session.run` or the HTTP
-   * middleware sets. Without a current session they go to the primary, unless the option `guarantee` is `latest`.
+   * middleware sets. Without a current session they go to the primary, unless the option `guarantee` is `latest`
+   * or `commit-wait`.
    */
   readonly pool: T['pool']
   readonly name: string
@@ -91,8 +93,8 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
       createPool,
       runInScope: (session, work) => this.#scope.run(session as T['session'], work),
     }
-    const withoutSession = config.guarantee === 'latest' ? 'latest' : 'primary'
-    const mode = withoutSession === 'latest' ? 'allow' : config.writesWithoutSession
+    const withoutSession = isTokenless(config.guarantee) ? config.guarantee : 'primary'
+    const mode = withoutSession === 'primary' ? config.writesWithoutSession : 'allow'
     this.#writeGuard = new WriteGuard(
       mode,
       text => statements.classify(text).statement,
@@ -119,7 +121,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
    */
   session(tokens?: Tokens, options: SessionOptions = {}): T['session'] {
     const session = new this.#dialect.Session(this.#context, tokens, options)
-    this.#writeGuard.usesSessions ||= !session.quiet && session.guarantee !== 'latest'
+    this.#writeGuard.usesSessions ||= !session.quiet && !isTokenless(session.guarantee)
     return session
   }
 

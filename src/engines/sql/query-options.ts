@@ -30,6 +30,6 @@ export interface QueryOptions {
    * For sessions only.
    */
   readonly cache?: string | undefined
-  /** The write policy for this write, in place of the database's. */
+  /** The write policy for this write, in place of the database's. `COMMITTED` also skips commit wait. */
   readonly writePolicy?: WritePolicy | undefined
 }

@@ -125,9 +125,9 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
       this.#transactions.push(transaction)
       result = await work(transaction as T['transaction'])
     } catch (error) {
-      if (client.inTransaction) void client.run('ROLLBACK').catch(() => {})
+      const rollingBack = client.inTransaction ? client.run('ROLLBACK').catch(() => {}) : undefined
       client.giveBack()
-      await client.settled
+      await Promise.all([rollingBack, client.settled])
       throw error
     } finally {
       const at = this.#transactions.indexOf(transaction)
@@ -155,9 +155,9 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
    * the two sessions again.
    */
   fork(): this {
-    const { guarantee, ladder, quiet } = this
+    const { guarantee, ladder, writePolicy, quiet } = this
     const Same = this.constructor as new (...args: ConstructorParameters<typeof SqlSession<T>>) => this
-    return new Same(this.#context, undefined, { guarantee, ladder, quiet }, this)
+    return new Same(this.#context, undefined, { guarantee, ladder, writePolicy, quiet }, this)
   }
 }
 

@@ -2,7 +2,7 @@
 import type { Node } from '../../core/cluster/node.js'
 import { publish } from '../../core/events/events.js'
 import { NoPrimaryError } from '../../core/execution/errors.js'
-import { isLatest, type NodeLease, type ReadScope, type Scope } from '../../core/execution/execution-context.js'
+import { type NodeLease, type ReadScope, type Scope, tokenlessOf } from '../../core/execution/execution-context.js'
 import type { Executor } from '../../core/execution/executor.js'
 import type { OwnValue } from '../../core/execution/own-values.js'
 import type { ReadOptions } from '../../core/execution/reads.js'
@@ -151,7 +151,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
     const isRead = classified.standby && on === undefined && scope !== 'primary' && !this.opening.isPending
     if (!isRead) return this.#onPrimary(scope, statement)
     // It might write after all, and would do so in each region. And another region may lack the latest commits of this one.
-    const mayLeave = typeof scope === 'object' && classified.forced !== true && !isLatest(scope, options)
+    const mayLeave = typeof scope === 'object' && classified.forced !== true && tokenlessOf(scope, options) === undefined
     const elsewhere = mayLeave ? this.executor.elsewhere(scope) : undefined
     if (elsewhere === undefined || elsewhere.length === 0) return this.#read(scope, statement)
     const there = (own: Session, signal: AbortSignal) => (own as Querying).query(input, values, { ...options, signal })

@@ -105,11 +105,14 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
   async query(statement: ClientStatement<T>): Promise<StatementResult<T['result']>> {
     const { classified, scope, options } = statement
     options.signal?.throwIfAborted()
-    const outcome = await this.transaction.run(this.#stepOf(classified, scope, options), plan => this.send(statement, plan))
+    const step = this.#stepOf(classified, scope, options, this.#statements.textOf(statement.input))
+    const outcome = await this.transaction.run(step, plan => this.send(statement, plan))
     this.ended(classified, outcome)
     if (outcome.error !== undefined) throw outcome.error
-    if (this.timeout !== undefined) throw this.timeout
-    return outcome
+    const { timeout } = this
+    if (timeout === undefined) return outcome
+    await this.transaction.held
+    throw timeout
   }
 
   /** Runs a cursor or a stream to its end: see `Transaction.stream`. Resolves to the error that it got, if any. */
@@ -118,7 +121,7 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
     scope: Scope,
     send: (onEnd: () => void) => Promise<StepAnswer<unknown>>,
   ): Promise<unknown> {
-    const outcome = await this.transaction.stream(this.#stepOf(classified, scope, {}), send)
+    const outcome = await this.transaction.stream(this.#stepOf(classified, scope, {}, undefined), send)
     this.ended(classified, outcome)
     return outcome.error
   }
@@ -140,12 +143,19 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
     this.#statements.classifier.invalidate()
   }
 
-  #stepOf(classified: T['classified'], scope: Scope, options: QueryOptions): Step {
+  /** What the text tells commit wait beyond its classification. Without this, more statements wait than must. */
+  protected factsForCommitWait(_classified: T['classified'], _text: string): Pick<Step, 'onlySets' | 'mayCommit'> {
+    return {}
+  }
+
+  #stepOf(classified: T['classified'], scope: Scope, options: QueryOptions, text: string | undefined): Step {
     const { statement, standby } = classified
     if (!this.takes(classified)) throw new NeedsPrimaryError(whyPrimary(classified))
     this.#mayHaveChangedCatalog ||= statement.changesCatalog
     const scopes = standby ? undefined : this.#statements.scopesOf(classified, options)
-    return { statement, standby, session: sessionOf(scope), scopes, writePolicy: options.writePolicy, cache: options.cache }
+    const step = { statement, standby, session: sessionOf(scope), scopes, writePolicy: options.writePolicy, cache: options.cache }
+    const waits = text !== undefined && this.#statements.executor.commitWait !== undefined
+    return waits ? { ...step, ...this.factsForCommitWait(classified, text) } : step
   }
 }
 

@@ -2,24 +2,33 @@ import type { Findings } from './findings.js'
 import type { History } from './history.js'
 import { excuseOfWrites, judgeAgainst } from './session-guarantees.js'
 import { Timeline } from './timeline.js'
-import type { Key } from './version.js'
+import type { Key, Operation } from './version.js'
 
 /**
- * Checks the reads that claim the guarantee `latest`. Each must include all writes of its keys that were acknowledged
- * before it began, to any session. It may lack a write that a failover lost: only that write's session is told of a loss.
+ * Checks the reads that claim the guarantee `latest` or `commit-wait`. Each must include all writes of its keys that were
+ * acknowledged before it began, to any session. It may lack a write that a failover lost: only that write's session is
+ * told of a loss.
  */
-export function judgeLatest(history: History, findings: Findings): void {
-  const reads = history.operations.filter(({ acknowledged, achieved }) => acknowledged && achieved === 'latest')
-  if (reads.length === 0) return
-  const written = acknowledgedWrites(history)
-  for (const read of reads) {
-    for (const shown of read.reads) judgeAgainst('latest', written.get(shown.of), shown, read, excuseOfWrites, findings)
+export function judgeLatest({ operations }: History, findings: Findings): void {
+  for (const guarantee of ['latest', 'commit-wait']) {
+    const reads = operations.filter(({ acknowledged, achieved }) => acknowledged && achieved === guarantee)
+    if (reads.length === 0) continue
+    const writers = operations.filter(({ acknowledged, writes }) => acknowledged && writes.length > 0)
+    const written = timelinesOf(guarantee === 'latest' ? writers : writers.map(asSeenWithCommitWait))
+    for (const read of reads) {
+      for (const shown of read.reads) judgeAgainst('latest', written.get(shown.of), shown, read, excuseOfWrites, findings)
+    }
   }
 }
 
-/** For each key, the acknowledged writes of all sessions. */
-function acknowledgedWrites({ operations }: History): ReadonlyMap<Key, Timeline> {
-  const writers = operations.filter(({ acknowledged, writes }) => acknowledged && writes.length > 0)
+/** A write that has not waited counts as acknowledged when the bound has passed. */
+function asSeenWithCommitWait(writer: Operation): Operation {
+  const { seenAfterMs } = writer.record
+  return seenAfterMs === undefined ? writer : Object.create(writer, { end: { value: writer.end + seenAfterMs } })
+}
+
+/** For each key, the writes of all sessions. */
+function timelinesOf(writers: Operation[]): ReadonlyMap<Key, Timeline> {
   const timelines = new Map<Key, Timeline>()
   for (const writer of writers.sort((a, b) => a.end - b.end || a.start - b.start)) {
     for (const version of writer.writes) {

@@ -24,7 +24,7 @@ const listOf = (fits: (item: readonly unknown[]) => boolean, expected: string): 
   expected,
 })
 
-const guarantee = oneOf('eventual', 'read-your-writes', 'monotonic-reads', 'latest')
+const guarantee = oneOf('eventual', 'read-your-writes', 'monotonic-reads', 'latest', 'commit-wait')
 const reads = listOf(
   ([key, value, ...rest]) => isText(key) && isTextOrNull(value) && rest.length === 0,
   'a list of [key, value], where the value is a string or null',
@@ -53,6 +53,7 @@ const RECORDS = new Map<unknown, RecordShape>([
         mayDegrade: flag,
         reportsLoss: flag,
         fromOwnCache: flag,
+        seenAfterMs: notNegative,
         deadlineMs: notNegative,
         path: text,
         error: text,

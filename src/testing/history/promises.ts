@@ -6,7 +6,13 @@ import type { Version } from './version.js'
 import { type Operation, precedes } from './version.js'
 import { byOperation, quote, time } from './words.js'
 
-const STRENGTH: Readonly<Record<AskedGuarantee, number>> = { eventual: 0, 'read-your-writes': 1, 'monotonic-reads': 2, latest: 3 }
+const STRENGTH: Readonly<Record<AskedGuarantee, number>> = {
+  eventual: 0,
+  'read-your-writes': 1,
+  'monotonic-reads': 2,
+  'commit-wait': 3,
+  latest: 4,
+}
 
 /** Checks that an answer gave the guarantee that the client asked for, and that it came before the deadline. */
 export function judgePromises(operation: Operation, history: History, findings: Findings): void {

@@ -10,7 +10,7 @@
  */
 
 /** The guarantee of a session or an answer. `eventual` means no guarantee. */
-export type AskedGuarantee = 'eventual' | 'read-your-writes' | 'monotonic-reads' | 'latest'
+export type AskedGuarantee = 'eventual' | 'read-your-writes' | 'monotonic-reads' | 'latest' | 'commit-wait'
 
 /** A key and its value. `null`: never written. */
 export type ReadValue = readonly [key: string, value: string | null]
@@ -44,6 +44,8 @@ export interface OperationRecord {
   readonly reportsLoss?: boolean
   /** Whether the answer came from the session's own cache. The cache may only have values that this session wrote or read. */
   readonly fromOwnCache?: boolean
+  /** For a write without commit wait: reads with `commit-wait` must show it only this many milliseconds after its end. */
+  readonly seenAfterMs?: number
   /** The answer, or an error, had to come within this many milliseconds. */
   readonly deadlineMs?: number
   /**

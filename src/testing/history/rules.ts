@@ -14,7 +14,7 @@ export const RULES = Object.freeze({
   'atomic-visibility': 'Of writes that take effect together, one snapshot shows all or none',
   'deadlines-kept': 'Every answer comes within its deadline',
   'bounds-kept': 'Nothing that has a bound goes beyond it',
-  latest: 'A read that claims it shows every write that was acknowledged before, to any session',
+  latest: 'A read that claims it, or commit wait, shows every write that was acknowledged before, to any session',
 })
 
 export type RuleName = keyof typeof RULES

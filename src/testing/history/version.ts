@@ -44,9 +44,10 @@ export class Operation {
     this.deadlineMs = record.deadlineMs
   }
 
-  /** Whether the answer claims monotonic reads. An answer with `latest` does so only if the client asked for them. */
+  /** Whether the answer claims monotonic reads. An answer with `latest` or commit wait does so only if they were asked for. */
   get isMonotonic(): boolean {
-    return (this.achieved === 'latest' ? this.asked : this.achieved) === 'monotonic-reads'
+    const { asked, achieved } = this
+    return (achieved === 'latest' || achieved === 'commit-wait' ? asked : achieved) === 'monotonic-reads'
   }
 }
 

@@ -96,7 +96,8 @@ export class Statements extends SqlStatements<MysqlTypes> {
   protected write(scope: Scope, statement: Pending, options: WriteOptions<Result, Lease>): Promise<Result> {
     const { classified, on } = statement
     // A view may call a function that writes. The server refuses that on a read-only connection. A kept one stays as it is.
-    const mayHideWrite = classified.onlyReads && typeof scope === 'object' && this.#code.reachesCode(classified.statement)
+    const tracksWrites = typeof scope === 'object' || this.executor.commitWait !== undefined
+    const mayHideWrite = classified.onlyReads && tracksWrites && this.#code.reachesCode(classified.statement)
     const guards = mayHideWrite && on === undefined
     const send = (lease: Lease, node: Node, plan: WritePlan) => this.#sendWrite(scope, statement, lease, node, plan, guards)
     const sent = this.executor.write(

@@ -11,7 +11,7 @@
  */
 import { EventEmitter } from 'node:events'
 import type pg from 'pg'
-import { ClientEvents } from '../driver/client-events.js'
+import { ClientEvents, type Notified } from '../driver/client-events.js'
 import type { Connection } from '../driver/driver.js'
 
 type Key = string | symbol
@@ -30,7 +30,7 @@ export function lentClient(connection: pg.ClientBase): pg.PoolClient {
 }
 
 /** Returns the client object of a connection for its next caller. `methods` take the place of the driver's methods. */
-export function lendClient(connection: Connection, methods: Methods, onNotification: () => void): pg.PoolClient {
+export function lendClient(connection: Connection, methods: Methods, onNotification: Notified): pg.PoolClient {
   return entryOf(connection).lend(methods, onNotification)
 }
 
@@ -95,7 +95,7 @@ class LentClient {
     }
   }
 
-  lend(methods: Methods, onNotification: () => void): pg.PoolClient {
+  lend(methods: Methods, onNotification: Notified): pg.PoolClient {
     const { release, ...others } = methods
     // A library may keep one of these methods, and call it in later checkouts. So each stays the same function.
     if (this.#methods === undefined) {

@@ -12,6 +12,14 @@ import { EventEmitter } from 'node:events'
 
 export type Listener = (...args: unknown[]) => void
 
+/** What a client does before the application hears of a notification. */
+export interface Notified {
+  /** Called once, when the notification arrives. If it returns a promise, the listeners are called after that. */
+  hold(): Promise<unknown> | undefined
+  /** Called before each listener, in its context. */
+  tell(): void
+}
+
 export class ClientEvents {
   readonly #client: EventEmitter
   readonly #forwarders: readonly (readonly [event: string, listener: Listener])[]
@@ -19,17 +27,18 @@ export class ClientEvents {
   /** Where the client was checked out. `undefined` while it has no user. */
   #ofUser: AsyncResource | undefined
   #ofListeners: WeakMap<Listener, AsyncResource> | undefined
-  /** Called before the listeners of a notification, in the context of each. */
-  #onNotification: (() => void) | undefined
+  #onNotification: Notified | undefined
+  /** Resolves when the last held notification has been emitted. */
+  #held: Promise<unknown> | undefined
 
   /** `forwarded`: the events that the client passes on from its connection. */
   constructor(client: EventEmitter, forwarded: readonly string[]) {
     this.#client = client
-    this.#forwarders = forwarded.map(event => [event, (...args) => this.emit(event, args)])
+    this.#forwarders = forwarded.map(event => [event, (...args) => this.#forward(event, args)])
   }
 
   /** To be called in the context of the caller who gets the client. */
-  checkedOut(onNotification: () => void): void {
+  checkedOut(onNotification: Notified): void {
     this.#ofUser = new AsyncResource('tidemark:client')
     this.#onNotification = onNotification
   }
@@ -55,11 +64,18 @@ export class ClientEvents {
     this.#ofListeners.set(listener, new AsyncResource('tidemark:listener'))
   }
 
+  /** Held notifications keep their order. */
+  #forward(event: string, args: readonly unknown[]): void {
+    const held = event === 'notification' ? this.#onNotification?.hold() : undefined
+    if (held === undefined) this.emit(event, args)
+    else this.#held = Promise.all([this.#held, held]).then(() => process.nextTick(() => this.emit(event, args)))
+  }
+
   /** An `error` without a listener throws nothing. The statements on a broken connection fail in any case. */
   emit(event: string, args: readonly unknown[] = []): void {
     for (const listener of EventEmitter.prototype.rawListeners.call(this.#client, event) as Listener[]) {
       const call = () => {
-        if (event === 'notification') this.#onNotification?.()
+        if (event === 'notification') this.#onNotification?.tell()
         listener.call(this.#client, ...args)
       }
       const context = this.#ofListeners?.get(listener) ?? this.#ofUser

@@ -41,9 +41,14 @@ export interface Ending {
 /**
  * Sends a submittable (a cursor or a stream), and resolves when the server has finished it. Calls `onReady` at that
  * very moment. To notice the end, it replaces the submittable's methods `handleReadyForQuery` and `handleError`.
- * Every kind of submittable has these two.
+ * Every kind of submittable has these two. `holdError` may return a promise: the submittable gets its error after that.
  */
-export async function sendSubmittable(connection: Connection, submittable: Submittable, onReady: () => void): Promise<Ending> {
+export async function sendSubmittable(
+  connection: Connection,
+  submittable: Submittable,
+  onReady: () => void,
+  holdError: () => Promise<unknown> | undefined = () => undefined,
+): Promise<Ending> {
   const wasPipelined = connection.pipeline
   const { handleError, handleReadyForQuery } = submittable
   const ending = new Promise<Ending>(resolve => {
@@ -52,8 +57,12 @@ export async function sendSubmittable(connection: Connection, submittable: Submi
       resolve({ tell: () => handleReadyForQuery.apply(submittable, args) })
     }
     submittable.handleError = (...args) => {
-      whenSettled(connection, args[0], () => resolve({ error: args[0], tell: () => {} }))
-      handleError.apply(submittable, args)
+      const tell = () => handleError.apply(submittable, args)
+      // Outside the promise chain, an exception of the application is an uncaught one, as with the driver.
+      const told = holdError()?.then(() => new Promise(done => process.nextTick(() => done(tell()))))
+      const end = () => resolve({ error: args[0], tell: () => {} })
+      whenSettled(connection, args[0], told === undefined ? end : () => void told.then(end))
+      if (told === undefined) tell()
     }
   })
   // On a connection that pipelines, the driver refuses cursors.

@@ -12,6 +12,7 @@ import { runsAnywhere, SqlCheckout, type TieOptions } from '../../sql/checkout.j
 import type { QueryOptions } from '../../sql/query-options.js'
 import { type ClientStatement, sessionOf } from '../../sql/tied-connection.js'
 import { ServerReplacedError } from '../connections/pooler.js'
+import type { Notified } from '../driver/client-events.js'
 import { type Connection, isDestroyed, processIdOf, type QueryInput, statementText } from '../driver/driver.js'
 import {
   breaksConnection,
@@ -64,10 +65,13 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
   }
 
   /**
-   * To be called before the application hears of a notification. It tells of a commit that replicas may lack. So the
-   * session's next read needs the primary's position.
+   * A notification tells of a commit that replicas may lack. So commit wait holds it, and the session's next read needs
+   * the primary's position.
    */
-  readonly notified = (): void => sessionOf(this.#options.scope())?.sawUnbounded(undefined)
+  readonly notified: Notified = {
+    hold: () => this.#options.statements.executor.commitWait?.hold(),
+    tell: () => sessionOf(this.#options.scope())?.sawUnbounded(undefined),
+  }
 
   /**
    * Like `pg.Client.query`: with a text, a configuration, or a `Submittable` (a cursor, a query stream). Returns a

@@ -20,6 +20,10 @@ import { takesLock, warnOfLeftLock } from './left-locks.js'
 import { timed } from './timed-statement.js'
 import { cancelOn } from './untied-reads.js'
 
+/** Statements that change only a setting or a savepoint, and words by which a text can commit. */
+const ONLY_SETS = /^\s*(set|reset|savepoint|release|deallocate|discard)\b/i
+const COMMITS = /\b(commit|end|prepare)\b/i
+
 export const TRANSACTION_LINK: TransactionLink<Lease, KeptLease> = {
   keep: lease => new KeptLease(lease),
   statusOf({ connection }) {
@@ -60,8 +64,11 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
     let tell = () => {}
     const failure = await this.stream(classified, scope, async onEnd => {
       this.#note(classified)
-      settleOnFailure(submittable, !this.inTransaction && !classified.standby)
-      const sent = await sendSubmittable(this.lease.connection, submittable, onEnd).catch(problem => {
+      const commitsAtEnd = !this.inTransaction && !classified.standby
+      settleOnFailure(submittable, commitsAtEnd)
+      // The application hears of an error at once, before the stream has ended.
+      const holdError = () => (commitsAtEnd ? this.#statements.executor.commitWait?.hold() : undefined)
+      const sent = await sendSubmittable(this.lease.connection, submittable, onEnd, holdError).catch(problem => {
         this.transaction.kept.isSpoiled = true
         throw problem
       })
@@ -117,6 +124,11 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
       const told = this.#answerOf(answer.result, answer.error, asked)
       return stopWatching === undefined ? told : stopWatching().then(() => told)
     })
+  }
+
+  protected override factsForCommitWait({ statement: { kind, isMulti, transactionAfter } }: Classified, text: string) {
+    if (kind === 'unknown' || (isMulti && transactionAfter !== 'unchanged')) return { mayCommit: COMMITS.test(text) }
+    return { onlySets: kind === 'session' && !isMulti && ONLY_SETS.test(text) }
   }
 
   protected override ended(classified: Classified, outcome: StepOutcome<unknown>): void {

@@ -1,0 +1,132 @@
+/**
+ * The reader's rule of commit wait (`commit-wait.ts`): the fence of a read is a position that the primary gave to a query
+ * that was sent at most the bound ago. The oldest such position is the easiest for a replica to have.
+ *
+ * **The age is judged when the read arrives.** A timer that expires positions would be late in a process that was
+ * stopped, or that collects garbage. Without a young position the read asks the primary, as with `latest`. So the
+ * queries in the background only save time, and an idle process sends none.
+ *
+ * **A replica that restarts may have less than it had.** A writer has seen the commit there, and acknowledged it at once.
+ * The replica comes back without the commit, but with a position from just before it. So a position counts only for the
+ * incarnations that were known when its query was sent. Every commit that an earlier incarnation has shown to a writer
+ * is older than that query. `isOvertaken` checks this for a restart that shows only on the read's own connection.
+ */
+import type { Node } from '../cluster/node.js'
+import { type Fence, type FencePosition, opens } from '../routing/fence.js'
+import type { Timer } from '../support/clock.js'
+import type { EngineNode, Lease } from './engine.js'
+import type { ExecutionContext } from './execution-context.js'
+import type { LatestQuestions } from './latest-questions.js'
+
+/** The primary is asked this often within the bound. A replica then serves at once while it lags by half the bound. */
+const QUERIES_PER_BOUND = 4
+/** At most so many positions are kept, however many reads with `latest` and writers ask the primary. */
+const MAX_SAMPLES = 16
+/** While the primary takes writes, it is asked for this many bounds after the last read. Pages have such pauses. */
+const LINGER_BOUNDS = 3
+
+export type RecentFence = Extract<Fence, { readonly kind: 'at' }>
+
+interface Sample {
+  readonly fence: RecentFence
+  readonly sentAt: number
+  /** By the wall clock. On Linux the monotonic clock stands still while the machine is suspended. */
+  readonly sentAtWall: number
+}
+
+export class RecentFences<L extends Lease, N extends EngineNode<L>> {
+  readonly #boundMs: number
+  readonly #context: ExecutionContext<L, N>
+  readonly #questions: LatestQuestions<L, N>
+  /** The oldest first. */
+  #samples: Sample[] = []
+  /** Each node's incarnation. Replaced as a whole when one changes, since fences keep it. */
+  #incarnations: ReadonlyMap<Node, string | undefined> = new Map()
+  #newest: FencePosition | undefined
+  #readAt = Number.NEGATIVE_INFINITY
+  #movedAt = Number.NEGATIVE_INFINITY
+  #timer: Timer | undefined
+
+  constructor(boundMs: number, context: ExecutionContext<L, N>, questions: LatestQuestions<L, N>) {
+    this.#boundMs = boundMs
+    this.#context = context
+    this.#questions = questions
+    context.cluster.onChange(node => this.#noteIncarnation(node))
+    questions.onSend = () => this.#expect()
+  }
+
+  /** The fence of a read that has arrived. `undefined`: no position is young enough, so the primary must be asked. */
+  fence(): RecentFence | undefined {
+    const { clock, cluster } = this.#context
+    const now = clock.now()
+    this.#readAt = now
+    const samples = this.#samples
+    while (samples.length > 0 && this.#isTooOld(samples[0]!, now)) samples.shift()
+    const fence = samples[0]?.fence
+    if (fence === undefined || fence.lineage !== cluster.lineage || !cluster.writable) return undefined
+    if (this.#timer === undefined) this.#askIfDue(now)
+    return fence
+  }
+
+  /** The wall clock can only make a position too old. It counts whole milliseconds. */
+  #isTooOld({ sentAt, sentAtWall }: Sample, now: number): boolean {
+    return now - sentAt > this.#boundMs || this.#context.clock.wallNow() - sentAtWall > this.#boundMs + 1
+  }
+
+  #noteIncarnation(node: Node): void {
+    if (node.balanced || this.#incarnations.get(node) === node.incarnation) return
+    this.#incarnations = new Map(this.#context.cluster.nodes.map(each => [each, each.incarnation]))
+    this.#samples = []
+  }
+
+  /** Notes what is known as a query is sent, and returns the function that takes its answer. */
+  #expect(): (position: FencePosition) => void {
+    const { clock } = this.#context
+    const incarnations = this.#incarnations
+    const sentAt = clock.now()
+    const sentAtWall = clock.wallNow()
+    return position => {
+      const { lineage, offset, others } = position
+      if (offset !== this.#newest?.offset) this.#movedAt = sentAt
+      this.#newest = position
+      if (incarnations !== this.#incarnations) return
+      this.#keep({ fence: { kind: 'at', lineage, offset, others, isLatest: true, incarnations }, sentAt, sentAtWall })
+    }
+  }
+
+  #keep(sample: Sample): void {
+    const samples = this.#samples
+    const last = samples.at(-1)
+    if (last !== undefined && last.fence.lineage !== sample.fence.lineage) samples.length = 0
+    else if (last !== undefined && sample.sentAt - last.sentAt < this.#boundMs / MAX_SAMPLES) return
+    if (samples.push(sample) > MAX_SAMPLES + 1) samples.shift()
+    if (this.#wasReadLately(sample.sentAt)) this.#follow(sample)
+  }
+
+  #wasReadLately(now: number): boolean {
+    return now - this.#readAt < LINGER_BOUNDS * this.#boundMs
+  }
+
+  /** Keeps the replicas' known positions as new as the primary's, and plans the next query while the primary moves. */
+  #follow({ fence, sentAt }: Sample): void {
+    const { clock, cluster, monitor } = this.#context
+    const pauseMs = this.#boundMs / QUERIES_PER_BOUND
+    for (const node of cluster.nodes) {
+      const isDue = node.role === 'replica' && !node.balanced && sentAt - node.observedAt > pauseMs / 2
+      if (isDue && node.usable && !opens(fence, node)) void monitor.ask(node)
+    }
+    if (this.#timer !== undefined || sentAt - this.#movedAt > LINGER_BOUNDS * this.#boundMs) return
+    this.#timer = clock.setTimer(
+      () => {
+        this.#timer = undefined
+        if (!monitor.isStopped && !this.#questions.isAsking && this.#wasReadLately(clock.now())) void this.#questions.ask()
+      },
+      Math.max(1, sentAt + pauseMs - clock.now()),
+    )
+  }
+
+  #askIfDue(now: number): void {
+    const questions = this.#questions
+    if (now - questions.askedAt >= this.#boundMs / QUERIES_PER_BOUND && !questions.isAsking) void questions.ask()
+  }
+}

@@ -1,0 +1,221 @@
+/**
+ * Commit wait between two instances that share nothing. The replica is paused while the writer works. So the reader sees
+ * a write only if its answer was held until the reader's positions had become too old.
+ */
+import { once } from 'node:events'
+import pg from 'pg'
+import Cursor from 'pg-cursor'
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.js'
+import { COMMITTED, ConfigurationError } from '../../src/index.js'
+import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { openDatabase, until } from '../support/database.js'
+
+const REPLICA = 'replica-1'
+const BOUND_MS = 200
+const LOOK = 'SELECT count(*)::int AS n, pg_is_in_recovery() AS standby FROM items WHERE id = $1'
+const ADD = 'INSERT INTO items VALUES ($1)'
+const SCHEMA = `CREATE TABLE items (id int PRIMARY KEY);
+  CREATE FUNCTION add_item(id int) RETURNS int LANGUAGE sql AS 'INSERT INTO items VALUES (id) RETURNING 1';
+  CREATE PROCEDURE add_and_fail(id int) LANGUAGE plpgsql AS 'BEGIN INSERT INTO items VALUES (id); COMMIT; RAISE ''no''; END'`
+
+let cluster: Cluster
+let outsider: pg.Client
+let reader: Tidemark
+let writer: Tidemark
+let ids = 0
+let names = 0
+
+function open(config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
+  const own = { guarantee: 'commit-wait', commitWaitMs: BOUND_MS, secret: undefined, pollTimeoutMs: 20_000 } as const
+  return openDatabase(cluster, { ...own, name: `commit wait ${names++}`, waitForCatalog: true, ...config })
+}
+
+async function openForTest(config: Partial<TidemarkConfig>): Promise<Tidemark> {
+  const db = await open(config)
+  onTestFinished(() => db.close())
+  return db
+}
+
+beforeAll(async () => {
+  cluster = await startCluster({ replicas: 1, settings: { autovacuum: 'off' } })
+  outsider = new pg.Client(cluster.url('primary'))
+  await outsider.connect()
+  await outsider.query(SCHEMA)
+  await cluster.caughtUp()
+  ;[reader, writer] = await Promise.all([open(), open()])
+})
+afterEach(async () => {
+  await cluster.resume(REPLICA)
+  await catchUp()
+})
+afterAll(async () => {
+  await Promise.all([outsider?.end(), reader?.close(), writer?.close()])
+  await cluster?.close()
+})
+
+/** A commit flushes the log. Without one the replica would wait for the next flush. */
+async function catchUp(): Promise<void> {
+  await outsider.query(ADD, [++ids])
+  await cluster.caughtUp()
+}
+
+/** Pauses the replica, and lets the reader have a young position that the replica has applied. */
+async function prepare(db = reader): Promise<number> {
+  const session = db.session()
+  await until(async () => {
+    await session.query('SELECT 1 FROM items')
+    return session.lastOutcome?.node === REPLICA || catchUp().then(() => false)
+  }, 'the replica serves')
+  await cluster.pause(REPLICA)
+  await session.query('SELECT 1 FROM items')
+  return ++ids
+}
+
+const sees = async (id: number, db = reader) => (await db.pool.query('SELECT 1 FROM items WHERE id = $1', [id])).rowCount === 1
+const holds = ({ writes } = writer.stats()) => (writes.reached['commit-wait'] ?? 0) + (writes.unreached['commit-wait'] ?? 0)
+const fails = (work: Promise<unknown>) => expect(work).rejects.toThrow()
+
+type Write = (client: pg.PoolClient, id: number) => Promise<unknown>
+const inOrder =
+  (...texts: string[]): Write =>
+  async (client, id) => {
+    for (const text of texts) await client.query(text.replace('$1', String(id)))
+  }
+/** Somebody else has just committed the row, and the statement tells of it. */
+const afterOutsider =
+  (write: Write): Write =>
+  async (client, id) => {
+    await outsider.query(ADD, [id])
+    await write(client, id)
+  }
+const copy: Write = (client, id) => once(client.query(new pg.Query(`COPY items FROM PROGRAM 'echo ${id}'`)), 'end')
+const byCursor: Write = (client, id) => client.query(new Cursor(`${ADD} RETURNING id`, [id])).read(2)
+const addInSession = (id: number) => writer.session().transaction(transaction => transaction.query(ADD, [id]))
+
+describe('another process sees what an answer has told of', () => {
+  test.each<[string, Write]>([
+    ['pool.query', (_, id) => writer.pool.query(ADD, [id])],
+    ['a function', (_, id) => writer.pool.query('SELECT add_item($1)', [id])],
+    ["a session's transaction", (_, id) => addInSession(id)],
+    ['a write on a client', inOrder(ADD)],
+    ['a function on a client', inOrder('SET search_path = public', 'SELECT add_item($1)')],
+    ['COMMIT', inOrder('BEGIN', ADD, 'COMMIT')],
+    ['COMMIT AND CHAIN', inOrder('BEGIN', ADD, 'COMMIT AND CHAIN')],
+    ['a text that commits and begins', inOrder(`BEGIN; ${ADD}; COMMIT; BEGIN`)],
+    ['a text that fails after a commit', (client, id) => fails(inOrder(`BEGIN; ${ADD}; COMMIT; BEGIN; SELECT 1/0`)(client, id))],
+    ['a procedure that fails after a commit', (_, id) => fails(writer.pool.query(`CALL add_and_fail(${id})`))],
+    ['COPY', copy],
+    ['a cursor', byCursor],
+    ['a read behind a write', (client, id) => Promise.race([client.query(ADD, [id]), client.query('SELECT 1')])],
+    ['a duplicate key', afterOutsider((_, id) => fails(writer.pool.query(ADD, [id])))],
+    ['a duplicate key on a client', afterOutsider((client, id) => fails(client.query(ADD, [id])))],
+    ['a duplicate key in a transaction', afterOutsider((_, id) => fails(addInSession(id)))],
+    ['a duplicate key in COPY', afterOutsider((client, id) => fails(copy(client, id)))],
+    ['a duplicate key in a cursor', afterOutsider((client, id) => fails(byCursor(client, id)))],
+    ['a write that changes nothing', afterOutsider(inOrder(`${ADD} ON CONFLICT DO NOTHING`))],
+  ])('%s', async (_, write) => {
+    const client = await writer.pool.connect()
+    onTestFinished(() => client.release())
+    const id = await prepare()
+    await write(client, id)
+    expect(await sees(id)).toBe(true)
+  })
+
+  test('notifications, which keep their order', async () => {
+    const client = await writer.pool.connect()
+    onTestFinished(() => client.release())
+    await client.query('LISTEN items')
+    const id = await prepare()
+    const heard: unknown[] = []
+    client.on('notification', ({ payload }) => heard.push(payload))
+    const first = once(client, 'notification')
+    await outsider.query(`INSERT INTO items VALUES (${id}); NOTIFY items, 'first'; NOTIFY items, 'second'`)
+    await first
+    expect(await sees(id)).toBe(true)
+    await until(() => heard.length === 2, 'both notifications')
+    expect(heard).toEqual(['first', 'second'])
+  })
+
+  test('a read-only transaction that began before the write', async () => {
+    const id = await prepare()
+    const client = await reader.pool.connect()
+    onTestFinished(() => client.release())
+    await client.query('BEGIN READ ONLY')
+    await writer.pool.query(ADD, [id])
+    expect((await client.query('SELECT 1 FROM items WHERE id = $1', [id])).rowCount).toBe(1)
+    await client.query('COMMIT')
+  })
+})
+
+test('a bulk job skips the wait: others miss its write, unless they ask for latest, and its own session sees it', async () => {
+  const db = await openForTest({ commitWaitMs: 10_000 })
+  const id = await prepare(db)
+  const bulk = db.session(undefined, { writePolicy: COMMITTED })
+  await bulk.query(ADD, [id])
+  await bulk.transaction(transaction => transaction.query(ADD, [-id]))
+  expect(holds(db.stats())).toBe(0)
+  const other = db.session()
+  expect((await other.query(LOOK, [id], { on: 'replica' })).rows).toEqual([{ n: 0, standby: true }])
+  expect(other.lastOutcome?.guarantee).toBe('commit-wait')
+  expect((await other.query(LOOK, [id], { on: 'replica', guarantee: 'latest' })).rows).toEqual([{ n: 1, standby: false }])
+  expect((await bulk.query(LOOK, [id], { on: 'replica' })).rows).toEqual([{ n: 1, standby: false }])
+})
+
+test('a write is acknowledged as soon as the replica has it, and the replica serves the next read', async () => {
+  const [db, other] = await Promise.all([openForTest({ commitWaitMs: 10_000 }), openForTest({ commitWaitMs: 10_000 })])
+  const id = await prepare(other)
+  await cluster.resume(REPLICA)
+  const session = db.session()
+  await session.query(ADD, [id])
+  expect(session.lastWrite).toMatchObject({ policy: 'commit-wait', acknowledged: true })
+  expect((await other.session().query(LOOK, [id], { on: 'replica' })).rows).toEqual([{ n: 1, standby: true }])
+})
+
+test('nothing is held inside a transaction, nor after reads and settings', async () => {
+  const client = await writer.pool.connect()
+  onTestFinished(() => client.release())
+  const before = holds()
+  await inOrder("SET application_name = 'a'", 'BEGIN', "SET LOCAL work_mem = '8MB'", 'SELECT 1 FROM items', 'COMMIT')(client, 0)
+  await inOrder(`BEGIN; ${ADD}`, 'SAVEPOINT a', 'DELETE FROM items WHERE id = $1', 'ROLLBACK TO a')(client, ++ids)
+  expect(holds()).toBe(before)
+  await client.query('COMMIT')
+  expect(holds()).toBe(before + 1)
+})
+
+test('a signal and close() during the hold neither fail the write nor end the hold', async () => {
+  const db = await openForTest({ commitWaitMs: 1_000 })
+  const id = await prepare()
+  const [session, aborter] = [db.session(), new AbortController()]
+  const writing = session.query(ADD, [id], { signal: aborter.signal })
+  await until(() => db.stats().writes.certain === 1, 'the commit')
+  aborter.abort()
+  await Promise.all([db.close(), writing])
+  expect(session.lastWrite!.waitedMs).toBeGreaterThanOrEqual(1_000)
+})
+
+test('commitWaitMs beside another guarantee makes only the writes wait', async () => {
+  const db = await openForTest({ guarantee: 'latest' })
+  const id = await prepare()
+  await db.pool.query(ADD, [id])
+  expect([await sees(id), await sees(id, db)]).toEqual([true, true])
+  expect(Object.keys(db.stats().reads.byGuarantee)).toEqual(['latest'])
+})
+
+test('a dead replica costs each write the bound, and the log and the counts name it', async () => {
+  const lines: string[] = []
+  const nodes = [cluster.url('primary'), cluster.url(REPLICA), { name: 'dead', url: 'postgres://%2Fnowhere/postgres' }]
+  const db = await openForTest({ nodes, logger: { warn: line => lines.push(line) } })
+  for (const id of [++ids, ++ids]) await db.pool.query(ADD, [id])
+  expect(db.stats().writes.heldBy).toEqual({ dead: 2 })
+  expect(lines.filter(line => line.includes('holds each write'))).toEqual([
+    expect.stringMatching(/200 ms, because dead cannot be used/),
+  ])
+})
+
+test('a bound that makes no sense is refused, and so is the guarantee where writes do not wait', async () => {
+  for (const commitWaitMs of [0, -1, 0.5, Number.NaN, 60_000, '100' as never])
+    await expect(open({ commitWaitMs })).rejects.toThrow(/commitWaitMs must be a whole number of at least 10/)
+  const db = await openForTest({ guarantee: 'latest', commitWaitMs: undefined })
+  expect(() => db.session(undefined, { guarantee: 'commit-wait' })).toThrow(ConfigurationError)
+})
