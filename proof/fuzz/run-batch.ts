@@ -52,6 +52,10 @@ export async function runBatch<Case>(target: Target<Case>, { seed, path, timeLim
   const once = path === undefined ? { numRuns: MAX_CASES } : { numRuns: 1, path }
   const first = await fc.check(property, { seed, endOnFailure: true, ...once })
   if (!first.failed) return { cases }
+  if (target.reduce !== undefined) {
+    const reduced = await target.reduce(first.counterexample![0] as Case)
+    return { cases, failure: { ...failureOf(target.name, seed, first, true), ...reduced } }
+  }
   const counted = cases
   endsAt = performance.now() + SHRINKING_MS
   const shrunk = path === undefined ? await fc.check(property, { seed, path: first.counterexamplePath ?? '0' }) : first

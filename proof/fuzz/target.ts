@@ -3,7 +3,7 @@ import type fc from 'fast-check'
 /**
  * A failure.
  *
- * - `accepted`: a forged input had an effect, or a statement that counts as a read has written.
+ * - `accepted`: a forged input had an effect, a statement that counts as a read has written, or the proxy's answer differs.
  * - `crash`: an undeclared error.
  * - `wait`: the case took too long, or made another client wait.
  */
@@ -19,6 +19,8 @@ export interface Target<Case = unknown> {
   readonly cases: fc.Arbitrary<Case>
   /** Runs one case. Any exception counts as a crash. */
   check(input: Case): Finding | undefined | Promise<Finding | undefined>
+  /** Shrinks the case that has just failed, in place of fast-check. Resolves to the finding of the small case. */
+  reduce?(input: Case): Promise<Finding | undefined>
   /** How many turns this target gets when others get one. More than 1 for targets with slow cases. Default 1. */
   readonly turns?: number
   /** The most CPU time of a case, in milliseconds. More is a `wait`. Default: no limit except the deadline. */

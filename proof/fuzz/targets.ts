@@ -1,5 +1,6 @@
 import { commandLineTarget } from './command-line-target.js'
 import { configurationTarget } from './configuration-target.js'
+import { openDifferentialTarget } from './differential/differential-target.js'
 import { historyTarget } from './history-target.js'
 import { httpTarget } from './http-target.js'
 import { openNodeTarget } from './node-target.js'
@@ -20,4 +21,5 @@ export const TARGETS: readonly TargetSource[] = [
   { name: 'command-line', open: async () => commandLineTarget() },
   { name: 'wire', open: async () => wireTarget() },
   { name: 'proxy', open: () => openProxyTarget() },
+  { name: 'differential', open: () => openDifferentialTarget() },
 ]

@@ -1,0 +1,250 @@
+/** Plays a scenario: each client does the same through the proxy and on a direct connection, and the answers are compared. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { type ProxyOptions, startProxy } from '../../../src/proxy/index.js'
+import * as wire from '../../../src/proxy/wire/index.js'
+import type { Tally } from '../target.js'
+import { CLOSED, Connection, isError, PATIENCE_MS } from './connection.js'
+import { Driver, type Encoded, fetchRows, textOf } from './driver.js'
+import { LIMITS, NOTICE_MS, withEndedSettingsAsNull } from './limits.js'
+import type { ClientStep, OperatorStep, Request, Scenario } from './scenario.js'
+import { asApp, type Stage, untilServing } from './stage.js'
+import { TENANT_READS } from './statements.js'
+import { FAILING, type Sent } from './tap.js'
+
+/** Drivers decode rows and quote values by these. */
+const REPORTED = ['TimeZone', 'DateStyle', 'IntervalStyle', 'standard_conforming_strings', 'client_encoding']
+const ENDLESS = { text: 'select pg_sleep(600) from one' }
+
+export class Difference extends Error {
+  readonly direct: readonly string[]
+  readonly proxied: readonly string[]
+  /** The number of steps that were begun. */
+  steps = 0
+  /** What the proxy has sent to its servers in the last step. */
+  sent: readonly Sent[] = []
+
+  constructor(subject: string, direct: readonly string[], proxied: readonly string[]) {
+    super(subject)
+    this.direct = direct
+    this.proxied = proxied
+  }
+}
+
+/** Ends a scenario early: the oracle has run a request that the proxy has rightly refused. */
+class Parted extends Error {}
+
+/** One client, twice. */
+interface Twin {
+  readonly direct: Connection
+  readonly proxied: Connection
+  readonly driver: Driver
+  /** Whether the primary has restarted since the login. */
+  isSurvivor: boolean
+}
+
+const isSame = (one: readonly string[], other: readonly string[]) => one.join('\n') === other.join('\n')
+
+export async function play(stage: Stage, scenario: Scenario, seen: Tally, options: Partial<ProxyOptions> = {}) {
+  await stage.reset()
+  const proxy = await startProxy({
+    nodes: stage.urls,
+    port: 0,
+    users: new Map([['app', 'app']]),
+    logger: { warn() {} },
+    waitMs: 100,
+    waitForCatalog: scenario.waitForCatalog,
+    pollTimeoutMs: PATIENCE_MS,
+    connectTimeoutMs: PATIENCE_MS,
+    loginTimeoutMs: PATIENCE_MS,
+    ...options,
+  })
+  const player = new Player(stage, proxy.url, seen)
+  let steps = 0
+  try {
+    for (const step of scenario.steps) {
+      steps++
+      await ('client' in step ? player.act(step) : player.operate(step))
+    }
+    await player.compareStored(await stage.stored('oracle'))
+    return undefined
+  } catch (error) {
+    if (error instanceof Parted) return undefined
+    if (error instanceof Difference) return Object.assign(error, { steps, sent: [...player.sent, ...stage.tap.take()] })
+    throw error
+  } finally {
+    player.close()
+    await proxy.close()
+  }
+}
+
+class Player {
+  sent: Sent[] = []
+  readonly #stage: Stage
+  readonly #url: string
+  readonly #seen: Tally
+  readonly #twins = new Map<number, Twin>()
+
+  constructor(stage: Stage, url: string, seen: Tally) {
+    this.#stage = stage
+    this.#url = url
+    this.#seen = seen
+  }
+
+  async operate(step: OperatorStep): Promise<void> {
+    const twins = [...this.#twins.values()]
+    // A running transaction takes notice of new code only when it takes its next lock.
+    if (step.kind === 'migrate-code' && twins.some(({ direct }) => direct.status !== 'I')) return
+    if (!(await this.#stage.operate(step))) return
+    this.#seen.count(step.kind)
+    if (step.kind === 'reload' || step.kind === 'migrate-code') {
+      this.#seen.count(step.kind === 'reload' ? LIMITS.reload : LIMITS.migration)
+      await sleep(NOTICE_MS)
+    }
+    if (step.kind !== 'restart' || step.node !== 'primary') return
+    for (const twin of twins) twin.isSurvivor = true
+    await untilServing(this.#url)
+  }
+
+  async act(step: ClientStep): Promise<void> {
+    await this.#stage.flush()
+    this.#stage.tap.take()
+    this.sent = []
+    if (step.kind === 'connect') return void (await this.#connect(step.client, step.options, step.nth))
+    const twin = this.#twins.get(step.client) ?? (await this.#connect(step.client, ''))
+    if (step.kind !== 'send') this.#seen.count(step.kind)
+    if (step.kind === 'send') await this.#sendPipeline(twin, step.pipeline)
+    else if (step.kind === 'send-failing') await this.#send(twin, [step.request], step.nth)
+    else if (step.kind === 'cancel-running') await this.#send(twin, [{ form: step.form, statements: [ENDLESS] }])
+    else await Promise.all([twin.direct.server.cancel(), twin.proxied.server.cancel()])
+    if (twin.direct.server.socket.destroyed) this.#twins.delete(step.client)
+  }
+
+  async compareStored(expected: readonly string[]): Promise<void> {
+    const stored = await this.#stage.stored('primary')
+    const only = (rows: readonly string[], others: readonly string[]) => rows.filter(row => !others.includes(row))
+    if (!isSame(stored, expected)) throw new Difference('what is stored', only(expected, stored), only(stored, expected))
+  }
+
+  close(): void {
+    for (const { direct, proxied } of this.#twins.values()) for (const each of [direct, proxied]) each.server.socket.destroy()
+  }
+
+  async #connect(client: number, options: string, nth?: number): Promise<Twin> {
+    const old = this.#twins.get(client)
+    await Promise.all([old?.direct.close(), old?.proxied.close()])
+    if (nth !== undefined) this.#stage.tap.fail(nth)
+    const proxied = await Connection.open(asApp(this.#url), options).catch(error => {
+      throw new Difference('the login', ['accepted'], [String(error)])
+    })
+    this.sent.push(...this.#stage.tap.take())
+    const twin = {
+      proxied,
+      direct: await Connection.open(this.#stage.oracleUrl, options),
+      driver: new Driver(),
+      isSurvivor: false,
+    }
+    this.#twins.set(client, twin)
+    return twin
+  }
+
+  /** A survivor may be refused at any request, and the oracle must not run the later ones. */
+  async #sendPipeline(twin: Twin, pipeline: readonly Request[]): Promise<void> {
+    for (const part of twin.isSurvivor ? pipeline.map(request => [request]) : [pipeline]) await this.#send(twin, part)
+  }
+
+  async #send(twin: Twin, pipeline: readonly Request[], nth?: number): Promise<void> {
+    const { driver, direct } = twin
+    for (const request of pipeline) {
+      if (request.form !== 'described' && nth === undefined) continue
+      for (const each of driver.preparations(request)) await this.#exchange(twin, [each], [])
+    }
+    const [{ form, statements }] = pipeline as [Request]
+    if (nth !== undefined) this.#stage.tap.fail(nth, textOf(form, statements[0]!))
+    const encoded = pipeline.map(request => driver.encode(request))
+    const answer = await this.#exchange(twin, encoded, pipeline)
+    if (answer.at(-2) === 's' && direct.status === 'T') {
+      await this.#exchange(twin, [{ messages: [fetchRows(0), wire.SYNC], parses: [] }], pipeline.slice(-1))
+    }
+  }
+
+  /** Resolves to the answer on which both agree. */
+  async #exchange(twin: Twin, requests: readonly Encoded[], pipeline: readonly Request[]): Promise<string[]> {
+    if (twin.direct.server.socket.destroyed) return []
+    const texts = pipeline.flatMap(({ statements }) => statements.map(({ text }) => text))
+    const wasInTransaction = twin.direct.status === 'T'
+    const proxied = await this.#ask(twin, 'proxied', requests, texts.includes(ENDLESS.text))
+    const sent = this.#stage.tap.take()
+    this.sent.push(...sent)
+    if (twin.isSurvivor && proxied.at(-1) === CLOSED) {
+      this.#seen.count(LIMITS.restart)
+      await twin.direct.close()
+      return []
+    }
+    if (sent.some(({ isFailed }) => isFailed)) {
+      this.#seen.count('failed statements of the proxy')
+      if (proxied.includes('E ERROR 57014')) return this.#failAlike(twin, proxied)
+    }
+    const before = twin.isSurvivor && proxied.some(isError) ? await this.#stage.stored('oracle') : undefined
+    const direct = await this.#ask(twin, 'direct', requests, texts.includes(ENDLESS.text))
+    if (before !== undefined && !isSame(direct, proxied)) return this.#part(before, texts)
+    this.#compare(twin, direct, proxied, texts)
+    twin.driver.learn(requests, direct)
+    if (!direct.some(isError)) this.#count(pipeline, sent, wasInTransaction, twin.isSurvivor)
+    return direct
+  }
+
+  async #ask(twin: Twin, side: 'direct' | 'proxied', requests: readonly Encoded[], isEndless: boolean): Promise<string[]> {
+    let isOver = false
+    const messages = requests.flatMap(({ messages }) => messages)
+    const answer = twin[side].exchange(messages, requests.length).finally(() => (isOver = true))
+    if (isEndless) await this.#stage.untilAsleep(side, () => isOver)
+    if (isEndless && !isOver) await twin[side].server.cancel()
+    return answer
+  }
+
+  /** The client has seen the error of the proxy's own statement. All must be as if its own statement had been cancelled. */
+  async #failAlike({ direct }: Twin, proxied: readonly string[]): Promise<string[]> {
+    const expected = ['E ERROR 57014', (await direct.exchange([wire.query(FAILING)])).at(-1)!]
+    const ends = proxied.filter(line => /^[CEZc]/.test(line))
+    if (!isSame(ends, expected)) throw new Difference('the answer to a cancelled statement', expected, proxied)
+    return []
+  }
+
+  /** A survivor's request was refused, so it must have stored nothing. Only a COMMIT before the error may have. */
+  async #part(before: readonly string[], texts: readonly string[]): Promise<never> {
+    this.#seen.count(LIMITS.restart)
+    if (!texts.slice(0, -1).some(text => text.startsWith('commit'))) await this.compareStored(before)
+    throw new Parted()
+  }
+
+  #compare(twin: Twin, direct: readonly string[], proxied: readonly string[], texts: readonly string[]): void {
+    if (!isSame(direct, proxied)) {
+      const mayShow = texts.some(text => text.includes(' as custom '))
+      if (!isSame(withEndedSettingsAsNull(direct, mayShow), withEndedSettingsAsNull(proxied, mayShow))) {
+        const told = (lines: readonly string[], { lastError }: Connection) =>
+          lines.some(isError) ? [...lines, `(${lastError})`] : lines
+        throw new Difference('the answer', told(direct, twin.direct), told(proxied, twin.proxied))
+      }
+      this.#seen.count(LIMITS.endedSetting)
+    }
+    const reported = ({ server }: Connection) => REPORTED.map(name => `${name}=${server.parameters.get(name)}`)
+    if (direct.some(line => line[0] === 'D') && !isSame(reported(twin.direct), reported(twin.proxied))) {
+      throw new Difference('ParameterStatus', reported(twin.direct), reported(twin.proxied))
+    }
+  }
+
+  /** Counts each read where it ran last. */
+  #count(pipeline: readonly Request[], sent: readonly Sent[], isInTransaction: boolean, isSurvivor: boolean): void {
+    for (const { form, statements } of pipeline) {
+      for (const statement of statements) {
+        this.#seen.count(isSurvivor ? 'statements after a restart' : 'statements')
+        if (!/^select (?!set_config)/.test(statement.text)) continue
+        const node = sent.findLast(({ text, isRun }) => isRun && text.includes(textOf(form, statement)))?.node
+        this.#seen.count(node === 'replica-1' ? 'reads on the replica' : 'reads on the primary')
+        if (node !== 'replica-1') continue
+        if (isInTransaction) this.#seen.count('reads on the replica in a transaction')
+        if (TENANT_READS.includes(statement)) this.#seen.count("reads on the replica of a tenant's rows")
+      }
+    }
+  }
+}
