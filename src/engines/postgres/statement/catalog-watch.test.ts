@@ -4,6 +4,7 @@ import { answer, newCluster } from '../../../../test/core/kit.js'
 import { VirtualClock } from '../../../core/support/virtual-clock.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
 import { CatalogWatch } from './catalog-watch.js'
+import { SNAPSHOT_QUERY } from './fingerprint-query.js'
 import { type AskCatalog, loadParser, NameList } from './index.js'
 
 beforeAll(loadParser)
@@ -13,8 +14,12 @@ function watchWith(takesMs: number) {
   const clock = new VirtualClock()
   const cluster = newCluster([])
   cluster.observe(cluster.node('p'), answer('primary', 100, 0))
-  const server = { lookUps: 0, answers: true }
-  const ask = async (text: string) => (text.includes('hashtext') ? [{ sum: '0', objects: 0 }] : [])
+  const server = { lookUps: 0, answers: true, snapshot: '1:1:', fingerprints: 0 }
+  const ask = async (text: string) => {
+    if (!text.includes('hashtext')) return text === SNAPSHOT_QUERY ? [{ snapshot: server.snapshot }] : []
+    server.fingerprints++
+    return [{ sum: '0', objects: 0 }]
+  }
   const node = {
     node: cluster.node('p'),
     askBehindMonitor: (text: string) => (server.answers ? ask(text) : Promise.reject(new Error('silent'))),
@@ -47,6 +52,23 @@ test('a check does not vouch for names whose look-up began before the DDL, and e
   expect(watch.isCertain()).toBe(false)
   await watch.check()
   expect(watch.isCertain()).toBe(true)
+})
+
+test('the fingerprint is asked for only after a transaction has ended, or for new names', async () => {
+  const { clock, server, watch, learn } = watchWith(10)
+  const askedByCheck = async () => {
+    const before = server.fingerprints
+    await clock.advance(2_000)
+    await watch.check()
+    expect(watch.isCertain()).toBe(true)
+    return server.fingerprints - before
+  }
+  await learn('first')
+  expect([await askedByCheck(), await askedByCheck()]).toEqual([1, 0])
+  server.snapshot = '2:2:'
+  expect([await askedByCheck(), await askedByCheck()]).toEqual([1, 0])
+  await learn('second')
+  expect([await askedByCheck(), await askedByCheck()]).toEqual([1, 0])
 })
 
 test('knowledge that cannot be checked stops counting after a second', async () => {

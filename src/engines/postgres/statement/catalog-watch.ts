@@ -8,11 +8,11 @@
  * cannot make old knowledge count for longer.
  */
 import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { Node } from '../../../core/cluster/node.js'
 import type { Clock, Timer } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { codeOf } from './error-code.js'
-import { type AskCatalog, Catalog, type FingerprintRow, fingerprintQuery, lookUp, NameList } from './index.js'
+import { type AskCatalog, type Catalog, lookUp, NameList } from './index.js'
+import { type CheckedServer, Knowledge } from './knowledge.js'
 import { leavesMoreThan } from './reached-use.js'
 
 /** The shortest time between two checks of the fingerprint. With more than 1,000 known objects it grows with their number. */
@@ -34,10 +34,7 @@ const MAX_NAMES = 50_000
 const LOCK_NOT_AVAILABLE = '55P03'
 
 /** A server whose catalog can be read. */
-export interface CatalogSource {
-  readonly node: Node
-  /** Runs a quick query, behind the monitor's question. Rejects if there is no connection for it. */
-  askBehindMonitor<R>(text: string): Promise<readonly R[]>
+export interface CatalogSource extends CheckedServer {
   /** Runs `work` on a connection of its own. `keepAlive`: whether that keeps the process alive. */
   askMany<T>(
     work: (ask: AskCatalog) => Promise<T>,
@@ -57,29 +54,6 @@ export interface CatalogWatchOptions {
   readonly warn: (message: string, cause?: unknown) => void
   /** Makes an idle process ask its servers again. Never rejects. */
   readonly wake?: () => Promise<void>
-}
-
-/** A catalog, and the fingerprint of its names. */
-class Knowledge {
-  readonly catalog = new Catalog()
-  sum = 0n
-  objects = 0
-  isOutdated = false
-  /** When the last fingerprint that matched was asked for, how much DDL had been sent by then, and for how many names. */
-  checked = { at: Number.NEGATIVE_INFINITY, changes: 0, size: 0 }
-  /** Whether that fingerprint was the primary's. A replica may lack migrations. */
-  isPrimarys = false
-  /** How much DDL had been sent when the first look-up began whose names that fingerprint lacks. */
-  changesBeforeUnchecked = 0
-
-  get isAllChecked(): boolean {
-    return this.checked.size === this.catalog.names.size
-  }
-
-  /** How much of this process's DDL the catalog is certain to show. */
-  get changesSeen(): number {
-    return this.isAllChecked ? this.checked.changes : Math.min(this.checked.changes, this.changesBeforeUnchecked)
-  }
 }
 
 export class CatalogWatch {
@@ -174,17 +148,15 @@ export class CatalogWatch {
 
   async #check(): Promise<void> {
     const known = this.#known
-    const { sum, catalog } = known
+    const { catalog } = known
     const [source] = this.#sources()
     const asked = { at: this.#options.clock.now(), changes: this.#changes, size: catalog.names.size }
     this.#askedAt = asked.at
     if (source === undefined || catalog.names.size === 0) return
     if (!known.isOutdated) {
-      // The monitor waits behind this query. So it must end before the monitor gives the server up.
-      const text = `set local statement_timeout = 500; ${fingerprintQuery(catalog.names)}`
-      const [row] = await source.askBehindMonitor<FingerprintRow>(text).catch(() => [])
-      if (row === undefined) return
-      known.isOutdated = BigInt(row.sum) !== sum
+      const matches = await known.matches(source).catch(() => undefined)
+      if (matches === undefined) return
+      known.isOutdated = !matches
       known.checked = asked
       known.isPrimarys = source.node.role === 'primary'
     }

@@ -1,5 +1,5 @@
-/** The cheap query that tells whether a migration has changed an object that statements use. */
-import { CATALOG_SETTINGS, EVERY, literal, type NameList, nameTables } from './name-list.js'
+/** The cheap queries that tell whether a migration has changed an object that statements use. */
+import { CATALOG_SETTINGS, EVERY, type NameList, nameTables } from './name-list.js'
 
 export interface FingerprintRow {
   readonly sum: string
@@ -7,9 +7,23 @@ export interface FingerprintRow {
   readonly objects: number
 }
 
-/** An SQL expression that changes when a row of `table` that meets the condition is added, changed or removed. */
-const versionOf = (table: string, condition: string) =>
-  `(select sum(hashtext(concat_ws(' ', x.xmin, x.tableoid))) from ${table} x where ${condition})`
+/**
+ * Asks which transactions have ended. While the answer stays the same, so does the fingerprint. The LSN would not do: a
+ * commit becomes visible some time after its record is written. A standby's snapshot leaves out running transactions.
+ */
+export const SNAPSHOT_QUERY = 'select pg_catalog.pg_current_snapshot()::text as snapshot where not pg_catalog.pg_is_in_recovery()'
+
+/**
+ * A query for the rows of a catalog that belong to one of the `owners`. It makes one pass for all of them, and none if
+ * there is no owner.
+ */
+const rowsOf = (catalog: string, owner: string, owners: string) =>
+  `from ${catalog} where exists (select from ${owners}) and ${owner} = any (array(select oid from ${owners}))`
+
+const versionsOf = (catalog: string, owner: string, owners: string) =>
+  `select 0, concat_ws(' ', tableoid, ${owner}, xmin) ${rowsOf(catalog, owner, owners)}`
+
+const versionOfFunction = (id: string) => `(select p.xmin from pg_proc p where p.oid = ${id})`
 
 /**
  * Returns the query for the fingerprint of the objects with these names. The fingerprint is a sum, so that of two lists
@@ -17,34 +31,41 @@ const versionOf = (table: string, condition: string) =>
  *
  * Every change of a row gives it a new `xmin`. For relations, some columns count instead: TRUNCATE and REFRESH change
  * their row, too, and nothing that matters here. Temporary tables do not count, since they come and go all the time.
+ * The name of each object's schema counts, since ALTER SCHEMA … RENAME changes no row of the object.
+ *
+ * A plain index scan would read a page again for each of its rows. A bitmap scan reads it once.
  */
-export const fingerprintQuery = (names: NameList): string => `${CATALOG_SETTINGS}
+export const fingerprintQuery = (names: NameList): string => `${CATALOG_SETTINGS} set local enable_indexscan = off;
 with ${nameTables(names)},
-part(version) as (
-  select concat_ws(' ', oid, xmin) from pg_proc where proname in (table used) and oid >= 16384
+rels as (
+  select oid, relname, relnamespace, relkind, relpersistence, relrowsecurity, relhassubclass, relhastriggers, relhasrules, relchecks,
+    relname in (table used) as is_used, relname in (table written) as is_written
+  from pg_class where relname in (table used union all table written) and oid >= 16384 and relpersistence <> 't'),
+named as (select * from rels where is_used),
+targets as (select * from rels where is_written),
+types as (select oid, xmin, typnamespace, typtype from pg_type where typname in (table used) and oid >= 16384 and typtype <> 'c'),
+part(objects, version) as (
+  select 1, concat_ws(' ', oid, xmin, pronamespace::regnamespace) from pg_proc where proname in (table used) and oid >= 16384
   union all
-  select concat_ws(' ', oid, xmin) from pg_operator where oprname in (table used) and oid >= 16384
+  select 1, concat_ws(' ', oid, xmin, oprnamespace::regnamespace, ${versionOfFunction('oprcode')})
+  from pg_operator where oprname in (table used) and oid >= 16384
   union all
-  select concat_ws(' ', oid, xmin, ${versionOf('pg_constraint', 'contypid = t.oid')})
-  from pg_type t where typname in (table used) and oid >= 16384 and typtype <> 'c'
-  union all
-  select concat_ws(' ', oid, xmin) from pg_cast where oid >= 16384 and ${literal(EVERY)} in (table used)
-  union all
-  select concat_ws(' ', oid, relname, relnamespace, relkind, relpersistence, relrowsecurity,
-    (select sum(atttypid::int8) from pg_attribute where attrelid = c.oid and attnum > 0),
-    case when relkind = 'v' then ${versionOf('pg_rewrite', 'ev_class = c.oid')} end,
-    case when relrowsecurity then ${versionOf('pg_policy', 'polrelid = c.oid')} end,
-    case when relhassubclass then ${versionOf('pg_inherits', 'inhparent = c.oid')} end,
-    ${versionOf('pg_inherits', 'inhrelid = c.oid')})
-  from pg_class c where relname in (table used) and oid >= 16384 and relpersistence <> 't'
-  union all
+  select 1, concat_ws(' ', oid, xmin, ${versionOfFunction('castfunc')}) from pg_cast where oid >= 16384 and ${names.used.has(EVERY)}
+  union all select 1, concat_ws(' ', oid, xmin, typnamespace::regnamespace) from types
+  union all ${versionsOf('pg_constraint', 'contypid', "types where typtype = 'd'")}
+  union all select 1, concat_ws(' ', oid, relname, relnamespace::regnamespace, relkind, relpersistence, relrowsecurity) from named
+  union all select 0, concat_ws(' ', attrelid, sum(hashoid(atttypid))) ${rowsOf('pg_attribute', 'attrelid', 'named')} and attnum > 0
+    group by attrelid
+  union all ${versionsOf('pg_rewrite', 'ev_class', "named where relkind = 'v'")}
+  union all ${versionsOf('pg_policy', 'polrelid', 'named where relrowsecurity')}
+  union all ${versionsOf('pg_inherits', 'inhparent', 'named where relhassubclass')}
+  union all ${versionsOf('pg_inherits', 'inhrelid', 'named')}
+  union all select 1, concat_ws(' ', 'written', oid) from targets
   -- A foreign key has triggers on both of its tables.
-  select concat_ws(' ', 'written', oid,
-    case when relhastriggers then ${versionOf('pg_trigger', 'tgrelid = c.oid')} end,
-    case when relhasrules then ${versionOf('pg_rewrite', 'ev_class = c.oid')} end,
-    case when relchecks > 0 then ${versionOf('pg_constraint', 'conrelid = c.oid')} end,
-    ${versionOf('pg_attrdef', 'adrelid = c.oid')},
-    ${versionOf('pg_index', 'indrelid = c.oid and (indexprs is not null or indpred is not null)')})
-  from pg_class c where relname in (table written) and oid >= 16384 and relpersistence <> 't'
+  union all ${versionsOf('pg_trigger', 'tgrelid', 'targets where relhastriggers')}
+  union all ${versionsOf('pg_rewrite', 'ev_class', 'targets where relhasrules')}
+  union all ${versionsOf('pg_constraint', 'conrelid', 'targets where relchecks > 0')}
+  union all ${versionsOf('pg_attrdef', 'adrelid', 'targets')}
+  union all ${versionsOf('pg_index', 'indrelid', 'targets')} and (indexprs is not null or indpred is not null)
 )
-select coalesce(sum(hashtext(version)), 0)::text as sum, count(*)::int as objects from part`
+select coalesce(sum(hashtext(version)), 0)::text as sum, coalesce(sum(objects), 0)::int as objects from part`

@@ -1,0 +1,55 @@
+/** What Tidemark has read of PostgreSQL's catalog, and when that was last found to be true. */
+import type { Node } from '../../../core/cluster/node.js'
+import { Catalog } from './catalog.js'
+import { type FingerprintRow, fingerprintQuery, SNAPSHOT_QUERY } from './fingerprint-query.js'
+
+export interface CheckedServer {
+  readonly node: Node
+  /** Runs a quick query, behind the monitor's question. Rejects if there is no connection for it. */
+  askBehindMonitor<R>(text: string): Promise<readonly R[]>
+}
+
+/** A catalog, and the fingerprint of its names. */
+export class Knowledge {
+  readonly catalog = new Catalog()
+  sum = 0n
+  objects = 0
+  isOutdated = false
+  /** When the last fingerprint that matched was asked for, how much DDL had been sent by then, and for how many names. */
+  checked = { at: Number.NEGATIVE_INFINITY, changes: 0, size: 0 }
+  /** Whether that fingerprint was the primary's. A replica may lack migrations. */
+  isPrimarys = false
+  /** How much DDL had been sent when the first look-up began whose names that fingerprint lacks. */
+  changesBeforeUnchecked = 0
+  /** The server, its snapshot and the number of names, from just before the last fingerprint that matched. */
+  #matchedAt: string | undefined
+
+  get isAllChecked(): boolean {
+    return this.checked.size === this.catalog.names.size
+  }
+
+  /** How much of this process's DDL the catalog is certain to show. */
+  get changesSeen(): number {
+    return this.isAllChecked ? this.checked.changes : Math.min(this.checked.changes, this.changesBeforeUnchecked)
+  }
+
+  /**
+   * Whether the server's fingerprint is still ours. Rejects if the server does not answer.
+   *
+   * The fingerprint is asked for only if a transaction has ended since it last matched. The snapshot comes first: a
+   * commit between the two then changes the next snapshot. In the other order it would never be noticed.
+   */
+  async matches(source: CheckedServer): Promise<boolean> {
+    const { sum, catalog } = this
+    const { size } = catalog.names
+    // The monitor waits behind this query. So it must end before the monitor gives the server up.
+    const text = `set local statement_timeout = 500; ${fingerprintQuery(catalog.names)}`
+    const [{ snapshot } = {}] = await source.askBehindMonitor<{ snapshot?: string }>(SNAPSHOT_QUERY)
+    const at = snapshot && `${source.node.incarnation} ${snapshot} ${size}`
+    if (at !== undefined && at === this.#matchedAt) return true
+    const [row] = await source.askBehindMonitor<FingerprintRow>(text)
+    const matches = BigInt(row!.sum) === sum
+    this.#matchedAt = matches ? at : undefined
+    return matches
+  }
+}
