@@ -12,6 +12,7 @@ function interruption(): AbortSignal {
   const controller = new AbortController()
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.on(signal, () => {
+      if (signal === 'SIGHUP' && terminal.onHangUp !== undefined) return terminal.onHangUp()
       if (controller.signal.aborted) process.exit(128 + constants.signals[signal])
       controller.abort(signal)
     })
@@ -23,4 +24,5 @@ function interruption(): AbortSignal {
 process.stdout.on('error', error => process.exit((error as NodeJS.ErrnoException).code === 'EPIPE' ? EXIT.OK : EXIT.FAILED))
 
 const { stdout, stderr, env } = process
-process.exitCode = await runCommandLine(process.argv.slice(2), new Terminal({ stdout, stderr, env, signal: interruption() }))
+const terminal = new Terminal({ stdout, stderr, env, signal: interruption() })
+process.exitCode = await runCommandLine(process.argv.slice(2), terminal)

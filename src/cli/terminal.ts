@@ -25,6 +25,8 @@ export class Terminal {
   readonly signal: AbortSignal
   /** Colours text for stdout if stdout is a terminal. */
   readonly paint: Paint
+  /** A command that sets this gets SIGHUP, and is not stopped by it. */
+  onHangUp: (() => void) | undefined
   /** Whether stdout is a terminal. Only then can `reprint` clear the screen. */
   readonly interactive: boolean
   readonly #stdout: TextStream

@@ -1,5 +1,6 @@
 /** Everything between clients that have logged in and the servers. */
 import { Database } from '../core/database/database.js'
+import { DATABASE_DEFAULTS } from '../core/database/database-config.js'
 import type { Observed } from '../core/database/observed.js'
 import { primary } from '../core/routing/primary.js'
 import { replica } from '../core/routing/replica.js'
@@ -19,6 +20,10 @@ import { Catalogs } from './backend/catalogs.js'
 import { Connector, type ProxyDatabase } from './backend/connector.js'
 import type { Context } from './backend/context.js'
 import { proxyEngine } from './backend/engine.js'
+import { GiveWay } from './backend/give-way.js'
+import { Secrets } from './backend/secrets.js'
+import { ServerList } from './backend/server-list.js'
+import { watchUnusedReplicas } from './backend/unused-replicas.js'
 import { ClientSession } from './client/client-session.js'
 import type { Login } from './login/open-server.js'
 import { Refusal } from './wire/index.js'
@@ -28,9 +33,18 @@ export const BACKEND_DEFAULTS = Object.freeze({ deferBegin: true, waitMs: 10, ma
 type Shared = 'name' | 'authority' | 'monitor' | 'logger' | 'latestByTable' | 'waitForCatalog' | 'commitWaitMs' | 'secret'
 type Limits = 'pollIntervalMs' | 'pollTimeoutMs' | 'connectTimeoutMs'
 
-export interface BackendOptions extends Pick<TidemarkConfig, Shared | Limits> {
+export interface ServerUrls {
   /** The servers' URLs, in any order. */
   readonly nodes: readonly string[]
+  /** URLs that lead to several replicas each. Default: none. */
+  readonly balanced?: readonly string[] | undefined
+}
+
+export interface BackendOptions extends ServerUrls, Pick<TidemarkConfig, Shared | Limits> {
+  /** How many connections the proxy keeps for the catalogs of further databases. Default: 4, and one for each ten clients. */
+  readonly catalogConnections?: number | undefined
+  /** The log says why when replicas have served no read for this long. Default 30 000. */
+  readonly unusedReplicasMs?: number | undefined
   /** The guarantee of clients that choose none. Default `latest`. */
   readonly guarantee?: TokenlessGuarantee | undefined
   /** Whether the proxy answers BEGIN itself, so that a transaction's first reads may run on replicas. Default true. */
@@ -46,6 +60,10 @@ export interface Backend {
   readonly db: Observed & Pick<ProxyDatabase, 'explain'>
   /** Opens the client's connection to the primary. Rejects with a {@link Refusal}. */
   connect(login: Login, signal: AbortSignal): Promise<ClientSession>
+  /** Runs a query for a user's secret on the primary. One call at a time. */
+  secretOf(query: string, user: string): Promise<string | undefined>
+  /** See {@link ServerList.replace}. */
+  replaceServers(urls: ServerUrls): Promise<string[]>
   warn(message: string): void
   /** End the sessions first. */
   close(): Promise<void>
@@ -59,15 +77,27 @@ const NO_REPLICATION = new Refusal({
 
 /** Resolves when each server has been asked once. Rejects with `ConfigurationError` when none can be used. */
 export async function openBackend(options: BackendOptions): Promise<Backend> {
-  const { deferBegin, waitMs, maxMessageBytes, ...shared } = withDefaults(BACKEND_DEFAULTS, options)
+  const { deferBegin, waitMs, maxMessageBytes, catalogConnections, unusedReplicasMs, nodes, balanced, ...shared } = withDefaults(
+    BACKEND_DEFAULTS,
+    options,
+  )
   const driver = await loadDriver()
   const { guarantee = 'latest' } = options
   const config: TidemarkConfig = { ...shared, guarantee, ladder: [replica(), wait({ budgetMs: waitMs }), primary()] }
-  const specs = nodeSpecs(config, driver)
+  const specsOf = (urls: ServerUrls) =>
+    nodeSpecs({ ...config, nodes: [...urls.nodes, ...(urls.balanced ?? []).map(url => ({ url, balanced: true }))] }, driver)
+  const specs = specsOf(options)
+  const { connectTimeoutMs = DEFAULTS.connectTimeoutMs, pollTimeoutMs = DATABASE_DEFAULTS.pollTimeoutMs } = config
+  let giveWay: GiveWay | undefined
+  const place = { refuge: () => giveWay?.refuge, onDropped: async () => giveWay?.leave() }
+  const parts = { driver, clock: systemClock, waitMs, connectTimeoutMs, pollTimeoutMs, ...place }
   const engine = postgresEngine(driver, systemClock, config, undefined, () => catalogs.main.classifier.invalidate())
-  const database: ProxyDatabase = new Database(proxyEngine(engine), specs, config)
-  const catalogs: Catalogs = new Catalogs(database, driver, config.latestByTable === true)
-  const connector = new Connector(database, config.connectTimeoutMs ?? DEFAULTS.connectTimeoutMs)
+  const database: ProxyDatabase = new Database(proxyEngine(engine, parts), specs, config)
+  const catalogs: Catalogs = new Catalogs(database, driver, config.latestByTable === true, catalogConnections)
+  const connector = new Connector(database, connectTimeoutMs, () => catalogs.connections.makeRoom())
+  const secrets = new Secrets(database, connectTimeoutMs)
+  const servers = new ServerList(database, specs, driver, connectTimeoutMs)
+  const stopWatching = watchUnusedReplicas(database, unusedReplicasMs)
   const context: Context = {
     database,
     connector,
@@ -79,6 +109,8 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     waitForCatalog: config.waitForCatalog === true,
   }
   const close = () => {
+    stopWatching()
+    secrets.close()
     catalogs.close()
     return database.close()
   }
@@ -86,9 +118,17 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     await close()
     throw error
   })
+  giveWay = new GiveWay(database, catalogs, driver)
   const warn = (message: string) => database.warn(message)
   tellDifferences(database.cluster, warn)
-  return { db: observed(database), connect: (login, signal) => connect(context, login, signal), warn, close }
+  return {
+    db: observed(database),
+    connect: (login, signal) => connect(context, login, signal),
+    secretOf: (query, user) => secrets.ask(query, user),
+    replaceServers: urls => servers.replace(specsOf(urls)),
+    warn,
+    close,
+  }
 }
 
 async function connect(context: Context, login: Login, signal: AbortSignal): Promise<ClientSession> {

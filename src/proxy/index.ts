@@ -1,13 +1,14 @@
 /** Puts the proxy together: the listener logs clients in, and the backend routes their statements. */
 import { ConfigurationError } from '../core/support/errors.js'
 import { withDefaults } from '../core/support/options.js'
-import { splitUrls } from '../engines/postgres/split-urls.js'
 import { type Backend, type BackendOptions, openBackend } from './backend.js'
+import { AuthQuery } from './frontend/auth-query.js'
 import { Listener } from './frontend/listener.js'
 import { isLoopback } from './frontend/loopback.js'
 import { certificateOf } from './frontend/opening.js'
-import { accountsOf } from './frontend/users.js'
-import { type Destination, destinationOf, withLibpqModes } from './login/destination.js'
+import { Users } from './frontend/users.js'
+import { destinationOf, forgetDestinations, withLibpqModes } from './login/destination.js'
+import { droppedOptionsOf, explained, serverUrlsOf, usersOfUrls } from './urls.js'
 
 export const PROXY_DEFAULTS = Object.freeze({
   host: '127.0.0.1',
@@ -24,6 +25,8 @@ export interface ProxyOptions extends BackendOptions {
   readonly port?: number | undefined
   /** Who may log in besides the users of the URLs: each with a password, an MD5 hash or a SCRAM secret. Default: nobody. */
   readonly users?: ReadonlyMap<string, string> | undefined
+  /** SQL that returns the name and the secret of the user `$1`, for users who are not listed. Default: none. */
+  readonly authQuery?: string | undefined
   /** The proxy's certificate and its key, in PEM. Default: no TLS. */
   readonly tls?: { readonly cert: string | Buffer; readonly key: string | Buffer } | undefined
   /** Whether clients of other machines may do without TLS. Default false. */
@@ -34,6 +37,8 @@ export interface ProxyOptions extends BackendOptions {
   readonly loginTimeoutMs?: number | undefined
 }
 
+export type Reloadable = Pick<ProxyOptions, 'nodes' | 'balanced' | 'users' | 'tls'>
+
 export interface RunningProxy {
   readonly host: string
   readonly port: number
@@ -41,24 +46,42 @@ export interface RunningProxy {
   readonly url: string
   readonly db: Backend['db']
   readonly listener: Pick<Listener, 'clients' | 'refusals'>
+  /**
+   * Replaces the servers, the users and the certificate, and ends no client. Resolves to the changes of servers, in words.
+   * Rejects with {@link ConfigurationError}, and keeps the old values then.
+   */
+  reload(values: Reloadable): Promise<string[]>
   /** Takes no more clients, and gives open transactions `drainMs` to end (default 0). May be called repeatedly. */
   close(options?: { readonly drainMs?: number }): Promise<void>
 }
 
 /** Rejects with {@link ConfigurationError} for options that cannot work, and when no server answers. */
 export async function startProxy(options: ProxyOptions): Promise<RunningProxy> {
-  const { host, port, users, tls, allowPlaintext, maxClients, loginTimeoutMs, ...routing } = withDefaults(PROXY_DEFAULTS, options)
-  if (!isLoopback(host) && tls === undefined && !allowPlaintext) {
-    const advice = 'give --tls-cert and --tls-key, or --allow-plaintext on a network that you trust'
-    throw new ConfigurationError(`other machines could reach ${host}, and the proxy has no TLS; ${advice}`)
-  }
-  const nodes = routing.nodes.flatMap(splitUrls).map(withLibpqModes)
-  const certificate = tls && certificateOf(tls)
-  const accounts = await accountsOf(secretsOf(nodes.map(destinationOf), users, host))
+  const {
+    host,
+    port,
+    users: _,
+    tls,
+    authQuery,
+    allowPlaintext,
+    maxClients,
+    loginTimeoutMs,
+    ...routing
+  } = withDefaults(PROXY_DEFAULTS, options)
+  const users = new Users()
+  const prepare = (next: Reloadable) => prepared(next, users, { host, allowPlaintext, authQuery })
+  let current = await prepare(options)
+  current.useUsers()
   const authority = typeof routing.authority === 'string' && { authority: withLibpqModes(routing.authority) }
-  const backend = await openBackend({ ...routing, nodes, ...authority })
+  const { nodes, balanced, all } = current.urls
+  const backend = await openBackend({ ...routing, nodes, balanced, ...authority }).catch(error => {
+    throw explained(error, all)
+  })
   const { connect, warn } = backend
-  const listener = new Listener({ accounts, certificate, allowPlaintext, maxClients, loginTimeoutMs, connect, warn })
+  if (current.warning !== undefined) warn(current.warning)
+  if (authQuery !== undefined) users.query = new AuthQuery(user => backend.secretOf(authQuery, user), warn)
+  const certificate = () => current.certificate
+  const listener = new Listener({ users, certificate, allowPlaintext, maxClients, loginTimeoutMs, connect, warn })
   const address = await listener.listen(host, port).catch(async error => {
     await backend.close()
     throw new Error(`cannot listen on port ${port} of ${host} (${error.code}); choose another address with --listen`)
@@ -66,6 +89,16 @@ export async function startProxy(options: ProxyOptions): Promise<RunningProxy> {
   const { user, password, database } = destinationOf(nodes[0]!)
   const shown = address.family === 'IPv6' ? `[${address.address}]` : address.address
   const login = [user, ...(password === undefined ? [] : [password])].map(encodeURIComponent).join(':')
+  const reload = async (values: Reloadable) => {
+    forgetDestinations()
+    const next = await prepare(values)
+    const changes = await backend.replaceServers(next.urls)
+    next.useUsers()
+    if (next.warning !== undefined && next.warning !== current.warning) warn(next.warning)
+    current = next
+    return changes
+  }
+  let reloads: Promise<unknown> = Promise.resolve()
   let closed: Promise<void> | undefined
   return {
     host: shown,
@@ -73,20 +106,31 @@ export async function startProxy(options: ProxyOptions): Promise<RunningProxy> {
     url: `postgres://${login}@${shown}:${address.port}/${encodeURIComponent(database)}`,
     db: backend.db,
     listener,
-    close: ({ drainMs = 0 } = {}) => (closed ??= listener.close(drainMs).then(() => backend.close())),
+    reload(values) {
+      const done = reloads.then(() => reload(values))
+      reloads = done.catch(() => {})
+      return done
+    },
+    close: ({ drainMs = 0 } = {}) => (closed ??= Promise.all([listener.close(drainMs), reloads]).then(() => backend.close())),
   }
 }
 
-/**
- * A URL without a password may be let in for the proxy's address, its system user or its certificate. The proxy must not
- * lend those to others. So it trusts such a user only where each of its clients could connect to the servers in the same way.
- */
-function secretsOf(servers: readonly Destination[], users: ProxyOptions['users'], host: string) {
-  const isOpen = isLoopback(host) && servers.every(server => isLoopback(server.host) && server.tls?.cert === undefined)
-  const ofUrls = servers.filter(({ password }) => password !== undefined || isOpen)
-  // The last entry of a user counts: the file's, and then that of the first URL that has a password.
-  ofUrls.reverse().sort((one, other) => Number(one.password !== undefined) - Number(other.password !== undefined))
-  const secrets = new Map([...ofUrls.map(({ user, password }) => [user, password] as const), ...(users ?? [])])
-  if (secrets.size > 0) return secrets
-  throw new ConfigurationError('nobody could log in: put a password in the URL or in PGPASSWORD, or give --users FILE')
+/** Checks what can change while the proxy runs, and puts nothing in force. */
+async function prepared(
+  values: Reloadable,
+  users: Users,
+  { host, allowPlaintext, authQuery }: { host: string; allowPlaintext: boolean; authQuery: string | undefined },
+) {
+  if (!isLoopback(host) && values.tls === undefined && !allowPlaintext) {
+    const advice = 'give --tls-cert and --tls-key, or --allow-plaintext on a network that you trust'
+    throw new ConfigurationError(`other machines could reach ${host}, and the proxy has no TLS; ${advice}`)
+  }
+  const urls = serverUrlsOf(values)
+  const certificate = values.tls && certificateOf(values.tls)
+  const secrets = new Map([...usersOfUrls(urls.all, host), ...(values.users ?? [])])
+  if (secrets.size === 0 && authQuery === undefined) {
+    const advice = 'put a password in the URL or in PGPASSWORD, or give --users FILE or --auth-query; .pgpass is not read'
+    throw new ConfigurationError(`nobody could log in: ${advice}`)
+  }
+  return { urls, certificate, useUsers: await users.prepare(secrets), warning: droppedOptionsOf(urls.all) }
 }

@@ -1,3 +1,4 @@
+import { authQueryGrantsFor } from '../../engines/postgres/server/auth-query-grants.js'
 import { grantsFor } from '../../engines/postgres/server/grants.js'
 import { tableLogGrantsFor } from '../../engines/postgres/server/table-log-grants.js'
 import { type Command, EXIT, parse } from '../command.js'
@@ -8,7 +9,7 @@ const ON_MYSQL = 'On MySQL, run GRANT REPLICATION CLIENT ON *.* TO app instead; 
 const HELP = `Prints the SQL that grants the rights Tidemark needs on PostgreSQL, and no other rights.
 ${ON_MYSQL}.
 
-Usage: tidemark grants [--tables] ROLE…
+Usage: tidemark grants [--tables] [--auth-query] ROLE…
        tidemark grants app | psql -v ON_ERROR_STOP=1 postgres://postgres@db-1/app
 
 ROLE is the role that Tidemark connects as: the application's role, or the user of the option 'monitor'.
@@ -17,20 +18,22 @@ It takes a superuser, or an administrator who may create roles and schemas, and 
 The SQL is one statement: after an error nothing has changed. You can run it again.
 
 Options:
-  --tables    Add a second statement, for the option 'latestByTable'. It takes a superuser.
-  -h, --help  Show this`
+  --tables      Add a statement for the option 'latestByTable'. It takes a superuser.
+  --auth-query  Add a statement for the proxy's --auth-query. It takes a superuser.
+  -h, --help    Show this`
 
 export const grantsCommand: Command = {
   name: 'grants',
   summary: 'Print the SQL that grants the rights Tidemark needs',
   help: HELP,
   async run(args, terminal) {
-    const { positionals: roles, values } = parse(args, { tables: { type: 'boolean' } })
+    const { positionals: roles, values } = parse(args, { tables: { type: 'boolean' }, 'auth-query': { type: 'boolean' } })
     if (roles.length === 0 || roles.includes(''))
       throw new UsageError('Expected the roles that Tidemark connects as, such as app')
     if (roles.some(role => /^\w+:\/\//.test(role))) throw new UsageError(`Expected roles, such as app, and no URL. ${ON_MYSQL}`)
     terminal.print(grantsFor(roles))
     if (values.tables) terminal.print(`\n${tableLogGrantsFor(roles)}`)
+    if (values['auth-query']) terminal.print(`\n${authQueryGrantsFor(roles)}`)
     return EXIT.OK
   },
 }

@@ -1,10 +1,11 @@
 import { once } from 'node:events'
 import type { Logger } from '../../core/database/operator-log.js'
 import { ConfigurationError } from '../../core/support/errors.js'
+import { LEAST_CATALOG_CONNECTIONS } from '../../proxy/backend/catalogs.js'
 import { BACKEND_DEFAULTS } from '../../proxy/backend.js'
 import { PROXY_DEFAULTS, startProxy } from '../../proxy/index.js'
 import { type Command, EXIT } from '../command.js'
-import { usageErrorOf } from '../errors.js'
+import { describeError, usageErrorOf } from '../errors.js'
 import { serveHttp } from './http-port.js'
 import { DRAIN_SECONDS, MEGABYTE, settingsOf } from './settings.js'
 
@@ -17,33 +18,52 @@ The user of the URLs may log in, with the same password.
 
 Options:
       --listen HOST:PORT       Where clients connect (default: ${PROXY_DEFAULTS.host}:${PROXY_DEFAULTS.port})
+      --balanced URL           One address in front of several replicas, such as a reader endpoint. May be repeated
+      --servers FILE           More URLs, one on each line. "balanced" may stand before one
       --users FILE             More users, in the format of PgBouncer's auth_file
+      --auth-query SQL         Ask the primary for other users' secrets. See: tidemark grants --auth-query
       --tls-cert FILE          The proxy's certificate, in PEM. Other machines must then use TLS
       --tls-key FILE           Its key, in PEM
       --allow-plaintext        Let other machines connect without TLS
       --http HOST:PORT         Serve /metrics, /health and the dashboard there, without authentication (default: nowhere)
       --authority URL          Who names the primary: Patroni's REST API, or an address that leads to it (default: nobody)
+      --guarantee NAME         latest: each read asks the primary. commit-wait: writes wait for replicas (default: latest)
+      --commit-wait-ms N       How long a write waits for replicas at most (default: 100 with commit-wait, else not at all)
       --wait-ms N              How long a read may wait for a replica to catch up (default: ${BACKEND_DEFAULTS.waitMs})
       --by-table               A read waits only for writes to its own tables. Needs: tidemark grants --tables
       --no-defer-begin         Run whole transactions on the primary, also their first reads
       --max-clients N          Refuse further clients (default: ${PROXY_DEFAULTS.maxClients})
+      --catalog-connections N  Own connections to further databases (default: ${LEAST_CATALOG_CONNECTIONS}, and one for each ten clients)
       --max-message-mb N       End a client that sends a larger message (default: ${BACKEND_DEFAULTS.maxMessageBytes / MEGABYTE})
       --login-timeout SECONDS  End a login that takes longer (default: ${PROXY_DEFAULTS.loginTimeoutMs / 1_000})
       --drain-timeout SECONDS  How long open transactions may go on after SIGTERM or Ctrl-C (default: ${DRAIN_SECONDS})
   -h, --help                   Show this
 
 Each option has an environment variable, such as TIDEMARK_PROXY_MAX_CLIENTS=100 or TIDEMARK_PROXY_BY_TABLE=true.
-TIDEMARK_PROXY_URLS holds the URLs, so that no password stands in the command line. The command line wins.`
+TIDEMARK_PROXY_URLS holds the URLs, so that no password stands in the command line. The command line wins.
+TIDEMARK_PROXY_SECRET signs tokens. To rotate it, give several with commas: the first signs, and all are accepted.
+SIGHUP reads the files of --servers, --users, --tls-cert and --tls-key again.`
 
 export const proxyCommand: Command = {
   name: 'proxy',
   summary: 'Give an application in any language replica reads that miss no write',
   help: HELP,
   async run(args, terminal) {
-    const { options, http, drainMs } = settingsOf(args, terminal.env)
-    terminal.signal.throwIfAborted()
     const logger: Logger = { info: message => terminal.warn(message), warn: message => terminal.warn(`warning: ${message}`) }
-    const proxy = await startProxy({ ...options, logger }).catch(error => {
+    const settings = () => settingsOf(args, terminal.env, logger.warn)
+    const { options, http, drainMs } = settings()
+    terminal.signal.throwIfAborted()
+    const starting = startProxy({ ...options, logger })
+    terminal.onHangUp = () => {
+      if (terminal.signal.aborted) return
+      starting
+        .then(started => started.reload(settings().options))
+        .then(
+          changes => terminal.print(`Reloaded${changes.length === 0 ? '' : `: ${changes.join('; ')}`}.`),
+          error => logger.warn(`nothing was reloaded, and the old values stay: ${describeError(error)}`),
+        )
+    }
+    const proxy = await starting.catch(error => {
       // With a cause, a server has not answered. The command line may be right.
       throw error instanceof ConfigurationError && error.cause !== undefined ? error : usageErrorOf(error)
     })

@@ -1,10 +1,11 @@
 /** Reads the proxy's command line and environment variables. */
 import { readFileSync } from 'node:fs'
-import { splitList } from '../../engines/postgres/split-urls.js'
+import { AUTH_QUERY } from '../../engines/postgres/server/auth-query-grants.js'
 import { parseUsersFile } from '../../proxy/frontend/users-file.js'
 import { PROXY_DEFAULTS, type ProxyOptions } from '../../proxy/index.js'
-import { parse, wholeNumber } from '../command.js'
+import { oneOf, parse, wholeNumber } from '../command.js'
 import { UsageError, usageErrorOf } from '../errors.js'
+import { parseServersFile, urlsIn } from './servers-file.js'
 
 export const DRAIN_SECONDS = 25
 export const MEGABYTE = 2 ** 20
@@ -13,16 +14,22 @@ const PREFIX = 'TIDEMARK_PROXY_'
 const [TEXT, FLAG] = [{ type: 'string' }, { type: 'boolean' }] as const
 const OPTIONS = {
   listen: TEXT,
+  servers: TEXT,
+  balanced: { type: 'string', multiple: true },
   users: TEXT,
+  'auth-query': TEXT,
   'tls-cert': TEXT,
   'tls-key': TEXT,
   'allow-plaintext': FLAG,
   http: TEXT,
   authority: TEXT,
+  guarantee: TEXT,
+  'commit-wait-ms': TEXT,
   'wait-ms': TEXT,
   'by-table': FLAG,
   'no-defer-begin': FLAG,
   'max-clients': TEXT,
+  'catalog-connections': TEXT,
   'max-message-mb': TEXT,
   'login-timeout': TEXT,
   'drain-timeout': TEXT,
@@ -34,19 +41,22 @@ export interface Address {
   readonly port: number
 }
 
-/** Throws {@link UsageError}. */
-export function settingsOf(args: readonly string[], env: NodeJS.ProcessEnv) {
+/** Reads the files anew each time. Throws {@link UsageError}. */
+export function settingsOf(args: readonly string[], env: NodeJS.ProcessEnv, warn: (message: string) => void) {
   const { values, positionals } = parse(args, OPTIONS)
   /** Reads an option's text, if it has one. `where` names the flag or the variable. */
   const read = <T>(name: Name, reader: (where: string, text: string) => T): T | undefined => {
     if (values[name] !== undefined) return reader(`--${name}`, String(values[name]))
-    const text = env[variableOf(name)]?.trim()
+    // `docker --env-file` keeps quotes.
+    const text = env[variableOf(name)]?.trim().replace(/^(["'])((?:(?!\1).)*)\1$/s, '$2')
     return text ? reader(variableOf(name), text) : undefined
   }
   const amount = (name: Name, unit: number, min: number, max: number) =>
     read(name, (where, text) => unit * wholeNumber(where, text, 0, min, max))
-  const nodes = positionals.length > 0 ? positionals : splitList(env[variableOf('urls')] ?? '')
-  if (nodes.length === 0) {
+  const listed = read('servers', (where, path) => parsed(where, path, parseServersFile))
+  const nodes = [...(positionals.length > 0 ? positionals : urlsIn(env[variableOf('urls')] ?? '')), ...(listed?.nodes ?? [])]
+  const balanced = [...(values.balanced ?? urlsIn(env[variableOf('balanced')] ?? '')), ...(listed?.balanced ?? [])]
+  if (nodes.length + balanced.length === 0) {
     throw new UsageError(`Expected the servers' URLs, such as postgres://user:password@host/database, or ${variableOf('urls')}`)
   }
   const [cert, key] = [read('tls-cert', fileOf), read('tls-key', fileOf)]
@@ -54,9 +64,15 @@ export function settingsOf(args: readonly string[], env: NodeJS.ProcessEnv) {
   const authority = read('authority', (_, text) => text)
   const options: ProxyOptions = {
     nodes,
+    balanced,
     ...read('listen', addressOf),
     ...(authority !== undefined && { authority }),
-    users: read('users', usersOf),
+    users: read('users', (where, path) => parsed(where, path, bytes => parseUsersFile(bytes, path, warn))),
+    authQuery: read('auth-query', queryOf),
+    secret: secretsOf(env[variableOf('secret')]),
+    guarantee: read('guarantee', (where, text) => oneOf(where, text, ['latest', 'commit-wait'])),
+    commitWaitMs: amount('commit-wait-ms', 1, 10, 10_000),
+    catalogConnections: amount('catalog-connections', 1, 0, 10_000),
     tls: cert && key && { cert, key },
     allowPlaintext: read('allow-plaintext', flagOf),
     waitMs: amount('wait-ms', 1, 0, 60_000),
@@ -89,14 +105,27 @@ function fileOf(where: string, path: string): Buffer {
     return readFileSync(path)
   } catch (error) {
     // A variable may hold the key itself by mistake.
-    const shown = /\n|-----|"/.test(path) ? 'its value is no file name' : `'${path}'`
+    const shown = /\n|-----|"|:\/\//.test(path) ? 'its value is no file name' : `'${path}'`
     throw new UsageError(`${where} names a file that cannot be read (${(error as NodeJS.ErrnoException).code}): ${shown}`)
   }
 }
 
-function usersOf(where: string, path: string): Map<string, string> {
+function queryOf(where: string, text: string): string {
+  if (text.includes('$1')) return text
+  throw new UsageError(`${where} must be SQL with $1 for the user, such as '${AUTH_QUERY}'; use single quotes in a shell`)
+}
+
+/** The first one signs, and all are accepted. Nothing is trimmed: the library takes a secret as it is. */
+function secretsOf(text = ''): string[] | undefined {
+  if (text.trim() === '') return undefined
+  const secrets = text.split(/,\s*/)
+  if (secrets.every(secret => Buffer.byteLength(secret) >= 16)) return secrets
+  throw new UsageError(`${variableOf('secret')} must be a secret of at least 16 bytes, or several with commas between them`)
+}
+
+function parsed<T>(where: string, path: string, parser: (bytes: Buffer, fileName: string) => T): T {
   try {
-    return parseUsersFile(fileOf(where, path), path)
+    return parser(fileOf(where, path), path)
   } catch (error) {
     throw usageErrorOf(error)
   }

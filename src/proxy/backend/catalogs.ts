@@ -1,131 +1,115 @@
 /** Each database of a server has a catalog of its own. So each has its own classifier, while it has clients. */
-import type pg from 'pg'
-import { destinationOf, withUser } from '../../engines/postgres/driver/client-config.js'
-import { connectClient, type Driver, destroy, OWN_TYPES } from '../../engines/postgres/driver/driver.js'
-import { onOwnConnection } from '../../engines/postgres/driver/own-connection.js'
+import { destinationOf } from '../../engines/postgres/driver/client-config.js'
+import type { Driver } from '../../engines/postgres/driver/driver.js'
 import { CatalogClassifier } from '../../engines/postgres/statement/catalog-classifier.js'
 import type { CatalogSource } from '../../engines/postgres/statement/catalog-watch.js'
+import { CatalogConnections } from './catalog-connections.js'
 import type { ProxyDatabase } from './connector.js'
 import type { ProxyNode } from './engine.js'
 
-const TIMEOUT_MS = 5_000
-
 export class DatabaseCatalog {
-  readonly classifier: CatalogClassifier
   /** Whether the log tells which of its tables were written (`latestByTable`). Only for the database of the URLs. */
   readonly hasMarks: boolean
   /** Counts the migrations that have added code. Clients may have run it before that was noticed. */
   surprises = 0
   clients = 0
-  readonly #kept = new Map<ProxyNode, { readonly client: pg.Client; readonly ready: Promise<unknown> }>()
-  readonly #driver: Driver
+  readonly #classifier: CatalogClassifier
   readonly #database: ProxyDatabase
+  readonly #connections: CatalogConnections
+  #isUsed = false
+  #usedAt = Number.NEGATIVE_INFINITY
 
   /** `name`: `undefined` for the database of the URLs. */
-  constructor(database: ProxyDatabase, driver: Driver, name: string | undefined, byTable: boolean) {
-    this.#driver = driver
+  constructor(database: ProxyDatabase, connections: CatalogConnections, name: string | undefined, byTable: boolean) {
     this.#database = database
+    this.#connections = connections
     this.hasMarks = byTable && name === undefined
-    const sources = new Map(database.nodes.map(node => [node, this.#sourceOf(node, name)]))
-    this.classifier = new CatalogClassifier({
+    this.#classifier = new CatalogClassifier({
       cluster: database.cluster,
       clock: database.clock,
-      nodes: () => database.nodes.map(node => sources.get(node)!),
+      nodes: () => database.nodes.map(target => ({ node: target.node, ...this.#sourceOf(target, name) })),
       tableScopes: this.hasMarks,
       warn: (message, cause) => database.warn(name === undefined ? message : `in the database ${name}, ${message}`, cause),
       wake: () => database.wake(),
     })
   }
 
-  /** An open connection would keep others from dropping or copying the database. */
-  close(): void {
-    this.classifier.stop()
-    for (const { client } of this.#kept.values()) client.end().catch(() => {})
-    this.#kept.clear()
+  /** Each use tells that the database has statements, and so deserves a connection. */
+  get classifier(): CatalogClassifier {
+    this.#isUsed = true
+    return this.#classifier
   }
 
-  #sourceOf(target: ProxyNode, name: string | undefined): CatalogSource {
-    const { node, own, spec } = target
+  #sourceOf(target: ProxyNode, name: string | undefined): Omit<CatalogSource, 'node'> {
     const resetConnections = () => void this.surprises++
-    if (name === undefined) {
-      return { node, resetConnections, askMany: own.askMany.bind(own), askBehindMonitor: own.askBehindMonitor.bind(own) }
+    if (name !== undefined) {
+      return {
+        resetConnections,
+        askMany: (...rest) => this.#connections.lookUp(name, target, ...rest),
+        askBehindMonitor: text => {
+          if (this.#isUsed) this.#usedAt = this.#database.clock.now()
+          this.#isUsed = false
+          return this.#connections.ask(name, target, text, this.#usedAt)
+        },
+      }
     }
-    const config = () => {
-      const { user, password } = new this.#driver.Client(spec.clientConfig)
-      return { ...withUser({ user, password }, spec.clientConfig, this.#driver), database: name }
+    const own = () => {
+      if (target.isInRefuge) throw new Error('the database is being dropped or copied')
+      return target.own
     }
     return {
-      node,
       resetConnections,
-      askBehindMonitor: text => this.#askKept(target, config, text),
-      askMany: (work, timeoutMs, options) => {
-        const onClient = (client: pg.Client) => work(text => lastRows(client, text))
-        return onOwnConnection(this.#driver, config(), timeoutMs, this.#database.clock, onClient, options)
-      },
-    }
-  }
-
-  async #askKept<R>(target: ProxyNode, config: () => pg.ClientConfig, text: string): Promise<readonly R[]> {
-    if (!this.#kept.has(target)) {
-      const client = new this.#driver.Client(config()).on('error', () => {})
-      this.#kept.set(target, { client, ready: connectClient(client) })
-    }
-    const { client, ready } = this.#kept.get(target)!
-    const timer = this.#database.clock.setTimer(() => destroy(client), TIMEOUT_MS)
-    try {
-      await ready
-      return await lastRows(client, text)
-    } catch (error) {
-      this.#kept.delete(target)
-      destroy(client)
-      throw error
-    } finally {
-      timer.cancel()
+      askMany: async (...rest) => own().askMany(...rest),
+      askBehindMonitor: async text => own().askBehindMonitor(text),
     }
   }
 }
 
-async function lastRows<R>(client: pg.Client, text: string): Promise<readonly R[]> {
-  return [await client.query({ text, types: OWN_TYPES })].flat().at(-1)!.rows
-}
-
-/** Clients that connect for each request leave short gaps. PostgreSQL waits five seconds before it refuses a DROP DATABASE. */
+/** Clients that connect for each request leave short gaps. */
 const LINGER_MS = 2_000
+/** By default, the proxy keeps this many connections for catalogs, and one more for each ten clients. */
+export const LEAST_CATALOG_CONNECTIONS = 4
 
 export class Catalogs {
   readonly main: DatabaseCatalog
-  readonly #mainName: string | undefined
+  readonly mainName: string
+  readonly connections: CatalogConnections
   readonly #others = new Map<string, DatabaseCatalog>()
   readonly #database: ProxyDatabase
-  readonly #driver: Driver
+  #clients = 0
 
-  constructor(database: ProxyDatabase, driver: Driver, byTable: boolean) {
+  constructor(database: ProxyDatabase, driver: Driver, byTable: boolean, maxConnections: number | undefined) {
+    const limit = () => maxConnections ?? LEAST_CATALOG_CONNECTIONS + Math.floor(this.#clients / 10)
     this.#database = database
-    this.#driver = driver
-    this.#mainName = destinationOf(database.nodes[0]!.spec.clientConfig, driver).database
-    this.main = new DatabaseCatalog(database, driver, undefined, byTable)
+    this.mainName = destinationOf(database.nodes[0]!.spec.clientConfig, driver).database ?? ''
+    this.connections = new CatalogConnections(database, driver, limit)
+    this.main = new DatabaseCatalog(database, this.connections, undefined, byTable)
   }
 
   /** Call {@link leave} when the client has gone. */
   enter(name: string): DatabaseCatalog {
-    if (name === this.#mainName) return this.main
-    const catalog = this.#others.get(name) ?? new DatabaseCatalog(this.#database, this.#driver, name, false)
+    this.#clients++
+    if (name === this.mainName) return this.main
+    const catalog = this.#others.get(name) ?? new DatabaseCatalog(this.#database, this.connections, name, false)
     this.#others.set(name, catalog)
     catalog.clients++
     return catalog
   }
 
   leave(name: string): void {
+    this.#clients--
     const catalog = this.#others.get(name)
-    if (catalog === undefined) return
-    this.#database.clock.setTimer(() => {
-      if (--catalog.clients > 0) return
-      this.#others.delete(name)
-      catalog.close()
-    }, LINGER_MS)
+    if (catalog !== undefined) this.#database.clock.setTimer(() => --catalog.clients > 0 || this.#close(name), LINGER_MS)
   }
 
   close(): void {
-    for (const catalog of [this.main, ...this.#others.values()]) catalog.close()
+    this.main.classifier.stop()
+    for (const name of this.#others.keys()) this.#close(name)
+  }
+
+  #close(name: string): void {
+    this.#others.get(name)?.classifier.stop()
+    this.#others.delete(name)
+    this.connections.close(name)
   }
 }

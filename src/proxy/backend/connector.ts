@@ -2,19 +2,22 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import type { Node } from '../../core/cluster/node.js'
 import type { Database } from '../../core/database/database.js'
+import type { Observation } from '../../core/position/lineage.js'
+import { type Fence, NO_FENCE } from '../../core/routing/fence.js'
+import { Reroute } from '../../core/routing/reroute.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
 import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
-import { isSameStart, startOf } from '../../engines/postgres/server/position-query.js'
 import { type Login, openServer } from '../login/open-server.js'
 import { Refusal, wireText } from '../wire/index.js'
+import { userSuffixOf } from './addresses.js'
 import type { ProxyNode, SocketLease } from './engine.js'
 import { ServerConnection } from './server-connection.js'
+import { SocketCheck } from './socket-check.js'
 
 export type ProxyDatabase = Database<SocketLease, PostgresNodeSpec, ProxyNode>
 
-/** Every user may ask this. */
-const CHECK = `select extract(epoch from pg_catalog.pg_postmaster_start_time()), pg_catalog.pg_is_in_recovery(),
-  pg_catalog.pg_backend_pid()`
+const TOO_MANY_CONNECTIONS = '53300'
+const RETIRE_MS = 1_000
 const RETRY_MS = 100
 
 export class Connector {
@@ -22,9 +25,17 @@ export class Connector {
   readonly #database: ProxyDatabase
   /** The question whether a server takes new connections, while it is under way. */
   readonly #asking = new Map<Node, Promise<boolean>>()
-  #hasSeenPooler = false
+  readonly #sockets = new Set<ServerConnection>()
+  readonly #check: SocketCheck
+  readonly #makeRoom: () => Promise<boolean>
 
-  constructor(database: ProxyDatabase, timeoutMs: number) {
+  /** `makeRoom` closes connections of the proxy's own to the primary, and resolves to whether there were any. */
+  constructor(database: ProxyDatabase, timeoutMs: number, makeRoom: () => Promise<boolean>) {
+    this.#check = new SocketCheck(database)
+    this.#makeRoom = makeRoom
+    database.cluster.onChange(node => {
+      if (!database.cluster.nodes.includes(node)) this.#retire(node)
+    })
     this.#database = database
     this.timeoutMs = timeoutMs
   }
@@ -45,43 +56,44 @@ export class Connector {
     }
   }
 
-  /**
-   * Opens a connection, and finds out the incarnation of its server.
-   *
-   * A client's user may lack the right to see a restart after a crash. So the monitor asks, *after* the connection was
-   * opened. Any restart since then has closed the connection, and a closed connection serves nothing. The start of the
-   * postmaster tells whether both have reached the same server. A primary has every write in whichever incarnation, so
-   * for a known one that start is enough.
-   */
+  /** Opens a connection, and finds out the incarnation of its server (`socket-check.ts`). */
   async open(node: Node, login: Login, signal: AbortSignal): Promise<ServerConnection> {
-    const { cluster, monitor, nodes } = this.#database.executor.context
-    const target = nodes.get(node)!
-    const connection = new ServerConnection(node, await openServer(target.spec.clientConfig.connectionString!, login, signal))
+    const { cluster, nodes } = this.#database.executor.context
+    const target = nodes.get(node)
+    if (target === undefined) throw new Error(`${node.id} was removed`)
+    const suffix = wireText(userSuffixOf(urlOf(target), [...nodes.values()].map(urlOf)))
+    const credential = (node === cluster.primary ? undefined : login.newestCredential?.()) ?? login.credential
+    const open = () => openServer(urlOf(target), { ...login, credential }, signal, suffix)
+    const server = await open().catch(async error => {
+      if (error?.code !== TOO_MANY_CONNECTIONS || node !== cluster.primary || !(await this.#makeRoom())) throw error
+      return open()
+    })
+    const connection = new ServerConnection(node, server)
     try {
-      const since = this.#database.clock.now()
-      const [startedAt, isRecovering, processId] = (await untilAborted(connection.ask(CHECK), signal))[0]!
-      const isSame = () => {
-        const known = startOf(node.incarnation ?? '')
-        return (
-          isSameStart(known, { ...known, startedAt: Number(startedAt) }) && (node.role === 'replica') === (isRecovering === 't')
-        )
-      }
-      if (node !== cluster.primary || !node.usable || !isSame()) {
-        if (!isSame()) target.renewProbe!()
-        await untilAborted(monitor.ask(node), signal)
-        const isFresh = (monitor.lastAnswerOf(node)?.sentAt ?? Number.NEGATIVE_INFINITY) >= since
-        if (!isSame() || (!isFresh && isRecovering === 't'))
-          throw new Error(`the monitor does not see the server behind ${node.id}`)
-      }
-      connection.incarnation = node.incarnation!
-      connection.writes = node.role === 'primary' ? node.lineage : undefined
-      connection.isPooled = Number(processId) !== connection.server.processId
-      if (connection.isPooled) this.#warnOfPooler(node)
+      await this.#check.run(connection, target, login, suffix, signal)
+      this.#sockets.add(connection)
+      server.socket.on('close', () => this.#sockets.delete(connection))
+      if (!cluster.nodes.includes(node)) throw new Error(`${node.id} was removed`)
       return connection
     } catch (error) {
       connection.cut()
       throw error
     }
+  }
+
+  /** Whether the client's user may not run the check of a new connection. No replica can serve that client. */
+  isUnchecked(connection: ServerConnection): boolean {
+    return this.#check.failed.has(connection)
+  }
+
+  /**
+   * To be called before each read on a connection to a balanced address. Resolves to the answer that the core wants as
+   * `checked`. Rejects with a `Reroute`, and may then have closed the connection.
+   */
+  async admit(connection: ServerConnection, fence: Fence = NO_FENCE): Promise<Observation> {
+    const balanced = this.#database.executor.context.nodes.get(connection.node)?.balanced
+    if (balanced === undefined) throw new Reroute('unreachable', new Error('it was removed'))
+    return balanced.admit(connection, fence)
   }
 
   /** Opens a connection to the primary. Waits for one until the time limit, as a failover may be under way. Rejects with a {@link Refusal}. */
@@ -118,8 +130,8 @@ export class Connector {
 
   /** Whether the server takes new connections. One that shuts down refuses them before it ends the old ones. */
   isUp(node: Node): Promise<boolean> {
-    const { own } = this.#database.executor.context.nodes.get(node)!
-    const ask = () => own.ask('select', this.timeoutMs).then(Boolean, () => false)
+    const own = this.#database.executor.context.nodes.get(node)?.own
+    const ask = async () => own?.ask('select', this.timeoutMs).then(Boolean, () => false) ?? false
     if (!this.#asking.has(node))
       this.#asking.set(
         node,
@@ -144,9 +156,15 @@ export class Connector {
     }
   }
 
-  #warnOfPooler({ id }: Node): void {
-    if (this.#hasSeenPooler) return
-    this.#hasSeenPooler = true
-    this.#database.warn(`${id} is a pooler, so reads may lose their replicas. Put the pooler in front of the proxy`)
+  /** Closes the clients' connections to a server that was removed. A running read may finish. */
+  #retire(node: Node): void {
+    const left = [...this.#sockets].filter(connection => connection.node === node)
+    for (const connection of left.filter(each => each.isQuiet && each.receiver === undefined)) {
+      connection.release()
+      connection.cut()
+    }
+    if (left.length > 0) this.#database.clock.setTimer(() => this.#retire(node), RETIRE_MS)
   }
 }
+
+const urlOf = ({ spec }: ProxyNode) => spec.clientConfig.connectionString!

@@ -2,14 +2,27 @@
  * The proxy as an engine. PostgreSQL's own engine asks the servers for their positions. But the proxy has no pool: each
  * client has its own sockets. So the core gets a ticket in place of a connection, and the client brings the socket.
  */
+import type pg from 'pg'
+import type { Cluster, Decision } from '../../core/cluster/cluster.js'
 import type { Node } from '../../core/cluster/node.js'
-import type { Engine, EngineNode, Lease } from '../../core/execution/engine.js'
+import type { Engine, EngineNode, LatestAnswer, Lease } from '../../core/execution/engine.js'
+import type { Observation } from '../../core/position/lineage.js'
 import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
 import type { PostgresNode } from '../../engines/postgres/connections/postgres-node.js'
+import { inDatabase } from '../../engines/postgres/driver/client-config.js'
+import type { Driver } from '../../engines/postgres/driver/driver.js'
+import { codeOf } from '../../engines/postgres/driver/driver-errors.js'
+import { Balanced, type BalancedParts } from './balanced.js'
+import { KeptConnection } from './kept-connection.js'
+
+const NO_SUCH_DATABASE = '3D000'
 
 export interface SocketLease extends Lease {
   cut(): void
 }
+
+/** A balanced address has no one incarnation. Each of its sockets is judged on its own (`balanced.ts`). */
+export const incarnationOf = ({ balanced, incarnation = '' }: Node): string => (balanced ? 'balanced' : incarnation)
 
 /**
  * The core judges a read by what it knows of a server's present incarnation. The ticket names that incarnation, and the
@@ -21,9 +34,9 @@ export class Ticket implements SocketLease {
   /** Set by the read that uses the ticket. */
   holder: { cut(): void } | undefined
 
-  constructor({ incarnation = '', role, lineage }: Node) {
-    this.incarnation = incarnation
-    this.writes = role === 'primary' ? lineage : undefined
+  constructor(node: Node) {
+    this.incarnation = incarnationOf(node)
+    this.writes = node.role === 'primary' ? node.lineage : undefined
   }
 
   release(): void {}
@@ -33,37 +46,140 @@ export class Ticket implements SocketLease {
   }
 }
 
-export interface ProxyNode extends EngineNode<SocketLease> {
-  readonly spec: PostgresNodeSpec
-  /** For the proxy's own questions. No statement of a client uses it. */
-  readonly own: PostgresNode
+type Postgres = Engine<PostgresNodeSpec, PostgresNode>
+
+export interface ProxyEngineParts extends Omit<BalancedParts, 'cluster' | 'dial'> {
+  readonly driver: Driver
+  /** The database for the proxy's own connections while they must stay out of the URLs' one (`give-way.ts`). */
+  refuge(): string | undefined
+  /** The primary lacks the URLs' database. Resolves when there is a refuge, or none can be had. */
+  onDropped(): Promise<void>
 }
 
-export function proxyEngine(engine: Engine<PostgresNodeSpec, PostgresNode>): Engine<PostgresNodeSpec, ProxyNode> {
+export class ProxyNode implements EngineNode<SocketLease> {
+  readonly node: Node
+  /** How clients reach the server. */
+  spec: PostgresNodeSpec
+  /** For the proxy's own queries. No statement of a client uses it. {@link reopen} replaces it. */
+  own: PostgresNode
+  readonly balanced: Balanced | undefined
+  readonly #engine: Postgres
+  readonly #cluster: Cluster
+  readonly #parts: ProxyEngineParts
+  #isClosed = false
+
+  constructor(spec: PostgresNodeSpec, cluster: Cluster, engine: Postgres, parts: ProxyEngineParts) {
+    this.node = cluster.node(spec.id)
+    this.spec = spec
+    this.#engine = engine
+    this.#cluster = cluster
+    this.#parts = parts
+    this.own = this.#connect()
+    this.balanced = spec.balanced ? new Balanced({ ...parts, cluster, dial: () => this.dial() }) : undefined
+  }
+
+  /** Whether {@link own} leads to another database than the URLs' one. */
+  get isInRefuge(): boolean {
+    return this.own.spec !== this.spec
+  }
+
+  /** Opens a further connection like the monitor's. */
+  dial(): KeptConnection {
+    const { monitorConfig, clientConfig } = this.own.spec
+    return new KeptConnection(this.#parts.driver, monitorConfig ?? clientConfig, this.#parts.clock)
+  }
+
+  /** Replaces the proxy's own connections, for another password or another database. The clients' sockets stay. */
+  reopen(spec = this.spec): void {
+    if (this.#isClosed) return
+    const old = this.own
+    this.spec = spec
+    this.own = this.#connect()
+    this.balanced?.rest()
+    delete this.node.views.application
+    void old.close()
+  }
+
+  take(): Ticket {
+    return new Ticket(this.node)
+  }
+
+  async acquired(): Promise<Ticket> {
+    return this.take()
+  }
+
+  async locate(): Promise<never> {
+    throw new Error('the proxy cannot read by a quorum')
+  }
+
+  cut(lease: SocketLease): void {
+    lease.cut()
+  }
+
+  probe(timeoutMs: number): Promise<Observation> {
+    this.balanced?.poll()
+    return this.#ask(own => own.probe(timeoutMs))
+  }
+
+  latest(timeoutMs: number): Promise<LatestAnswer> {
+    return this.own.latest(timeoutMs)
+  }
+
+  decide(decision: Omit<Decision, 'node'>, timeoutMs: number): Promise<boolean> {
+    return this.own.decide(decision, timeoutMs)
+  }
+
+  rest(): void {
+    this.own.rest()
+    this.balanced?.rest()
+  }
+
+  renewProbe(): void {
+    this.own.renewProbe()
+  }
+
+  close(): Promise<void> {
+    this.#isClosed = true
+    this.balanced?.rest()
+    return this.own.close()
+  }
+
+  /** A poll that fails only because its connection was replaced must not look like an outage. */
+  async #ask<T>(work: (own: PostgresNode) => Promise<T>): Promise<T> {
+    const { own } = this
+    try {
+      return await work(own)
+    } catch (error) {
+      if (codeOf(error) === NO_SUCH_DATABASE && this.node === this.#cluster.primary) await this.#parts.onDropped()
+      if (own === this.own) throw error
+      return this.#ask(work)
+    }
+  }
+
+  #connect(): PostgresNode {
+    const { spec } = this
+    const refuge = this.#parts.refuge()
+    const moved = (config: pg.PoolConfig) => inDatabase(refuge!, config, this.#parts.driver)
+    const own = this.#engine.connect(
+      refuge === undefined
+        ? spec
+        : { ...spec, clientConfig: moved(spec.clientConfig), monitorConfig: spec.monitorConfig && moved(spec.monitorConfig) },
+      this.#cluster,
+    )
+    this.node.connectionsFor = () => undefined
+    return own
+  }
+}
+
+export function proxyEngine(engine: Postgres, parts: ProxyEngineParts): Engine<PostgresNodeSpec, ProxyNode> {
   return {
     authority: engine.authority,
     rerouteReasonOf: engine.rerouteReasonOf,
     history: ({ own }, ...rest) => engine.history!(own, ...rest),
-    readLog: ({ own }, ...rest) => engine.readLog!(own, ...rest),
-    connect(spec, cluster) {
-      const own = engine.connect(spec, cluster)
-      const { node } = own
-      node.connectionsFor = () => undefined
-      return {
-        spec,
-        node,
-        own,
-        take: () => new Ticket(node),
-        acquired: async () => new Ticket(node),
-        locate: () => Promise.reject(new Error('the proxy cannot read by a quorum')),
-        cut: lease => lease.cut(),
-        probe: timeoutMs => own.probe(timeoutMs),
-        latest: timeoutMs => own.latest(timeoutMs),
-        decide: (decision, timeoutMs) => own.decide(decision, timeoutMs),
-        rest: () => own.rest(),
-        renewProbe: () => own.renewProbe(),
-        close: () => own.close(),
-      }
+    async readLog({ own, isInRefuge }, ...rest) {
+      if (isInRefuge) throw new Error('the database is being dropped or copied')
+      return engine.readLog!(own, ...rest)
     },
+    connect: (spec, cluster) => new ProxyNode(spec, cluster, engine, parts),
   }
 }

@@ -3,14 +3,15 @@ import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
+import { untilAborted } from '../../core/support/until-aborted.js'
 import { Conversation } from '../login/conversation.js'
-import type { Login } from '../login/open-server.js'
+import type { Credential, Login } from '../login/open-server.js'
 import * as wire from '../wire/index.js'
 import { Refusal } from '../wire/index.js'
 import { authenticate } from './authenticate.js'
 import { isLoopback } from './loopback.js'
 import { type Certificate, opening } from './opening.js'
-import type { Accounts } from './users.js'
+import type { Users } from './users.js'
 
 /** So many connections beyond `maxClients` may be opening, so that a full proxy still takes cancel requests. */
 const SPARE_OPENINGS = 100
@@ -47,8 +48,9 @@ export interface Served {
 }
 
 export interface ListenerParts {
-  readonly accounts: Accounts
-  readonly certificate: Certificate | undefined
+  readonly users: Users
+  /** For a new connection. */
+  certificate(): Certificate | undefined
   /** Whether clients of other machines may do without TLS. */
   readonly allowPlaintext: boolean
   readonly maxClients: number
@@ -123,8 +125,9 @@ export class Listener {
     }
     this.#strangers.add(login)
     try {
-      const first = await opening(talk, this.#parts.certificate)
-      if (first?.kind === 'startup') return await this.#logIn(talk, first, login)
+      const certificate = this.#parts.certificate()
+      const first = await opening(talk, certificate)
+      if (first?.kind === 'startup') return await this.#logIn(talk, first, certificate?.binding, login)
       // A client takes the end of this connection to mean that the server has its request.
       if (first !== undefined) await this.#clients.get(first.key.toString('hex'))?.cancel()
       dismiss(talk.socket)
@@ -138,8 +141,13 @@ export class Listener {
     }
   }
 
-  async #logIn(talk: Conversation, { parameters, negotiation, secretBytes }: wire.Startup, login: AbortController) {
-    const { accounts, certificate, allowPlaintext, connect } = this.#parts
+  async #logIn(
+    talk: Conversation,
+    { parameters, negotiation, secretBytes }: wire.Startup,
+    binding: Buffer | undefined,
+    login: AbortController,
+  ) {
+    const { users, allowPlaintext, connect } = this.#parts
     const isEncrypted = talk.socket instanceof TLSSocket
     if (negotiation !== undefined) talk.send(negotiation)
     const user = parameters.get('user')
@@ -148,13 +156,16 @@ export class Listener {
     const database = parameters.get('database') || user
     for (const name of ['user', 'database']) parameters.delete(name)
     this.#needRoom()
-    const credential = await authenticate(talk, accounts(user), isEncrypted ? certificate?.binding : undefined)
-    if (credential === undefined) throw this.#failed(user, talk.socket)
+    const credential = await this.#prove(talk, user, isEncrypted ? binding : undefined, login.signal)
     this.#needRoom()
     this.#strangers.delete(login)
     this.#connecting.add(login)
     talk.send(wire.authentication(wire.AUTH.ok))
-    const served = await connect({ user, database, parameters, credential }, login.signal)
+    const served = await connect(
+      { user, database, parameters, credential, newestCredential: () => users.newestOf(user) },
+      login.signal,
+    )
+    users.accept(user, credential)
     if (login.signal.aborted || talk.socket.destroyed) {
       served.destroy()
       throw login.signal.reason
@@ -167,12 +178,26 @@ export class Listener {
     this.#serve(key.toString('hex'), served, talk.release())
   }
 
+  async #prove(talk: Conversation, user: string, binding: Buffer | undefined, signal: AbortSignal): Promise<Credential> {
+    const { users } = this.#parts
+    const address = talk.socket.remoteAddress ?? ''
+    try {
+      const credential = await authenticate(talk, await untilAborted(users.accountOf(user, address, signal), signal), binding)
+      if (credential === undefined) throw this.#failed(user, address)
+      return credential
+    } catch (error) {
+      users.query?.noteFailure(address)
+      throw error
+    }
+  }
+
   /** The client learns no more than PostgreSQL would tell it. */
-  #failed(user: string, { remoteAddress }: Socket): Refusal {
+  #failed(user: string, address: string): Refusal {
     if (performance.now() >= this.#quietUntil) {
       this.#quietUntil = performance.now() + QUIET_MS
       const name = JSON.stringify(Buffer.from(user, 'latin1').toString().slice(0, 63))
-      this.#parts.warn(`${name} from ${remoteAddress} could not log in: the password is wrong, or --users lacks this user`)
+      const source = this.#parts.users.query === undefined ? '--users' : '--auth-query'
+      this.#parts.warn(`${name} from ${address} could not log in: the password is wrong, or ${source} lacks this user`)
     }
     return new Refusal({ code: '28P01', message: `password authentication failed for user "${user}"` })
   }

@@ -1,12 +1,15 @@
 /** Who may log in, and what the proxy can then show the servers. */
 import { randomBytes } from 'node:crypto'
+import { LRUCache } from 'lru-cache'
 import { ConfigurationError } from '../../core/support/errors.js'
 import type { Credential } from '../login/open-server.js'
 import { hmac, keysOf, md5, type ScramKeys, sha256, spellingsOf } from '../login/scram.js'
 import { wireText } from '../wire/index.js'
+import type { AuthQuery } from './auth-query.js'
 
 /** PostgreSQL's default. JDBC refuses fewer. */
 const ITERATIONS = 4_096
+const MAX_CREDENTIALS = 100_000
 const SCRAM_SECRET = /^SCRAM-SHA-256\$([1-9]\d{0,8}):([A-Za-z\d+/]+=*)\$([A-Za-z\d+/]{43}=):([A-Za-z\d+/]{43}=)$/
 
 export interface Verifier {
@@ -17,26 +20,77 @@ export interface Verifier {
 }
 
 export type Account =
-  | { readonly method: 'scram'; readonly salt: string; readonly iterations: number; readonly verifiers: readonly Verifier[] }
+  | {
+      readonly method: 'scram'
+      readonly salt: string
+      readonly iterations: number
+      readonly verifiers: readonly Verifier[]
+      /** What opens the servers without a client's proof, if the proxy has the password. */
+      readonly known?: Credential
+    }
   | { readonly method: 'md5'; readonly md5: string }
   | { readonly method: 'trust' }
 
-/** Finds the account of a name from the wire. An unknown name gets one that no password opens, and that looks like any other. */
-export type Accounts = (user: string) => Account
+type Secrets = ReadonlyMap<string, string | undefined>
 
-/**
- * `secrets`: for each user a password, an MD5 hash or a SCRAM secret. An empty one opens nothing, and `undefined` trusts
- * the user. All hashing happens here, so the time of a login does not tell who exists. Rejects with {@link ConfigurationError}.
- */
-export async function accountsOf(secrets: ReadonlyMap<string, string | undefined>): Promise<Accounts> {
-  const seed = randomBytes(32)
-  const saltOf = (user: string) => hmac(seed, user).toString('base64', 0, 16)
-  const accounts = new Map<string, Account>()
-  for (const [name, secret] of secrets) {
-    if (secret !== '') accounts.set(wireText(name), await accountOf(name, secret, saltOf(wireText(name))))
+export class Users {
+  /** Asked for every login, so that the time of a login does not tell who is listed. The list comes first. */
+  query: AuthQuery | undefined
+  readonly #seed = randomBytes(32)
+  readonly #nobody = [{ storedKey: randomBytes(32), serverKey: randomBytes(32), credential: () => ({}) }]
+  #listed = new Map<string, Account>()
+  readonly #newest = new LRUCache<string, Credential>({ max: MAX_CREDENTIALS })
+
+  /**
+   * `secrets`: for each user a password, an MD5 hash or a SCRAM secret. An empty one opens nothing, and `undefined` trusts
+   * the user. All hashing happens here, so the time of a login does not tell who exists. Resolves to the function that puts
+   * this list in force. Rejects with {@link ConfigurationError}.
+   */
+  async prepare(secrets: Secrets): Promise<() => void> {
+    const accounts = new Map<string, Account>()
+    for (const [name, secret] of secrets) {
+      const user = wireText(name)
+      accounts.set(user, secret === '' ? this.#unknown(user) : await accountOf(name, secret, this.#saltOf(user)))
+    }
+    return () => {
+      this.#listed = accounts
+      for (const [user, account] of accounts) {
+        if (account.method === 'scram' && account.known !== undefined) this.#newest.set(user, account.known)
+      }
+    }
   }
-  const nobody = [{ storedKey: randomBytes(32), serverKey: randomBytes(32), credential: () => ({}) }]
-  return user => accounts.get(user) ?? { method: 'scram', salt: saltOf(user), iterations: ITERATIONS, verifiers: nobody }
+
+  /**
+   * Finds the account of a name from the wire. An unknown name gets one that no password opens, and that looks like any
+   * other. Rejects with a `Refusal` if the query fails.
+   */
+  async accountOf(user: string, address: string, signal: AbortSignal): Promise<Account> {
+    const secret = await this.query?.secretOf(user, address, signal).catch(error => {
+      if (!this.#listed.has(user)) throw error
+      return undefined
+    })
+    const listed = this.#listed.get(user)
+    if (listed !== undefined || secret === undefined) return listed ?? this.#unknown(user)
+    return accountOf(Buffer.from(user, 'latin1').toString(), secret, this.#saltOf(user)).catch(() => this.#unknown(user))
+  }
+
+  /** To be called when the primary has accepted a credential. */
+  accept(user: string, credential: Credential): void {
+    this.#newest.set(user, credential)
+  }
+
+  /** A session outlives a change of its password, as on the server. It then opens replicas with the new one. */
+  newestOf(user: string): Credential | undefined {
+    return this.#newest.get(user)
+  }
+
+  #saltOf(user: string): string {
+    return hmac(this.#seed, user).toString('base64', 0, 16)
+  }
+
+  #unknown(user: string): Account {
+    return { method: 'scram', salt: this.#saltOf(user), iterations: ITERATIONS, verifiers: this.#nobody }
+  }
 }
 
 async function accountOf(name: string, secret: string | undefined, salt: string): Promise<Account> {
@@ -48,7 +102,8 @@ async function accountOf(name: string, secret: string | undefined, salt: string)
     const credential = { password: wireText(secret), md5: md5(wireText(secret + name)), keys: rememberedKeys(spelling) }
     return { storedKey: sha256(clientKey), serverKey, credential: () => credential }
   })
-  return { method: 'scram', salt, iterations: ITERATIONS, verifiers: await Promise.all(verifiers) }
+  const all = await Promise.all(verifiers)
+  return { method: 'scram', salt, iterations: ITERATIONS, verifiers: all, known: all[0]!.credential() }
 }
 
 /** All servers of a cluster have one salt for a user, so the password is hashed once. */

@@ -18,13 +18,14 @@ export interface Destination {
   readonly database: string
 }
 
-const optionOf = (url: string, name: string) => new URLSearchParams(url.split('?')[1]).get(name) ?? undefined
+/** As for the driver, an option's last value counts. */
+export const optionOf = (url: string, name: string) => new URLSearchParams(/\?(.*)/s.exec(url)?.[1]).getAll(name).at(-1)
 
 /** Makes `pg` read `sslmode` as libpq does: `require` then encrypts, and only `verify-ca` and `verify-full` verify. */
 export function withLibpqModes(url: string): string {
   if (optionOf(url, 'sslrootcert') === 'system') {
     // `pg` would look for a file of that name. Without one it trusts the well-known authorities.
-    const [address, options = ''] = url.split('?')
+    const [address, options = ''] = url.split(/\?(.*)/s)
     const others = options.split('&').filter(each => !/^(sslrootcert|sslmode)=/.test(each))
     return withLibpqModes(`${address}?${[...others, 'sslmode=verify-full'].join('&')}`)
   }
@@ -40,6 +41,9 @@ const known = new LRUCache<string, Destination>({ max: 100, ttl: 60_000, memoMet
  * the monitor has seen. Throws {@link ConfigurationError}.
  */
 export const destinationOf = (url: string): Destination => known.memo(url)
+
+/** Has the certificates that URLs name read again. */
+export const forgetDestinations = (): void => known.clear()
 
 function read(url: string): Destination {
   const { Client } = requireDriver()

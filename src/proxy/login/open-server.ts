@@ -9,6 +9,7 @@ import * as scram from './scram.js'
 
 const CANCEL_TIMEOUT_MS = 5_000
 const KEEP_ALIVE_MS = 60_000
+const NO_PASSWORD = 'it has no password for it. Put one in the URL, in PGPASSWORD or in --users; .pgpass is not read'
 
 /** What the proxy can show a server for one user. */
 export interface Credential {
@@ -27,6 +28,8 @@ export interface Login {
   /** The other parameters of the startup message. */
   readonly parameters: ReadonlyMap<string, string>
   readonly credential: Credential
+  /** What opens a replica if the user's password has changed since this login. */
+  newestCredential?(): Credential | undefined
 }
 
 export interface ServerSocket {
@@ -39,12 +42,15 @@ export interface ServerSocket {
   cancel(): Promise<void>
 }
 
-/** Rejects with a {@link Refusal} if the server says no, with the signal's reason, or with the socket's error. */
-export async function openServer(url: string, login: Login, signal: AbortSignal): Promise<ServerSocket> {
+/**
+ * `suffix` is added to the user's name, for a gateway. Rejects with a {@link Refusal} if the server says no, with the signal's
+ * reason, or with the socket's error.
+ */
+export async function openServer(url: string, login: Login, signal: AbortSignal, suffix = ''): Promise<ServerSocket> {
   const destination = destinationOf(url)
   const talk = await reach(destination, signal)
   try {
-    talk.send(wire.startupMessage([...login.parameters, ['user', login.user], ['database', login.database]]))
+    talk.send(wire.startupMessage([...login.parameters, ['user', login.user + suffix], ['database', login.database]]))
     await authenticate(talk, login, destination)
     const parameters = new Map<string, string>()
     let key = Buffer.alloc(8)
@@ -115,6 +121,7 @@ async function authenticate(talk: Conversation, login: Login, destination: Desti
   const binds = binding !== undefined && kind === AUTH.sasl && data.split('\0').includes(scram.SCRAM_PLUS)
   if (destination.channelBinding === 'require' && !binds) throw cannot(user, 'the server offers no channel binding')
   if (kind === AUTH.ok) return
+  if (credential.keys === undefined && credential.md5 === undefined) throw cannot(user, NO_PASSWORD)
   if (kind === AUTH.sasl) await prove(talk, login, binds ? scram.BINDING_HEADER : binding ? 'y,,' : 'n,,', binding)
   else if (kind === AUTH.md5 && credential.md5)
     talk.send(wire.message(FRONT.password, `md5${scram.md5(credential.md5 + data)}\0`))

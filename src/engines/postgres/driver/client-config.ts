@@ -43,3 +43,9 @@ export function withUser(
   const { connectionParameters } = new driver.Client(settings) as { connectionParameters?: object }
   return { ...config, ...connectionParameters, connectionString: undefined, user, password }
 }
+
+/** Returns the driver's options for another database of the same server. */
+export function inDatabase(database: string, config: pg.PoolConfig, driver: Driver): pg.PoolConfig {
+  const { user, password } = new driver.Client(config)
+  return { ...withUser({ user, password }, config, driver), database }
+}

@@ -1,0 +1,50 @@
+import { ConfigurationError } from '../../core/support/errors.js'
+import { checkTls } from '../../engines/postgres/driver/check-tls.js'
+import { requireDriver } from '../../engines/postgres/driver/driver.js'
+import { splitList, splitUrls } from '../../engines/postgres/split-urls.js'
+import { linesOf } from '../../proxy/frontend/users-file.js'
+import { destinationOf, withLibpqModes } from '../../proxy/login/destination.js'
+
+const BALANCED = /^(?:--)?balanced[\s=:]+/i
+
+/** Splits a list of URLs. `docker --env-file` keeps the quotes that a shell would remove. */
+export function urlsIn(text: string): string[] {
+  const unquoted = /^(["']).*\1$/s.test(text.trim())
+    ? text
+        .trim()
+        .slice(1, -1)
+        .replace(/["']([\s,;]+)["']/g, '$1')
+    : text
+  return splitList(unquoted)
+}
+
+/**
+ * Reads a list of servers: one URL on each line, behind the word `balanced` if it leads to several replicas. A comment begins
+ * with `#`. Throws {@link ConfigurationError}, which names the line's number and never its text.
+ */
+export function parseServersFile(bytes: Buffer, fileName: string) {
+  const servers = { nodes: [] as string[], balanced: [] as string[] }
+  for (const [index, line] of linesOf(bytes, fileName).entries()) {
+    try {
+      const text = line.replace(/^[#;].*|\s+#.*/, '')
+      servers[BALANCED.test(text) ? 'balanced' : 'nodes'].push(...urlsIn(text.replace(BALANCED, '')).map(checked))
+    } catch (error) {
+      throw error instanceof ConfigurationError
+        ? new ConfigurationError(`${fileName}, line ${index + 1}: ${error.message}`)
+        : error
+    }
+  }
+  if (servers.nodes.length + servers.balanced.length === 0) throw new ConfigurationError(`${fileName} lists no server`)
+  return servers
+}
+
+function checked(text: string): string {
+  const urls = splitUrls(text).map(withLibpqModes)
+  if (/\s|\\n|["”]$/.test(text))
+    throw new ConfigurationError('expected a URL, or "balanced" and a URL, and nothing behind it; write a space in a URL as %20')
+  for (const connectionString of urls) {
+    destinationOf(connectionString)
+    checkTls({ connectionString }, requireDriver())
+  }
+  return text
+}

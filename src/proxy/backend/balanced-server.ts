@@ -1,0 +1,87 @@
+import { FIRST_EPOCH } from '../../core/cluster/claim.js'
+import type { Cluster } from '../../core/cluster/cluster.js'
+import { covers } from '../../core/execution/read-form.js'
+import { lineageOf, type Observation } from '../../core/position/lineage.js'
+import type { Fence } from '../../core/routing/fence.js'
+import type { Clock } from '../../core/support/clock.js'
+import { FAR_BEHIND_MS } from '../../core/support/hysteresis.js'
+import { processIdOf } from '../../engines/postgres/driver/driver.js'
+import { learnEpochs } from '../../engines/postgres/server/decisions.js'
+import { type CheckRow, identityOf, observationOf, type ServerIdentity } from '../../engines/postgres/server/position-query.js'
+import { identifyServer, type Question, type Questions } from '../../engines/postgres/server/questions.js'
+import type { KeptConnection } from './kept-connection.js'
+
+/** One of the servers behind a balanced address, known by the proxy's own connection to it. So its position only grows. */
+export class BalancedServer {
+  readonly connection: KeptConnection
+  readonly identity: ServerIdentity
+  seen: Observation
+  readonly #questions: Questions
+  readonly #clock: Clock
+  #asking: Promise<void> | undefined
+  /** A fence that it did not reach in time, and when. */
+  #missed: { readonly fence: Fence; readonly at: number } | undefined
+
+  private constructor(connection: KeptConnection, row: CheckRow, questions: Questions, sentAt: number, clock: Clock) {
+    this.connection = connection
+    this.identity = identityOf(row)
+    this.seen = observationOf(row, this.identity, sentAt, clock.now())
+    this.#questions = questions
+    this.#clock = clock
+  }
+
+  /** Finds out where a new connection leads. If it rejects, close the connection. */
+  static async on(connection: KeptConnection, clock: Clock, timeoutMs: number): Promise<BalancedServer> {
+    const sentAt = clock.now()
+    const ask = async (question: Question) => (await connection.ask<CheckRow>(question, timeoutMs))[0]
+    const { row, questions } = await identifyServer(undefined, ask)
+    if (row.pid !== processIdOf(connection.client)) throw new Error('it is a pooler')
+    return new BalancedServer(connection, row, questions, sentAt, clock)
+  }
+
+  /** Why it must serve no read at all. */
+  problemIn({ system, lineage }: Cluster): string | undefined {
+    const { seen } = this
+    if (seen.system !== system) return 'belongs to another cluster'
+    if (seen.role !== 'replica') return 'takes writes'
+    return seen.epoch === undefined || lineageOf(seen.system, seen.epoch) === lineage ? undefined : 'follows another timeline'
+  }
+
+  /** Asks for the position, unless that query is under way. `isPoll`: also for the stored decisions, which renumber timelines. */
+  ask(timeoutMs: number, isPoll = false): Promise<void> {
+    const { check, position } = this.#questions
+    this.#asking ??= this.#ask(isPoll && this.seen.epoch !== FIRST_EPOCH ? check : position, timeoutMs).finally(() => {
+      this.#asking = undefined
+    })
+    return this.#asking
+  }
+
+  /** Whether a read has waited for it in vain lately. Further reads then do not wait. */
+  get isSlow(): boolean {
+    return this.#missed !== undefined
+  }
+
+  get isFarBehind(): boolean {
+    return this.#missed !== undefined && this.seen.sentAt - this.#missed.at > FAR_BEHIND_MS
+  }
+
+  miss(fence: Fence): void {
+    this.#missed ??= { fence, at: this.#clock.now() }
+  }
+
+  async #ask(question: Question, timeoutMs: number): Promise<void> {
+    const sentAt = this.#clock.now()
+    const [row] = await this.connection.ask<CheckRow>(question, timeoutMs)
+    learnEpochs(this.identity.incarnation, row!.stored)
+    const seen = observationOf(row!, this.identity, sentAt, this.#clock.now())
+    // A standby without a WAL receiver tells no timeline. What it has proven stays proven.
+    this.seen = seen.epoch === undefined ? { ...seen, epoch: this.seen.epoch, applied: this.seen.applied } : seen
+    const missed = this.#missed?.fence
+    const isOver = missed?.kind === 'at' && (covers(this.seen, missed) || missed.lineage !== this.#lineage)
+    if (this.isFarBehind && isOver) this.#missed = undefined
+  }
+
+  get #lineage(): string | undefined {
+    return this.seen.epoch === undefined ? undefined : lineageOf(this.seen.system, this.seen.epoch)
+  }
+}

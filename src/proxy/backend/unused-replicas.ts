@@ -1,0 +1,59 @@
+/** Tells the operator why replicas serve nothing. Every read succeeds then, so nothing else would show it. */
+import { listen } from '../../core/events/events.js'
+import { PRIMARY_REASONS, type PrimaryReason } from '../../core/events/primary-reason.js'
+import { describeError } from '../../core/support/describe-error.js'
+import { HYSTERESIS_DEFAULTS } from '../../core/support/hysteresis.js'
+import type { ProxyDatabase } from './connector.js'
+
+/** Health checks read no table, and a hint means the primary. */
+const MEANT: readonly string[] = ['no-table', 'requested']
+const STEPS = 6
+
+/** Logs one line for each stretch of `holdMs` or more in which reads arrive and the primary serves all. Returns a function that ends it. */
+export function watchUnusedReplicas(database: ProxyDatabase, holdMs: number = HYSTERESIS_DEFAULTS.holdMs): () => void {
+  const { clock, cluster } = database
+  let failure: string | undefined
+  const unlisten = listen(cluster.name, {
+    'tidemark:reroute': ({ node, cause }) => {
+      if (cause !== undefined) failure = `${node}: ${describeError(cause)}`
+    },
+  })
+  let start = countsOf(database)
+  let last = start
+  let steps = 0
+  let isTold = false
+  const look = () => {
+    timer = clock.setTimer(look, holdMs / STEPS)
+    const now = countsOf(database)
+    const hasReads = now.onPrimary > last.onPrimary
+    last = now
+    if (now.onReplicas > start.onReplicas) isTold = false
+    if (now.onReplicas > start.onReplicas || now.onPrimary === start.onPrimary || cluster.nodes.length === 1) {
+      start = now
+      steps = 0
+      failure = undefined
+    } else if (++steps >= STEPS && hasReads && !isTold) {
+      isTold = true
+      const grown = now.reasons.map(([reason, count]) => [reason, count - (new Map(start.reasons).get(reason) ?? 0)] as const)
+      const [reason] = grown.reduce((most, each) => (each[1] > most[1] ? each : most))
+      const problems = cluster.nodes.flatMap(({ id, problem }) => (problem === undefined ? [] : `${id}: ${problem.reason}`))
+      const details = reason === 'no-replica' && problems.length > 0 ? problems.join('; ') : failure
+      const why = `${PRIMARY_REASONS[reason as PrimaryReason] ?? reason}${details === undefined ? '' : ` (${details})`}`
+      database.warn(
+        `replicas have served no read for ${holdMs / 1_000} s. The most frequent reason for a read on the primary: ${why}`,
+      )
+    }
+  }
+  let timer = clock.setTimer(look, holdMs / STEPS)
+  return () => {
+    timer.cancel()
+    unlisten()
+  }
+}
+
+function countsOf(database: ProxyDatabase) {
+  const { total, onPrimary } = database.stats().reads
+  const sum = (counts: readonly (readonly [string, number])[]) => counts.reduce((all, [, count]) => all + count, 0)
+  const reasons = Object.entries(onPrimary).filter(([reason]) => !MEANT.includes(reason))
+  return { reasons, onPrimary: sum(reasons), onReplicas: total - sum(Object.entries(onPrimary)) }
+}
