@@ -1,7 +1,10 @@
 /** Everything between clients that have logged in and the servers. */
+import { LRUCache } from 'lru-cache'
 import { Database } from '../core/database/database.js'
 import { DATABASE_DEFAULTS } from '../core/database/database-config.js'
 import type { Observed } from '../core/database/observed.js'
+import { PrimaryStatements } from '../core/events/primary-statements.js'
+import { fastest } from '../core/routing/fastest.js'
 import { primary } from '../core/routing/primary.js'
 import { replica } from '../core/routing/replica.js'
 import { wait } from '../core/routing/wait.js'
@@ -14,15 +17,16 @@ import { loadDriver } from '../engines/postgres/driver/driver.js'
 import { nodeSpecs } from '../engines/postgres/node-specs.js'
 import { postgresEngine } from '../engines/postgres/postgres-engine.js'
 import { statusOf } from '../engines/postgres/server/status.js'
-import { tellDifferences } from '../engines/postgres/server/tell-differences.js'
 import { loadParser } from '../engines/postgres/statement/index.js'
 import { Catalogs } from './backend/catalogs.js'
 import { Connector, type ProxyDatabase } from './backend/connector.js'
 import type { Context } from './backend/context.js'
 import { proxyEngine } from './backend/engine.js'
 import { GiveWay } from './backend/give-way.js'
+import { LockWaits } from './backend/lock-waits.js'
 import { Secrets } from './backend/secrets.js'
 import { ServerList } from './backend/server-list.js'
+import { ServerSettings } from './backend/server-settings.js'
 import { watchUnusedReplicas } from './backend/unused-replicas.js'
 import { ClientSession } from './client/client-session.js'
 import type { Login } from './login/open-server.js'
@@ -49,7 +53,7 @@ export interface BackendOptions extends ServerUrls, Pick<TidemarkConfig, Shared 
   readonly guarantee?: TokenlessGuarantee | undefined
   /** Whether the proxy answers BEGIN itself, so that a transaction's first reads may run on replicas. Default true. */
   readonly deferBegin?: boolean | undefined
-  /** How long a read may wait for a replica that is expected to catch up by then. Default 10. */
+  /** How long a read may wait for a replica that is expected to catch up by then. Default: 10, and longer while the primary is busy. */
   readonly waitMs?: number | undefined
   /** A client that sends a longer message is closed. Default 256 MiB. */
   readonly maxMessageBytes?: number | undefined
@@ -69,6 +73,9 @@ export interface Backend {
   close(): Promise<void>
 }
 
+/** For so many pairs of a user and a database, the statements on the primary are kept. */
+const MAX_LOGINS = 200
+
 const NO_REPLICATION = new Refusal({
   code: '0A000',
   message: 'the proxy does not pass replication connections on',
@@ -83,7 +90,8 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   )
   const driver = await loadDriver()
   const { guarantee = 'latest' } = options
-  const config: TidemarkConfig = { ...shared, guarantee, ladder: [replica(), wait({ budgetMs: waitMs }), primary()] }
+  const ladder = options.waitMs === undefined ? [fastest()] : [replica(), wait({ budgetMs: waitMs }), primary()]
+  const config: TidemarkConfig = { ...shared, guarantee, ladder }
   const specsOf = (urls: ServerUrls) =>
     nodeSpecs({ ...config, nodes: [...urls.nodes, ...(urls.balanced ?? []).map(url => ({ url, balanced: true }))] }, driver)
   const specs = specsOf(options)
@@ -98,10 +106,14 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   const secrets = new Secrets(database, connectTimeoutMs)
   const servers = new ServerList(database, specs, driver, connectTimeoutMs)
   const stopWatching = watchUnusedReplicas(database, unusedReplicasMs)
+  const statements = new LRUCache<string, PrimaryStatements>({ max: MAX_LOGINS, memoMethod: () => new PrimaryStatements() })
   const context: Context = {
     database,
     connector,
     catalogs,
+    serverSettings: new ServerSettings(database),
+    lockWaits: new LockWaits(database),
+    statementsOf: login => statements.memo(`${login.user}\0${login.database}`),
     guarantee,
     hasSecret: config.secret !== undefined,
     deferBegin,
@@ -120,7 +132,6 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   })
   giveWay = new GiveWay(database, catalogs, driver)
   const warn = (message: string) => database.warn(message)
-  tellDifferences(database.cluster, warn)
   return {
     db: observed(database),
     connect: (login, signal) => connect(context, login, signal),

@@ -242,6 +242,23 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
     ...simple("select repeat('x', 300000 * n), n from three", "select repeat('y', 70), generate_series(1, 1000) from three"),
   ],
   'an error behind many rows': ['replica', ...simple('begin', 'select 1 / (9000 - n) from generate_series(1, 9000) n', 'commit')],
+  'literals that were read in another time zone': [
+    'primary',
+    [[parse('s', "select extract(epoch from '2020-01-02'::timestamptz) from three"), SYNC]],
+    ...simple("set timezone = 'Asia/Tokyo'"),
+    [[...run('s'), SYNC]],
+  ],
+  'literals of a statement that a replica has run first': [
+    'primary',
+    [[parse('s', "select '01/02/2020'::date - '2020-01-01' from three"), ...run('s'), SYNC]],
+    ...simple("set datestyle = 'ISO, DMY'", 'begin isolation level repeatable read'),
+    [[...run('s'), SYNC]],
+  ],
+  'an error of a replica in a transaction with a savepoint': [
+    'replica',
+    ...simple('begin', 'savepoint s', 'set local statement_timeout = 200', 'select pg_sleep(600) from three', READ),
+    ...simple('rollback to s', READ, 'commit', READ),
+  ],
   'settings that are rolled back': [
     'replica',
     ...simple("set timezone = 'Asia/Tokyo'", 'begin', "set timezone = 'America/Lima'", 'rollback'),
@@ -318,13 +335,67 @@ describe('the guarantee', () => {
 describe('a transaction', () => {
   test.each([
     ['above READ COMMITTED', "set default_transaction_isolation = 'repeatable read'", READ],
-    ['that asks for its time', '', 'select now()'],
-    ['that asks a view for its time', '', 'table clock'],
-    ['that makes a setting for itself', '', "select set_config('app.tenant', 'ann', true)"],
+    ['that raises its isolation level', '', 'set transaction isolation level repeatable read'],
+    ['with a time limit', "set transaction_timeout = '1h'", READ],
+    ['with a locking clause', '', 'select from three for share'],
+    ['with a table lock', '', 'lock three in share mode'],
+    ['with an advisory lock', '', 'select pg_advisory_xact_lock(1)'],
+    ['with a volatile function', '', 'select travel()'],
   ])('%s stays on the primary', async (_, before, first) => {
     const client = await connect()
     for (const text of [before, 'begin', first]) await client.value(text)
     expect([await client.last(), await client.read(READ)]).toEqual(['primary', '3 from the primary'])
+  })
+
+  test.each(['select now()', 'table clock', 'show timezone', `/* tidemark: primary */ ${READ}`, 'savepoint one'])(
+    'goes on reading from replicas after the primary has run: %s',
+    async first => {
+      const client = await connect()
+      const servers = async () => {
+        for (const text of ['rollback', 'begin', first]) await client.value(text)
+        return [await client.last(), await client.read(READ)]
+      }
+      await expect.poll(servers).toEqual(['primary', '3 from the replica'])
+    },
+  )
+
+  test.each([
+    ['SET LOCAL', [query("set local role app; set local app.tenant = 'bob'")]],
+    [
+      'parameters',
+      [...extended('select set_config($1, $2, true), set_config($3, $4, true)', 'role', 'app', 'app.tenant', 'bob'), SYNC],
+    ],
+    [
+      'JSON',
+      [
+        ...extended(
+          'select set_config(el->>0, el->>1, true) from json_array_elements($1::json) el',
+          '[["role","app"],["app.tenant","bob"]]',
+        ),
+        SYNC,
+      ],
+    ],
+  ])('takes its local settings along, made by %s, and they end with it', async (_, messages) => {
+    const client = await connect()
+    const inTransaction = async () => {
+      await client.value('begin')
+      client.send(...messages)
+      await client.until()
+      const read = await client.read(SECRETS)
+      await client.value('commit')
+      expect([read.split(' ')[0], await client.value(SECRETS)]).toEqual(['bob', 'ann,bob'])
+      return read
+    }
+    await expect.poll(inTransaction).toBe('bob from the replica')
+  })
+
+  test('follows a local setting back to a savepoint', async () => {
+    const client = await connectAsApp()
+    for (const text of ['begin', "set local app.tenant = 'ann'", 'savepoint s', "set local app.tenant = 'bob'"])
+      await client.value(text)
+    expect(await client.value(SECRETS)).toBe('bob')
+    await client.value('rollback to s')
+    expect(await client.value(SECRETS)).toBe('ann')
   })
 
   test('begins on the primary if BEGIN is not deferred', async () => {
@@ -357,9 +428,8 @@ describe("a client's state", () => {
     await expect.poll(() => client.read(SECRETS)).toBe(' from the replica')
     client.send(...messages)
     await client.until()
-    expect(await client.read(SECRETS)).toBe('bob from the primary')
-    expect(await client.read("select current_setting('app.tenant', true)")).toBe('bob from the primary')
-    await expect.poll(() => client.read(READ)).toBe('3 from the replica')
+    expect(await client.value(SECRETS)).toBe('bob')
+    await expect.poll(() => client.read(SECRETS)).toBe('bob from the replica')
     await client.value('SELECT pg_advisory_unlock_all(); CLOSE ALL; UNLISTEN *; RESET ALL;')
     await expect.poll(() => client.read(SECRETS)).toBe(' from the replica')
   })
@@ -434,6 +504,6 @@ test.each(['commit', 'rollback'])('%s does not succeed in a session that an oper
 test('where the primary must answer SHOW tidemark.last, it names itself, also after RESET ALL', async () => {
   const client = await connect()
   for (const text of ['reset all', 'begin', 'insert into notes values (0)']) await client.value(text)
-  client.send(parse('', 'show tidemark.last'), describeStatement(''), FLUSH, ...run(''), SYNC)
+  client.send(...extended(READ), FLUSH, ...extended('show tidemark.last'), SYNC)
   expect(await client.until()).toContain('D primary')
 })

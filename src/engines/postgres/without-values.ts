@@ -17,7 +17,7 @@ const LINE = /[^\n\r]*/y
 const CONTINUATION = /[ \t\f\v]*(?:--[^\n\r]*)?[\n\r](?:[ \t\f\v\n\r]|--[^\n\r]*[\n\r])*'/y
 /** Behind these words, a string names a setting or a guarantee. Routing needs those. */
 const BEFORE_NAME = /(?:(?:set_config|current_setting)"?\s*\(|guarantee"?\s*(?:=|to))\s*$/i
-const NAME = /^'[\w.$]{1,200}'$/
+const NAME = /^'[\w.$-]{1,200}'$/
 /** As a date, such a string means the start of the transaction. */
 const TIME = /^\W*(?:now|today|tomorrow|yesterday)\b/i
 const IN_LIST = /\b(in\s*\(\s*(?:1|''))(?:\s*,\s*(?:1|''))+(?=\s*\))/gi

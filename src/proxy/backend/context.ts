@@ -1,12 +1,20 @@
+import type { PrimaryStatements } from '../../core/events/primary-statements.js'
 import type { TokenlessGuarantee } from '../../core/token/history.js'
+import type { Login } from '../login/open-server.js'
 import type { Catalogs } from './catalogs.js'
 import type { Connector, ProxyDatabase } from './connector.js'
+import type { LockWaits } from './lock-waits.js'
+import type { ServerSettings } from './server-settings.js'
 
 /** What all clients of a proxy share. */
 export interface Context {
   readonly database: ProxyDatabase
   readonly connector: Connector
   readonly catalogs: Catalogs
+  readonly serverSettings: ServerSettings
+  readonly lockWaits: LockWaits
+  /** The reads on the primary of a login's user and database. No client sees those of another. */
+  statementsOf(login: Login): PrimaryStatements
   /** The guarantee of clients that choose none. */
   readonly guarantee: TokenlessGuarantee
   /** Whether a secret is configured, so that other processes can read this proxy's tokens. */

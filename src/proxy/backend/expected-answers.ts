@@ -14,8 +14,8 @@ export class ExpectedAnswers {
   #steps: Step[] = []
   #at = 0
   #lacksSync = false
-  #isSkipping = false
-  #isCopying = false
+  /** What the server does with the next step that is sent. */
+  #mode: 'run' | 'skip-to-sync' | 'copy-in' = 'run'
 
   get first(): Step | undefined {
     return this.#steps[this.#at]
@@ -23,7 +23,7 @@ export class ExpectedAnswers {
 
   /** Whether the server waits for the rest of a request. */
   get isOpen(): boolean {
-    return this.#lacksSync || this.#isSkipping || this.#isCopying
+    return this.#lacksSync || this.#mode !== 'run'
   }
 
   /** Call it for each step that is sent. */
@@ -32,12 +32,12 @@ export class ExpectedAnswers {
     if (type === FRONT.copyData || type === FRONT.flush || type === FRONT.terminate) return
     if (step.isCopy) {
       // A client may send all its data before the server has asked for it.
-      if (!this.#isCopying && this.first !== undefined) this.#steps.push(step)
-      this.#isCopying = false
+      if (this.#mode === 'copy-in') this.#mode = 'run'
+      else if (this.first !== undefined) this.#steps.push(step)
       return
     }
-    if (type === FRONT.sync ? this.#isCopying : this.#isSkipping) return
-    this.#isSkipping = false
+    if (this.#mode === (type === FRONT.sync ? 'copy-in' : 'skip-to-sync')) return
+    if (type === FRONT.sync) this.#mode = 'run'
     this.#lacksSync = !step.isFinal
     this.#steps.push(step)
     if (step.isChange && (type !== FRONT.query || this.prepared.has('') || this.changing.size > 0)) {
@@ -54,23 +54,24 @@ export class ExpectedAnswers {
 
   /** The server has sent an error. */
   fail(): void {
-    this.#isCopying = false
+    if (this.#mode === 'copy-in') this.#mode = 'run'
     if (this.first === undefined || this.first.isFinal) return
     this.settle(false)
     while (this.first !== undefined && this.first.type !== FRONT.sync) this.#next()
-    this.#isSkipping = this.first === undefined
+    if (this.first === undefined) this.#mode = 'skip-to-sync'
   }
 
   /** The server is ready, though no step waited for that: a COPY had failed before the server read a Sync. */
   resume(): void {
-    this.#isSkipping = this.#lacksSync = false
+    if (this.#mode === 'skip-to-sync') this.#mode = 'run'
+    this.#lacksSync = false
   }
 
   /** The server asks for the data of COPY FROM. */
   beginCopy(): void {
     const later = this.#steps.splice(this.#at + 1)
     const end = later.findIndex(step => step.isCopy)
-    this.#isCopying = end < 0
+    this.#mode = end < 0 ? 'copy-in' : 'run'
     for (const [at, step] of later.entries())
       if (end < 0 || at < end ? step.type !== FRONT.sync : at > end) this.#steps.push(step)
     this.#lacksSync = this.#steps.at(-1)?.isFinal === false

@@ -5,7 +5,7 @@ import * as wire from '../wire/index.js'
 import { BACK, type ErrorFields, Fields, FRONT, HEADER_BYTES, Refusal, STATUS } from '../wire/index.js'
 import type { SocketLease } from './engine.js'
 import { ExpectedAnswers } from './expected-answers.js'
-import { type Question, Step } from './step.js'
+import { type Prepared, type Question, Step } from './step.js'
 
 /** A longer row is forwarded in pieces. All other messages are forwarded whole, so that an error can follow at any time. */
 const WHOLE_ROW_BYTES = 64 * 1024
@@ -16,7 +16,7 @@ export interface Receiver {
   /** The client has made or ended a prepared statement, or failed to. */
   onChange(step: Step, isDone: boolean): void
   /** The client is about to see this error. */
-  onError(error: ErrorFields, message: Buffer): void
+  onError(error: ErrorFields): void
   /** Returns the status of the transaction that the client is to see. */
   onReady(status: number): number
   /** A statement that was prepared here has other columns than the client was told. */
@@ -27,6 +27,10 @@ export interface Receiver {
   onClose(refusal: Refusal | undefined): void
   /** SQL has ended one prepared statement, or all. */
   onDeallocated?(name: string | undefined): void
+  /** Sees each message of the client's but rows. Returns whether {@link hold} is to come before it. */
+  mustHold?(message: Buffer, at: number, step: Step | undefined): boolean
+  /** Everything before the message has been written. */
+  hold?(): void
   /** Without this method, ParameterStatus is not forwarded. */
   onParameter?(name: string, value: string): void
 }
@@ -41,7 +45,7 @@ export class ServerConnection implements SocketLease {
   readonly node: Node
   readonly server: ServerSocket
   readonly expected = new ExpectedAnswers()
-  /** Set by the check (`connect.ts`). */
+  /** Set by the check (`connector.ts`). */
   incarnation = ''
   writes: string | undefined
   /** Whether a pooler stands before the server. */
@@ -49,8 +53,6 @@ export class ServerConnection implements SocketLease {
   status: number = STATUS.idle
   /** Without one, everything but the answers to {@link ask} is dropped. */
   receiver: Receiver | undefined
-  /** The SQL that has given this connection its client's settings. */
-  settings: string | undefined
   /** Names of statements that are prepared here, and that the client has ended elsewhere. */
   unwanted: string[] = []
   #refusal: Refusal | undefined
@@ -60,6 +62,7 @@ export class ServerConnection implements SocketLease {
   /** How many bytes of a long row are still to come. */
   #passing = 0
   #deallocated = 0
+  #load = 0
 
   constructor(node: Node, server: ServerSocket) {
     this.node = node
@@ -85,18 +88,23 @@ export class ServerConnection implements SocketLease {
 
   send(steps: readonly Step[]): void {
     for (const step of steps) this.expected.add(step)
+    this.#noteLoad()
     this.server.socket.write(steps.length === 1 ? steps[0]!.bytes : Buffer.concat(steps.map(({ bytes }) => bytes)))
   }
 
   /** Runs SQL of the proxy's own, and resolves to the rows of all its statements. Only between two requests. */
   ask(text: string): Promise<(string | null)[][]> {
+    return this.perform([Step.hidden(wire.query(text))])
+  }
+
+  /** As {@link ask}, for one request of hidden steps. Rejects with a {@link Refusal} for an error of the server. */
+  perform(steps: readonly Step[]): Promise<(string | null)[][]> {
     return new Promise((resolve, reject) => {
       if (this.isClosed) throw new ConnectionLostError(this.node)
-      const step = Step.hidden(wire.query(text))
       const settle = () => (question.error === undefined ? resolve(question.rows) : reject(question.error))
       const question: Question = { rows: [], error: undefined, settle }
-      step.question = question
-      this.send([step])
+      for (const step of steps) step.question = question
+      this.send(steps)
     })
   }
 
@@ -119,7 +127,15 @@ export class ServerConnection implements SocketLease {
     this.server.socket.destroy()
   }
 
+  /** The core counts reads on replicas itself. It spares a primary that has many requests in progress. */
+  #noteLoad(): void {
+    const load = Number(this.writes !== undefined && !this.isQuiet && !this.isClosed)
+    this.node.inFlight += load - this.#load
+    this.#load = load
+  }
+
   #closed(): void {
+    this.#noteLoad()
     for (let step = this.expected.first; step !== undefined; step = this.expected.first) {
       if (step.question === undefined) break
       step.question.error = new ConnectionLostError(this.node, this.#refusal)
@@ -143,6 +159,7 @@ export class ServerConnection implements SocketLease {
       // The server does not speak the protocol.
       this.cut()
     }
+    this.#noteLoad()
     this.receiver?.onProgress()
   }
 
@@ -161,9 +178,12 @@ export class ServerConnection implements SocketLease {
         this.#partial.push(bytes.subarray(at))
         this.#lacking = length - left
         break
-      } else if (!isRow && !this.#handle(type, bytes, at, at + length)) {
-        if (at > from) this.receiver?.write(bytes.subarray(from, at))
-        from = at + length
+      } else if (!isRow) {
+        const isHeld = this.receiver?.mustHold?.(bytes, at, this.expected.first) === true
+        const isShown = this.#handle(type, bytes, at, at + length)
+        if (at > from && (isHeld || !isShown)) this.receiver?.write(bytes.subarray(from, at))
+        if (isHeld) this.receiver?.hold?.()
+        from = !isShown ? at + length : isHeld ? at : from
       }
       at += Math.min(length, left)
     }
@@ -200,8 +220,11 @@ export class ServerConnection implements SocketLease {
       case BACK.copyIn:
         this.expected.beginCopy()
         return true
+      case BACK.parameterDescription:
+        if (step?.prepared !== undefined) fixTypes(step.prepared, bytes.subarray(at + HEADER_BYTES, end))
+        break
       case BACK.rowDescription:
-        if (step?.type === FRONT.describe) this.#describe(step, bytes, at)
+        if (step?.type === FRONT.describe && step.name !== undefined) this.#describe(step, bytes, at)
         break
       case BACK.commandComplete:
         // Only DEALLOCATE and DISCARD begin with D and have no number.
@@ -226,16 +249,16 @@ export class ServerConnection implements SocketLease {
     }
     this.expected.fail()
     if (step?.question !== undefined) {
-      step.question.error = new Refusal(error)
+      step.question.error = new Refusal(error, Buffer.from(message))
       return false
     }
     if (step?.type === FRONT.parse && !step.isHidden) this.receiver?.onChange(step, false)
-    this.receiver?.onError(error, message)
+    this.receiver?.onError(error)
     return true
   }
 
   #describe({ prepared, isHidden }: Step, bytes: Buffer, at: number): void {
-    if (prepared === undefined || prepared.bytes[HEADER_BYTES] === 0 || (prepared.columns !== undefined && !isHidden)) return
+    if (prepared === undefined || (prepared.columns !== undefined && !isHidden)) return
     const fields = new Fields(bytes, at + HEADER_BYTES)
     // Without the table and the format: they do not change what the client must decode.
     const columns = Array.from({ length: fields.int16() }, () => fields.string() + fields.text(18).slice(6, 16)).join()
@@ -250,6 +273,14 @@ export class ServerConnection implements SocketLease {
     for (const each of name === undefined ? prepared.keys() : [name]) if (each !== '') prepared.delete(each)
     this.receiver?.onDeallocated?.(name)
   }
+}
+
+/** `types`: the body of a ParameterDescription, which has the form of the end of a Parse message. */
+function fixTypes(prepared: Prepared, types: Buffer): void {
+  if (prepared.isDescribed) return
+  const { name, text } = wire.readParse(prepared.bytes)
+  prepared.bytes = wire.ownCopy(wire.message(FRONT.parse, `${name}\0`, text, '\0', types))
+  prepared.isDescribed = true
 }
 
 /** By type: whether a message is the last of the answer to a step of an extended query. */

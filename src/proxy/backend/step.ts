@@ -4,11 +4,14 @@ import { FRONT } from '../wire/index.js'
 
 /** A statement that a client has prepared. */
 export interface Prepared {
-  /** Its Parse message, for servers that lack it. */
-  readonly bytes: Buffer
+  /** Its Parse message, for servers that lack it. Once it was described, the message names the parameters' types. */
+  bytes: Buffer
   readonly shape: Shape
-  /** The names and types of the columns, as the client was first told. */
-  columns: string | undefined
+  /** The names and types of the columns, as the first server has described them. */
+  columns?: string
+  isDescribed?: boolean
+  /** `SessionState.dialect` at its Parse. */
+  dialect?: number
 }
 
 /** Takes the whole answer to a step of the proxy's own. */
@@ -36,6 +39,8 @@ export class Step {
   /** Whether the proxy has added it. Of its answer the client sees only an error, and with a `question` not even that. */
   isHidden = false
   question: Question | undefined
+  /** Set if it runs more than a plain read: whether the commit that follows is to wait for the replicas. */
+  write: 'waits' | 'skips-wait' | undefined
 
   constructor(bytes: Buffer, name?: string, portal?: string) {
     this.type = bytes[0]!

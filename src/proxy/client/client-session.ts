@@ -1,22 +1,24 @@
 /** One client, from its login to its end: reads its requests, and decides what the loss of the primary means for it. */
 import type { Socket } from 'node:net'
+import type { PrimaryStatements } from '../../core/events/primary-statements.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
 import type { Context } from '../backend/context.js'
 import type { Receiver, ServerConnection } from '../backend/server-connection.js'
 import type { Step } from '../backend/step.js'
 import type { Login } from '../login/open-server.js'
-import { GUARANTEES } from '../sql/shape.js'
+import { GUARANTEE, GUARANTEES, MISUSES, TOKEN } from '../sql/own-settings.js'
 import * as wire from '../wire/index.js'
 import { FRONT, Refusal, STATUS } from '../wire/index.js'
+import type { Client } from './client.js'
+import { CommitGate } from './commit-gate.js'
 import { Output } from './output.js'
 import { PreparedStatements } from './prepared-statements.js'
-import type { Client } from './replica-read.js'
-import { BAD_GUARANTEE, type Request, RequestReader } from './request-reader.js'
+import { type Request, RequestReader } from './request-reader.js'
 import { Router } from './router.js'
 import { Servers } from './servers.js'
 import { SessionState } from './session-state.js'
-import { DECLARE_OWN } from './settings.js'
-import { DeferredTransaction } from './transaction.js'
+import { Tokens } from './tokens.js'
+import { Transaction } from './transaction.js'
 
 /** While a request waits, the client is read only this far ahead. */
 const READ_AHEAD_BYTES = 64 * 1024
@@ -34,44 +36,65 @@ const LOST_WITH_STATE = new Refusal({
 })
 const OTHER_COLUMNS = new Refusal({ code: '0A000', message: 'cached plan must not change result type', hint: 'Connect again.' })
 
+/**
+ * - `routing`: the next request is routed when it arrives.
+ * - `busy`: the proxy waits for something on behalf of a request.
+ * - `leaving`: the client has sent Terminate.
+ */
+type Phase = 'routing' | 'busy' | 'leaving' | 'ended'
+
 export class ClientSession implements Client, Receiver {
   readonly context: Context
   readonly servers: Servers
   readonly state: SessionState
   readonly statements = new PreparedStatements(() => this.servers.all)
-  readonly transaction = new DeferredTransaction()
+  readonly transaction = new Transaction()
+  readonly tokens: Tokens
+  readonly gate = new CommitGate()
+  readonly onPrimary: PrimaryStatements
   output!: Output
   /** What ParameterStatus has told the client. */
   readonly parameters = new Map<string, string>()
   /** Of the first connection to the primary. */
   processId = 0
   readonly #database: string
-  readonly #router = new Router(this, () => this.#reconnect())
+  readonly #router = new Router(this)
   readonly #requests: RequestReader
   #socket: Socket | undefined
   #reconnecting: AbortController | undefined
   #waiting: Request | undefined
-  #isBusy = false
+  /** Finds out whether the lost session was ended on purpose. */
+  #verdict: Promise<void> | undefined
+  #phase: Phase = 'routing'
   #isDraining = false
-  /** The client has sent Terminate. */
-  #isLeaving = false
-  #isEnded = false
 
   constructor(context: Context, login: Login) {
     this.context = context
     this.#database = Buffer.from(login.database, 'latin1').toString()
     this.servers = new Servers(context, login)
-    this.state = new SessionState(context.catalogs.enter(this.#database))
-    this.#requests = new RequestReader(context.maxMessageBytes, this.parameters)
+    this.state = new SessionState(context, context.catalogs.enter(this.#database))
+    this.tokens = new Tokens(context)
+    this.onPrimary = context.statementsOf(login)
+    this.#requests = new RequestReader(context.maxMessageBytes, this.parameters, context)
+  }
+
+  get status(): number {
+    return this.transaction.statusBy(this.servers.primary?.status)
+  }
+
+  /** Resolves when the client has the answer to a commit that waits for the replicas. `undefined`: none waits. */
+  get held(): Promise<void> | undefined {
+    return this.output?.held
   }
 
   /** Connects to the primary. Rejects with a {@link Refusal}; then call {@link destroy}. */
   async open(signal: AbortSignal): Promise<void> {
     try {
-      const primary = await this.servers.openPrimary(DECLARE_OWN, signal)
-      await untilAborted(this.state.ask(primary), signal)
-      if (!GUARANTEES.includes(this.state.settings.guarantee)) throw new Refusal(BAD_GUARANTEE)
+      const primary = await this.servers.openPrimary(signal)
+      await untilAborted(this.state.ask(primary, true), signal)
+      if (!['', ...GUARANTEES].includes(this.state.lastValue(GUARANTEE))) throw new Refusal(MISUSES[GUARANTEE])
       for (const [name, value] of primary.server.parameters) this.parameters.set(name, value)
+      if (this.context.hasSecret) this.parameters.set(TOKEN, '')
       this.processId = primary.server.processId
     } catch (error) {
       throw error instanceof Refusal ? error : LOST_IN_USE
@@ -83,7 +106,7 @@ export class ClientSession implements Client, Receiver {
     this.#socket = socket
     this.output = new Output(socket, () => this.servers.primary)
     socket.on('data', chunk => {
-      if (this.#isEnded || this.#isLeaving) return
+      if (this.#phase === 'ended' || this.#phase === 'leaving') return
       this.#requests.push(chunk)
       this.#work()
     })
@@ -92,6 +115,7 @@ export class ClientSession implements Client, Receiver {
       this.#work()
     })
     socket.on('close', () => this.end())
+    this.#reportParameters(this.servers.primary!)
     this.#adopt(this.servers.primary!)
     if (socket.destroyed) this.end()
     this.#work()
@@ -108,17 +132,17 @@ export class ClientSession implements Client, Receiver {
    */
   drain(): void {
     this.#isDraining = true
-    if (!this.#isBusy && this.#isIdle && this.#waiting === undefined) this.end(STOPPING)
+    if (this.#phase !== 'busy' && this.#isIdle && (this.#waiting ?? this.held) === undefined) this.end(STOPPING)
   }
 
   destroy(): void {
     this.end(STOPPING)
-    this.#socket?.destroy()
+    if (this.held === undefined) this.#socket?.destroy()
   }
 
   end(refusal?: Refusal): void {
     if (this.#isEnded) return
-    this.#isEnded = true
+    this.#phase = 'ended'
     if (this.#socket !== undefined) this.output.end(refusal)
     this.#reconnecting?.abort()
     this.#router.close()
@@ -126,22 +150,26 @@ export class ClientSession implements Client, Receiver {
     this.context.catalogs.leave(this.#database)
   }
 
+  get #isEnded(): boolean {
+    return this.#phase === 'ended'
+  }
+
   /** Whether the primary has neither a request nor a transaction of the client. */
   get #isIdle(): boolean {
     const { primary } = this.servers
-    return this.#router.status === STATUS.idle && (primary === undefined || (primary.isQuiet && !primary.expected.isOpen))
+    return this.status === STATUS.idle && (primary === undefined || (primary.isQuiet && !primary.expected.isOpen))
   }
 
   /** Routes requests until one has to wait. Whatever goes wrong ends only this client. */
   #work(): void {
     try {
-      while (!this.#isEnded && !this.#isBusy && !this.#isLeaving && this.#routeNext());
+      while (this.#phase === 'routing' && this.#routeNext());
     } catch (error) {
       this.#fail(error)
     }
     if (this.#isEnded) return
     const socket = this.#socket!
-    const isHeldUp = this.#isBusy || this.#waiting !== undefined || this.#isCongested
+    const isHeldUp = this.#phase === 'busy' || this.#waiting !== undefined || this.#isCongested
     const isPaused = isHeldUp && this.#requests.buffered > READ_AHEAD_BYTES
     if (isPaused !== socket.isPaused()) isPaused ? socket.pause() : socket.resume()
   }
@@ -155,28 +183,31 @@ export class ClientSession implements Client, Receiver {
   /** Returns whether the next request may follow at once. */
   #routeNext(): boolean {
     if (this.#isDraining && this.#isIdle && this.#waiting === undefined) this.end()
-    const request = this.#isEnded || this.#isCongested ? undefined : (this.#waiting ?? this.#requests.next())
+    // A closed socket has yet to say what its loss means.
+    const mustWait = this.#isEnded || this.#isCongested || this.servers.primary?.isClosed === true
+    const request = mustWait ? undefined : (this.#waiting ?? this.#requests.next())
     if (request === undefined) return false
     if (request.at(-1)!.type === FRONT.terminate) {
       // The client gets the outstanding answers, and sees its connection close when the server's process has ended.
-      this.#isLeaving = true
+      this.#phase = 'leaving'
       if (this.servers.primary === undefined) this.end()
-      else this.servers.primary.send(this.transaction.isOpen ? request.slice(-1) : request)
+      else this.servers.primary.send(this.transaction.isAhead ? request.slice(-1) : request)
       return false
     }
     const { primary } = this.servers
     // An authority or the operator may take the role away before another server has it.
-    if (primary !== undefined && !this.context.connector.isPrimary(primary) && this.#isIdle) this.onClose(undefined)
+    if (primary !== undefined && !this.context.connector.isPrimary(primary) && this.#isIdle) this.#lose(undefined)
     const left = this.#isEnded ? request : this.#router.route(request)
     this.#waiting = left instanceof Promise ? undefined : left
     if (left instanceof Promise) this.#await(left)
     return left === undefined
   }
 
-  #await(work: Promise<void>): void {
-    this.#isBusy = true
-    const goOn = () => {
-      this.#isBusy = false
+  #await(work: Promise<Request | undefined>): void {
+    if (this.#phase === 'routing') this.#phase = 'busy'
+    const goOn = (left: Request | undefined) => {
+      if (this.#phase === 'busy') this.#phase = 'routing'
+      this.#waiting = left
       this.#work()
     }
     work.then(goOn, error => this.#fail(error))
@@ -190,24 +221,51 @@ export class ClientSession implements Client, Receiver {
   #adopt(primary: ServerConnection): void {
     primary.receiver = this
     primary.server.socket.on('drain', () => this.#work())
-    for (const [name, value] of primary.server.parameters) {
-      if (this.parameters.get(name) !== value) this.write(wire.parameterStatus(name, value))
-      this.parameters.set(name, value)
-    }
-    if (primary.isClosed) this.onClose(undefined)
+    if (primary.isClosed) this.#lose(undefined)
   }
 
-  async #reconnect(): Promise<ServerConnection | undefined> {
-    if (this.#isEnded) return undefined
+  #reportParameters({ server }: ServerConnection): void {
+    for (const [name, value] of server.parameters) {
+      if (this.parameters.get(name) !== value) this.write(wire.parameterStatus(name, value))
+      this.onParameter(name, value)
+    }
+  }
+
+  async reconnect(): Promise<void> {
+    await this.#verdict
+    if (this.#isEnded) return
     this.#reconnecting = new AbortController()
+    const restore = async (primary: ServerConnection) => {
+      if (!(await this.state.restore(primary))) return false
+      this.#reportParameters(primary)
+      return this.statements.restore(primary, this.state.dialect)
+    }
     try {
-      const primary = await this.servers.openPrimary(`${DECLARE_OWN};${this.state.settings.sql}`, this.#reconnecting.signal)
-      if (!(await this.state.isCertainlyPortable())) throw LOST_WITH_STATE
+      const { signal } = this.#reconnecting
+      const primary = await this.servers.openPrimary(signal)
+      const restoring = this.context.connector.within(signal, limited => untilAborted(restore(primary), limited))
+      if (!(await restoring.catch(() => false))) throw LOST_WITH_STATE
       this.#adopt(primary)
     } catch (error) {
       this.end(error instanceof Refusal ? error : LOST_IN_USE)
     }
-    return this.servers.primary
+  }
+
+  mustHold(bytes: Buffer, at: number, step: Step | undefined): boolean {
+    const { commitWait } = this.context.database.executor
+    if (commitWait === undefined && !this.context.hasSecret) return false
+    return this.gate.isEnd(bytes, at, step) && (commitWait ?? this.tokens.session) !== undefined
+  }
+
+  /** The client learns of the commit when the replicas have it, and when its token names it. */
+  hold(): void {
+    const { tokens, output } = this
+    const waiting = this.gate.begin() ? this.context.database.executor.commitWait?.hold() : undefined
+    const capturing = tokens.session && tokens.capture(this.servers.primary!, tokens.session)
+    if ((waiting ?? capturing) === undefined) return
+    const isFirst = output.held === undefined
+    output.hold(Promise.all([waiting, capturing]).then(() => tokens.report()))
+    if (isFirst) void output.held!.then(() => this.#work())
   }
 
   write(bytes: Buffer): void {
@@ -223,6 +281,7 @@ export class ClientSession implements Client, Receiver {
   }
 
   onParameter(name: string, value: string): void {
+    if (this.parameters.get(name) !== value) this.state.noteParameter(name)
     this.parameters.set(name, value)
   }
 
@@ -232,7 +291,7 @@ export class ClientSession implements Client, Receiver {
   }
 
   onReady(): number {
-    return this.#router.status
+    return this.status
   }
 
   /** The statement is running already, and its rows would be misread. */
@@ -241,7 +300,13 @@ export class ClientSession implements Client, Receiver {
   }
 
   onProgress(): void {
+    this.gate.onProgress()
     if (this.#isIdle) this.state.onIdle()
+    this.#work()
+  }
+
+  onClose(refusal: Refusal | undefined): void {
+    this.#lose(refusal)
     this.#work()
   }
 
@@ -249,20 +314,19 @@ export class ClientSession implements Client, Receiver {
    * Nothing is ever sent again. A client goes on only if it cannot notice: it is idle, and all its state can be made anew.
    * Its next request opens another connection. But a server that means to end this one session has its way.
    */
-  onClose(refusal: Refusal | undefined): void {
+  #lose(refusal: Refusal | undefined): void {
     const { node } = this.servers.primary!
     const { connector, database } = this.context
     database.executor.context.monitor.nudge()
     // The primary takes a client for idle while replicas serve it.
     const isMistaken = refusal?.code === '57P05' && this.#router.isAway
-    if (this.#isLeaving) this.end()
+    if (this.#phase === 'leaving') this.end()
     else if (!this.#isIdle) this.end(refusal ?? LOST_IN_USE)
     else if (!this.state.isPortable) this.end(refusal ?? LOST_WITH_STATE)
     else if (refusal !== undefined && refusal.code !== '57P01' && !isMistaken) this.end(refusal)
     this.servers.dropPrimary()
     if (this.#isEnded || refusal?.code !== '57P01') return
     // A shutdown and `pg_terminate_backend()` send the same error.
-    const verdict = connector.isUp(node).then(isUp => (isUp ? this.end(refusal) : undefined))
-    if (!this.#isBusy) this.#await(verdict)
+    this.#verdict = connector.isUp(node).then(isUp => (isUp ? this.end(refusal) : undefined))
   }
 }

@@ -1,46 +1,89 @@
 /** Answers a statement in the server's place. */
 import type { Step } from '../backend/step.js'
-import { LAST, type Shape } from '../sql/shape.js'
+import { COLUMNS, REASONS, TOKEN, tokensIn } from '../sql/own-settings.js'
+import type { Shape } from '../sql/shape.js'
 import * as wire from '../wire/index.js'
-import { BACK, FRONT } from '../wire/index.js'
+import { BACK, FRONT, STATUS } from '../wire/index.js'
+import type { Client } from './client.js'
+import { hasTimeLimit } from './obstacle.js'
 import type { Request } from './request-reader.js'
 
+/** What a statement gives. */
+export type Result = { readonly tag: string; readonly rows?: readonly (readonly string[])[] } | { readonly error: Buffer }
+
+const failure = (code: string, message: string, hint: string): Result => ({
+  error: wire.errorResponse({ severity: 'ERROR', code, message, hint }),
+})
+const NO_SECRET = failure('55000', `${TOKEN} needs a secret`, 'Start every proxy with the same TIDEMARK_PROXY_SECRET.')
+const NOT_COMMITTED = failure('25001', `${TOKEN} cannot be shown in a transaction that has written`, 'Show it after COMMIT.')
+
 /**
- * Finds the first statement of a request, if the proxy may know its answer. `length` counts its steps: JDBC sends BEGIN
- * and the first read with one Sync. Steps that close other statements may come first.
+ * Finds the first statement of a request, if the proxy may know its answer. Returns the number of its steps: JDBC sends
+ * BEGIN and the first read with one Sync. Steps that close other statements may come first.
  */
-export function leadingStatement(
-  request: Request,
-  isTaken: (name: string) => boolean,
-): { shape: Shape; length: number } | undefined {
+export function leadingStatement(request: Request): { shape: Shape; length: number } | undefined {
   let shape: Shape | undefined
   for (let at = 0; at < request.length; at++) {
     const step = request[at]!
     const { type, name, portal } = step
     if (type === FRONT.close && shape === undefined) continue
     shape ??= step.shape
-    if (shape?.tag === undefined || step.shape !== shape || portal) return undefined
-    if (type === FRONT.parse && name && isTaken(name)) return undefined
+    if (shape?.tag === undefined || step.shape !== shape || portal || (type === FRONT.parse && name)) return undefined
     if (type === FRONT.query || type === FRONT.execute) return { shape, length: at + 1 }
   }
   return undefined
 }
 
+/** Runs the statement of `step`, if the proxy can do that alone. `last`: the value of `tidemark.last`. */
+export function runLocally(step: Step, client: Client, last: () => string): Result | Promise<Result> | undefined {
+  const { context, transaction, servers, status } = client
+  const { tag = '', text, shows, token } = step.shape!
+  if (tag === 'COMMIT' || tag === 'ROLLBACK') {
+    if (status === STATUS.idle || servers.primary!.status !== STATUS.idle) return undefined
+    transaction.leave()
+    return { tag: status === STATUS.failed ? 'ROLLBACK' : tag }
+  }
+  if (status === STATUS.failed) return undefined
+  if (shows === TOKEN || token !== undefined) return runForToken(step, client)
+  if (shows === REASONS)
+    return { tag, rows: client.onPrimary.top().map(({ count, reason, text }) => [String(count), reason, text]) }
+  if (tag === 'SHOW') return { tag, rows: [[last()]] }
+  if (!context.deferBegin || status !== STATUS.idle || hasTimeLimit(client)) return undefined
+  transaction.begin(text!)
+  return { tag }
+}
+
+function runForToken(step: Step, { context, tokens, gate, servers }: Client): Result | Promise<Result> {
+  const { tag = '' } = step.shape!
+  const given = tokensOf(step)
+  if (!context.hasSecret && (tag === 'SHOW' || given.length > 0)) return NO_SECRET
+  if (tag !== 'SHOW') {
+    tokens.set(given)
+    return { tag }
+  }
+  return gate.write === undefined ? tokens.show(servers.primary!).then(value => ({ tag, rows: [[value]] })) : NOT_COMMITTED
+}
+
+/** The tokens that the statement of `step` sets. */
+export function tokensOf({ shape, prepared, bytes }: Step): string[] {
+  if (shape!.token !== 'set') return []
+  return tokensIn(prepared === undefined ? wire.readQuery(bytes) : wire.readParse(prepared.bytes).text)
+}
+
 const NO_PARAMETERS = wire.message(BACK.parameterDescription, wire.int16(0))
-const COLUMNS = wire.rowDescription([LAST])
 const PLAIN = new Map([
   [FRONT.parse, wire.message(BACK.parseComplete)],
   [FRONT.bind, wire.message(BACK.bindComplete)],
   [FRONT.close, wire.message(BACK.closeComplete)],
 ])
 
-/** The answer to a step, without ReadyForQuery. `value`: for SHOW. */
-export function answerTo({ type, name, shape }: Step, value: string | undefined): Buffer[] {
+/** The answer to a step, without ReadyForQuery. */
+export function answerTo({ type, name, shape }: Step, result: Result): Buffer[] {
   const plain = PLAIN.get(type)
   if (plain !== undefined) return [plain]
-  if (type === FRONT.describe) {
-    return [...(name === undefined ? [] : [NO_PARAMETERS]), value === undefined ? wire.message(BACK.noData) : COLUMNS]
-  }
-  const rows = value === undefined ? [] : [...(type === FRONT.query ? [COLUMNS] : []), wire.dataRow([wire.wireText(value)])]
-  return [...rows, wire.commandComplete(shape!.tag!)]
+  const columns = shape!.shows && wire.rowDescription(COLUMNS[shape!.shows])
+  if (type === FRONT.describe) return [...(name === undefined ? [] : [NO_PARAMETERS]), columns ?? wire.message(BACK.noData)]
+  if ('error' in result) return []
+  const rows = result.rows?.map(row => wire.dataRow(row.map(wire.wireText))) ?? []
+  return [...(type === FRONT.query && columns ? [columns] : []), ...rows, wire.commandComplete(result.tag)]
 }

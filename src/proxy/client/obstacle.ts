@@ -1,42 +1,108 @@
 /** Decides whether a replica may run a request. Whatever is not understood runs on the primary. */
+import { PRIMARY_REASONS, type PrimaryReason } from '../../core/events/primary-reason.js'
+import type { Classified } from '../../engines/postgres/statement/classified.js'
+import type { Step } from '../backend/step.js'
 import { FRONT } from '../wire/index.js'
-import type { Client } from './replica-read.js'
+import type { Client } from './client.js'
+import { meansTheSame } from './prepared-statements.js'
 import type { Request } from './request-reader.js'
-import { readsNoTable } from './session-state.js'
 
-/** Why the primary must run the request, in words for `SHOW tidemark.last`. `undefined`: a replica may. */
-export function obstacleTo(request: Request, { state, statements, transaction, servers }: Client): string | undefined {
-  if (servers.primary?.isPooled) return 'a pooler stands before it'
-  const last = request.at(-1)!
-  if (last.type !== FRONT.sync && (last.type !== FRONT.query || request.length > 1)) return 'the request did not end with Sync'
-  let binds = 0
-  let runs = 0
+/** Why the primary runs a request. */
+export interface Obstacle {
+  readonly reason: PrimaryReason
+  /** For `SHOW tidemark.last`. */
+  readonly words: string
+}
+
+export const because = (reason: PrimaryReason, words: string = PRIMARY_REASONS[reason]): Obstacle => ({ reason, words })
+
+const NOT_UNDERSTOOD = because('not-understood', 'it was not understood')
+const OPEN_PORTAL = because('not-understood', 'its portal may stay open')
+export const PENDING = because('catalog-pending', 'its names are being looked up')
+/** Also the answer while the catalog is not certain: any table may have got a policy. */
+export const COMPUTED_NAME = because('connection-state', 'it may read a setting whose name is not known')
+
+/**
+ * A read that can show no table has nothing to wait for, and as a rule costs the primary no more than the question for its
+ * position. Most are pings, which are meant to check the connection that takes the writes.
+ */
+const readsNoTable = ({ statement, reachesCode }: Classified): boolean => statement.relations.length === 0 && !reachesCode
+
+/**
+ * Why the primary must run the request. If a replica may, returns the settings that the request reads by name. While
+ * `state.settings` is not known, that answer is provisional.
+ */
+export function obstacleTo(request: Request, client: Client): Obstacle | string[] {
+  const { context, state, transaction, servers } = client
+  if (context.connector.isUnchecked(servers.primary!)) return because('connection-state', 'its user may not check a connection')
+  if (servers.primary!.isPooled) return because('connection-state', 'a pooler stands before it')
+  if (!isWhole(request)) return because('not-understood', 'the request did not end with Sync')
+  const names: string[] = []
   let readsTable = false
   for (const step of request) {
     const { type, shape, name, portal } = step
     if (type === FRONT.sync || type === FRONT.close) continue
-    if (shape === undefined || (type === FRONT.parse && name && statements.get(name))) return 'it was not understood'
-    if (transaction.isOpen && (portal || (step.isPartial && step !== request.at(-2)))) return 'its portal may stay open'
-    binds += Number(type === FRONT.bind)
-    runs += Number(type === FRONT.execute)
+    if (shape === undefined || (type === FRONT.parse && name)) return NOT_UNDERSTOOD
+    if (transaction.canMove && (portal || (step.isPartial && step !== request.at(-2)))) return OPEN_PORTAL
     if (type === FRONT.describe || type === FRONT.execute) continue
-    if (shape.asksForServer) return 'it asks about the server'
     const classified = state.classify(shape.text)
-    if (!classified.standby)
-      return classified.isPending ? 'its names are being looked up' : classified.reason || 'it was not understood'
-    readsTable ||= !readsNoTable(classified)
-    // A view or a function may call `now()`, or make a setting for the transaction.
-    if (transaction.isOpen && (shape.needsTransaction || classified.reachesCode)) return 'it may depend on its transaction'
-    const obstacle = state.mustAsk ? undefined : state.obstacleFor(shape, classified)
+    const obstacle = obstacleIn(step, classified, client)
     if (obstacle !== undefined) return obstacle
+    readsTable ||= !readsNoTable(classified)
+    const read = classified.readsSettings
+    if (read !== 'any' && !state.need(read)) return COMPUTED_NAME
+    names.push(...(read === 'any' ? (state.settings?.values.keys() ?? []) : read))
   }
-  if (last.type === FRONT.sync && (runs === 0 || runs !== binds)) return 'its portal may stay open'
-  // In a deferred transaction, a ping would take the later reads along.
-  if (!readsTable && !transaction.isOpen) return 'it reads no table'
-  if (state.mustAsk) return undefined
-  const { isolation } = state.settings
-  const isFit = transaction.isOpen ? isolation.startsWith('read ') : isolation !== 'serializable'
-  return isFit ? undefined : `the isolation level is ${isolation}`
+  if (!runsAllPortals(request)) return OPEN_PORTAL
+  // A ping would make a deferred transaction begin on the primary.
+  if (!readsTable && transaction.phase !== 'deferred') return because('no-table')
+  const { settings } = state
+  if (settings === undefined) return names
+  if (settings.hasTemporary) return because('connection-state', 'the connection has a temporary table')
+  if (transaction.canMove && hasTimeLimit(client)) return because('transaction', 'its transaction has a transaction_timeout')
+  const isFit = transaction.canMove ? settings.isolation.startsWith('read ') : settings.isolation !== 'serializable'
+  return isFit ? names : because('isolation', `the isolation level is ${settings.isolation}`)
+}
+
+function obstacleIn(
+  { type, shape, prepared }: Step,
+  classified: Classified,
+  { state, transaction }: Client,
+): Obstacle | undefined {
+  const { standby, isPending, statement, readsSettings, forced } = classified
+  if (shape!.asksForServer) return because('primary-only', 'it asks about the server')
+  if (isPending) return PENDING
+  if (!standby) {
+    const reason = statement.hint === 'primary' ? 'requested' : statement.kind === 'unknown' ? 'not-understood' : 'primary-only'
+    return classified.reason ? because(reason, classified.reason) : NOT_UNDERSTOOD
+  }
+  // With a hint, the author answers for code that is not understood.
+  if (readsSettings === 'any' && (!forced || state.hasUnlisted)) return COMPUTED_NAME
+  if (shape!.usesRandom && state.hasUnlisted) return because('connection-state', 'code on the primary may have set the seed')
+  if (transaction.canMove && classified.dependsOnTransaction) return because('transaction', 'it may depend on its transaction')
+  if (type === FRONT.bind && prepared!.isDescribed && !meansTheSame(prepared!, state.dialect))
+    return because('connection-state', 'its literals could mean something else now than when it was prepared')
+  return undefined
+}
+
+/** Only the primary can end a transaction by `transaction_timeout`, and only if it runs there. */
+export const hasTimeLimit = ({ state }: Client): boolean => !/^0?$/.test(state.lastValue('transaction_timeout'))
+
+function isWhole(request: Request): boolean {
+  const { type } = request.at(-1)!
+  return type === FRONT.sync || (type === FRONT.query && request.length === 1)
+}
+
+function runsAllPortals(request: Request): boolean {
+  let open = 0
+  for (const { type } of request) open += Number(type === FRONT.bind) - Number(type === FRONT.execute)
+  return open === 0 && request.some(({ type }) => type === FRONT.execute || type === FRONT.query)
+}
+
+/** Whether the client may go on with a portal of the request, after the primary has run it. */
+export function leavesPortal(request: Request): boolean {
+  const isOpen = ({ portal, isPartial, shape }: Step) => Boolean(portal) || (isPartial && shape?.hasRows !== false)
+  return !isWhole(request) || !runsAllPortals(request) || request.some(isOpen)
 }
 
 /** The only tables that the request may show. `undefined`: any. */

@@ -6,9 +6,22 @@ import type { Refusal } from '../wire/index.js'
 /** How long a client may take to read its last bytes. */
 const GOODBYE_MS = 5_000
 
+const MAX_HELD_BYTES = 64 * 1024
+
+/** What waits behind one hold. */
+interface Held {
+  readonly chunks: Buffer[]
+  isOver: boolean
+}
+
 export class Output {
+  /** Resolves when nothing is held any more. `undefined`: nothing is. */
+  held: Promise<void> | undefined
   readonly #socket: Socket
   readonly #primary: () => ServerConnection | undefined
+  readonly #holds: Held[] = []
+  #heldBytes = 0
+  #onReleased = () => {}
   #replica: ServerConnection | undefined
 
   constructor(socket: Socket, primary: () => ServerConnection | undefined) {
@@ -17,11 +30,45 @@ export class Output {
   }
 
   get isFull(): boolean {
-    return this.#socket.writableNeedDrain
+    return this.#socket.writableNeedDrain || this.#heldBytes > MAX_HELD_BYTES
   }
 
   write(bytes: Buffer): void {
-    if (this.#socket.writable && !this.#socket.write(bytes)) this.regulate()
+    if (this.held !== undefined) {
+      this.#holds.at(-1)!.chunks.push(bytes)
+      this.#heldBytes += bytes.length
+      if (this.isFull) this.regulate()
+    } else if (this.#socket.writable && !this.#socket.write(bytes)) this.regulate()
+  }
+
+  /**
+   * Keeps back all that is written from now on, until `until` resolves. The client gets its result first, if it has one.
+   * Nothing ends a hold early. Only between two messages. `until` must not reject.
+   */
+  hold(until: Promise<Buffer | undefined>): void {
+    const hold: Held = { chunks: [], isOver: false }
+    this.#holds.push(hold)
+    this.held ??= new Promise(resolve => {
+      this.#onReleased = resolve
+    })
+    void until.then(first => {
+      if (first !== undefined) hold.chunks.unshift(first)
+      this.#heldBytes += first?.length ?? 0
+      hold.isOver = true
+      this.#release()
+    })
+  }
+
+  #release(): void {
+    while (this.#holds[0]?.isOver) {
+      const bytes = Buffer.concat(this.#holds.shift()!.chunks)
+      this.#heldBytes -= bytes.length
+      if (this.#socket.writable) this.#socket.write(bytes)
+    }
+    this.regulate()
+    if (this.#holds.length > 0) return
+    this.held = undefined
+    this.#onReleased()
   }
 
   /** Names the replica whose rows are on their way. Meanwhile a notification of the primary could land inside a row. */
@@ -38,8 +85,13 @@ export class Output {
 
   /** Closes the connection behind all that was written. In the middle of a row, no error can follow. */
   end(refusal?: Refusal): void {
-    const socket = this.#socket
     if (refusal !== undefined && !this.#replica?.isInMessage && !this.#primary()?.isInMessage) this.write(refusal.bytes)
+    if (this.held === undefined) this.#close()
+    else void this.held.then(() => this.#close())
+  }
+
+  #close(): void {
+    const socket = this.#socket
     if (socket.destroyed) return
     socket.destroySoon()
     const timer = setTimeout(() => socket.destroy(), GOODBYE_MS).unref()

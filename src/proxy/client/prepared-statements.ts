@@ -1,13 +1,27 @@
 /**
- * The statements that a client has prepared by the protocol. To the client there is one server, so each server gets a
- * statement when a request there first needs it.
+ * The statements that a client has prepared by the protocol.
+ *
+ * **The danger.** PostgreSQL fixes a statement's parameter types and literals at its first Parse. After a migration or a
+ * SET, the same Parse message means something else: a binary `bigint` is read as a `double precision`.
+ *
+ * **The rule.** The primary prepares every named statement first, and describes it. A copy on another server names those
+ * parameter types, and must have those columns. A statement with literals is copied only while no setting has changed by
+ * which they were read.
  */
 import type { ServerConnection } from '../backend/server-connection.js'
-import { ownQuestion, type Prepared, Step } from '../backend/step.js'
-import type { Shape } from '../sql/shape.js'
+import { type Prepared, Step } from '../backend/step.js'
 import * as wire from '../wire/index.js'
 import { FRONT } from '../wire/index.js'
 import type { Request } from './request-reader.js'
+
+/** `null` is there for `transform_null_equals`. */
+const LITERAL = /'|\P{ASCII}|\bnull\b/iu
+
+/** Whether a Parse of the statement means now what it meant. `dialect`: see `SessionState`. */
+export function meansTheSame({ shape: { text }, dialect: then }: Prepared, dialect: number): boolean {
+  if (text === undefined || text.includes("'now'")) return false
+  return then === dialect || !LITERAL.test(text)
+}
 
 export class PreparedStatements {
   /** By the answers that the client has got. */
@@ -37,9 +51,10 @@ export class PreparedStatements {
   }
 
   /** Notes in each step which statement it uses. `primary` may not have answered earlier requests yet. */
-  resolve(request: Request, primary: ServerConnection | undefined): void {
+  resolve(request: Request, primary: ServerConnection, dialect: number): void {
     for (let at = 0; at < request.length; at++) {
       const step = request[at]!
+      if (step.type === FRONT.parse) step.prepared!.dialect = dialect
       if (step.isChange || step.type === FRONT.close) continue
       const { name, portal } = step
       let source: Step | undefined
@@ -66,68 +81,57 @@ export class PreparedStatements {
   /** The steps to send to `connection`: the request, and hidden ones that give the server what the request needs. */
   stepsFor(connection: ServerConnection, request: Request): Request {
     if (request[0]!.isCopy) return request
+    const isPrimary = connection.writes !== undefined
     const steps: Step[] = []
     if (connection.unwanted.length > 0 && !connection.expected.isOpen) {
-      for (const name of connection.unwanted.splice(0)) if (!this.#known.has(name)) this.#bring(steps, connection, name)
+      for (const name of connection.unwanted.splice(0)) if (!this.#known.has(name)) this.#copy(steps, connection, name)
     }
-    if (!connection.expected.isOpen) this.#bringForSql(steps, connection, request)
     let seen: string | Set<string> | undefined
-    for (const step of request) {
+    for (const [at, step] of request.entries()) {
       const { name, type } = step
       if (name !== undefined && type !== FRONT.query && name !== seen && !(seen instanceof Set && seen.has(name))) {
         // Nearly every request has one name.
         seen = seen === undefined ? name : seen instanceof Set ? seen.add(name) : new Set([seen, name])
-        // A name that the client has used already must be refused. For that, the server needs only the name.
-        if (type === FRONT.parse && name !== '') this.#bring(steps, connection, name, true)
-        else if (!step.isChange && this.#bring(steps, connection, name)) this.#checkColumns(steps, name, request)
+        if (!step.isChange && (name === '' || !isPrimary)) this.#copy(steps, connection, name)
       }
       steps.push(step)
+      if (type !== FRONT.parse) continue
+      const next = request[at + 1]
+      const needsNoTypes = next?.name === name && (next!.type === FRONT.describe || (name === '' && next!.type === FRONT.bind))
+      if (!needsNoTypes) steps.push(Step.hidden(wire.describe('S', name!), name, step.prepared))
     }
     return steps
   }
 
-  /**
-   * Makes the server's statement of this name the client's. Returns whether that takes steps. `isEmpty`: without
-   * its text, which a failed transaction would refuse.
-   */
-  #bring(steps: Step[], { expected }: ServerConnection, name: string, isEmpty = false): boolean {
+  /** Prepares all named statements on a new primary. Resolves to whether each means there what it meant. */
+  async restore(primary: ServerConnection, dialect: number): Promise<boolean> {
+    const named = [...this.#known].filter(([name]) => name !== '')
+    if (named.length === 0) return true
+    if (!named.every(([, prepared]) => meansTheSame(prepared, dialect))) return false
+    const copies = named.map(([, { bytes, shape }]): Prepared => ({ bytes, shape }))
+    const steps = named.flatMap(([name, prepared], at) => [
+      Step.hidden(prepared.bytes, name, prepared),
+      Step.hidden(wire.describe('S', name), name, copies[at]),
+    ])
+    await primary.perform([...steps, Step.hidden(wire.SYNC)])
+    return named.every(([, { columns }], at) => columns === copies[at]!.columns)
+  }
+
+  /** Makes the server's statement of this name the client's. */
+  #copy(steps: Step[], { expected }: ServerConnection, name: string): void {
     const prepared = this.#known.get(name)
     const changing = expected.changing.size === 0 ? undefined : expected.changing.get(name)
     // A hidden step that is under way may be skipped after an error. Then it must come again.
-    if (changing === undefined ? expected.prepared.get(name) === prepared : !changing.isHidden) return false
+    if (changing === undefined ? expected.prepared.get(name) === prepared : !changing.isHidden) return
     steps.push(Step.hidden(wire.close('S', name), name))
-    const sent = prepared && isEmpty ? { ...prepared, bytes: wire.parse(name, '') } : prepared
-    if (sent !== undefined) steps.push(Step.hidden(sent.bytes, name, sent))
-    return true
-  }
-
-  /**
-   * After a migration, PostgreSQL refuses a prepared statement whose columns have changed. A server that prepares it only
-   * now would run it, and the client would decode the rows by the old columns.
-   */
-  #checkColumns(steps: Step[], name: string, request: Request): void {
-    const prepared = this.#known.get(name)
-    if (prepared?.columns === undefined || request.some(step => step.type === FRONT.describe && step.prepared === prepared))
-      return
-    steps.push(Step.hidden(wire.message(FRONT.describe, `S${name}\0`), name, prepared))
-  }
-
-  /** SQL can name and list these statements, too. Each gets a Sync: after an error, the server would skip a simple query. */
-  #bringForSql(steps: Step[], connection: ServerConnection, request: Request): void {
-    let last: Shape | undefined
-    for (const { shape } of request) {
-      if (shape === undefined || shape === last) continue
-      last = shape
-      for (const name of shape.usesPrepared ? this.#known.keys() : shape.deallocates) {
-        const own: Step[] = []
-        if (name === '' || !this.#bring(own, connection, name)) continue
-        for (const step of [...own, Step.hidden(wire.SYNC)]) steps.push(Object.assign(step, { question: ownQuestion() }))
-      }
-    }
+    if (prepared === undefined) return
+    steps.push(Step.hidden(prepared.bytes, name, prepared))
+    // After a migration, PostgreSQL refuses a statement whose columns have changed. A new copy would run.
+    if (prepared.columns !== undefined) steps.push(Step.hidden(wire.describe('S', name), name, prepared))
   }
 }
 
-function clientsChange(primary: ServerConnection | undefined, name: string): Step | undefined {
-  const step = primary?.expected.changing.get(name)
+function clientsChange({ expected }: ServerConnection, name: string): Step | undefined {
+  const step = expected.changing.get(name)
   return step?.isHidden ? undefined : step
 }

@@ -9,36 +9,36 @@
  * request, and a new one would have another snapshot. So the replica is asked for one more row, and serves only if it has none.
  */
 import type { Node } from '../../core/cluster/node.js'
+import type { Outcome } from '../../core/events/outcome.js'
+import type { ReadAnswer, ReadForm } from '../../core/execution/read-form.js'
+import { countFurtherRead } from '../../core/execution/read-on-primary.js'
 import type { RouteOptions } from '../../core/execution/reads.js'
-import { isReadable } from '../../core/routing/pick-replica.js'
+import type { Observation } from '../../core/position/lineage.js'
+import type { Fence } from '../../core/routing/fence.js'
+import { primary } from '../../core/routing/primary.js'
 import { Reroute } from '../../core/routing/reroute.js'
-import type { Context } from '../backend/context.js'
+import { singleReplica } from '../../core/routing/single-replica.js'
 import type { Ticket } from '../backend/engine.js'
 import { ConnectionLostError, type Receiver, type ServerConnection } from '../backend/server-connection.js'
 import { ownQuestion, Step } from '../backend/step.js'
 import * as wire from '../wire/index.js'
-import { type ErrorFields, FRONT, type Refusal, STATUS } from '../wire/index.js'
-import type { Output } from './output.js'
-import type { PreparedStatements } from './prepared-statements.js'
+import { type ErrorFields, FRONT, STATUS } from '../wire/index.js'
+import type { Client } from './client.js'
+import { because, tablesOf } from './obstacle.js'
+import { type Fallback, startsStatement } from './primary-request.js'
+import { askedGuarantee, scopeOf } from './read-scope.js'
+import { OtherSettingsError } from './replica-settings.js'
 import type { Request } from './request-reader.js'
-import type { Servers } from './servers.js'
-import type { SessionState } from './session-state.js'
-import type { DeferredTransaction } from './transaction.js'
+import type { Needs } from './servers.js'
 
 const HOLD_BYTES = 64 * 1024
 const ONE_MORE_ROW = wire.message(FRONT.execute, '\0', wire.int32(1))
-
-/** The parts of one client's session. */
-export interface Client {
-  readonly context: Context
-  readonly servers: Servers
-  readonly state: SessionState
-  readonly statements: PreparedStatements
-  readonly transaction: DeferredTransaction
-  readonly output: Output
-  /** Ends the session. */
-  end(refusal?: Refusal): void
-}
+const POSSIBLY_LOST = wire.errorResponse({
+  severity: 'WARNING',
+  code: '01000',
+  message: 'a write that tidemark.token names may have been lost in a failover',
+})
+const PRIMARY = primary()
 
 /** The part of an answer that has not been forwarded. */
 interface Held {
@@ -52,42 +52,68 @@ const NOT_SERVED = Object.freeze({ result: undefined })
 
 export class ReplicaRead implements Receiver {
   isCancelled = false
-  /** Whether a replica has refused the request because it writes. */
-  writes = false
   readonly #client: Client
   readonly #request: Request
+  readonly #needs: Needs
   readonly #leavesPortal: boolean
   #connection: ServerConnection | undefined
   #opening: AbortController | undefined
   #held: Held | undefined
   #failure: string | undefined
+  /** Whether a replica has refused the request because it writes. */
+  #writes = false
+  /** The only connection that has all that the read's transaction has seen. `undefined`: the fence is enough. */
+  #only: ServerConnection | undefined
   #hasError = false
   #isWhole = false
   #wake = () => {}
 
-  constructor(client: Client, request: Request) {
+  constructor(client: Client, request: Request, needs: Needs) {
     this.#client = client
     this.#request = request
-    this.#leavesPortal = client.transaction.isOpen && request.at(-2)?.isPartial === true
+    this.#needs = needs
+    this.#leavesPortal = client.transaction.canMove && request.at(-2)?.isPartial === true
   }
 
-  /** Why no replica has served. */
-  get fallback(): string {
-    const hasReplica = this.#client.context.database.cluster.nodes.some(node => isReadable(node, undefined))
-    return this.#failure ?? (hasReplica ? 'no replica was known to have every commit' : 'no replica is usable')
-  }
-
-  /** Resolves to the replica that has answered. `undefined`: the client has got nothing. Never rejects. */
-  async run(scope: 'latest' | 'eventual', options: RouteOptions): Promise<Node | undefined> {
-    const { executor } = this.#client.context.database
-    const send = (ticket: unknown, node: Node) => this.#try(ticket as Ticket, node)
-    const connection = await executor.read<ServerConnection | undefined>(scope, options, send).catch(() => undefined)
-    if (connection !== undefined) {
-      this.#forward()
-      if (!this.#isWhole) await this.#stream(connection)
+  /** Resolves to the replica that has answered, or else to the reason. Then the client has got no answer. Never rejects. */
+  async run(): Promise<{ readonly node: Node; readonly words: string } | Fallback> {
+    const client = this.#client
+    const { cluster, executor } = client.context.database
+    const scope = scopeOf(client)
+    this.#only = scope === 'latest' ? undefined : client.transaction.lastRead
+    let outcome: Outcome | undefined
+    const options: RouteOptions = {
+      onServed: served => {
+        outcome = served
+      },
+      tables: client.state.catalog.hasMarks ? () => tablesOf(this.#request, client) : undefined,
+      ladder: this.#only && [singleReplica(this.#only.node.id, 0)[0]!, PRIMARY],
     }
+    const send = (ticket: unknown, node: Node, form: ReadForm, fence?: Fence) => this.#try(ticket as Ticket, node, form, fence)
+    const connection = await executor.read<ServerConnection | undefined>(scope, options, send).catch(() => undefined)
+    if (outcome?.possiblyLost) client.output.write(POSSIBLY_LOST)
+    if (connection === undefined) {
+      this.#leave()
+      return this.#fallback(outcome, scope !== askedGuarantee(client))
+    }
+    let reads = 0
+    for (const step of this.#request) if (startsStatement(step)) reads += step.shape!.statements.length
+    for (; reads > 1; reads--) countFurtherRead(cluster, outcome!)
+    this.#forward(connection)
+    if (!this.#isWhole) await this.#stream(connection)
     this.#leave()
-    return connection?.node
+    const words = scope === 'eventual' ? 'the guarantee is eventual' : 'it had every commit that the read must see'
+    return { node: connection.node, words }
+  }
+
+  /** Ends the read here if the replica's process is one of these, which wait for a lock. */
+  leaveIfAmong(processIds: readonly number[]): void {
+    const connection = this.#connection
+    if (this.#held === undefined || connection === undefined || !processIds.includes(connection.server.processId)) return
+    this.#held.failure = new Reroute('recovery-conflict', new Error('the read has waited for a lock there'))
+    // A server that waits for a lock does not notice that its client has gone.
+    void connection.server.cancel()
+    this.cut()
   }
 
   async cancel(): Promise<void> {
@@ -103,14 +129,25 @@ export class ReplicaRead implements Receiver {
     this.#wake()
   }
 
+  #fallback(outcome: Outcome | undefined, isStricter: boolean): Fallback {
+    const { reason, words } = because(outcome?.reason ?? 'no-replica')
+    const note = isStricter && reason === 'behind' ? ', since its transaction needs a stronger guarantee than the client' : ''
+    return { reason, words: this.#failure ?? words + note, isCounted: outcome !== undefined, writes: this.#writes }
+  }
+
   /** A read on the primary takes the way of every other request. So a slow reader holds no place that others wait for. */
-  async #try(ticket: Ticket, node: Node): Promise<{ readonly result: ServerConnection | undefined }> {
-    const { context, servers, state, statements } = this.#client
+  async #try(ticket: Ticket, node: Node, form: ReadForm, fence?: Fence): Promise<ReadAnswer<ServerConnection | undefined>> {
+    const { context, servers, statements } = this.#client
     this.#leave()
+    // This position includes every write of the tokens that is not lost.
+    if (form === 'settling') return { result: undefined, captured: await context.database.executor.latestPosition() }
     if (node === context.database.cluster.primary || this.isCancelled) return NOT_SERVED
     ticket.holder = this
-    const connection = servers.readyOn(node, ticket.incarnation, state.settings.sql) ?? (await this.#connect(node, ticket))
+    const connection = servers.readyOn(node, ticket.incarnation, this.#needs) ?? (await this.#connect(node, ticket))
+    const checked = node.balanced ? await this.#admit(connection, fence) : undefined
     if (this.isCancelled) return NOT_SERVED
+    if (connection !== (this.#only ?? connection)) throw new Reroute('not-caught-up')
+    context.lockWaits.watch(node)
     const held: Held = { chunks: [], changes: [], bytes: 0, failure: undefined }
     this.#held = held
     this.#hasError = this.#isWhole = false
@@ -121,23 +158,29 @@ export class ReplicaRead implements Receiver {
     connection.send(more === undefined ? steps : [...steps.slice(0, -1), more, steps.at(-1)!])
     await this.#woken()
     if (!this.#isWhole && connection.isClosed && this.isCancelled) return NOT_SERVED
-    if (!this.#isWhole && connection.isClosed) held.failure = new Reroute('unreachable', new ConnectionLostError(node))
+    if (!this.#isWhole && connection.isClosed) held.failure ??= new Reroute('unreachable', new ConnectionLostError(node))
     if (held.failure !== undefined) throw this.#noted(node, held.failure)
     if (more === undefined || (more.question.rows.length === 0 && !more.question.error && held.bytes <= HOLD_BYTES))
-      return { result: connection }
+      return { result: connection, checked }
     this.#failure = 'its portal may stay open'
-    throw new Reroute('needs-primary')
+    throw new Reroute('needs-primary', undefined, 'not-understood')
   }
 
   async #connect(node: Node, ticket: Ticket): Promise<ServerConnection> {
-    const { servers, state } = this.#client
     this.#opening = new AbortController()
     // The fault may be this user's alone, so the node does not count as lost. The monitor finds that out.
-    const connection = await servers.prepare(node, state.settings.sql, this.#opening.signal).catch(cause => {
-      throw this.#noted(node, new Reroute('unreachable', cause))
+    const connection = await this.#client.servers.prepare(node, this.#needs, this.#opening.signal).catch(cause => {
+      const reason = cause instanceof OtherSettingsError ? 'connection-state' : 'replica-failed'
+      throw this.#noted(node, new Reroute('unreachable', cause, reason))
     })
     if (connection.incarnation !== ticket.incarnation) throw new Reroute('new-incarnation')
     return connection
+  }
+
+  #admit(connection: ServerConnection, fence: Fence | undefined): Promise<Observation> {
+    return this.#client.context.connector.admit(connection, fence).catch(failure => {
+      throw failure instanceof Reroute && failure.cause instanceof Error ? this.#noted(connection.node, failure) : failure
+    })
   }
 
   #noted({ id }: Node, failure: Reroute): Reroute {
@@ -151,19 +194,19 @@ export class ReplicaRead implements Receiver {
     })
   }
 
-  #forward(): void {
+  #forward(connection: ServerConnection): void {
     const { chunks, changes } = this.#held!
     this.#held = undefined
     for (const [step, isDone] of changes) this.onChange(step, isDone)
     const { transaction, output } = this.#client
-    if (this.#hasError) transaction.fail()
-    transaction.noteRead(this.#request)
+    transaction.noteRead(this.#request, connection)
+    if (this.#hasError) this.#fail()
     output.write(chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks))
   }
 
   /** Rows have left, so no other server can take over. */
   async #stream(connection: ServerConnection): Promise<void> {
-    const { context, output, transaction } = this.#client
+    const { context, output } = this.#client
     const { inFlight } = context.database.executor
     const use = inFlight.enter(connection.node, connection, true)
     output.streamFrom(connection)
@@ -171,13 +214,17 @@ export class ReplicaRead implements Receiver {
     inFlight.leave(use)
     if (connection.isInMessage) this.#client.end()
     else if (!this.#isWhole) {
-      transaction.fail()
+      this.#fail()
       const message = wire.wireText(`the connection to the replica ${connection.node.id} was lost during the read`)
       // The code of a conflict with recovery: the connection is well, and another try may succeed.
       if (!this.#hasError) output.write(wire.errorResponse({ severity: 'ERROR', code: '40001', message, hint: 'Try again.' }))
-      output.write(wire.readyForQuery(transaction.status))
+      output.write(wire.readyForQuery(this.#client.status))
     }
     output.streamFrom(undefined)
+  }
+
+  #fail(): void {
+    this.#client.transaction.fail(this.#client.servers.primary?.status)
   }
 
   #leave(): void {
@@ -200,20 +247,19 @@ export class ReplicaRead implements Receiver {
     else this.#held.changes.push([step, isDone])
   }
 
-  /**
-   * Two errors are final. After a time-out or a cancel request the read must not run again. And if the columns of a prepared
-   * statement have changed, the primary might prepare it anew and tell nobody.
-   */
-  onError({ code, message }: ErrorFields, bytes: Buffer): void {
-    const isOutdated = bytes.includes('\0RRevalidateCachedQuery\0')
-    if (isOutdated) this.#dropStatements()
+  /** One error is final: after a time-out or a cancel request, the read must not run again. */
+  onError({ code, message }: ErrorFields): void {
+    // The server's own copy may have other columns by now.
+    if (code === '0A000') this.#dropStatements()
     this.#hasError = true
-    this.writes ||= code === '25006'
-    if (this.#held === undefined) this.#client.transaction.fail()
-    else if (code !== '57014' && !isOutdated) {
+    this.#writes ||= code === '25006'
+    if (this.#held === undefined) this.#fail()
+    else if (code !== '57014') {
+      const reason = code.startsWith('40') ? 'recovery-conflict' : 'needs-primary'
       this.#held.failure ??= new Reroute(
-        code.startsWith('40') ? 'recovery-conflict' : 'needs-primary',
+        reason,
         new Error(`${code}: ${message}`),
+        this.#writes ? 'primary-only' : 'replica-failed',
       )
     }
   }
@@ -221,7 +267,12 @@ export class ReplicaRead implements Receiver {
   onOtherColumns(): void {
     this.#dropStatements()
     if (this.#held === undefined) this.cut()
-    else this.#held.failure ??= new Reroute('needs-primary', new Error('the prepared statement has other columns there'))
+    else
+      this.#held.failure ??= new Reroute(
+        'needs-primary',
+        new Error('the prepared statement has other columns there'),
+        'replica-failed',
+      )
   }
 
   /** The server's own copies of the request's statements are of no more use. */
@@ -235,8 +286,8 @@ export class ReplicaRead implements Receiver {
 
   onReady(): number {
     this.#isWhole = true
-    const { isOpen, status } = this.#client.transaction
-    return isOpen && this.#hasError ? STATUS.failed : status
+    const { status } = this.#client
+    return status !== STATUS.idle && this.#hasError ? STATUS.failed : status
   }
 
   onProgress(): void {

@@ -1,6 +1,7 @@
 /** Cuts what a client sends into requests. A request runs on one server. */
 import { Step } from '../backend/step.js'
-import { GUARANTEE, GUARANTEES, LAST, type Shape, shapeOf } from '../sql/shape.js'
+import { type OwnSettings, textInPlaceOf } from '../sql/own-settings.js'
+import { type Shape, shapeOf } from '../sql/shape.js'
 import * as wire from '../wire/index.js'
 import { FRONT, MessageReader, ProtocolError } from '../wire/index.js'
 
@@ -10,30 +11,15 @@ export type Request = readonly Step[]
 const MAX_REQUEST_BYTES = 1024 * 1024
 const MAX_STEPS = 1_024
 
-export const BAD_GUARANTEE = {
-  code: '22023',
-  message: `invalid value for parameter "${GUARANTEE}"`,
-  hint: `Available values: ${GUARANTEES.join(', ')}.`,
-}
-/** The server raises the error, so that it also aborts the transaction. */
-const REFUSE_GUARANTEE = `do $$ begin raise '${BAD_GUARANTEE.message}'
-  using errcode = '${BAD_GUARANTEE.code}', hint = '${BAD_GUARANTEE.hint}'; end $$`
-/** RESET leaves a custom setting empty. */
-const show = (name: string, empty: string) =>
-  `select coalesce(nullif(pg_catalog.current_setting('${name}', true), ''), '${empty}') as "${name}"`
-
-function textInPlaceOf({ isBadGuarantee, showsGuarantee, tag }: Shape): string | undefined {
-  if (isBadGuarantee) return REFUSE_GUARANTEE
-  return showsGuarantee ? show(GUARANTEE, 'latest') : tag === 'SHOW' ? show(LAST, 'primary') : undefined
-}
-
 export class RequestReader {
   readonly #messages: MessageReader
   readonly #parameters: ReadonlyMap<string, string>
+  readonly #own: OwnSettings
   #steps: Step[] = []
   #bytes = 0
 
-  constructor(maxMessageBytes: number, parameters: ReadonlyMap<string, string>) {
+  constructor(maxMessageBytes: number, parameters: ReadonlyMap<string, string>, own: OwnSettings) {
+    this.#own = own
     this.#messages = new MessageReader(maxMessageBytes, 'Send less at once, or raise --max-message-mb.')
     this.#parameters = parameters
   }
@@ -74,7 +60,7 @@ export class RequestReader {
     switch (message[0]) {
       case FRONT.query: {
         const shape = shapeOf(wire.readQuery(message), this.#parameters)
-        const own = textInPlaceOf(shape)
+        const own = textInPlaceOf(shape, this.#own)
         const step = new Step(own === undefined ? message : wire.query(own))
         step.shape = shape
         return step
@@ -82,7 +68,7 @@ export class RequestReader {
       case FRONT.parse: {
         const { name, text } = wire.readParse(message)
         const shape = shapeOf(text, this.#parameters)
-        const own = textInPlaceOf(shape)
+        const own = textInPlaceOf(shape, this.#own)
         return parseStep(own === undefined ? message : wire.parse(name, own), name, shape)
       }
       case FRONT.bind: {
@@ -112,14 +98,8 @@ export class RequestReader {
 const TYPES: ReadonlySet<number> = new Set(Object.values(FRONT))
 
 function parseStep(message: Buffer, name: string, shape: Shape): Step {
-  let bytes = message
-  if (name !== '') {
-    // It may be kept for long, and a slice would keep the whole chunk in memory.
-    bytes = Buffer.allocUnsafeSlow(message.length)
-    message.copy(bytes)
-  }
-  const step = new Step(bytes, name)
+  const step = new Step(name === '' ? message : wire.ownCopy(message), name)
   step.shape = shape
-  step.prepared = { bytes, shape, columns: undefined }
+  step.prepared = { bytes: step.bytes, shape }
   return step
 }

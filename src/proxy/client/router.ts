@@ -2,53 +2,53 @@
  * Sends each request of one client to a server, or answers it.
  *
  * The client changes servers only while no answer is outstanding and no request is open. Everything else goes to the
- * primary at once, in its order, and exactly once.
+ * primary at once, in its order, and exactly once. Without a living session on the primary, nothing is served: an
+ * operator locks a user out there.
  */
 import type { Node } from '../../core/cluster/node.js'
-import { noteRead } from '../../core/execution/read-on-primary.js'
-import { NO_FENCE } from '../../core/routing/fence.js'
 import type { ServerConnection } from '../backend/server-connection.js'
 import { Step } from '../backend/step.js'
-import { UNKNOWN } from '../sql/shape.js'
+import { COMMIT_WAIT } from '../sql/own-settings.js'
 import * as wire from '../wire/index.js'
-import { FRONT, STATUS } from '../wire/index.js'
-import { answerTo, leadingStatement } from './local-answer.js'
-import { obstacleTo, tablesOf } from './obstacle.js'
-import { type Client, ReplicaRead } from './replica-read.js'
+import { FRONT, Refusal, STATUS } from '../wire/index.js'
+import type { Client } from './client.js'
+import { answerTo, leadingStatement, type Result, runLocally } from './local-answer.js'
+import { because, COMPUTED_NAME, type Obstacle, obstacleTo, PENDING } from './obstacle.js'
+import { type Fallback, noteOnPrimary, startsStatement } from './primary-request.js'
+import { askedGuarantee } from './read-scope.js'
+import { ReplicaRead } from './replica-read.js'
 import type { Request } from './request-reader.js'
 
-/** What is left to do for a request: nothing, to wait for the promise, or to route these steps when the primary is quiet. */
-export type Routed = undefined | Promise<void> | Request
+/** What is left to do for a request: nothing, or to route these steps when the primary is quiet. It may take a wait to know. */
+export type Routed = Left | Promise<Left>
+type Left = Request | undefined
+
+/**
+ * What becomes of the next request while the primary has yet to answer:
+ *
+ * - `pipelined`: it may follow at once.
+ * - `barrier`: it waits, since the answers decide what it means.
+ * - `own-sync`: it waits. The primary has got a Sync that the client has not sent.
+ * - `discarding`: the client has seen an error, and expects that all is skipped up to its own Sync.
+ */
+type Flow = 'pipelined' | 'barrier' | 'own-sync' | 'discarding'
 
 const CANCELLED = wire.errorResponse({ severity: 'ERROR', code: '57014', message: 'canceling statement due to user request' })
-const NO_OPTIONS = Object.freeze({})
+const OPEN_REQUEST = because('not-understood', 'an earlier part of the request ran there')
+const IN_TRANSACTION = because('transaction', 'its transaction is open there')
+const NO_SETTINGS = because('connection-state', "the connection's settings could not be read")
 
 export class Router {
   readonly #client: Client
-  /** Opens another connection to the primary, or ends the session. */
-  readonly #reconnect: () => Promise<ServerConnection | undefined>
+  #flow: Flow = 'pipelined'
+  /** The request that the proxy is working on, and that the primary does not have. */
+  #current: 'none' | 'waiting' | 'cancelled' = 'none'
   #read: ReplicaRead | undefined
-  /** Whether a request waits here, and is with no server. */
-  #isHolding = false
-  #isCancelled = false
-  /** Whether later requests must wait for the answers so far, since those decide what the requests mean. */
-  #isBarrier = false
-  /** Whether the primary has got Sync in place of the client's Flush. */
-  #hidesSync = false
-  /** The client has seen an error in such a request, and expects that all is skipped up to its own Sync. */
-  #isSkipping = false
   #lastNode: Node | undefined
-  #lastReason = ''
+  #lastWords = ''
 
-  constructor(client: Client, reconnect: () => Promise<ServerConnection | undefined>) {
+  constructor(client: Client) {
     this.#client = client
-    this.#reconnect = reconnect
-  }
-
-  /** The status of the transaction, as the client knows it. */
-  get status(): number {
-    const { transaction, servers } = this.#client
-    return transaction.isOpen ? transaction.status : (servers.primary?.status ?? STATUS.idle)
   }
 
   /** Whether the last statement ran on a replica. */
@@ -57,197 +57,218 @@ export class Router {
   }
 
   route(request: Request): Routed {
-    const { servers, statements, transaction } = this.#client
-    const { primary } = servers
-    const isQuiet = primary?.isQuiet ?? true
-    if (isQuiet) this.#isBarrier = this.#hidesSync = false
-    const isOpen = primary?.expected.isOpen === true
-    if (this.#isBarrier && !isOpen && !request[0]!.isCopy) return request
+    const client = this.#client
+    const { primary } = client.servers
+    if (primary === undefined) return client.reconnect().then(() => request)
+    const isQuiet = primary.isQuiet && client.output.held === undefined
+    const { isOpen } = primary.expected
+    if (isQuiet && this.#flow !== 'discarding') this.#flow = 'pipelined'
+    if (this.#flow !== 'pipelined' && !isQuiet && !isOpen && !request[0]!.isCopy) return request
     const last = request.at(-1)!
-    if (this.#isSkipping && last.type !== FRONT.terminate) {
-      this.#isSkipping = last.type !== FRONT.sync
-      return this.#isSkipping ? undefined : this.#answer([])
-    }
-    statements.resolve(request, primary)
-    if (isOpen || last.isCopy) return this.#toPrimary(request, 'an earlier part of the request ran there')
+    if (this.#flow === 'discarding') return last.type === FRONT.sync ? this.#finish([]) : undefined
+    client.statements.resolve(request, primary, client.state.dialect)
+    if (isOpen || last.isCopy) return this.#toPrimary(request, OPEN_REQUEST)
     if (isQuiet && request.length === 1 && last.type === FRONT.flush) return undefined
-    const leading = leadingStatement(request, name => statements.get(name) !== undefined)
-    if (leading?.shape.tag === 'SHOW' && !isQuiet) return request
-    if (leading !== undefined && isQuiet && this.#takesOver(request[leading.length - 1]!))
-      return this.#answerPart(request, leading.length)
-    if (isQuiet && this.status !== STATUS.failed && onlyPrepares(request)) return this.#toPrimary(request, undefined)
-    const isInTransaction = transaction.status === STATUS.failed || (primary !== undefined && primary.status !== STATUS.idle)
-    const obstacle = isInTransaction ? 'its transaction is open there' : obstacleTo(request, this.#client)
-    if (obstacle !== undefined && !this.#waitsForCatalog(request, isInTransaction)) return this.#toPrimary(request, obstacle)
-    return isQuiet ? this.#toReplica(request, obstacle !== undefined) : request
+    const leading = leadingStatement(request)
+    if (!isQuiet && (leading?.shape.shows ?? leading?.shape.token) !== undefined) return request
+    const result = leading && isQuiet ? runLocally(request[leading.length - 1]!, client, this.#describeLast) : undefined
+    if (result instanceof Promise) return result.then(known => this.#answerPart(request, leading!.length, known))
+    if (result !== undefined) return this.#answerPart(request, leading!.length, result)
+    const { status, transaction } = client
+    const canMove = status === STATUS.idle || (status === STATUS.inTransaction && transaction.canMove)
+    const prepares = status === STATUS.failed ? 0 : this.#preparingSteps(request, canMove)
+    if (prepares > 0 && isQuiet) return this.#prepare(request, prepares, primary)
+    const obstacle = canMove ? obstacleTo(request, client) : IN_TRANSACTION
+    if (!Array.isArray(obstacle) && obstacle !== PENDING && obstacle !== COMPUTED_NAME) return this.#toPrimary(request, obstacle)
+    if (isQuiet) return this.#toReplica(request, primary, obstacle)
+    return Array.isArray(obstacle) || client.context.waitForCatalog ? request : this.#toPrimary(request, obstacle)
   }
 
   /** The client is about to see an error of the primary. */
   onError(): void {
-    this.#client.transaction.fail()
-    this.#isSkipping = this.#hidesSync
+    if (this.#client.transaction.phase === 'deferred') this.#client.transaction.fail()
+    if (this.#flow === 'own-sync') this.#flow = 'discarding'
   }
 
   async cancel(): Promise<void> {
     const { primary } = this.#client.servers
-    this.#isCancelled = this.#isHolding
-    if (this.#read !== undefined) await this.#read.cancel()
-    else if (!this.#isHolding && primary !== undefined && (!primary.isQuiet || primary.expected.isOpen))
-      await primary.server.cancel()
+    if (this.#current !== 'none') {
+      this.#current = 'cancelled'
+      await this.#read?.cancel()
+    } else if (primary !== undefined && (!primary.isQuiet || primary.expected.isOpen)) await primary.server.cancel()
   }
 
   /** The client has gone. */
   close(): void {
-    this.#isCancelled = true
+    this.#current = 'cancelled'
     if (this.#read !== undefined) this.#read.isCancelled = true
     this.#read?.cut()
   }
 
-  /** Does what the statement of `step` asks for, if the proxy can do that alone. */
-  #takesOver({ shape }: Step): boolean {
-    const { context, transaction, statements } = this.#client
-    const { tag, text, deallocates } = shape!
-    if (tag === 'SHOW') return this.status !== STATUS.failed
-    if (tag === 'DEALLOCATE') {
-      if (this.status === STATUS.failed || statements.get(deallocates[0]!) === undefined) return false
-      statements.forget(deallocates[0]!)
-    } else if (tag === 'COMMIT' || tag === 'ROLLBACK') {
-      if (transaction.status !== STATUS.inTransaction) return false
-      transaction.end()
-    } else {
-      if (!context.deferBegin || this.status !== STATUS.idle) return false
-      transaction.begin(text!)
-    }
-    return true
+  readonly #describeLast = (): string => {
+    const node = this.#lastNode
+    if (node === undefined) return 'none: no statement has run yet'
+    return `${this.isAway ? 'replica' : 'primary'} ${node.id}: ${this.#lastWords}`
   }
 
-  #answerPart(request: Request, length: number): Routed {
-    const { output, servers, state, statements } = this.#client
+  #answerPart(request: Request, length: number, result: Result): Routed {
+    const client = this.#client
+    const { output, servers, state, statements, tokens } = client
     const steps = request.slice(0, length)
-    const { shape, isFinal } = steps.at(-1)!
-    const shown = shape!.tag === 'SHOW' ? this.#describeLast() : undefined
     for (const step of steps) if (step.isChange) statements.change(step, true)
-    const answers = steps.flatMap(step => answerTo(step, shown))
+    const answers = steps.flatMap(step => answerTo(step, result))
+    if ('error' in result) return this.#refuse(request, Buffer.concat([...answers, result.error]))
+    const report = tokens.report()
+    if (report !== undefined) answers.push(report)
     const rest = request.slice(length)
-    const isWhole = isFinal || rest[0]?.type === FRONT.sync
+    const isWhole = steps.at(-1)!.isFinal || rest[0]?.type === FRONT.sync
     // Only the primary knows whether the session, with its locks, has lived to the end of the transaction. A Sync is the
-    // cheapest way to ask. With `eventual`, reads do not wait for the primary, and neither does their end.
-    const isEnd = shape!.tag === 'COMMIT' || shape!.tag === 'ROLLBACK'
-    const confirmer = isEnd && state.settings.guarantee !== 'eventual' ? servers.primary : undefined
-    if (isWhole && confirmer === undefined) return this.#answer(answers)
+    // cheapest way to ask. Where reads do not ask the primary, their end asks only for a session that may have locks.
+    const isEnd = result.tag === 'COMMIT' || result.tag === 'ROLLBACK'
+    const isConfirmed = isEnd && (askedGuarantee(client) === 'latest' || state.hasUnlisted)
+    if (isWhole && !isConfirmed) return this.#finish(answers)
     output.write(Buffer.concat(answers))
-    if (isWhole) confirmer!.send([new Step(wire.SYNC)])
+    if (isWhole) servers.primary!.send([new Step(wire.SYNC)])
     return isWhole || rest.length === 0 ? undefined : this.route(rest)
   }
 
-  #answer(messages: readonly Buffer[]): undefined {
-    this.#client.output.write(Buffer.concat([...messages, wire.readyForQuery(this.status)]))
+  #finish(messages: readonly Buffer[]): undefined {
+    this.#flow = 'pipelined'
+    this.#client.output.write(Buffer.concat([...messages, wire.readyForQuery(this.#client.status)]))
   }
 
-  #describeLast(): string {
-    const node = this.#lastNode
-    return node === undefined
-      ? 'none: no statement has run yet'
-      : `${this.isAway ? 'replica' : 'primary'} ${node.id}: ${this.#lastReason}`
+  /** Fails a request that no server has, as a server would. */
+  #refuse(request: Request, error: Buffer): undefined {
+    const { output, servers, transaction } = this.#client
+    transaction.fail(servers.primary?.status)
+    const last = request.at(-1)!
+    if (last.type === FRONT.sync || (last.isFinal && request.length === 1)) return this.#finish([error])
+    output.write(error)
+    this.#flow = 'discarding'
   }
 
-  #waitsForCatalog(request: Request, isInTransaction: boolean): boolean {
-    const { context, state } = this.#client
-    return (
-      context.waitForCatalog && !isInTransaction && request.some(({ shape }) => shape && state.classify(shape.text).isPending)
-    )
+  /**
+   * How many leading steps only prepare, and go to the primary as a request of their own. The primary gets each named
+   * statement first. If the rest of the request will run there anyway, it goes along.
+   */
+  #preparingSteps(request: Request, canMove: boolean): number {
+    const length = request.findIndex(({ type, name }) => name === undefined || type === FRONT.bind || type === FRONT.query)
+    const next = request[length]
+    if (next?.type === FRONT.sync || next?.type === FRONT.flush) return length === request.length - 1 ? request.length : 0
+    const parse = request.find((step, at) => at < length && step.type === FRONT.parse && step.name !== '')
+    if (parse === undefined || request.at(-1)!.type !== FRONT.sync) return 0
+    const { standby, isPending } = this.#client.state.classify(parse.shape!.text)
+    return parse.shape!.tag !== undefined || (canMove && (standby || (isPending && !parse.shape!.writes))) ? length : 0
   }
 
-  async #toReplica(request: Request, mustLookUp: boolean): Promise<void> {
-    const client = this.#client
-    const { state, transaction } = client
-    this.#isHolding = true
-    let obstacle = mustLookUp || state.mustAsk ? await this.#learn(request) : undefined
-    const isCounted = obstacle === undefined && !this.#isCancelled
-    if (isCounted) {
-      const read = new ReplicaRead(client, request)
-      // A transaction must not write by what it has read from an old state.
-      const scope = state.settings.guarantee === 'eventual' && !transaction.mayWrite ? 'eventual' : 'latest'
-      this.#read = read
-      const node = await read.run(scope, state.catalog.hasMarks ? { tables: () => tablesOf(request, client) } : NO_OPTIONS)
-      this.#read = undefined
-      if (node !== undefined) {
-        this.#lastNode = node
-        this.#lastReason = scope === 'latest' ? 'it had every commit that the read must see' : 'the guarantee is eventual'
-        this.#isHolding = this.#isCancelled = false
-        return
-      }
-      if (read.writes) state.hide()
-      obstacle = read.fallback
-    }
-    const isCancelled = this.#isCancelled
-    this.#isHolding = this.#isCancelled = false
-    if (!isCancelled) return this.#toPrimary(request, obstacle!, isCounted)
-    transaction.fail()
-    this.#answer([CANCELLED])
-  }
-
-  /** Finds out what is missing to judge the request. Resolves to the obstacle, if it has one after all. */
-  async #learn(request: Request): Promise<string | undefined> {
-    const { context, servers, state } = this.#client
-    if (context.waitForCatalog) for (const { shape } of request) await state.catalog.classifier.ready(shape?.text, () => true)
-    const primary = state.mustAsk && (servers.primary ?? (await this.#reconnect()))
-    if (primary) {
-      await state.ask(primary).catch(() => {})
-      servers.forgetSettings()
-    }
-    return state.mustAsk ? "the connection's settings could not be read" : obstacleTo(request, this.#client)
-  }
-
-  /** `reason`: `undefined` for a request that only prepares and describes. That needs no transaction. */
-  #toPrimary(request: Request, reason: string | undefined, isCounted = false): undefined | Promise<void> {
-    const { servers, statements, transaction } = this.#client
-    const { primary } = servers
-    if (primary === undefined) {
-      return this.#reconnect().then(opened => opened && this.#toPrimary(request, reason, isCounted))
-    }
-    const { socket } = primary.server
-    socket.cork()
-    if (transaction.isOpen && reason !== undefined) primary.send(transaction.handOver(request))
-    let steps = statements.stepsFor(primary, request)
-    if (reason !== undefined) this.#note(request, primary, reason, isCounted)
-    else if (request.at(-1)!.type === FRONT.flush && primary.status === STATUS.idle) {
-      // asyncpg and postgres.js describe a statement in this way. Without a Sync, its Bind would have to follow it here.
-      steps = [...steps.slice(0, -1), Step.hidden(wire.SYNC)]
-      this.#isBarrier = this.#hidesSync = true
-    }
-    // After an error, a deferred transaction has failed.
-    this.#isBarrier ||= transaction.isOpen || statements.mayOutlive(request, primary)
-    // A simple query ends a request only if no earlier step of that request fails.
-    this.#isBarrier ||= request.at(-1)!.type === FRONT.query && (request.length > 1 || primary.expected.isOpen)
+  /** That needs no transaction. */
+  #prepare(request: Request, length: number, primary: ServerConnection): Left {
+    const { statements, transaction } = this.#client
+    const head = request.slice(0, length)
+    let steps = statements.stepsFor(primary, head)
+    const { type } = head.at(-1)!
+    // asyncpg and postgres.js describe a statement with Flush. Without a Sync, its Bind would have to follow it here.
+    if (type !== FRONT.sync) {
+      steps = [...(type === FRONT.flush ? steps.slice(0, -1) : steps), Step.hidden(wire.SYNC)]
+      this.#flow = 'own-sync'
+    } else if (transaction.canMove || statements.mayOutlive(head, primary)) this.#flow = 'barrier'
     primary.send(steps)
-    socket.uncork()
-    return undefined
+    return length === request.length ? undefined : request.slice(length)
   }
 
-  #note(request: Request, { node, status }: ServerConnection, reason: string, isCounted: boolean): void {
-    const { state, context } = this.#client
-    for (const { type, shape = UNKNOWN } of request) {
-      if (type === FRONT.execute) state.resets = shape.resets
-      if (type !== FRONT.bind && type !== FRONT.query && type !== FRONT.functionCall) continue
-      const isRead = state.note(shape)
-      if (type === FRONT.query) state.resets = shape.resets
-      this.#isBarrier ||= shape.endsPrepared
-      if (shape.tag !== undefined) continue
-      this.#lastNode = node
-      this.#lastReason = reason
-      if (!isRead || isCounted || status !== STATUS.idle) continue
-      noteRead(
-        { session: undefined, node, fence: NO_FENCE, doubts: 0, fallback: undefined, isLatest: true },
-        undefined,
-        context.database.cluster,
-      )
+  async #toReplica(request: Request, primary: ServerConnection, known: Obstacle | string[]): Promise<Left> {
+    const client = this.#client
+    const { context, state } = client
+    this.#current = 'waiting'
+    const refreshing = Array.isArray(known) ? context.serverSettings.refresh(primary.node) : undefined
+    state.noteReloads(context.serverSettings.reloadsOf(primary.node))
+    const isKnown = Array.isArray(known) && refreshing === undefined && state.settings !== undefined
+    const found = isKnown ? known : await this.#learn(request, primary).catch((error: Error) => error)
+    let why: Fallback | Error = NO_SETTINGS
+    if (!Array.isArray(found)) why = found
+    else if (state.settings !== undefined && this.#current === 'waiting' && !primary.isClosed) {
+      this.#read = new ReplicaRead(client, request, {
+        settings: state.settings,
+        names: found,
+        surprises: state.catalog.surprises,
+      })
+      const served = await this.#read.run()
+      this.#read = undefined
+      if ('node' in served) {
+        this.#lastNode = served.node
+        this.#lastWords = served.words
+        this.#current = 'none'
+        return undefined
+      }
+      why = served
     }
+    return this.#goOn(request, primary, why, () => this.#toPrimary(request, why as Fallback))
   }
-}
 
-function onlyPrepares(request: Request): boolean {
-  const { type: end } = request.at(-1)!
-  if (end !== FRONT.sync && end !== FRONT.flush) return false
-  return request.every(({ type, name }) => type === end || (name !== undefined && type !== FRONT.bind))
+  /** Finds out what is missing to judge the request. Rejects as `SessionState.ask` does. */
+  async #learn(request: Request, primary: ServerConnection): Promise<Obstacle | string[]> {
+    const { context, state } = this.#client
+    for (const { shape } of request) {
+      // A read that replicas have served waits for a check of the catalog, as after an idle time.
+      const waitsAlways = () => context.waitForCatalog || state.classify(shape!.text).standby
+      await state.catalog.classifier.ready(shape?.text, waitsAlways)
+    }
+    let found = obstacleTo(request, this.#client)
+    if (!Array.isArray(found)) return found
+    await context.serverSettings.refresh(primary.node)
+    state.noteReloads(context.serverSettings.reloadsOf(primary.node))
+    // With the search path, a name may turn out to read further settings.
+    for (let round = 0; round < 2 && Array.isArray(found) && state.settings === undefined; round++) {
+      await state.ask(primary)
+      found = obstacleTo(request, this.#client)
+    }
+    return found
+  }
+
+  /** After a wait, calls `next`, unless the request was cancelled or a statement of the proxy has failed in its place. */
+  #goOn(request: Request, primary: ServerConnection, outcome: unknown, next: () => Routed): Routed {
+    const isCancelled = this.#current === 'cancelled'
+    this.#current = 'none'
+    if (isCancelled) return this.#refuse(request, CANCELLED)
+    if (primary.isClosed || primary !== this.#client.servers.primary) return request
+    if (outcome instanceof Refusal) return this.#refuse(request, outcome.bytes)
+    if (outcome instanceof Error) throw outcome
+    return next()
+  }
+
+  #toPrimary(request: Request, why: Fallback): Routed {
+    const { context, servers, state, transaction } = this.#client
+    const primary = servers.primary!
+    // A job that has turned commit wait off may have turned it on again.
+    const asks =
+      context.database.executor.commitWait !== undefined &&
+      state.uses(COMMIT_WAIT) &&
+      state.settings === undefined &&
+      primary.isQuiet &&
+      this.#client.status !== STATUS.failed &&
+      request.some(({ shape }) => shape?.hasRows && !shape.pins && !shape.controls)
+    if (primary.expected.isOpen || !(asks || transaction.isAhead)) return this.#send(request, primary, why)
+    this.#current = 'waiting'
+    const work = async () => {
+      if (transaction.isAhead) await transaction.handOver(primary, request)
+      if (asks) await state.ask(primary)
+    }
+    const goOn = (error: unknown) => this.#goOn(request, primary, error, () => this.#send(request, primary, why))
+    return work().then(goOn, goOn)
+  }
+
+  #send(request: Request, primary: ServerConnection, why: Fallback): undefined {
+    const { statements } = this.#client
+    const steps = statements.stepsFor(primary, request)
+    noteOnPrimary(request, why, this.#client)
+    if (request.some(step => startsStatement(step) && step.shape?.tag === undefined)) {
+      this.#lastNode = primary.node
+      this.#lastWords = why.words
+    }
+    // A simple query ends a request only if no earlier step of that request fails.
+    const mayBeSkipped = request.at(-1)!.type === FRONT.query && (request.length > 1 || primary.expected.isOpen)
+    const endsPrepared = statements.mayOutlive(request, primary) || request.some(({ shape }) => shape?.endsPrepared)
+    if (this.#flow === 'pipelined' && (mayBeSkipped || endsPrepared)) this.#flow = 'barrier'
+    primary.send(steps)
+  }
 }

@@ -3,17 +3,33 @@ import type { Node } from '../../core/cluster/node.js'
 import type { Use } from '../../core/execution/in-flight.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
 import type { Context } from '../backend/context.js'
-import type { SocketLease } from '../backend/engine.js'
+import { incarnationOf, type SocketLease } from '../backend/engine.js'
 import type { ServerConnection } from '../backend/server-connection.js'
 import type { Login } from '../login/open-server.js'
+import { OtherSettingsError, ReplicaSettings } from './replica-settings.js'
+import type { Settings } from './settings.js'
 
-/** How long a client leaves a replica alone that has refused its login or its settings. */
+/** How long a client leaves a replica alone that has refused its login. */
 const REFUSED_MS = 5_000
+
+interface Replica {
+  readonly connection: ServerConnection
+  readonly settings: ReplicaSettings
+}
+
+/** What a read depends on. */
+export interface Needs {
+  readonly settings: Settings
+  /** Those that only some reads depend on. */
+  readonly names: readonly string[]
+  /** Grows when code may have changed a setting on a replica. */
+  readonly surprises: number
+}
 
 export class Servers {
   /** `undefined`: it was lost. */
   primary: ServerConnection | undefined
-  readonly #replicas = new Map<Node, ServerConnection>()
+  readonly #replicas = new Map<Node, Replica>()
   readonly #refusals = new Map<Node, { readonly until: number; readonly cause: unknown }>()
   readonly #context: Context
   readonly #login: Login
@@ -26,19 +42,18 @@ export class Servers {
   }
 
   get all(): ServerConnection[] {
-    return [...this.#replicas.values(), ...(this.primary ? [this.primary] : [])]
+    return [...[...this.#replicas.values()].map(({ connection }) => connection), ...(this.primary ? [this.primary] : [])]
   }
 
-  /** `setUp` is the first SQL of the connection. Rejects with a `Refusal`, or if the connection is lost. */
-  async openPrimary(setUp: string, signal: AbortSignal): Promise<ServerConnection> {
+  /** Rejects with a `Refusal`. */
+  async openPrimary(signal: AbortSignal): Promise<ServerConnection> {
     const { connector, database } = this.#context
     const connection = await connector.openPrimary(this.#login, signal)
-    this.#drop(connection.node)
+    for (const node of this.#replicas.keys()) this.#drop(node)
     this.primary = connection
     // From now on the core cuts it when another server takes over.
     this.#use = database.executor.inFlight.enter(connection.node, connection, false)
     if (this.#isClosed) this.close()
-    await connector.within(signal, limited => untilAborted(connection.ask(setUp), limited))
     return connection
   }
 
@@ -49,42 +64,35 @@ export class Servers {
   }
 
   /** The connection to this incarnation of a replica, if it is open and has these settings. */
-  readyOn(node: Node, incarnation: string, settings: string): ServerConnection | undefined {
-    const connection = this.#replicas.get(node)
-    return connection?.incarnation === incarnation && connection.settings === settings && !connection.isClosed
-      ? connection
-      : undefined
+  readyOn(node: Node, incarnation: string, needs: Needs): ServerConnection | undefined {
+    const replica = this.#replicas.get(node)
+    if (replica?.connection.incarnation !== incarnation || replica.connection.isClosed) return undefined
+    const isReady = this.#context.serverSettings.refresh(node) === undefined && this.#matches(replica, needs)
+    return isReady ? replica.connection : undefined
   }
 
   /** Resolves to a checked connection with these settings. It may lead to a later incarnation than the monitor knew. */
-  async prepare(node: Node, settings: string, signal: AbortSignal): Promise<ServerConnection> {
-    const { connector, database } = this.#context
+  async prepare(node: Node, needs: Needs, signal: AbortSignal): Promise<ServerConnection> {
+    const { connector, database, serverSettings } = this.#context
     const refusal = this.#refusals.get(node)
     if (refusal !== undefined && database.clock.now() < refusal.until) throw refusal.cause
     try {
       return await connector.within(signal, async limited => {
-        let connection = this.#replicas.get(node)
-        if (connection === undefined || connection.isClosed || connection.incarnation !== node.incarnation) {
-          this.#drop(node)
-          connection = await connector.open(node, this.#login, limited)
-          this.#replicas.set(node, connection)
-          if (this.#isClosed) this.close()
-        }
-        if (connection.isPooled) throw new Error(`${node.id} is a pooler`)
-        await untilAborted(connection.ask(settings), limited)
-        connection.settings = settings
-        return connection
+        await untilAborted(Promise.resolve(serverSettings.refresh(node)), limited)
+        const replica = await this.#open(node, limited)
+        if (!this.#matches(replica, needs))
+          await untilAborted(replica.settings.adopt(needs.settings, needs.names, database.clock.now()), limited)
+        return replica.connection
       })
     } catch (cause) {
+      if (cause instanceof OtherSettingsError) {
+        serverSettings.warnOnce(`${node.id} does not serve some reads, since ${cause.message}`)
+        throw cause
+      }
       this.#drop(node)
       if (!signal.aborted) this.#refusals.set(node, { until: database.clock.now() + REFUSED_MS, cause })
       throw cause
     }
-  }
-
-  /** Code on a replica may have changed a setting there. Afterwards, each replica is given the settings anew. */
-  forgetSettings(): void {
-    for (const connection of this.#replicas.values()) connection.settings = undefined
   }
 
   close(): void {
@@ -93,8 +101,24 @@ export class Servers {
     for (const node of this.#replicas.keys()) this.#drop(node)
   }
 
+  async #open(node: Node, signal: AbortSignal): Promise<Replica> {
+    const known = this.#replicas.get(node)
+    if (known !== undefined && !known.connection.isClosed && known.connection.incarnation === incarnationOf(node)) return known
+    this.#drop(node)
+    const connection = await this.#context.connector.open(node, this.#login, signal)
+    const replica = { connection, settings: new ReplicaSettings(connection) }
+    this.#replicas.set(node, replica)
+    if (this.#isClosed) this.close()
+    if (connection.isPooled) throw new Error(`${node.id} is a pooler`)
+    return replica
+  }
+
+  #matches({ connection, settings }: Replica, needs: Needs): boolean {
+    return settings.match(needs.settings, needs.names, this.#context.serverSettings.reloadsOf(connection.node) + needs.surprises)
+  }
+
   #drop(node: Node): void {
-    this.#replicas.get(node)?.release()
+    this.#replicas.get(node)?.connection.release()
     this.#replicas.delete(node)
   }
 }

@@ -1,144 +1,271 @@
 /**
- * What a client has left on its primary connection, as far as that matters for replicas and failovers.
+ * What a client has in its session on the primary, as far as that matters for replicas and failovers.
  *
- * **The danger.** A function or a trigger calls `set_config('app.tenant', …)`, and a policy reads that setting. No view
- * lists settings with a dot, so the replica would keep the old tenant and show its rows.
+ * **The danger.** A policy reads `app.tenant`. A SET, a function, a login trigger, ALTER ROLE or a reload may have given
+ * the primary's session another value than the replica's. The replica would show another tenant's rows.
  *
- * **The rule.** After a statement that may have run such code, the client has *hidden* state. Everything that can be
- * listed is fetched again. What cannot be listed shows only through `current_setting()`, in a read's text or in code that
- * the read reaches. Those reads stay on the primary until RESET ALL or DISCARD ALL. All others go on to replicas, so a
- * trigger that sets `updated_at` does not cost them.
+ * **The rule.** Values are asked of the primary's session, never inferred. The client's statements only tell *when* to
+ * ask again: after a SET, after any code of the application that may write, and after a reload. No view lists custom
+ * settings, so their names come from the reads: the analysis finds them in policies, views and functions.
+ *
+ * In a transaction the same question gives the local values. So the expression of a `set_config` runs once, on the
+ * primary, and the transaction's reads can still use replicas.
  */
 import type { Classified } from '../../engines/postgres/statement/classified.js'
+import type { SettingChange } from '../../engines/postgres/statement/index.js'
 import type { DatabaseCatalog } from '../backend/catalogs.js'
+import type { Context } from '../backend/context.js'
 import type { ServerConnection } from '../backend/server-connection.js'
+import { COMMIT_WAIT, declaration, GUARANTEE } from '../sql/own-settings.js'
 import type { Shape } from '../sql/shape.js'
-import { askSettings, type Settings } from './settings.js'
+import { Refusal, STATUS } from '../wire/index.js'
+import { askSettings, assignments, IDENTITY, ISOLATION, isPlainName, LOGIN_DEFAULTS, type Settings } from './settings.js'
 
-/** With more names of settings, or more statements that wait for the catalog, the state counts as hidden. */
+/** The limit for names of settings, and for statements that wait for the catalog. */
 const MAX_NAMES = 200
-
-/**
- * A read that can show no table has nothing to wait for, and as a rule costs the primary no more than the question for its
- * position. Most are pings, which are meant to check the connection that takes the writes.
- */
-export const readsNoTable = ({ statement, reachesCode }: Classified): boolean => statement.relations.length === 0 && !reachesCode
+/** How long a client whose settings could not be read stays on the primary. */
+const RETRY_MS = 5_000
+/** Parse fixes literals by these settings. The server reports a change of the first five by ParameterStatus. */
+const REPORTED_DIALECT = /^(TimeZone|DateStyle|IntervalStyle|client_encoding|standard_conforming_strings)$/
+const OTHER_DIALECT = [
+  'array_nulls',
+  'backslash_quote',
+  'lc_monetary',
+  'timezone_abbreviations',
+  'transform_null_equals',
+  'xmloption',
+]
 
 export class SessionState {
   readonly catalog: DatabaseCatalog
-  /** As they were when last asked for. */
-  settings!: Settings
-  #mustAsk = true
-  /** Whether `settings` may be out of date. `#mustAsk` is also set while the catalog has yet to tell. */
+  /** Grows whenever the same text may get other literals than before. */
+  dialect = 0
+  /** What the statement that was sent last takes back, if it succeeds. */
+  resets: Shape['resets']
+  readonly #context: Context
+  /** As last asked for outside a transaction. */
+  #session: Settings | undefined
+  #isSessionStale = true
+  /** The values in the open transaction. `undefined`: those of the session. */
+  #local: Settings | 'stale' | undefined
+  /** Whether the client may have changed the session's values since they were asked for. */
   #isChanged = false
-  #hides = false
-  #holds = false
-  readonly #names = new Set<string>()
+  /** Whether the session may have state that cannot be asked for: settings of unknown names, or anything. */
+  #unlisted: 'nothing' | 'settings' | 'anything' = 'nothing'
+  readonly #setNames = new Set([ISOLATION, ...IDENTITY])
+  readonly #readNames = new Set([GUARANTEE, COMMIT_WAIT])
   /** Statements that have run before the catalog knew their names. */
   readonly #suspects = new Set<string>()
+  #loginDefaults: string | null | undefined
+  #retryAt = 0
+  #reloads = 0
   #surprises: number
   #hasWritten = false
   #changesCatalog = false
-  /** What the statement that was sent last takes back, if it succeeds. */
-  resets: Shape['resets']
 
-  constructor(catalog: DatabaseCatalog) {
+  constructor(context: Context, catalog: DatabaseCatalog) {
+    this.#context = context
     this.catalog = catalog
     this.#surprises = catalog.surprises
   }
 
-  classify(text: string | undefined): Classified {
-    return this.catalog.classifier.classify(text, this.#mustAsk ? null : this.settings.path)
+  /** The present values. `undefined`: {@link ask} must come before a read on a replica. */
+  get settings(): Settings | undefined {
+    this.#review()
+    if (this.#local !== undefined) return this.#local === 'stale' ? undefined : this.#local
+    return this.#isSessionStale ? undefined : this.#session
   }
 
-  /** Call it for each statement that is sent to the primary. Returns whether it is a read. */
-  note(shape: Shape): boolean {
+  /** The value as it was last known. */
+  lastValue(name: string): string {
+    return this.#last?.values.get(name)?.toLowerCase() ?? ''
+  }
+
+  /** Whether the client has ever set this setting, or has it from its login. */
+  uses(name: string): boolean {
+    return this.#setNames.has(name) || this.lastValue(name) !== ''
+  }
+
+  get hasUnlisted(): boolean {
+    this.#review()
+    return this.#unlisted !== 'nothing' || this.#suspects.size > 0
+  }
+
+  /** By the search path as it was last known. Only `standby` depends on that: what a statement leaves holds for any path. */
+  classify(text: string | undefined): Classified {
+    return this.catalog.classifier.classify(text, this.#last?.path ?? null)
+  }
+
+  /** Makes {@link settings} include these names. Returns false if they cannot be asked for. */
+  need(names: readonly string[]): boolean {
+    for (const name of names) {
+      if (this.#readNames.has(name)) continue
+      if (!isPlainName(name) || this.#readNames.size >= MAX_NAMES) return false
+      this.#readNames.add(name)
+      this.#expire()
+    }
+    return true
+  }
+
+  /** Call it for each text that is sent to the primary, and then {@link noteStatement} for each of its statements. */
+  noteText({ text, controls, discards, pins }: Shape): void {
     this.#review()
     this.resets = undefined
-    this.#holds ||= shape.holds
-    if (shape.hides) this.hide()
-    if (shape.sets) this.#mustAsk = this.#isChanged = true
-    for (const name of shape.names) {
-      if (this.#names.has(name)) continue
-      this.#mustAsk = true
-      if (this.#names.size < MAX_NAMES) this.#names.add(name)
-      else this.hide()
-    }
-    let isRead = shape.suspects.length > 0 && !shape.sets
-    for (const text of shape.suspects) {
-      const classified = this.classify(text)
-      isRead &&= classified.statement.kind === 'read' && !readsNoTable(classified)
-      this.#changesCatalog ||= classified.statement.changesCatalog
-      if (!this.#judge(classified)) {
-        this.#mustAsk = true
-        if (this.#suspects.size < MAX_NAMES) this.#suspects.add(text)
-        else this.hide()
-      }
-    }
-    this.#hasWritten ||= shape.suspects.length > 0
-    return isRead
+    if (text === undefined) this.leave('anything')
+    if (discards) this.#change()
+    if (controls || pins) this.#local = 'stale'
   }
 
-  /** The client may have any state now. */
-  hide(): void {
-    this.#mustAsk = this.#isChanged = this.#hides = this.#holds = true
+  noteStatement(text: string, classified: Classified): void {
+    const { statement, onlyReads, reachesCode } = classified
+    this.#changesCatalog ||= statement.changesCatalog
+    for (const change of statement.sets) this.#noteSet(change)
+    if (onlyReads || statement.onlySetsLocally) return
+    this.#hasWritten ||= statement.kind !== 'session'
+    // Any program may replace the code, so its analysis only decides whether the session can be rebuilt.
+    if (reachesCode !== false && statement.kind !== 'session') this.#expire()
+    if (this.#judge(classified)) return
+    if (this.#suspects.size < MAX_NAMES) this.#suspects.add(text)
+    else this.leave('anything')
+  }
+
+  /** The session may have such state now. */
+  leave(state: 'settings' | 'anything'): void {
+    if (this.#unlisted !== 'anything') this.#unlisted = state
+    this.#change()
+  }
+
+  /** The server has reported a new value. */
+  noteParameter(name: string): void {
+    if (!REPORTED_DIALECT.test(name)) return
+    this.dialect++
+    this.#local = 'stale'
+    if (!this.#isChanged) this.#isSessionStale = true
+  }
+
+  /** Call it before the values are used. `reloads`: see `ServerSettings`. */
+  noteReloads(reloads: number): void {
+    if (reloads !== this.#reloads) this.#expire()
+    this.#reloads = reloads
   }
 
   /** Call it when the primary has answered everything, and no transaction is open there. */
   onIdle(): void {
+    this.#local = undefined
     if (this.#changesCatalog) this.catalog.classifier.invalidate()
     this.#changesCatalog = false
     if (this.resets === undefined) return
-    this.#holds = this.resets === 'settings' && (this.#holds || this.#suspects.size > 0)
-    this.#hides = this.#hasWritten = false
+    const keeps = this.resets === 'settings' && (this.#unlisted === 'anything' || this.#suspects.size > 0)
+    this.#unlisted = keeps ? 'anything' : 'nothing'
+    this.#hasWritten = false
     this.#suspects.clear()
     this.resets = undefined
   }
 
-  /** Whether {@link ask} must come before a read on a replica. */
-  get mustAsk(): boolean {
-    this.#review()
-    return this.#mustAsk
-  }
-
-  async ask(primary: ServerConnection): Promise<void> {
-    const surprises = this.#surprises
-    this.settings = await askSettings(primary, this.#names)
-    this.#mustAsk = this.#isChanged = surprises !== this.#surprises
-  }
-
-  /** Why this state keeps a read from replicas. `undefined`: it does not. */
-  obstacleFor(shape: Shape, { reachesCode }: Classified): string | undefined {
-    if (this.settings.hasTemporary) return 'the connection has a temporary table'
-    const mayShow = shape.showsHidden || reachesCode === true
-    return mayShow && (this.#hides || this.#suspects.size > 0)
-      ? 'it may see a setting that code on the primary has made'
-      : undefined
+  /**
+   * Asks the primary's session for the values. If that fails, {@link settings} stays `undefined`. Rejects only if the
+   * failure has aborted the client's transaction, or if the connection is lost.
+   */
+  async ask(primary: ServerConnection, isLogin = false): Promise<void> {
+    const { database, serverSettings } = this.#context
+    if (database.clock.now() < this.#retryAt) return
+    const isLocal = primary.status !== STATUS.idle
+    const ask = (text: string) => primary.ask(isLocal ? `savepoint tidemark;${text};release tidemark` : text)
+    try {
+      const general = [...new Set([...(await serverSettings.names(primary.node)), ...this.#setNames])]
+      const more = isLogin ? `${LOGIN_DEFAULTS}, ${declaration(this.#context)}` : undefined
+      const [settings, loginDefaults] = await askSettings(ask, general, [...this.#readNames], more)
+      if (isLogin) this.#loginDefaults = loginDefaults
+      this.#enter(settings, isLocal)
+    } catch (error) {
+      if (primary.isClosed) throw error
+      if (primary.status === STATUS.failed) {
+        await primary.ask('rollback to tidemark;release tidemark').catch(() => Promise.reject(error))
+      }
+      // A cancel request or a time-out says nothing about the next try.
+      if (error instanceof Refusal && error.code === '57014') return
+      this.#retryAt = database.clock.now() + RETRY_MS
+      serverSettings.warnOnce(`the primary serves a client whose settings cannot be read (${(error as Error).message})`)
+    }
   }
 
   /** Whether another primary can be given all of this state, as far as is known now. */
   get isPortable(): boolean {
     this.#review()
-    return !this.#isChanged && !this.#holds && !this.settings.hasTemporary
+    return !this.#isChanged && this.#unlisted === 'nothing' && this.#session?.hasTemporary === false
   }
 
-  /** As {@link isPortable}, after the catalog has told what it can. */
-  async isCertainlyPortable(): Promise<boolean> {
+  /**
+   * Gives a new session of the same login the settings of the lost one. Resolves to whether it has them.
+   *
+   * The login itself gives most of them again, so nothing is reset. But ALTER ROLE may have changed what it gives, by
+   * names that the proxy has never asked for. Then the client must connect again.
+   */
+  async restore(primary: ServerConnection): Promise<boolean> {
     for (const text of this.#suspects) await this.catalog.classifier.ready(text, () => true)
-    return this.isPortable && this.#suspects.size === 0
+    if (!this.isPortable || this.#suspects.size > 0) return false
+    const [lost, defaults] = [this.#session!.values, this.#loginDefaults]
+    this.#session = undefined
+    await this.ask(primary, true)
+    const fresh = (this.#session as Settings | undefined)?.values
+    if (fresh === undefined || defaults !== this.#loginDefaults) return false
+    const own = [...new Set([...this.#setNames, ...this.#readNames])]
+    const names = own.filter(name => lost.has(name) && lost.get(name) !== fresh.get(name))
+    if (names.some(name => lost.get(name) === null)) return false
+    if (names.length > 0) await primary.ask(assignments(names, lost, fresh))
+    this.#session = { ...this.#session!, values: lost }
+    await this.ask(primary)
+    return this.settings !== undefined
+  }
+
+  get #last(): Settings | undefined {
+    return typeof this.#local === 'object' ? this.#local : this.#session
+  }
+
+  #enter(settings: Settings, isLocal: boolean): void {
+    const before = this.#session?.values
+    if (before !== undefined && OTHER_DIALECT.some(name => before.get(name) !== settings.values.get(name))) this.dialect++
+    this.#local = isLocal ? settings : undefined
+    if (isLocal) return
+    this.#session = settings
+    this.#isSessionStale = this.#isChanged = false
+  }
+
+  #noteSet({ name, isLocal, isAll }: SettingChange): void {
+    if (isLocal) this.#local = 'stale'
+    else this.#change()
+    if (name !== undefined && OTHER_DIALECT.includes(name)) this.dialect++
+    if (isAll || (name === undefined ? isLocal : /^transaction_(isolation|read_only|deferrable)$/.test(name))) return
+    if (name === undefined || name === 'seed' || !isPlainName(name) || this.#setNames.size >= MAX_NAMES) this.leave('settings')
+    else if (!this.#setNames.has(name)) {
+      this.#setNames.add(name)
+      this.#expire()
+    }
+  }
+
+  #expire(): void {
+    this.#isSessionStale = true
+    this.#local = 'stale'
+  }
+
+  #change(): void {
+    this.#isChanged = true
+    this.#expire()
   }
 
   #review(): void {
-    if (this.#surprises !== this.catalog.surprises && this.#hasWritten) this.hide()
+    if (this.#surprises !== this.catalog.surprises && this.#hasWritten) this.leave('anything')
     this.#surprises = this.catalog.surprises
     if (this.#suspects.size === 0) return
     for (const text of this.#suspects) if (this.#judge(this.classify(text))) this.#suspects.delete(text)
   }
 
   /** Returns whether the catalog could tell. */
-  #judge({ isPending, state, onlyReads, statement }: Classified): boolean {
+  #judge({ isPending, leaves, statement }: Classified): boolean {
+    // The names of its own SET are known.
+    if (statement.kind === 'session' && statement.sets.length > 0) return true
     if (isPending && statement.hasNames) return false
-    if (state === 'any' && onlyReads !== true) this.hide()
+    if (leaves !== 'nothing') this.leave(leaves)
     return true
   }
 }

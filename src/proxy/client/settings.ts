@@ -1,65 +1,101 @@
 /**
- * Copies a client's settings. SET runs on the primary, and the *values* are fetched from there. So rollbacks, SET LOCAL
- * and errors need no rule. Values travel as hex, which means the same under every encoding and every setting.
+ * Asks a session for its settings, and gives them to another one.
+ *
+ * The *values* are asked of the primary's session, and no SET is replayed. So rollbacks, login triggers, settings of
+ * roles and reloads need no rule. Values travel as hex, which means the same under every encoding and every setting.
  */
 import { type SearchPath, searchPath } from '../../engines/postgres/statement/index.js'
 import type { ServerConnection } from '../backend/server-connection.js'
-import { GUARANTEE, LAST } from '../sql/shape.js'
+
+/** By names in lower case. `null`: the session has no such setting. */
+export type Values = ReadonlyMap<string, string | null>
 
 export interface Settings {
-  /** Gives another connection of the same login these settings. */
-  readonly sql: string
-  readonly guarantee: string
+  readonly values: Values
+  /** The names that every read may depend on. The others in `values` count only for reads that name them. */
+  readonly general: readonly string[]
+  /** Of the open transaction, or else of the next one. */
   readonly isolation: string
   readonly path: SearchPath
   /** Whether the client has a temporary object. It may hide a table of the same name. */
   readonly hasTemporary: boolean
 }
 
-/** These change what a read returns, and may differ between the servers' configuration files. */
-const SHAPING = `search_path TimeZone DateStyle IntervalStyle extra_float_digits bytea_output client_encoding row_security
-  standard_conforming_strings default_text_search_config default_transaction_isolation`.split(/\s+/)
-/** `pg_settings` leaves these out. They are set last, since they may take away the right to set others. */
-const IDENTITY = ['session_authorization', 'role']
+/** They are set last and in this order, since each may take away the privilege to set others. */
+export const IDENTITY: readonly string[] = ['session_authorization', 'role']
+export const ISOLATION = 'default_transaction_isolation'
+/** Only such names stand in SQL of the proxy. */
+export const isPlainName = (name: string): boolean => /^[a-z_][\w.$]*$/.test(name)
+
 const IS = 'operator(pg_catalog.=)'
+const textArray = (names: readonly string[]) => `'{${names.map(name => `"${name}"`).join()}}'::pg_catalog.text[]`
+const valuesOf = (names: readonly string[]) =>
+  `array(select pg_catalog.current_setting(n, true) from pg_catalog.unnest(${textArray(names)}) n)`
+const asHexJson = (...parts: readonly string[]) =>
+  `pg_catalog.encode(pg_catalog.convert_to(pg_catalog.json_build_array(${parts.join()})::pg_catalog.text, 'UTF8'), 'hex')`
+const fromHexJson = (hex: string | null | undefined) => JSON.parse(Buffer.from(hex!, 'hex').toString())
+const zipped = (names: readonly string[], values: readonly (string | null)[]) =>
+  new Map(names.map((name, at) => [name, values[at] ?? null]))
 
-/** Makes the proxy's own settings exist, so that the server can prepare and run a SHOW of them. */
-export const DECLARE_OWN = `select pg_catalog.set_config('${LAST}', 'primary', false), pg_catalog.set_config('${GUARANTEE}',
-  coalesce(pg_catalog.current_setting('${GUARANTEE}', true), 'latest'), false)`
+const SESSION = [
+  searchPath("pg_catalog.current_setting('search_path')"),
+  "pg_catalog.current_setting('transaction_isolation')",
+  'pg_catalog.pg_my_temp_schema()::pg_catalog.int8',
+]
+const HAS_TEMPORARY = `select from pg_catalog.pg_depend where refobjid ${IS} pg_catalog.pg_my_temp_schema()
+  and refclassid ${IS} 'pg_catalog.pg_namespace'::pg_catalog.regclass::pg_catalog.oid limit 1`
 
-const hex = (value: string) => `pg_catalog.encode(pg_catalog.convert_to(${value}, 'UTF8'), 'hex')`
+/** What ALTER ROLE and ALTER DATABASE give a login of this user, as one text. */
+export const LOGIN_DEFAULTS = `array(select s.setconfig::pg_catalog.text from pg_catalog.pg_db_role_setting s
+  where s.setrole ${IS} any (array[0, pg_catalog.to_regrole(pg_catalog.quote_ident(session_user))]::pg_catalog.oid[])
+  and s.setdatabase ${IS} any (array[0, (select oid from pg_catalog.pg_database where datname ${IS} pg_catalog.current_database())]::pg_catalog.oid[])
+  order by s.setdatabase, s.setrole)::pg_catalog.text`
 
-function question(names: Iterable<string>): string {
-  const list = `'{${[...SHAPING, GUARANTEE, ...names, ...IDENTITY].join()}}'::pg_catalog.text[]`
-  return `select ${hex(searchPath("pg_catalog.current_setting('search_path')"))}, exists (select from pg_catalog.pg_depend
-    where refclassid ${IS} 'pg_catalog.pg_namespace'::pg_catalog.regclass::pg_catalog.oid and refobjid ${IS} pg_catalog.pg_my_temp_schema());
-  select name, ${hex('pg_catalog.current_setting(name)')} from pg_catalog.pg_settings
-    where source ${IS} any ('{session,user,database,"database user",global}') and name operator(pg_catalog.!~) '^transaction_';
-  select name, ${hex('pg_catalog.current_setting(name, true)')} from pg_catalog.unnest(${list}) name`
+type Ask = (text: string) => Promise<(string | null)[][]>
+
+/**
+ * One statement, which scans no view. `more`: other expressions to compute in it; the first one's value is returned.
+ * Rejects if the server refuses, or does not answer.
+ */
+export async function askSettings(
+  ask: Ask,
+  general: readonly string[],
+  others: readonly string[],
+  more?: string,
+): Promise<[Settings, string | null | undefined]> {
+  const names = [...general, ...others]
+  const [row] = await ask(`select ${asHexJson(valuesOf(names), ...SESSION)}${more === undefined ? '' : `, ${more}`}`)
+  const [list, path, isolation, temporarySchema] = fromHexJson(row![0])
+  const hasTemporary = temporarySchema !== 0 && (await ask(HAS_TEMPORARY)).length > 0
+  // A replica runs each read as a transaction of its own.
+  return [{ values: zipped(names, list).set(ISOLATION, isolation), general, isolation, path, hasTemporary }, row![1]]
 }
 
-/** `names`: settings with a dot that the client may have. Rejects if the server does not answer. */
-export async function askSettings(primary: ServerConnection, names: Iterable<string>): Promise<Settings> {
-  const [[path, hasTemporary] = [], ...rows] = await primary.ask(question(names))
-  const values = new Map(rows.filter(([, value]) => value !== null) as [string, string][])
-  const text = (value = '') => Buffer.from(value, 'hex').toString()
-  const guarantee = text(values.get(GUARANTEE)).toLowerCase() || 'latest'
-  const toCopy = [...values].filter(([name]) => /^[\w.$]+$/.test(name))
-  const isIdentity = ([name]: [string, string]) => IDENTITY.includes(name)
-  const parts = [toCopy.filter(each => !isIdentity(each)), ...toCopy.filter(isIdentity).map(each => [each])]
-  return {
-    sql: ['reset session authorization', 'reset role', 'reset all', ...parts.map(assignments)].join(';'),
-    guarantee,
-    isolation: text(values.get('default_transaction_isolation')),
-    path: typeof path === 'string' ? text(path) : null,
-    hasTemporary: hasTemporary === 't',
+export async function askValues(connection: ServerConnection, names: readonly string[]): Promise<Values> {
+  const [row] = await connection.ask(`select ${asHexJson(valuesOf(names))}`)
+  return zipped(names, fromHexJson(row![0])[0])
+}
+
+/** Those of the names that `pg_settings` lists with their default. They belong to an extension that the session has loaded. */
+export async function askDefaults(connection: ServerConnection, names: readonly string[]): Promise<string[]> {
+  const rows = await connection.ask(`select pg_catalog.lower(name) from pg_catalog.pg_settings
+    where pg_catalog.lower(name) ${IS} any (${textArray(names)}) and source ${IS} 'default'`)
+  return rows.map(([name]) => name!)
+}
+
+/** SQL that gives these names their `wanted` values, all or none. `present`: what the session has now. */
+export function assignments(names: readonly string[], wanted: Values, present: Values): string {
+  const set = (name: string) => {
+    const hex = Buffer.from(wanted.get(name) ?? '').toString('hex')
+    return `pg_catalog.set_config('${name}', pg_catalog.convert_from(pg_catalog.decode('${hex}', 'hex'), 'UTF8'), false)`
   }
-}
-
-/** An equal value is not set: it may be one that only a superuser may set. */
-function assignments(values: readonly [string, string][]): string {
-  return `select pg_catalog.set_config(name, value, false) from (
-    select name, pg_catalog.convert_from(pg_catalog.decode(hex, 'hex'), 'UTF8') as value
-    from (values ${values.map(([name, value]) => `('${name}','${value}')`).join()}) v(name, hex)) v
-    where (pg_catalog.current_setting(name, true) ${IS} value) is not true`
+  const others = names.filter(name => !IDENTITY.includes(name))
+  const changesUser = names.includes('session_authorization')
+  return [
+    ...(changesUser ? ['reset session authorization'] : []),
+    ...(changesUser || present.get('role') !== 'none' ? ['set role none'] : []),
+    ...(others.length > 0 ? [`select ${others.map(set).join()}`] : []),
+    ...(changesUser ? [`select ${set('session_authorization')}`] : []),
+    wanted.get('role') === 'none' ? 'set role none' : `select ${set('role')}`,
+  ].join(';')
 }

@@ -1,67 +1,100 @@
 /**
- * A transaction that only the client has begun. Many drivers send BEGIN before every read. Under READ COMMITTED each
- * statement has its own snapshot, so leading reads may run on replicas, each with its own fence. The first other
- * statement takes the BEGIN along to the primary.
+ * Under READ COMMITTED each statement has its own snapshot. So while a transaction has only read, each read may run on
+ * any server that has all that the transaction has seen.
+ *
+ * Many drivers send BEGIN before every read, so the proxy answers BEGIN itself. The first statement that the primary
+ * must run takes the BEGIN along. The proxy waits for the answer to that BEGIN: if it failed, a write behind it would
+ * commit alone.
  */
-import { ownQuestion, Step } from '../backend/step.js'
+import type { ServerConnection } from '../backend/server-connection.js'
+import { Step } from '../backend/step.js'
 import * as wire from '../wire/index.js'
 import { FRONT, HEADER_BYTES, STATUS } from '../wire/index.js'
 import type { Request } from './request-reader.js'
 
 const FAIL = "select 'a statement of this transaction has failed before it reached the primary'::pg_catalog.int4"
+/** A reload may have changed the default since the reads. After a snapshot, the server refuses another isolation level. */
+const AFTER_READS = ';set transaction isolation level read committed;select'
 
-export class DeferredTransaction {
-  /** `idle`: there is none. */
-  status: number = STATUS.idle
+/**
+ * - `primary`: the primary's status is the truth. There is no transaction, or it is pinned there.
+ * - `deferred`: only the client has begun it.
+ * - `movable`: it is open on the primary, and has only read and made settings there.
+ * - `failed`: the client has seen an error that the primary knows nothing of.
+ */
+type Phase = 'primary' | 'deferred' | 'movable' | 'failed'
+
+export class Transaction {
+  phase: Phase = 'primary'
+  /** Where its last read has run. Under a weaker guarantee than `latest`, another server may have less. */
+  lastRead: ServerConnection | undefined
   #begin = ''
-  /** Whether a read has taken a snapshot. From then on, the server refuses another isolation level. */
-  #hasRead = false
   /** The Bind of a read with a row limit that a replica has served. Its portal has no more rows, but the client may ask. */
   #portal: Step | undefined
 
-  get isOpen(): boolean {
-    return this.status !== STATUS.idle
+  /** Whether a transaction is open whose reads may use replicas. */
+  get canMove(): boolean {
+    return this.phase === 'deferred' || this.phase === 'movable'
   }
 
   /** Whether it may write later, by what it reads now. */
   get mayWrite(): boolean {
-    return this.isOpen && !/\bonly\b/i.test(this.#begin)
+    return this.canMove && !/\bonly\b/i.test(this.#begin)
+  }
+
+  /** Whether {@link handOver} must come before a statement on the primary. */
+  get isAhead(): boolean {
+    return this.phase === 'deferred' || this.phase === 'failed' || this.#portal !== undefined
+  }
+
+  /** The status that the client is to see, given the primary's. */
+  statusBy(primary: number = STATUS.idle): number {
+    return this.phase === 'deferred' ? STATUS.inTransaction : this.phase === 'failed' ? STATUS.failed : primary
   }
 
   begin(text: string): void {
     this.#begin = text
-    this.status = STATUS.inTransaction
+    this.phase = 'deferred'
   }
 
   /** A replica has served `request`. */
-  noteRead(request: Request): void {
-    if (!this.isOpen) return
-    this.#hasRead ||= request.some(({ shape }) => shape?.suspects.length)
+  noteRead(request: Request, replica: ServerConnection): void {
+    if (!this.canMove) return
+    if (request.some(({ shape }) => shape?.statements.length)) this.lastRead = replica
     this.#portal = request.at(-2)?.isPartial ? request.findLast(({ type }) => type === FRONT.bind) : undefined
   }
 
-  /** The client has seen an error. */
-  fail(): void {
-    if (this.isOpen) this.status = STATUS.failed
+  /** The client has seen an error that did not abort a transaction on the primary. `primary`: the status there. */
+  fail(primary: number = STATUS.idle): void {
+    if (this.statusBy(primary) === STATUS.inTransaction) this.phase = 'failed'
   }
 
-  end(): void {
-    this.status = STATUS.idle
-    this.#hasRead = false
+  /** The transaction has ended, or stays on the primary from now on. */
+  leave(): void {
+    this.phase = 'primary'
+    this.lastRead = this.#portal = undefined
+  }
+
+  /**
+   * Brings the primary's transaction to the state that the client knows. Rejects with the server's error if that
+   * fails, for example by a cancel request. The client must then see that error, and `request` must not run.
+   */
+  async handOver(primary: ServerConnection, request: Request): Promise<void> {
+    const portal = this.#portal
     this.#portal = undefined
-  }
-
-  /** Returns the steps that open the transaction on the primary before `request`, in the state that the client knows. */
-  handOver(request: Request): Step[] {
-    const hasFailed = this.status === STATUS.failed
-    const steps = [Step.hidden(wire.query(`${this.#begin};${hasFailed ? FAIL : this.#hasRead ? 'select' : ''}`))]
+    if (this.phase === 'failed') {
+      // One that the client can only roll back needs none of its modes.
+      await primary.ask(`${primary.status === STATUS.idle ? 'begin;' : ''}${FAIL}`).catch(error => {
+        if (primary.status !== STATUS.failed) throw error
+      })
+      return this.leave()
+    }
+    if (this.phase === 'deferred') await primary.ask(this.#begin + (this.lastRead === undefined ? '' : AFTER_READS))
+    this.phase = 'movable'
     const next = request.find(({ type, portal }) => portal === '' || type === FRONT.query)?.type
-    if (this.#portal !== undefined && !hasFailed && next !== FRONT.bind && next !== FRONT.query)
-      steps.push(...emptied(this.#portal))
-    const question = ownQuestion()
-    for (const step of steps) step.question = question
-    this.end()
-    return steps
+    if (portal === undefined || next === FRONT.bind || next === FRONT.query) return
+    this.leave()
+    await primary.perform(emptied(portal))
   }
 }
 

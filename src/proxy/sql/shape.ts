@@ -1,52 +1,49 @@
 /**
- * What an SQL text does to its client's session. Whether it may run on a replica is the classifier's question
- * (`engines/postgres/statement`). That one cannot tell a SET from a function that may set anything.
+ * What an SQL text means for the proxy itself: which texts it can answer, and which statements a text has. What each
+ * statement reads, writes and sets is the classifier's question (`engines/postgres/statement`).
  */
 import { LRUCache } from 'lru-cache'
 import { STATEMENT_CACHE_DEFAULTS } from '../../engines/postgres/statement/index.js'
 import { withoutValues } from '../../engines/postgres/without-values.js'
-
-export const GUARANTEE = 'tidemark.guarantee'
-export const GUARANTEES: readonly string[] = ['latest', 'eventual']
-export const LAST = 'tidemark.last'
+import { GUARANTEE, GUARANTEES, isOwnShow, type OwnShow, TOKEN } from './own-settings.js'
 
 /** Shared by all texts that differ only in their values. */
 export class Shape {
   /** For the classifier. `undefined`: the text is not understood. */
   text: string | undefined
   /** If the proxy can answer the text itself: the tag of the answer. */
-  tag: 'BEGIN' | 'START TRANSACTION' | 'COMMIT' | 'ROLLBACK' | 'DEALLOCATE' | 'SHOW' | undefined
-  /** The statements that may run code of the application. The catalog tells whether they do. */
-  readonly suspects: string[] = []
-  /** The names with a dot that it sets. `pg_settings` does not list such settings. */
-  readonly names: string[] = []
-  /** Whether it changes a setting beyond its transaction. */
-  sets = false
-  /** Whether it may leave state that the proxy cannot ask for. */
-  hides = false
-  /** Whether it may show such state, even without code of the application. */
-  showsHidden = false
-  /** Whether it leaves something that cannot be made again on another server, such as LISTEN or a cursor. */
-  holds = false
+  tag: 'BEGIN' | 'START TRANSACTION' | 'COMMIT' | 'ROLLBACK' | 'SHOW' | 'SET' | 'RESET' | undefined
+  /** The proxy's own setting, if the text is only a SHOW of it. */
+  shows: OwnShow | undefined
+  /** Its statements, for the classifier. Those that only control the transaction or release something are left out. */
+  readonly statements: string[] = []
+  /** Whether one of those that are left out pins a transaction to the primary, or ends it. */
+  pins = false
+  /** Whether one of those that are left out is no plain read: NOTIFY, LOCK, COMMIT PREPARED. */
+  writes = false
+  /** Whether it has statements that take no snapshot, such as SHOW, or that undo settings, such as ROLLBACK TO. */
+  controls = false
+  /** Whether it may return rows. */
+  hasRows = false
+  /** Whether it may use the seed of `random()`. */
+  usesRandom = false
   /** What its last statement takes back. */
   resets: 'settings' | 'all' | undefined
-  /** Whether it depends on when its transaction began, or changes that transaction. */
-  needsTransaction = false
+  /** Whether it has DISCARD, which may change settings. */
+  discards = false
   /** Whether it asks which server this is. Health checks must find a primary. */
   asksForServer = false
-  /** Whether it may name or list statements that the protocol has prepared. */
-  usesPrepared = false
-  /** Whether it may end such statements. */
+  /** Whether it may end statements that the protocol has prepared. */
   endsPrepared = false
   /** The names behind DEALLOCATE, in their order. */
   readonly deallocates: string[] = []
-  /** Whether it gives `tidemark.guarantee` a value that does not exist. */
-  isBadGuarantee = false
-  /** Whether it is only a SHOW of that setting. */
-  showsGuarantee = false
+  /** What it does last with `tidemark.token`. */
+  token: 'set' | 'reset' | undefined
+  /** The proxy's own setting, if the text sets it in a way that the proxy refuses. */
+  misuses: typeof GUARANTEE | typeof TOKEN | undefined
 }
 
-export const UNKNOWN: Shape = Object.assign(new Shape(), { hides: true })
+export const UNKNOWN: Shape = Object.assign(new Shape(), { pins: true, writes: true, hasRows: true })
 
 /** Longer texts are not read at all. */
 const MAX_BYTES = 1024 * 1024
@@ -82,18 +79,18 @@ export function shapeOf(text: string, parameters: ReadonlyMap<string, string>): 
 }
 
 const COMMENT = /"[^"]*"|\/\*.*?\*\//g
-const TOKEN = /([ \t-\r]*)((?:"[^"]*")+|'[^']*'|[\w$\P{ASCII}]+|[^ \t-\r])/guy
-const CUSTOM_NAME = /^[a-z_][\w$]*(\.[a-z_][\w$]*)+$/
-const TIMED = /^('now'|now|age|transaction_timestamp|current_(date|time|timestamp)|localtime(stamp)?|set_config)$/
+const LEXEME = /([ \t-\r]*)((?:"[^"]*")+|'[^']*'|[\w$\P{ASCII}]+|[^ \t-\r])/guy
 const OF_SERVER = /^(pg_is_in_recovery|pg_postmaster_start_time|pg_last_(wal|xact)_(receive|replay)_\w+)$/
 const MODE = '( ,)? (isolation level read (un)?committed|read (only|write)|(not )?deferrable)'
 const BEGIN = new RegExp(`^(begin( work| transaction)?|start transaction)(?! ,)(${MODE})*$`)
-/** These statements run no code of the application, and leave nothing but what {@link readStatement} notes. */
-const PLAIN =
-  /^(set|reset|show|begin|start|commit|end|rollback|abort|savepoint|release|deallocate|discard|prepare|close|lock|(un)?listen|notify)$/
+/** These run no code of the application and take no lock. */
+const MOVABLE = /^(savepoint|release|deallocate|(rollback( work| transaction)? to))\b/
+/** These leave nothing in the session. */
+const PINNING = /^(begin|start|commit|end|rollback|abort|prepare transaction|discard|close|unlisten|lock|notify)\b/
+const WRITING = /^(lock|notify|prepare transaction|(commit|rollback) prepared)\b/
 
 /** A word, a name without its quotes, a string with its quotes, or a sign. */
-interface Token {
+interface Lexeme {
   readonly word: string
   readonly raw: string
   /** What stands before it. */
@@ -103,85 +100,69 @@ interface Token {
 function read(text: string): Shape {
   const shape = new Shape()
   shape.text = text
-  const statements: Token[][] = [[]]
-  for (const [, space = '', raw = ''] of text.replace(COMMENT, all => (all[0] === '"' ? all : ' ')).matchAll(TOKEN)) {
+  const parts: Lexeme[][] = [[]]
+  for (const [, space = '', raw = ''] of text.replace(COMMENT, all => (all[0] === '"' ? all : ' ')).matchAll(LEXEME)) {
     const word = raw.startsWith('"') ? raw.slice(1, -1).replaceAll('""', '"') : raw.replace(/[A-Z]+/g, it => it.toLowerCase())
-    if (raw === ';') statements.push([])
-    else statements.at(-1)!.push({ word, raw, space })
+    if (raw === ';') parts.push([])
+    else parts.at(-1)!.push({ word, raw, space })
   }
-  const [first, ...others] = statements.filter(each => each.length > 0)
-  if (first === undefined) return shape
-  for (const each of [first, ...others]) readStatement(shape, each)
-  if (others.length > 0) return shape
-  const words = first.map(({ raw }) => raw.toLowerCase()).join(' ')
-  shape.showsGuarantee = shows(words, GUARANTEE)
+  const statements = parts.filter(each => each.length > 0)
+  const sentences = statements.map(sentenceOf)
+  for (const [at, each] of statements.entries()) readStatement(shape, each, sentences[at]!)
+  // The tokens are cut out of the text, so no other statement may have strings. A pooler sends several SETs at once.
+  if (shape.token === 'set' && !sentences.every(each => /^(re)?set /.test(each))) shape.misuses = TOKEN
+  if (statements.length !== 1) return shape
+  const shown = /^show (\S+)$/.exec(sentences[0]!)?.[1]
+  shape.shows = isOwnShow(shown) ? shown : undefined
   // With a hint, BEGIN keeps its whole transaction on the primary.
-  if (!/tidemark ?: ?primary/i.test(text)) shape.tag = tagOf(words, shape)
+  if (!/tidemark ?: ?primary/i.test(text) || shape.token !== undefined) shape.tag = tagOf(sentences[0]!, shape)
   return shape
 }
 
-const shows = (words: string, name: string) => words.replace(/ \. |"/g, sign => (sign === '"' ? '' : '.')) === `show ${name}`
-
-function tagOf(words: string, { deallocates }: Shape): Shape['tag'] {
-  if (BEGIN.test(words)) return words.startsWith('begin') ? 'BEGIN' : 'START TRANSACTION'
-  if (/^(commit|end)( work| transaction)?$/.test(words)) return 'COMMIT'
-  if (/^(rollback|abort)( work| transaction)?$/.test(words)) return 'ROLLBACK'
-  if (/^deallocate( prepare)? \S+$/.test(words) && deallocates.length === 1) return 'DEALLOCATE'
-  return shows(words, LAST) ? 'SHOW' : undefined
+/** The statement in lower case, with one space between its words, and with names such as `"a".b` as one word. */
+function sentenceOf(lexemes: readonly Lexeme[]): string {
+  const sentence = lexemes.map(({ raw }) => raw.toLowerCase()).join(' ')
+  return /^(set|reset|show) /.test(sentence) ? sentence.replace(/ \. |"/g, sign => (sign === '"' ? '' : '.')) : sentence
 }
 
-function readStatement(shape: Shape, tokens: readonly Token[]): void {
-  const words = tokens.map(({ word }) => word)
-  const [head = '', second] = words
-  const isAll = tokens.at(-1)!.raw.toLowerCase() === 'all'
-  if (head === 'set' || head === 'reset') readSet(shape, words)
+function tagOf(sentence: string, { shows, token, resets, misuses }: Shape): Shape['tag'] {
+  if (BEGIN.test(sentence)) return sentence.startsWith('begin') ? 'BEGIN' : 'START TRANSACTION'
+  if (/^(commit|end)( work| transaction)?$/.test(sentence)) return 'COMMIT'
+  if (/^(rollback|abort)( work| transaction)?$/.test(sentence)) return 'ROLLBACK'
+  if (token !== undefined && (resets ?? misuses) === undefined) return sentence.startsWith('set') ? 'SET' : 'RESET'
+  return shows !== undefined && shows !== GUARANTEE ? 'SHOW' : undefined
+}
+
+function readStatement(shape: Shape, lexemes: readonly Lexeme[], sentence: string): void {
+  const words = lexemes.map(({ word }) => word)
+  const [head = ''] = words
+  const isAll = lexemes.at(-1)!.raw.toLowerCase() === 'all'
   if (head === 'deallocate' && !isAll) shape.deallocates.push(Buffer.from(words.at(-1)!).toString('latin1'))
-  shape.resets = !isAll ? undefined : head === 'discard' ? 'all' : head === 'reset' ? 'settings' : undefined
-  shape.sets ||= head === 'discard'
+  shape.resets = sentence === 'discard all' ? 'all' : sentence === 'reset all' ? 'settings' : undefined
+  shape.discards ||= head === 'discard'
   shape.endsPrepared ||= head === 'discard' || head === 'deallocate'
-  shape.holds ||= head === 'listen' || (head === 'prepare' && second !== 'transaction')
-  shape.usesPrepared ||= words.includes('execute') || head === 'prepare' || words.includes('pg_prepared_statements')
-  shape.needsTransaction ||= words.some(word => TIMED.test(word))
   // Beside rows, the address tells who has served them.
   shape.asksForServer ||= words.some(word => OF_SERVER.test(word) || (word.startsWith('inet_server_') && !words.includes('from')))
-  shape.showsHidden ||= words.some(word => /^(current_setting|random\w*|array_(shuffle|sample))$/.test(word))
-  if (PLAIN.test(head)) return
-  // The classifier would take these calls for unknown state. It is to judge only the rest, so it sees a harmless function.
-  const rest = tokens.map(({ word, raw, space }, at) => {
-    if (word === 'pg_advisory_unlock_all') return `${space}version`
-    return space + (word === 'set_config' && readSetConfig(shape, words.slice(at + 1)) ? 'concat' : raw)
-  })
-  shape.suspects.push(rest.join(''))
+  shape.usesRandom ||= words.some(word => /^(random\w*|array_(shuffle|sample))$/.test(word))
+  shape.writes ||= WRITING.test(sentence)
+  shape.controls ||= head === 'show' || head === 'set' || MOVABLE.test(sentence)
+  if (readOwnSetting(shape, sentence) || MOVABLE.test(sentence)) return
+  if (PINNING.test(sentence)) shape.pins = true
+  else shape.statements.push(lexemes.map(({ raw, space }) => space + raw).join(''))
+  shape.hasRows ||= head !== 'set' && head !== 'reset'
 }
 
-function readSet(shape: Shape, [, ...words]: readonly string[]): void {
-  const [first = ''] = words
-  const hasScope = /^(local|session)$/.test(first) && words[1] !== '.'
-  shape.sets ||= words[1] === '.' || !/^(local|transaction|constraints)$/.test(first)
-  const rest = words.slice(Number(hasScope))
-  let length = 1
-  while (rest[length] === '.') length += 2
-  const name = rest.slice(0, length).join('').toLowerCase()
-  if (!noteName(shape, name)) shape.hides = true
-  const value = rest[length + 1]?.replaceAll("'", '').toLowerCase()
-  shape.isBadGuarantee ||= name === GUARANTEE && value !== undefined && ![...GUARANTEES, 'default', 'current'].includes(value)
-}
+const STRING = "(e )?''"
+const SET_TOKEN = new RegExp(`^set (session )?tidemark\\.token (=|to) (none|${STRING}( , ${STRING})*)$`)
 
-/** `words` follow the function's name. Returns whether the text tells which setting is changed. */
-function readSetConfig(shape: Shape, words: readonly string[]): boolean {
-  const [open, name = '', comma] = words
-  if (open !== '(' || comma !== ',' || !/^'.+'$/.test(name)) return false
-  let depth = 0
-  const end = words.findIndex(word => {
-    depth += Number(word === '(') - Number(word === ')')
-    return depth === 0
-  })
-  shape.sets ||= words[end - 1] !== 'true' || words[end - 2] !== ','
-  return noteName(shape, name.slice(1, -1))
-}
-
-/** Returns whether the proxy can ask for this setting. */
-function noteName(shape: Shape, name: string): boolean {
-  if (CUSTOM_NAME.test(name)) shape.names.push(name)
-  return CUSTOM_NAME.test(name) || (/^\w+$/.test(name) && name !== 'seed' && name !== 'u')
+/** Returns whether the statement only concerns `tidemark.token`, which no server needs. */
+function readOwnSetting(shape: Shape, sentence: string): boolean {
+  const guarantee = /^set (?:session |local )?tidemark\.guarantee (?:=|to) '?([^']*)/.exec(sentence)?.[1]
+  if (guarantee !== undefined && ![...GUARANTEES, 'default'].includes(guarantee)) shape.misuses = GUARANTEE
+  const isReset = /^(reset tidemark\.token|set (session )?tidemark\.token (=|to) default)$/.test(sentence)
+  if (isReset || shape.resets !== undefined) shape.token = 'reset'
+  if (SET_TOKEN.test(sentence)) shape.token = 'set'
+  else if (!isReset && /^set (session |local )?tidemark\.token |set_config"? \( 'tidemark\.token'/.test(sentence))
+    shape.misuses = TOKEN
+  return isReset || SET_TOKEN.test(sentence)
 }

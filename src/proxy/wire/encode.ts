@@ -18,6 +18,13 @@ export function message(type: number, ...parts: readonly (string | Buffer)[]): B
   return bytes
 }
 
+/** For bytes that are kept for long. A slice would keep its whole chunk in memory. */
+export function ownCopy(bytes: Buffer): Buffer {
+  const copy = Buffer.allocUnsafeSlow(bytes.length)
+  bytes.copy(copy)
+  return copy
+}
+
 const valueList = (values: readonly (string | null)[]) =>
   int16(values.length) + values.map(value => (value === null ? int32(-1) : int32(value.length) + value)).join('')
 
@@ -31,6 +38,7 @@ export const parse = (name: string, text: string) => message(FRONT.parse, `${nam
 export const bind = (portal: string, name: string, values: readonly (string | null)[] = []) =>
   message(FRONT.bind, `${portal}\0${name}\0`, int16(0), valueList(values), int16(0))
 export const execute = (portal: string) => message(FRONT.execute, `${portal}\0`, int32(0))
+export const describe = (kind: 'S' | 'P', name: string) => message(FRONT.describe, `${kind}${name}\0`)
 export const close = (kind: 'S' | 'P', name: string) => message(FRONT.close, `${kind}${name}\0`)
 
 export const authentication = (kind: number, data: string | Buffer = '') => message(BACK.authentication, int32(kind), data)
@@ -46,7 +54,12 @@ export function rowDescription(names: readonly string[]): Buffer {
   return message(BACK.rowDescription, int16(names.length), ...names.map(name => `${name}\0${column}`))
 }
 
+/** With the severity WARNING, it is a NoticeResponse. */
 export function errorResponse({ severity, code, message: text, hint }: ErrorFields): Buffer {
   const fields = [`S${severity}`, `V${severity}`, `C${code}`, `M${text}`, ...(hint === undefined ? [] : [`H${hint}`])]
-  return message(BACK.error, ...fields.map(field => `${field.replaceAll('\0', ' ')}\0`), '\0')
+  return message(
+    severity === 'WARNING' ? BACK.notice : BACK.error,
+    ...fields.map(field => `${field.replaceAll('\0', ' ')}\0`),
+    '\0',
+  )
 }

@@ -14,7 +14,8 @@ import { BlockedReadError } from '../driver/driver-errors.js'
 /** A replica that is less behind releases a lock about when the primary does. */
 const BEHIND_MS = 1_000
 const ASK_EVERY_MS = 500
-const WAITING = "SELECT pid FROM pg_catalog.pg_locks WHERE NOT granted AND locktype OPERATOR(pg_catalog.=) 'relation'"
+export const WAITING_FOR_LOCKS =
+  "SELECT pid FROM pg_catalog.pg_locks WHERE NOT granted AND locktype OPERATOR(pg_catalog.=) 'relation'"
 
 export function moveBlockedReads({ context, inFlight }: Executor<Lease, PostgresNode>): void {
   const { cluster, clock, nodes } = context
@@ -22,7 +23,7 @@ export function moveBlockedReads({ context, inFlight }: Executor<Lease, Postgres
   const look = async (node: Node, target: PostgresNode) => {
     const before = new Set(inFlight.readsOn(node))
     if (before.size === 0) return
-    const waiting = await target.askBehindMonitor<{ readonly pid: number }>(WAITING).catch(() => [])
+    const waiting = await target.askBehindMonitor<{ readonly pid: number }>(WAITING_FOR_LOCKS).catch(() => [])
     for (const { lease } of inFlight.readsOn(node).filter(use => before.has(use))) {
       // Through a pooler, the process of a read is not known.
       if (!waiting.some(({ pid }) => pid === lease.identity.pid || lease.pooler !== undefined)) continue

@@ -1,0 +1,90 @@
+/** What all clients share about the servers' settings: their names, and whether a server has reloaded its files. */
+import type { Node } from '../../core/cluster/node.js'
+import { SETTABLE_NAMES, shapesAnswers } from '../../engines/postgres/server/settings.js'
+import type { ProxyDatabase } from './connector.js'
+
+/** While reads arrive, a server is asked this often. */
+const ASK_EVERY_MS = 400
+/** A read waits for a new answer if the last question was sent longer ago. */
+const TRUST_MS = 900
+const MAX_WARNINGS = 100
+const LOADED_AT = 'select extract(epoch from pg_catalog.pg_conf_load_time())::pg_catalog.text as at'
+
+interface Reloads {
+  count: number
+  loadedAt: string | undefined
+  /** Whether the last answer has shown a reload. */
+  isRecent: boolean
+  askedAt: number
+  asking: Promise<void> | undefined
+}
+
+export class ServerSettings {
+  readonly #database: ProxyDatabase
+  readonly #reloads = new WeakMap<Node, Reloads>()
+  readonly #warnings = new Set<string>()
+  #names: { readonly incarnation: string | undefined; readonly list: Promise<readonly string[]> } | undefined
+
+  constructor(database: ProxyDatabase) {
+    this.#database = database
+  }
+
+  /** The settings that `pg_settings` lists, and that can change an answer. Asked once in each incarnation of the primary. */
+  names(primary: Node): Promise<readonly string[]> {
+    const { incarnation } = primary
+    if (this.#names === undefined || this.#names.incarnation !== incarnation) {
+      const list = this.#ask<{ name: string }>(primary, SETTABLE_NAMES).then(rows =>
+        rows.map(row => row.name).filter(shapesAnswers),
+      )
+      this.#names = { incarnation, list }
+      list.catch(() => {
+        this.#names = undefined
+      })
+    }
+    return this.#names.list
+  }
+
+  /** Grows when the server may have reloaded its files. Call {@link refresh} first. */
+  reloadsOf(node: Node): number {
+    return this.#reloads.get(node)?.count ?? 0
+  }
+
+  /** Returns a promise if {@link reloadsOf} could be more than a second old. Never rejects. */
+  refresh(node: Node): Promise<void> | undefined {
+    let known = this.#reloads.get(node)
+    if (known === undefined) {
+      known = { count: 0, loadedAt: undefined, isRecent: false, askedAt: Number.NEGATIVE_INFINITY, asking: undefined }
+      this.#reloads.set(node, known)
+    }
+    const ageMs = this.#database.clock.now() - known.askedAt
+    if (ageMs > ASK_EVERY_MS) known.asking ??= this.#check(node, known)
+    return ageMs > TRUST_MS ? known.asking : undefined
+  }
+
+  /** Writes a line to the log, unless it stands there already. */
+  warnOnce(message: string): void {
+    if (this.#warnings.has(message) || this.#warnings.size >= MAX_WARNINGS) return
+    this.#warnings.add(message)
+    this.#database.warn(message)
+  }
+
+  /**
+   * The postmaster signals its processes one after another, so the monitor's may reload before a client's. So a reload
+   * counts once more at the next question. A question that fails counts, too.
+   */
+  async #check(node: Node, known: Reloads): Promise<void> {
+    const askedAt = this.#database.clock.now()
+    const loadedAt = await this.#ask<{ at: string }>(node, LOADED_AT).then(
+      rows => rows[0]?.at,
+      () => undefined,
+    )
+    const isNew = loadedAt === undefined || loadedAt !== known.loadedAt
+    if (isNew || known.isRecent) known.count++
+    Object.assign(known, { loadedAt, askedAt, isRecent: isNew && known.loadedAt !== undefined, asking: undefined })
+  }
+
+  async #ask<R>(node: Node, text: string): Promise<readonly R[]> {
+    await this.#database.wake()
+    return this.#database.executor.targetOf(node).own.askBehindMonitor<R>(text)
+  }
+}

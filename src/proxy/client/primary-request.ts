@@ -1,0 +1,65 @@
+/** Notes what a request does that is about to run on the primary: to the session, to its transaction, and to the counters. */
+import { countPrimaryRead } from '../../core/execution/read-on-primary.js'
+import { pinsTransaction } from '../../engines/postgres/transaction-rule.js'
+import type { Step } from '../backend/step.js'
+import { COMMIT_WAIT } from '../sql/own-settings.js'
+import { type Shape, UNKNOWN } from '../sql/shape.js'
+import { FRONT } from '../wire/index.js'
+import type { Client } from './client.js'
+import { tokensOf } from './local-answer.js'
+import { leavesPortal, type Obstacle } from './obstacle.js'
+import type { Request } from './request-reader.js'
+
+/** Why the primary runs a request, and what is known of it from a try on the replicas. */
+export interface Fallback extends Obstacle {
+  /** Whether the core has counted its first read. */
+  readonly isCounted?: boolean
+  /** Whether a replica has refused it because it writes, whatever the catalog says. */
+  readonly writes?: boolean
+}
+
+export const startsStatement = ({ type }: Step): boolean =>
+  type === FRONT.bind || type === FRONT.query || type === FRONT.functionCall
+
+export function noteOnPrimary(request: Request, why: Fallback, client: Client): void {
+  const { context, servers, state, transaction, onPrimary } = client
+  const primary = servers.primary!
+  const skipsWait = state.settings !== undefined && /^(off|false|no|0)$/.test(state.lastValue(COMMIT_WAIT))
+  let isCounted = why.isCounted === true
+  let pins = why.writes === true || leavesPortal(request)
+  if (why.writes) state.leave('anything')
+  for (const step of request) {
+    const { type, shape = UNKNOWN } = step
+    if (type === FRONT.execute) state.resets = shape.resets
+    if (!startsStatement(step)) continue
+    state.noteText(shape)
+    pins ||= shape.pins
+    let writes = shape.writes || why.writes === true
+    for (const text of shape.statements) {
+      const classified = state.classify(text)
+      const { kind, sets, takesSnapshot, onlySetsLocally } = classified.statement
+      state.noteStatement(text, classified)
+      // The transaction stays open on the primary, so it keeps what a SET has made.
+      const isMore = !(kind === 'session' && sets.length > 0) && pinsTransaction(classified)
+      pins ||= isMore
+      writes ||= isMore && (kind !== 'session' || takesSnapshot)
+      if (kind !== 'read' || !takesSnapshot || onlySetsLocally) continue
+      if (transaction.canMove) transaction.lastRead = primary
+      if (isCounted) onPrimary.add(text.trim(), why.reason)
+      else countPrimaryRead(context.database.cluster, primary.node, why.reason, text.trim(), onPrimary)
+      isCounted = false
+    }
+    if (type === FRONT.query) state.resets = shape.resets
+    if (writes) step.write = skipsWait ? 'skips-wait' : 'waits'
+    noteToken(step, shape, client)
+  }
+  if (pins) transaction.leave()
+}
+
+/** A SET among others, or RESET ALL. */
+function noteToken(step: Step, { token, misuses }: Shape, { context, tokens, servers, output }: Client): void {
+  if (token === undefined || misuses !== undefined || !context.hasSecret) return
+  tokens.set(tokensOf(step))
+  const report = servers.primary!.isInMessage ? undefined : tokens.report()
+  if (report !== undefined) output.write(report)
+}

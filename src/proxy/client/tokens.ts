@@ -1,0 +1,74 @@
+/**
+ * `tidemark.token` of one client: the positions that fence its reads in place of the default guarantee. The tokens and
+ * the session are the library's, so the same rules hold for joins, forged tokens and failovers.
+ */
+import { randomUUID } from 'node:crypto'
+import { Session } from '../../core/session/session.js'
+import type { Context } from '../backend/context.js'
+import type { ServerConnection } from '../backend/server-connection.js'
+import { TOKEN } from '../sql/own-settings.js'
+import * as wire from '../wire/index.js'
+
+const NONE = 'none'
+/** A client may send any text. Each token costs a signature check. */
+const MAX_TOKENS = 100
+/** PgBouncer does not restore a longer value, and says nothing. */
+const MAX_REPORTED = 120
+/** Is reported in place of a long token. Its SET makes the session uncertain, and the primary's position settles that. */
+const UNKNOWN = 'unknown-'
+const OPTIONS = Object.freeze({ guarantee: 'read-your-writes' } as const)
+
+export class Tokens {
+  /** `undefined`: the client has the default guarantee. */
+  session: Session | undefined
+  readonly #context: Context
+  #reported = ''
+
+  constructor(context: Context) {
+    this.#context = context
+  }
+
+  /** No tokens bring the default guarantee back. */
+  set(tokens: readonly string[]): void {
+    const real = tokens.filter(token => token.toLowerCase() !== NONE && !token.startsWith(UNKNOWN))
+    this.session =
+      tokens.length === 0 ? undefined : new Session(this.#context.database.sessions, real.slice(0, MAX_TOKENS), OPTIONS)
+    if (real.length > MAX_TOKENS || tokens.some(token => token.startsWith(UNKNOWN))) this.session!.doubt()
+  }
+
+  /**
+   * The token to carry on. Without a SET, the user's writes may have gone through any connection, so it names the
+   * primary's present position. Never rejects.
+   */
+  async show(primary: ServerConnection): Promise<string> {
+    if (this.session !== undefined) return textOf(this.session)
+    const session = new Session(this.#context.database.sessions, undefined, OPTIONS)
+    await this.capture(primary, session)
+    return session.token()
+  }
+
+  /**
+   * Enters the position behind a commit, whose answer has arrived on `primary`. The shared position query may reach another
+   * incarnation, which may lack the commit. Then the position is unknown, and the session is in doubt. Never rejects.
+   */
+  async capture({ node, incarnation, writes }: ServerConnection, session: Session): Promise<void> {
+    const { cluster, executor } = this.#context.database
+    const position = await executor.latestPosition()
+    const isSame = cluster.primary === node && node.incarnation === incarnation && position?.offsetIn(writes!) !== undefined
+    if (isSame) await session.wrote(position!)
+    else session.doubt(writes, true)
+  }
+
+  /** A ParameterStatus, if the token has changed. By that, a pooler in front keeps each token with its client. */
+  report(): Buffer | undefined {
+    const value = this.session === undefined ? '' : textOf(this.session)
+    if (value === this.#reported) return undefined
+    this.#reported = value
+    return wire.parameterStatus(TOKEN, value.length > MAX_REPORTED ? UNKNOWN + randomUUID() : value)
+  }
+}
+
+function textOf(session: Session): string {
+  if (session.changed || session.accepted.length > 1) return session.token()
+  return session.accepted[0] ?? NONE
+}
