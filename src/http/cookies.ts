@@ -38,6 +38,29 @@ export interface CookieOptions {
   readonly maxAgeSeconds?: number
 }
 
+/** Sets a cookie on the response that a framework will make, as `event.cookies.set` of SvelteKit does. */
+export type SetCookie = (
+  name: string,
+  value: string,
+  options: {
+    path: string
+    domain: string | undefined
+    /** Seconds. 0 removes the cookie. */
+    maxAge: number
+    httpOnly: boolean
+    sameSite: 'strict' | 'lax' | 'none'
+    secure: boolean
+  },
+) => void
+
+/** Takes apart a `Set-Cookie` value that {@link TokenCookies} has written. */
+export function cookieParts(line: string): Parameters<SetCookie> {
+  const [pair, ...attributes] = line.split('; ').map(part => part.split('='))
+  const { Path: path, Domain: domain, SameSite: sameSite, ...others } = Object.fromEntries(attributes)
+  const maxAge = Number(others['Max-Age'])
+  return [pair![0]!, pair![1]!, { path, domain, maxAge, httpOnly: true, sameSite, secure: 'Secure' in others }]
+}
+
 /** The first checks of the cookie options. Options marked `ANYTHING` are checked in the constructor below. */
 const OPTIONS: Kinds<CookieOptions> = {
   name: ANYTHING,

@@ -22,7 +22,7 @@ import {
   TOKEN_HEADER,
   tokenName,
 } from './carrier.js'
-import { type CookieOptions, TokenCookies } from './cookies.js'
+import { type CookieOptions, cookieParts, type SetCookie, TokenCookies } from './cookies.js'
 import { isStreamed, withMutableHeaders } from './fetch-response.js'
 import type { HeaderReader, HeaderWriter } from './headers.js'
 import { LateWrites, mayWrite } from './late-writes.js'
@@ -115,6 +115,15 @@ export interface Exchange<S extends HttpSession = HttpSession> {
    * immutable, as those of `Response.redirect()`. Finds out by itself whether the body is streamed.
    */
   respond(response: Response): Response
+  /**
+   * Runs `handler` in the session, and adds the token to its response as {@link respond} does. Rejects with what `handler`
+   * throws, since some frameworks redirect in that way:
+   *
+   * - A thrown `Response` gets the token.
+   * - For another thrown object with a `status` of 300 to 399, `setCookie` gets the token's cookies.
+   * - In all other cases the token is lost, and a write is a line in the log.
+   */
+  handle(handler: () => Response | Promise<Response>, setCookie?: SetCookie): Promise<Response>
   /** @internal Adds the headers as they would be now. {@link apply} follows before they leave. */
   draft(headers: HeaderWriter, status: number): void
   /** @internal The names of the cookies and of the header. */
@@ -136,7 +145,7 @@ export interface Exchange<S extends HttpSession = HttpSession> {
  * ```ts
  * const open = tokenExchange(db)
  * const exchange = open(request.headers, { user, method: request.method })
- * return exchange.respond(await exchange.session.run(() => handle(request)))
+ * return exchange.handle(() => route(request))
  * ```
  */
 export function tokenExchange<S extends HttpSession>(
@@ -194,7 +203,30 @@ export function tokenExchange<S extends HttpSession>(
       return sent
     }
 
-    return { session, apply, respond, draft, carriers, finish: () => late.closed() }
+    const exchange: Exchange<S> = {
+      session,
+      apply,
+      respond,
+      handle: (handler, setCookie) => handle(exchange, late, handler, carrier === 'header' ? undefined : setCookie),
+      draft,
+      carriers,
+      finish: () => late.closed(),
+    }
+    return exchange
+  }
+}
+
+/** See {@link Exchange.handle}. */
+async function handle(exchange: Exchange, late: LateWrites, ...[handler, setCookie]: Parameters<Exchange['handle']>) {
+  try {
+    return exchange.respond(await exchange.session.run(handler))
+  } catch (thrown) {
+    if (thrown instanceof Response) throw exchange.respond(thrown)
+    const status = Number((thrown as { readonly status?: unknown } | null)?.status)
+    const append = (name: string, line: string) => name === 'Set-Cookie' && setCookie!(...cookieParts(line))
+    if (setCookie !== undefined && status >= 300 && status < 400) exchange.apply({ get: () => null, set() {}, append }, status)
+    else late.threw()
+    throw thrown
   }
 }
 

@@ -1,7 +1,7 @@
 /** The entry point `tidemark/http`: tokens for frameworks without a middleware of their own, and between services. */
 export { type BaggageOptions, type TokenBaggage, tokenBaggage } from './baggage.js'
 export { REPLACES_SUFFIX, TOKEN_HEADER } from './carrier.js'
-export type { CookieOptions } from './cookies.js'
+export type { CookieOptions, SetCookie } from './cookies.js'
 export {
   type ApplyOptions,
   type Client,

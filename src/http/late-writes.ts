@@ -72,6 +72,12 @@ export class LateWrites {
     this.#lost(`and its response took no headers (${error})`, 'For a Response with immutable headers, use exchange.respond()')
   }
 
+  /** The handler has thrown, so the framework makes a response that the token cannot reach. */
+  threw(): void {
+    const advice = "Return a Response instead. For a redirect, give exchange.handle() the framework's function that sets cookies"
+    this.#lost('and then threw', advice)
+  }
+
   /** The response brings no token. `problem` ends the sentence "… wrote". */
   #lost(problem: string, advice: string): void {
     this.#coveredUntil = Number.NEGATIVE_INFINITY

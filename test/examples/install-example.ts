@@ -20,7 +20,7 @@ const PROJECT = join(import.meta.dirname, '..', '..')
 const TEMPORARY = join(PROJECT, '.tmp', 'examples')
 const MANIFESTS = ['package.json', 'package-lock.json']
 /** Left by somebody who ran the example in its own folder. */
-const GENERATED = new Set(['node_modules', 'dist', 'generated', '.next'])
+const GENERATED = new Set(['node_modules', 'dist', 'generated', '.next', '.svelte-kit', 'build'])
 const NO_TELEMETRY = { NEXT_TELEMETRY_DISABLED: '1', CHECKPOINT_DISABLE: '1', DO_NOT_TRACK: '1' }
 
 /** A time limit for the hook that installs and builds an example, with an empty npm cache on a busy machine. */

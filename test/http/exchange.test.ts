@@ -9,7 +9,7 @@ import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '.
 import { MAX_TOKENS } from '../../src/http/carrier.js'
 import { type Client, type ExchangeOptions, tokenExchange } from '../../src/http/exchange.js'
 import { TokenSet } from '../../src/http/token-set.js'
-import { cookieOf, TestDatabase } from './kit.js'
+import { cookieOf, TestDatabase, warningsDuring } from './kit.js'
 
 const at = (offset: number, lineage = '7000000000000000001/1') => Position.at(lineage, BigInt(offset))
 const written = (position: Position): History => ({ ...EMPTY_HISTORY, writes: position })
@@ -473,4 +473,51 @@ test('a user that is not an id is refused, because all users would count as one'
   for (const user of ids) expect(() => open(new Headers(), { user } as never), String(user)).not.toThrow()
   for (const user of [...noIds, Symbol('ann'), '[object Object]'])
     expect(() => open(new Headers(), { user } as never), typeof user).toThrow(/user must .* the id .*, not /)
+})
+
+describe('a handler that writes, and then throws', () => {
+  async function thrownBy(thrown: unknown, options: ExchangeOptions = {}, headers: Record<string, string> = {}) {
+    const exchange = begin(options).open(headers, { overTls: true })
+    const cookies: unknown[][] = []
+    const handler = () => {
+      exchange.session.wrote(at(100))
+      throw thrown
+    }
+    let caught: unknown
+    const warnings = await warningsDuring(async () => {
+      caught = await exchange.handle(handler, (...parts) => void cookies.push(parts)).catch(error => error)
+    })
+    return { caught, cookies, warnings: warnings.map(({ message }) => message) }
+  }
+
+  test('a Response: it gets the token', async () => {
+    const { caught, cookies, warnings } = await thrownBy(Response.redirect('http://127.0.0.1/next', 303))
+    expect(names((caught as Response).headers)).toEqual([expect.stringMatching(/^tidemark\./)])
+    expect([(caught as Response).status, cookies, warnings]).toEqual([303, [], []])
+  })
+
+  test('a redirect of the framework: the framework sets the new cookie, and removes the old one', async () => {
+    const redirect = { status: 303, location: '/next' }
+    const old = begin().token(at(50))
+    const cookie = { path: '/app', domain: 'example.com', sameSite: 'strict', maxAgeSeconds: 60 } as const
+    const { caught, cookies, warnings } = await thrownBy(redirect, { cookie }, { cookie: cookieOf(old) })
+    const options = { path: '/app', domain: 'example.com', sameSite: 'strict', httpOnly: true, secure: true }
+    expect(caught).toBe(redirect)
+    expect(cookies).toEqual([
+      [expect.stringMatching(/^tidemark\./), expect.stringMatching(/^[\w-]+$/), { ...options, maxAge: 60 }],
+      [removal(old).slice(0, -1), '', { ...options, maxAge: 0 }],
+    ])
+    expect(warnings).toEqual([])
+  })
+
+  test.each([
+    ['an error', new Error('broken'), {}],
+    ['null', null, {}],
+    ['a redirect, while tokens travel only in headers', { status: 303 }, { carrier: 'header' }],
+  ] as const)('%s: the log tells of the lost token', async (_, thrown, options) => {
+    const { caught, cookies, warnings } = await thrownBy(thrown, options)
+    expect(caught).toBe(thrown)
+    expect(cookies).toEqual([])
+    expect(warnings).toEqual([expect.stringContaining('wrote and then threw')])
+  })
 })
