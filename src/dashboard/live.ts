@@ -3,6 +3,7 @@
 import type { Observed, ObservedNode } from '../core/database/observed.js'
 import { type Events, listen } from '../core/events/events.js'
 import { type HistogramSnapshot, quantile, recordedBetween } from '../core/events/histogram.js'
+import { PRIMARY_REASONS, type PrimaryReason } from '../core/events/primary-reason.js'
 import type { Counts, Stats } from '../core/events/stats.js'
 import type { Clock, Timer } from '../core/support/clock.js'
 import { type BudgetState, budgetState, type ShownBudget } from './shown-budget.js'
@@ -34,6 +35,8 @@ export interface State extends BudgetState {
   readonly nodes: readonly ObservedNode[]
   readonly numbers: Readonly<Record<string, number | null>>
   readonly rungs: readonly { readonly rung: string; readonly reads: number; readonly perSecond: number }[]
+  /** Why reads ran on the primary. Counts only: the page has no authentication, so it gets no SQL. */
+  readonly reasons: readonly { readonly reason: string; readonly meaning: string; readonly reads: number }[]
   /** The newest warnings that Tidemark wrote to the application's log. */
   readonly warnings: readonly Incident[]
   readonly lost: readonly Incident[]
@@ -55,6 +58,12 @@ interface Tick {
   readonly at: number
   readonly byRung: Counts
   readonly addedLatency: HistogramSnapshot
+}
+
+function reasonsOf({ reads }: Stats): State['reasons'] {
+  return Object.entries(reads.onPrimary)
+    .map(([reason, count]) => ({ reason, meaning: PRIMARY_REASONS[reason as PrimaryReason], reads: count }))
+    .sort((a, b) => b.reads - a.reads)
 }
 
 /** Collects the data and passes them to the open pages. */
@@ -128,6 +137,7 @@ export class Live {
       nodes,
       numbers: this.#numbers(stats),
       rungs,
+      reasons: reasonsOf(stats),
       ...budgetState(this.#budget),
       warnings: this.#warnings,
       lost: this.#lost,

@@ -102,6 +102,22 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     expect(wrong).toEqual([])
   })
 
+  test('draws why reads ran on the primary, and gets no SQL', async () => {
+    for (let i = 0; i < 3; i++) await db.session().query('SELECT id AS hidden_name FROM notes /* tidemark: primary */')
+    await db.pool.query('SELECT 1 AS hidden_name')
+    await open()
+    await expect
+      .poll(() => text('#reasons tbody'), { timeout: 10_000 })
+      .toMatch(/requested: a hint.*\s+3\s+[\d.]+ %\s+no-session/)
+    expect(await page.locator('#reasons meter').count()).toBe(2)
+    const state = await page.evaluate<string>(
+      "new Promise(resolve => new EventSource('events').addEventListener('state', event => resolve(event.data)))",
+    )
+    expect(state).toContain('requested')
+    expect(state).not.toContain('hidden_name')
+    expect(wrong).toEqual([])
+  })
+
   test('follows what happens: reads, a rejected token, a warning, a paused replica', async () => {
     await open()
     const reads = async () => Number((await text('#rungs tbody')).match(/replica\s+([\d,]+)/)?.[1]?.replace(',', '') ?? 0)

@@ -203,6 +203,21 @@ function showRungs(rungs) {
   )
 }
 
+function showReasons(reasons, total) {
+  const rows = reasons.map(({ reason, meaning, reads }) => {
+    const bar = element('meter', { min: '0', max: '1', value: String(reads / total), 'aria-hidden': 'true' })
+    return element(
+      'tr',
+      {},
+      element('th', { scope: 'row' }, element('strong', {}, reason), `: ${meaning}`, bar),
+      element('td', { class: 'n' }, whole.format(reads)),
+      element('td', { class: 'n' }, share(reads / total)),
+    )
+  })
+  const none = element('tr', {}, element('td', { class: 'note', colspan: '3' }, 'none'))
+  $('#reasons tbody').replaceChildren(...(rows.length > 0 ? rows : [none]))
+}
+
 function showEvents(id, events, text) {
   const items = events.map(event => element('li', {}, element('time', {}, time(event.at)), text(event)))
   $(id).replaceChildren(...(items.length > 0 ? items : [element('li', { class: 'none' }, 'none')]))
@@ -242,6 +257,7 @@ function show(state) {
   showNumbers(state)
   showCharts(state.nodes)
   showRungs(state.rungs)
+  showReasons(state.reasons, state.numbers.reads)
   showBudgets(state.budgets)
   showAlerts(state.alerts)
   showEvents('#warnings', state.warnings, ({ message }) => message)
