@@ -251,9 +251,9 @@ describe('read-only transactions', () => {
     })
   })
 
-  test('refuse what needs the primary when they have read from a replica, and go on', async () => {
+  test('refuse what needs the primary when they have a snapshot on a replica, and go on', async () => {
     await withClient(db.session().pool, async client => {
-      await client.query('begin read only')
+      await client.query('begin isolation level repeatable read read only')
       expect(await setup.nodeOf(client)).toMatch(/^replica/)
       const needing = [
         'select pg_advisory_lock(1)',

@@ -112,9 +112,9 @@ describe('a cursor', () => {
     })
   })
 
-  test('in a read-only transaction on a replica it must not need the primary', async () => {
+  test('in a read-only transaction with a snapshot on a replica it must not need the primary', async () => {
     await withClient(db.session().pool, async client => {
-      await client.query('begin read only')
+      await client.query('begin isolation level repeatable read read only')
       const cursor = client.query(new Cursor<Numbered>(NUMBERS))
       expect(nodesOf(await cursor.read(5))[0]).toMatch(/^replica/)
       await cursor.close()

@@ -156,11 +156,12 @@ describe('a read-only transaction on a replica', () => {
     const { db, last } = await open({ ladder: PATIENT })
     await db.pool.query(READ)
     await catchUp()
-    const client = await db.pool.connect()
+    const session = db.session()
+    const client = await session.pool.connect()
     onTestFinished(() => client.release())
     await client.query(text)
-    expect(last()?.node).toBe('replica-1')
-    return { db, client }
+    expect(session.lastOutcome?.node).toBe('replica-1')
+    return { client, last }
   }
 
   test('moves to the primary if its first read comes after a commit that the replica lacks', async () => {
@@ -170,18 +171,25 @@ describe('a read-only transaction on a replica', () => {
     expect(await nOf(client.query(READ))).toBe(n)
   })
 
-  test('waits for its replica before a later read', async () => {
-    const { db, client } = await begun('BEGIN READ ONLY')
+  test('moves to the primary before a later read that its replica is too old for', async () => {
+    const { client, last } = await begun('BEGIN READ ONLY')
     await client.query(READ)
     await cluster.pause('replica-1')
     const n = await count()
-    let isAnswered = false
-    const later = nOf(client.query(READ)).finally(() => {
-      isAnswered = true
-    })
-    await until(() => db.waiting > 0 || isAnswered, 'the read waits')
-    await cluster.resume('replica-1')
-    expect(await later).toBe(n)
+    expect(await nOf(client.query(READ))).toBe(n)
+    expect(last()).toMatchObject({ node: 'primary', guarantee: 'latest', fallback: 'behind', reason: 'behind' })
+  })
+
+  test.each([
+    ['DECLARE takes a snapshot', 'BEGIN READ ONLY', [], [`DECLARE k CURSOR FOR ${READ}`, 'FETCH ALL k']],
+    ['SHOW takes none', 'BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY', ['SHOW timezone'], [READ]],
+  ])('sees the latest commit: %s', async (_, begin, before, after) => {
+    const { client } = await begun(begin)
+    for (const text of before) await client.query(text)
+    await cluster.pause('replica-1')
+    const n = await count()
+    for (const text of after.slice(0, -1)) await client.query(text)
+    expect(await nOf(client.query(after.at(-1)!))).toBe(n)
   })
 
   test('does not wait if it keeps its first snapshot', async () => {

@@ -155,7 +155,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     if (!options.readOnly || scope === 'primary') {
       return new Transaction(this, link, await this.acquirePrimary(options.signal, session))
     }
-    const { result, outcome } = await this.route(scope, options, async (lease, node, fence) => {
+    const { result, outcome } = await this.#route(scope, options, true, async (lease, node, fence) => {
       // With several servers behind one address, the server's position would have to be checked inside the transaction.
       // That is too late: the snapshot has been taken by then.
       if (node.balanced && (fence.kind === 'at' || session?.guarantee === 'monotonic-reads')) {
@@ -164,6 +164,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
       }
       return new Transaction(this, link, { lease, node })
     })
+    result.reads.routed(outcome)
     result.needsLatest = isTokenless(outcome.guarantee) && !result.onPrimary
     result.isRecentEnough = outcome.guarantee === 'commit-wait'
     return result
@@ -171,8 +172,12 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
 
   /** Runs a read-only transaction. Chooses the node; `attempt` sends the reads, and must release the connection. */
   route<R>(scope: ReadScope, options: RouteOptions, attempt: ReadAttempt<L, R>): Promise<Served<R>> {
+    return this.#route(scope, options, false, attempt)
+  }
+
+  #route<R>(scope: ReadScope, options: RouteOptions, isUncounted: boolean, attempt: ReadAttempt<L, R>): Promise<Served<R>> {
     const session = typeof scope === 'object' ? scope : undefined
-    const read = { session, options, attempt, tokenless: tokenlessOf(scope, options) }
+    const read = { session, options, attempt, isUncounted, tokenless: tokenlessOf(scope, options) }
     return this.#whenReady(session, options.signal, () => this.#reads.readServed(read))
   }
 
@@ -240,6 +245,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   /**
    * Waits up to `budgetMs` until the replica behind `lease` has every commit that was acknowledged before this call.
    * Resolves to whether it has. For a read on a connection that the caller has kept. Rejects only when `signal` aborts.
+   * With a budget of 0, the replica is asked once for its position.
    * `isRecentEnough`: the read has commit wait, so only the writes that were acknowledged with it count.
    */
   reachesLatest(node: Node, lease: L, budgetMs: number, signal?: AbortSignal, isRecentEnough = false): Promise<boolean> {

@@ -77,12 +77,13 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
 
   /** See `Executor.reachesLatest`. */
   async reaches(node: Node, lease: L, budgetMs: number, signal: AbortSignal | undefined, isRecent: boolean): Promise<boolean> {
-    const { cluster, router } = this.#context
+    const { cluster, router, monitor } = this.#context
     const recent = isRecent ? this.#recent?.fence() : undefined
     const latest = recent && !isOvertaken(recent, cluster, node) ? recent : await untilAborted(this.#questions.ask(), signal)
     if (latest === undefined) return false
     const fence = fenceAt(latest, NO_FENCE, false)
-    if (!opens(fence, node)) await router.waitingRoom.waitForAll(entriesOf(latest), budgetMs, signal, replicaTarget(node.id))
+    if (!opens(fence, node) && budgetMs === 0) await untilAborted(monitor.ask(node), signal)
+    else if (!opens(fence, node)) await router.waitingRoom.waitForAll(entriesOf(latest), budgetMs, signal, replicaTarget(node.id))
     return opens(fence, node) && lease.incarnation === node.incarnation && latest.lineage === cluster.lineage
   }
 

@@ -80,12 +80,9 @@ export function countPrimaryRead(
   reason: PrimaryReason,
   text: string | undefined,
   statements: PrimaryStatements,
+  guarantee: TokenlessGuarantee = 'latest',
 ): void {
-  noteRead(
-    { session: undefined, node, fence: NO_FENCE, doubts: 0, fallback: undefined, reason, isLatest: true },
-    undefined,
-    cluster,
-  )
+  noteRead({ session: undefined, node, fence: NO_FENCE, doubts: 0, fallback: undefined, reason, guarantee }, undefined, cluster)
   statements.add(text, reason)
 }
 
@@ -96,9 +93,9 @@ export function countFurtherRead(cluster: Cluster, outcome: Outcome): void {
 
 /**
  * Publishes an outcome for a statement of a transaction or a cursor on the primary, when a write of another region has
- * not arrived there. Such statements have no outcome otherwise.
+ * not arrived there. Only reads have an outcome otherwise.
  */
 export function noteLackingRead(session: Session, node: Node, cluster: Cluster): void {
   const fence: Fence = { kind: 'none', lacksAbroad: true }
-  noteRead({ session, node, fence, doubts: session.doubts, fallback: undefined }, undefined, cluster)
+  noteRead({ session, node, fence, doubts: session.doubts, fallback: undefined, reason: 'transaction' }, undefined, cluster)
 }

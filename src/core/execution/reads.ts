@@ -68,6 +68,8 @@ interface Read<L extends Lease, R> {
   readonly options: ReadOptions<R>
   readonly send?: SendRead<L, R>
   readonly attempt?: ReadAttempt<L, R>
+  /** See `ReadRequest.isUncounted`. */
+  readonly isUncounted?: boolean
   /** Set when the read has been served. */
   outcome?: Outcome
 }
@@ -164,6 +166,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
       signal: options.signal,
       by: session,
       quiet: session?.quiet,
+      isUncounted: read.isUncounted,
       cached,
     }
   }

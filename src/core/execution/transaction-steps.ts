@@ -1,7 +1,10 @@
 /** What an engine and a `Transaction` tell each other about a kept connection and its statements. */
+import type { Outcome } from '../events/outcome.js'
+import type { PrimaryReason } from '../events/primary-reason.js'
 import type { Position } from '../position/position.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import type { Session } from '../session/session.js'
+import type { TokenlessGuarantee } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
 import type { Lease } from './engine.js'
 
@@ -33,6 +36,14 @@ export interface StatementFacts {
   readonly commits: boolean
   /** Whether it may commit the open transaction by the way, even if it fails, as DDL does in MySQL. Default false. */
   readonly mayCommit?: boolean | undefined
+  /** Whether the server takes a snapshot for it. Default: true for the kinds `read` and `unknown`. */
+  readonly takesSnapshot?: boolean | undefined
+  /** Whether it only makes settings for its transaction, and so reads and locks no table. Default false. */
+  readonly onlySetsLocally?: boolean | undefined
+}
+
+export function takesSnapshot({ kind, takesSnapshot }: StatementFacts): boolean {
+  return takesSnapshot ?? (kind === 'read' || kind === 'unknown')
 }
 
 /** One statement on a kept connection, before it is sent. */
@@ -52,6 +63,14 @@ export interface Step {
   readonly mayCommit?: boolean | undefined
   /** The key under which the session cache keeps the rows of a write, if the transaction commits. Default: none. */
   readonly cache?: string | undefined
+  /** Why a read runs on the primary. For a `begin`: why the reads of its transaction do. Default `transaction`. */
+  readonly reason?: PrimaryReason | undefined
+  /** The guarantee that a read has asked for, if it needs no token. Default: the session's. */
+  readonly guarantee?: TokenlessGuarantee | undefined
+  /** Whether Tidemark has added the statement. It then counts as no read. Default false. */
+  readonly isOwn?: boolean | undefined
+  /** Whether another server could run it. Its connection is then cut if its replica falls silent. Default false. */
+  readonly canMove?: boolean | undefined
 }
 
 /** Tells the engine how to send a statement. It follows from the text: the server's answer may decide otherwise. */
@@ -91,6 +110,8 @@ export interface StepOutcome<R> {
   readonly error: unknown
   /** Whether a transaction is open afterwards. */
   readonly isOpen: boolean
+  /** How a read was served. `undefined` for other statements, and after an error. */
+  readonly served?: Outcome | undefined
   /** The sessions that took part in a transaction that has ended well with this statement. */
   readonly authors: readonly Session[] | undefined
   /**

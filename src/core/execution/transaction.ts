@@ -22,8 +22,17 @@ import { OutcomeUnknownError } from './errors.js'
 import type { ExecutionContext, NodeLease } from './execution-context.js'
 import type { InFlight, Use } from './in-flight.js'
 import { noteLackingRead } from './read-on-primary.js'
+import { TransactionReads } from './transaction-reads.js'
 import { TransactionRecord } from './transaction-record.js'
-import type { StatementFacts, Step, StepAnswer, StepOutcome, StepPlan, TransactionLink } from './transaction-steps.js'
+import {
+  type StatementFacts,
+  type Step,
+  type StepAnswer,
+  type StepOutcome,
+  type StepPlan,
+  type TransactionLink,
+  takesSnapshot,
+} from './transaction-steps.js'
 
 /** The parts of an executor that its transactions use. */
 interface TransactionContext<L extends Lease> extends Pick<Commits<L, EngineNode<L>>, 'entered' | 'acknowledged'> {
@@ -41,7 +50,10 @@ interface Turn {
   readonly sentAt: number
 }
 
-/** How long a `latest` read waits for the replica while the transaction can still move, and when it cannot. Milliseconds. */
+/**
+ * How long a `latest` read waits for the replica while the transaction can still move, and when it cannot. Milliseconds.
+ * A transaction that can move does not wait at all once it holds locks: the replay may be waiting for them.
+ */
 const MOVABLE_WAIT_MS = 10
 const FIXED_WAIT_MS = 10_000
 
@@ -60,14 +72,18 @@ export class Transaction<L extends Lease, K extends L = L> {
    * commit, too, so send none before. `undefined`: nothing is held. Never rejects.
    */
   held: Promise<unknown> | undefined
+  /** @internal Whether all reads of the open transaction use its first snapshot. `undefined`: not known. */
+  keepsSnapshot: boolean | undefined
+  /** @internal */
+  readonly reads: TransactionReads<L>
   readonly #host: TransactionContext<L>
   readonly #link: TransactionLink<L, K>
   readonly #use: Use<L>
   readonly #record: TransactionRecord<L>
   #isFresh = true
   #isLost = false
-  #hasRead = false
-  #keepsSnapshot: boolean | undefined
+  #hasSnapshot = false
+  #holdsLocks = false
 
   /** @internal */
   constructor(host: TransactionContext<L>, link: TransactionLink<L, K>, { lease, node }: NodeLease<L>) {
@@ -77,12 +93,18 @@ export class Transaction<L extends Lease, K extends L = L> {
     this.lease = lease
     this.kept = link.keep(lease)
     this.#record = new TransactionRecord(host.context)
+    this.reads = new TransactionReads(host.context, node)
     node.inFlight++
     this.#use = host.inFlight.enter(node, this.kept, false)
   }
 
   get isOpen(): boolean {
     return this.#link.statusOf(this.lease) !== 'idle'
+  }
+
+  /** @internal Whether the open transaction can only be rolled back. */
+  get hasFailed(): boolean {
+    return this.#link.statusOf(this.lease) === 'failed'
   }
 
   get onPrimary(): boolean {
@@ -122,9 +144,9 @@ export class Transaction<L extends Lease, K extends L = L> {
    * The replica had every commit when the transaction began. But the first snapshot is taken only by the first read, and
    * with READ COMMITTED each further read takes another one. On the primary they would show later commits.
    */
-  waitForLatest({ kind }: StatementFacts, canMove: boolean, signal?: AbortSignal): Promise<boolean> | undefined {
-    const takesSnapshot = this.needsLatest && (kind === 'read' || kind === 'unknown')
-    return takesSnapshot && this.#link.statusOf(this.lease) === 'open' ? this.#catchUp(canMove, signal) : undefined
+  waitForLatest(statement: StatementFacts, canMove: boolean, signal?: AbortSignal): Promise<boolean> | undefined {
+    const mustSee = this.needsLatest && takesSnapshot(statement)
+    return mustSee && this.#link.statusOf(this.lease) === 'open' ? this.#catchUp(canMove, signal) : undefined
   }
 
   /**
@@ -134,10 +156,13 @@ export class Transaction<L extends Lease, K extends L = L> {
   async run<R>(step: Step, send: (plan: StepPlan) => Promise<StepAnswer<R>>): Promise<StepOutcome<R>> {
     const turn = this.#begin(step)
     const { policy, mayHaveWritten } = this.#record
+    const { inFlight } = this.#host
+    const use = step.canMove ? inFlight.enter(this.node, this.kept, true) : undefined
     const sent = await send({
       asks: (turn.expectsEnd && this.#needsEndPosition) || needsBound(step, false),
       policy: turn.expectsEnd && mayHaveWritten && this.isOpen ? policy : undefined,
     })
+    if (use !== undefined) inFlight.leave(use)
     const replaced = this.#replaced()
     const answer: StepAnswer<R> = replaced === undefined ? sent : { error: replaced, isLost: true, position: () => undefined }
     const { cache, session, standby } = step
@@ -178,13 +203,12 @@ export class Transaction<L extends Lease, K extends L = L> {
   }
 
   async #catchUp(canMove: boolean, signal: AbortSignal | undefined): Promise<boolean> {
-    if (this.#hasRead) this.#keepsSnapshot ??= await this.#link.keepsSnapshot?.(this.lease)
-    if (this.#keepsSnapshot) return true
+    if (this.#hasSnapshot) this.keepsSnapshot ??= await this.#link.keepsSnapshot?.(this.lease)
+    if (this.#hasSnapshot && this.keepsSnapshot) return true
     const { clock } = this.#host.context
     const startedAt = clock.now()
-    const budgetMs = canMove ? MOVABLE_WAIT_MS : FIXED_WAIT_MS
+    const budgetMs = !canMove ? FIXED_WAIT_MS : this.#holdsLocks ? 0 : MOVABLE_WAIT_MS
     const hasLatest = await this.#host.reachesLatest(this.node, this.lease, budgetMs, signal, this.isRecentEnough)
-    this.#hasRead ||= hasLatest
     if (hasLatest || canMove) return hasLatest
     const why = `${this.node.id} runs this read-only transaction, and is not known to have that commit`
     throw new NotServedError('the latest commit', [why], clock.now() - startedAt)
@@ -205,11 +229,13 @@ export class Transaction<L extends Lease, K extends L = L> {
     const { clock, cluster } = this.#host.context
     this.#isFresh &&= statement.kind === (isOpen ? 'session' : 'begin')
     this.#record.add(step)
+    this.#hasSnapshot ||= takesSnapshot(statement)
+    this.#holdsLocks ||= takesSnapshot(statement) && statement.onlySetsLocally !== true
     if (this.onPrimary && (isOpen || statement.transactionAfter === 'open')) this.#record.holdOpen(statement)
     if (session !== undefined && showsData(statement)) {
       // The age of a transaction's snapshot is not known.
       session.readFrom(undefined)
-      if (this.onPrimary && session.lacksAbroad) noteLackingRead(session, this.node, cluster)
+      if (this.onPrimary && session.lacksAbroad && statement.kind !== 'read') noteLackingRead(session, this.node, cluster)
     }
     const expectsEnd = isOpen ? statement.transactionAfter === 'closed' : statement.transactionAfter !== 'open'
     return { step, expectsEnd, sentAt: clock.now() }
@@ -245,13 +271,21 @@ export class Transaction<L extends Lease, K extends L = L> {
     if (isOpen && !isLost && answer.isRefused && this.onPrimary && record.mayHaveWritten) session?.sawUnbounded(undefined)
     if (bounds && position !== undefined) session!.saw(position)
     else if (bounds) session!.sawUnbounded(this.node.lineage)
-    if (!isOpen) record.clear()
+    const served = error === undefined ? this.reads.count(step) : undefined
+    if (!isOpen) this.#clear()
     if (held !== undefined && error !== undefined) await held
     const acknowledge =
       enters && authors
         ? (signal?: AbortSignal) => this.#host.acknowledged(authors, position, policy, signal, held)
         : held && (async () => void (await held))
-    return { result, error, isOpen, authors, acknowledge }
+    return { result, error, isOpen, served, authors, acknowledge }
+  }
+
+  #clear(): void {
+    this.#record.clear()
+    this.reads.clear()
+    this.#hasSnapshot = this.#holdsLocks = false
+    this.keepsSnapshot = undefined
   }
 
   #hold(position: Position | undefined): Promise<LastWrite> | undefined {
@@ -273,9 +307,13 @@ export class Transaction<L extends Lease, K extends L = L> {
   }
 }
 
-/** Whether to ask how new the data is that this statement has shown. Only sessions with monotonic reads need to know. */
+/**
+ * Whether to ask how new the data is that this statement has shown. Only sessions with monotonic reads need to know.
+ * Behind SHOW or LOCK, the question would take the snapshot that the statement has not taken.
+ */
 function needsBound({ statement, session }: Step, hasRows: boolean): boolean {
-  return session?.guarantee === 'monotonic-reads' && (showsData(statement) || (statement.kind === 'session' && hasRows))
+  if (session?.guarantee !== 'monotonic-reads') return false
+  return statement.kind === 'session' ? hasRows : showsData(statement) && statement.takesSnapshot !== false
 }
 
 /** Whether a statement that leaves a transaction open may have committed an earlier one, as COMMIT AND CHAIN does. */

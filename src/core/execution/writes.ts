@@ -7,7 +7,8 @@
 
 import type { Node } from '../cluster/node.js'
 import { publish } from '../events/events.js'
-import type { FallbackReason } from '../events/outcome.js'
+import type { FallbackReason, Outcome } from '../events/outcome.js'
+import type { PrimaryReason } from '../events/primary-reason.js'
 import { isLater } from '../position/lineage.js'
 import { Position } from '../position/position.js'
 import { type Fence, NO_FENCE } from '../routing/fence.js'
@@ -54,6 +55,10 @@ export interface WriteOptions<R, L extends Lease = Lease> {
   readonly isPending?: boolean | undefined
   /** Why the replica that was tried first did not serve. Default: no replica was tried. */
   readonly fallback?: FallbackReason | undefined
+  /** Why such a read runs on the primary. By default it follows from `fallback`. */
+  readonly reason?: PrimaryReason | undefined
+  /** Called when such a read has been served and counted. Must not throw. */
+  readonly onServed?: ((outcome: Outcome) => void) | undefined
   /**
    * How often replicas have refused the read because it needs the primary. Default 0.
    *
@@ -127,19 +132,10 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     const held = commitWait?.hold(captured)
     if (error !== undefined) noteError(error, node, false, this.#context)
     else if (isRead) {
-      noteRead(
-        {
-          session,
-          node,
-          fence,
-          doubts,
-          fallback: options.fallback,
-          reroutes: options.reroutes,
-          guarantee: tokenlessOf(scope, options),
-        },
-        captured,
-        cluster,
-      )
+      const { fallback, reason, reroutes } = options
+      const read = { session, node, fence, doubts, fallback, reason, reroutes, guarantee: tokenlessOf(scope, options) }
+      const outcome = noteRead(read, captured, cluster)
+      options.onServed?.(outcome)
     }
     session?.readFrom(Position.zero, 0)
     // Check for other writes of this user first: once recorded, this commit would count as one of them.

@@ -79,7 +79,8 @@ export class Router {
   /** Call this when a read was served by `node`, or by the session cache (no `node`). Publishes the outcome and returns it. */
   served(walk: Walk, rung: Rung, node?: Node): Outcome {
     const outcome = outcomeOf(walk, node, rung, this.cluster, this.#clock.now())
-    if (walk.request.quiet !== true) publish('tidemark:read', () => ({ db: this.cluster.name, ...outcome }))
+    const { quiet, isUncounted } = walk.request
+    if (!quiet && !isUncounted) publish('tidemark:read', () => ({ db: this.cluster.name, ...outcome }))
     return outcome
   }
 

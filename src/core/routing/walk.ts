@@ -18,6 +18,8 @@ export interface ReadRequest {
   readonly by?: { readonly caller: Caller } | undefined
   /** Publish no event for this read. See `Session.quiet`. */
   readonly quiet?: boolean | undefined
+  /** The request only chooses the node of a transaction. Each read in it is counted when it has run. */
+  readonly isUncounted?: boolean | undefined
   /** The user's own value from the session cache, if it is new enough for the fence. */
   readonly cached?: CacheEntry | undefined
 }

@@ -11,10 +11,7 @@ export class ServedReads extends CausalHistory {
   #readAt: Position | null | undefined
   #readStaleMs = 0
 
-  /**
-   * How the last read of this session was served. Of concurrent reads, the one that ended last counts. Statements of a
-   * transaction on the primary change this value only if a write from another region has not arrived.
-   */
+  /** How the last read of this session was served. Of concurrent reads, the one that ended last counts. */
   get lastOutcome(): Outcome | undefined {
     return this.#lastOutcome
   }

@@ -14,15 +14,25 @@
  *
  * **The effect.** Some libraries check out a client for each statement: their reads can go to replicas. Other
  * programs keep a client for longer: like a plain pool, it gives them one connection to the primary.
+ *
+ * A read-only transaction moves to the primary when its replica cannot go on: see `movable-transaction.ts`.
  */
+import { publish, type RerouteReason } from '../../core/events/events.js'
+import type { PrimaryReason } from '../../core/events/primary-reason.js'
 import type { Scope } from '../../core/execution/execution-context.js'
+import { noteError } from '../../core/execution/node-errors.js'
+import { takesSnapshot } from '../../core/execution/transaction-steps.js'
+import { Reroute } from '../../core/routing/reroute.js'
 import type { Session } from '../../core/session/session.js'
 import type { SqlClassified } from './classified.js'
+import { MovableTransaction } from './movable-transaction.js'
+import { NeedsPrimaryError } from './needs-primary-error.js'
+import { primaryReasonOf } from './primary-reason-of.js'
 import type { QueryOptions } from './query-options.js'
 import type { Input, SqlTypes, Values } from './sql-types.js'
 import { StatementQueue } from './statement-queue.js'
 import type { SqlStatements } from './statements.js'
-import { type ClientStatement, type SqlTiedConnection, type StatementResult, sessionOf } from './tied-connection.js'
+import { type ClientStatement, type Effect, type SqlTiedConnection, type StatementResult, sessionOf } from './tied-connection.js'
 
 export interface SqlCheckoutOptions<T extends SqlTypes> {
   readonly statements: SqlStatements<T>
@@ -43,18 +53,15 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   protected readonly queue: StatementQueue
   protected tied: C | undefined
   readonly #options: SqlCheckoutOptions<T>
-  /**
-   * The BEGIN of a read-only transaction that runs on a replica, and the statements such as SET LOCAL that have
-   * followed. They are sent again if the transaction must move to the primary.
-   */
-  #begun: ClientStatement<T>[] = []
+  /** The read-only transaction that runs on a replica, if any. */
+  #movable: MovableTransaction<T> | undefined
   #released = false
   /** The client was released with an error: its running statements may fail. */
   #discarded = false
 
   constructor(options: SqlCheckoutOptions<T>) {
     this.#options = options
-    this.queue = new StatementQueue(() => this.isClosed, options.onDrain)
+    this.queue = new StatementQueue(() => this.isClosed && !this.canMove, options.onDrain)
   }
 
   /** Takes a connection by `Executor.begin`, and wraps it. */
@@ -71,6 +78,11 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
 
   get isOnPrimary(): boolean {
     return this.tied?.onPrimary === true
+  }
+
+  /** Whether a read-only transaction is open on a replica, and would survive the loss of that replica. */
+  get canMove(): boolean {
+    return this.#movable?.canMove === true
   }
 
   get inTransaction(): boolean {
@@ -127,6 +139,11 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     return error
   }
 
+  /** Gives a new connection the settings that the client carries. If it rejects, nothing runs on that connection. */
+  protected prepare(_tied: C): Promise<void> | undefined {
+    return undefined
+  }
+
   /** Whether a BEGIN has failed only because its connection leads to another server now. It is then sent once more. */
   protected mayBeginAgain(_error: unknown): boolean {
     return false
@@ -162,15 +179,13 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     if (opening !== undefined) await opening
     this.queue.throwIfAborted()
     const classified = statements.classify(text, options, this.tied?.transaction.kept)
-    const statement = { input, values, classified, scope, options }
+    let statement: ClientStatement<T> = { input, values, classified, scope, options }
     const wasOnPrimary = this.isOnPrimary
     if (this.tied === undefined) {
       const running = this.runUntied(statement)
       if (running !== undefined) return { result: await running }
-      const readOnly = isReadOnlyBegin(classified, options)
-      await this.tie(scope, { ...options, readOnly })
-      if (readOnly) this.#begun = [statement]
-    } else if (!wasOnPrimary) await this.#stayOrMove(classified, options.signal)
+      await this.tie(scope, { ...options, readOnly: isReadOnlyBegin(classified, options) })
+    } else if (this.#movable !== undefined) statement = await this.#stayOrMove(statement, this.tied.effectOf(statement))
     this.queue.throwIfAborted()
     const tied = this.tied!
     const facts = classified.statement
@@ -179,20 +194,12 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
       return { result: await tied.read(statement) }
     const arriving = wasOnPrimary ? tied.transaction.waitForOtherRegions(classified, sessionOf(scope), options.signal) : undefined
     if (arriving !== undefined) await arriving
-    const isFirst = tied.isReplaceable
     try {
-      const answer = await tied.query(statement)
-      if (tied.isReplaceable && facts.kind === 'session') this.#begun.push(statement)
-      return answer
+      return await (tied.onPrimary ? tied.query(statement) : this.#runOnReplica(tied, statement))
     } catch (error) {
-      if (!isLast && this.mayBeginAgain(error)) {
-        this.untie()
-        return await this.runNow(input, values, options, true)
-      }
-      // Nothing has been read in this transaction yet, so it can begin on the primary instead.
-      if (!isFirst || !this.mayWorkOnPrimary(classified, error)) throw error
-      await this.#moveToPrimary()
-      return await this.tied!.query(statement)
+      if (isLast || facts.transactionAfter !== 'open' || !this.mayBeginAgain(error)) throw error
+      this.untie()
+      return await this.runNow(input, values, options, true)
     } finally {
       if (this.tied?.isNeeded === false) this.untie()
     }
@@ -200,42 +207,62 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
 
   /**
    * Lends `work` a connection for a cursor or a stream, which stays open across round trips. Call it within
-   * {@link enqueue}. `classify` judges the text for that connection.
+   * {@link enqueue}. `statement` judges the text for that connection.
    */
   protected async hold<R>(
     text: string | undefined,
-    work: (tied: C, classify: () => T['classified'], scope: Scope) => Promise<R>,
+    work: (tied: C, statement: () => ClientStatement<T>) => Promise<R>,
   ): Promise<R> {
     const scope = this.#options.scope(text)
     if (this.tied?.transaction.held !== undefined) await this.tied.transaction.held
     const opening = this.readyFor(scope, text)
     if (opening !== undefined) await opening
     const classify = () => this.#options.statements.classify(text, undefined, this.tied?.transaction.kept)
+    const statement = () => ({ input: text ?? '', values: undefined, classified: classify(), scope, options: {} })
     if (this.tied === undefined) await this.#tieForStream(scope, classify)
     else if (this.tied.onPrimary) await this.tied.transaction.waitForOtherRegions(classify(), sessionOf(scope))
-    else await this.#stayOrMove(classify())
+    else {
+      // Its values are not known here, so nothing that it leaves can be carried.
+      const effect = this.tied.effectOf(statement()) === 'none' ? 'none' : 'needs-primary'
+      await this.#stayOrMove(statement(), effect)
+      await this.#movable?.ran(statement(), effect)
+    }
     const tied = this.tied!
     try {
-      return await work(tied, classify, scope)
+      return await work(tied, statement)
     } finally {
+      if (tied.transaction.isLost) this.#movable?.failed(statement(), 'none')
       if (this.tied === tied && !tied.isNeeded) this.untie()
     }
   }
 
   protected async tie(scope: Scope, options: TieOptions = {}): Promise<C> {
     const tied = await this.connectFor(scope, options)
-    this.tied = tied
-    this.#begun = []
-    const preparing = this.onTie(tied)
-    if (this.#discarded) tied.cut()
-    if (preparing !== undefined) await preparing
+    try {
+      const preparing = this.prepare(tied)
+      if (preparing !== undefined) await preparing
+    } catch (error) {
+      tied.release(true)
+      if (tied.onPrimary) throw error
+      return this.tie(scope, { ...options, readOnly: false })
+    }
+    const telling = this.#keep(tied)
+    if (telling !== undefined) await telling
     return tied
+  }
+
+  #keep(tied: C): Promise<void> | undefined {
+    this.tied = tied
+    this.#movable = undefined
+    const telling = this.onTie(tied)
+    if (this.#discarded) tied.cut()
+    return telling
   }
 
   protected untie(): void {
     const { tied } = this
     if (tied === undefined) return
-    this.tied = undefined
+    this.tied = this.#movable = undefined
     this.onTie(undefined)
     tied.release(this.#discarded)
   }
@@ -249,22 +276,68 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     await this.tie(scope)
   }
 
-  /** Before a statement of a transaction on a replica: moves to the primary if the replica cannot run it, or is behind. */
-  async #stayOrMove(classified: T['classified'], signal?: AbortSignal): Promise<void> {
-    const tied = this.tied!
-    const { isReplaceable } = tied
-    if (isReplaceable && !tied.takes(classified)) return this.#moveToPrimary()
-    if ((await tied.transaction.waitForLatest(classified.statement, isReplaceable, signal)) === false) await this.#moveToPrimary()
+  /** Before a statement of a transaction on a replica: moves if that cannot go on. Returns the statement to send. */
+  async #stayOrMove(statement: ClientStatement<T>, effect: Effect): Promise<ClientStatement<T>> {
+    const { transaction } = this.tied!
+    const { classified, scope, options } = statement
+    const canMove = this.#movable!.canMoveFor(statement)
+    if (canMove && this.#movable!.shouldLeave(statement, effect)) return this.#move(statement, primaryReasonOf(statement, true))
+    if (canMove && (this.isClosed || !transaction.node.reachable))
+      return this.#reroute(statement, 'unreachable').catch(() => statement)
+    const lacksOwn = canMove && takesSnapshot(classified.statement) && transaction.reads.lacksWritesOf(sessionOf(scope))
+    const isBehind = lacksOwn || (await transaction.waitForLatest(classified.statement, canMove, options.signal)) === false
+    return isBehind ? this.#reroute(statement, 'not-caught-up') : statement
   }
 
-  /** Ends a read-only transaction on its replica, and begins it again on the primary. */
-  async #moveToPrimary(): Promise<void> {
-    const classified = this.#options.statements.classify('ROLLBACK')
-    const begun = this.#begun
-    // If this fails, the connection is closed.
-    await this.tied!.query({ input: 'ROLLBACK', values: undefined, classified, scope: 'primary', options: {} }).catch(() => {})
-    this.untie()
-    for (const { input, values, options } of begun) await this.runNow(input, values, { ...options, on: 'primary' })
+  /** Runs a statement of a transaction on a replica, and once more on the primary if the error may be the replica's own. */
+  async #runOnReplica(tied: C, statement: ClientStatement<T>): Promise<StatementResult<T['result']>> {
+    const { executor } = this.#options.statements
+    this.#movable ??= new MovableTransaction(tied, executor.cluster)
+    const movable = this.#movable
+    const [effect, canMove] = [tied.effectOf(statement), movable.canMoveFor(statement)]
+    try {
+      const answer = await tied.query(statement, canMove)
+      await movable.ran(statement, effect)
+      return answer
+    } catch (error) {
+      noteError(error, tied.transaction.node, false, executor.context)
+      const moves = canMove && !tied.isEnded && this.mayWorkOnPrimary(statement.classified, error)
+      // Without such a reason, the replica lacks a migration.
+      const reason = executor.rerouteReasonOf(error, true) ?? 'not-caught-up'
+      const moved = moves && (await this.#reroute(statement, reason, error).catch(() => undefined))
+      if (moved) return await this.tied!.query(moved)
+      if (!(error instanceof NeedsPrimaryError)) movable.failed(statement, effect)
+      throw error
+    }
+  }
+
+  async #reroute(statement: ClientStatement<T>, reason: RerouteReason, cause?: unknown): Promise<ClientStatement<T>> {
+    const [db, node] = [this.#options.statements.executor.cluster.name, this.tied!.transaction.node.id]
+    const moved = await this.#move(statement, new Reroute(reason).primaryReason ?? 'replica-failed')
+    publish('tidemark:reroute', () => ({ db, node, reason, cause }))
+    return moved
+  }
+
+  /** Moves the transaction to the primary, and returns `statement` for that connection. If it rejects, nothing has changed. */
+  async #move(statement: ClientStatement<T>, reason: PrimaryReason): Promise<ClientStatement<T>> {
+    const { statements } = this.#options
+    const { input, scope, options } = statement
+    const replica = this.tied!
+    this.queue.throwIfAborted()
+    const primary = await this.connectFor(scope, { signal: options.signal })
+    try {
+      await this.prepare(primary)
+      // The other reasons are of one statement. The later reads are only pinned.
+      const isReplicas = reason === 'behind' || reason === 'replica-failed'
+      await this.#movable!.repeatOn(primary, statement, isReplicas ? reason : 'transaction')
+    } catch (error) {
+      primary.release(true)
+      throw error
+    }
+    this.onTie(undefined)
+    await this.#keep(primary)
+    await replica.leave()
+    return { ...statement, reason, classified: statements.classify(statements.textOf(input), options, primary.transaction.kept) }
   }
 }
 

@@ -11,6 +11,8 @@ export interface SqlStatement extends StatementFacts {
   readonly isMulti: boolean
   /** Whether the text may change the schema. */
   readonly changesCatalog: boolean
+  /** Whether the text tells of the statement before it, and so must run on the same server. Default false. */
+  readonly looksBack?: boolean
   /** The server that a comment in the text asks for: `tidemark: primary` or `tidemark: replica`. With both, `primary`. */
   readonly hint: 'primary' | 'replica' | undefined
 }

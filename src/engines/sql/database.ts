@@ -3,6 +3,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import type { AuthorityStatus } from '../../core/cluster/authority.js'
 import type { Node } from '../../core/cluster/node.js'
 import { Database, type ExplainOptions } from '../../core/database/database.js'
+import type { PrimaryStatement } from '../../core/events/primary-statements.js'
 import type { Stats } from '../../core/events/stats.js'
 import type { Scope } from '../../core/execution/execution-context.js'
 import type { Explanation } from '../../core/routing/explain.js'
@@ -232,6 +233,14 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   /** Counts since this database was opened: reads, writes, failovers and more. Databases of the same `name` count together. */
   stats(): Stats {
     return this.#database.stats()
+  }
+
+  /**
+   * The 50 most frequent reads that the primary has served since this database was opened, the most frequent first. Each
+   * has its text without values, its count, and the reason why no replica served it.
+   */
+  reasons(): PrimaryStatement[] {
+    return this.#statements.reasons.top()
   }
 
   /** How many reads wait for a replica to catch up. */

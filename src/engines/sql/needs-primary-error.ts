@@ -1,13 +1,16 @@
 /** The error for a statement that a replica cannot run. */
 import { TidemarkError } from '../../core/support/errors.js'
 
-/** A read-only transaction runs on a replica, and one of its statements needs the primary. The statement was not sent. */
+/**
+ * A statement needs the primary, but its read-only transaction has a snapshot or a cursor on a replica, and so cannot
+ * move. The statement was not sent.
+ */
 export class NeedsPrimaryError extends TidemarkError {
   declare readonly code: 'TIDEMARK_NEEDS_PRIMARY'
   constructor(reason: string) {
     super(
       'TIDEMARK_NEEDS_PRIMARY',
-      `this read-only transaction runs on a replica, where the statement cannot run: ${reason}. Begin it without READ ONLY, or with the hint /* tidemark: primary */.`,
+      `this read-only transaction cannot leave its replica, where the statement cannot run: ${reason}. Begin it without READ ONLY, or with the hint /* tidemark: primary */.`,
     )
   }
 }

@@ -1,6 +1,9 @@
 /** Runs single statements: decides whether each is a read or a write, and hands it to the executor (`core/execution`). */
 import type { Node } from '../../core/cluster/node.js'
 import { publish } from '../../core/events/events.js'
+import type { Outcome } from '../../core/events/outcome.js'
+import type { PrimaryReason } from '../../core/events/primary-reason.js'
+import { PrimaryStatements } from '../../core/events/primary-statements.js'
 import { NoPrimaryError } from '../../core/execution/errors.js'
 import { type NodeLease, type ReadScope, type Scope, tokenlessOf } from '../../core/execution/execution-context.js'
 import type { Executor } from '../../core/execution/executor.js'
@@ -13,6 +16,7 @@ import { untilAborted } from '../../core/support/until-aborted.js'
 import { type ScopeId, scopeIds } from '../../core/token/scope.js'
 import type { Classifier } from './classified.js'
 import type { Opening } from './opening.js'
+import { primaryReasonOf } from './primary-reason-of.js'
 import type { QueryOptions } from './query-options.js'
 import type { Input, NodeOf, SqlTypes, Values } from './sql-types.js'
 
@@ -53,6 +57,8 @@ export const NO_OPTIONS: QueryOptions = Object.freeze({})
 export abstract class SqlStatements<T extends SqlTypes> {
   readonly executor: Executor<T['lease'], NodeOf<T>>
   abstract readonly classifier: Classifier<T['classified']>
+  /** The most frequent reads on the primary. */
+  readonly reasons = new PrimaryStatements(text => this.withoutValues(text))
   protected readonly opening: Opening
   readonly #tableScopes: boolean
 
@@ -64,6 +70,9 @@ export abstract class SqlStatements<T extends SqlTypes> {
 
   /** The SQL text of a statement. `undefined`: it has none. */
   abstract textOf(input: Input<T>): string | undefined
+
+  /** The text without strings and numbers. `undefined`: it is not clear where they end. */
+  protected abstract withoutValues(text: string): string | undefined
 
   /** Lets the session cache read and make the driver's results. */
   protected abstract ownRows(key: string): OwnValue<T['result']>
@@ -131,6 +140,11 @@ export abstract class SqlStatements<T extends SqlTypes> {
     return own === undefined ? scopeIds(scopes) : [...own, ...scopeIds(inPart)!]
   }
 
+  /** To be called when a read has been served. Enters it into {@link reasons} if the primary has answered. */
+  noteServed(scope: Scope, text: string | undefined, { reason }: Outcome): void {
+    if (reason !== undefined && !(typeof scope === 'object' && scope.quiet)) this.reasons.add(text, reason)
+  }
+
   /** Judges a text. For engines where that depends on the connection. */
   protected classifyOn(text: string | undefined, _lease: T['lease'] | undefined): T['classified'] {
     return this.classifier.classify(text)
@@ -169,7 +183,9 @@ export abstract class SqlStatements<T extends SqlTypes> {
     const { classified, text } = statement
     const moved =
       reason === 'behind' ? statement : { ...statement, classified: { ...classified, onlyReads: false, scopes: undefined } }
-    const result = await this.#onPrimary(scope, moved, refusal && reason).catch(error => {
+    // Without a refusal, the ladder has chosen the primary for a read that was forced to a replica.
+    const why = reason === 'behind' || (refusal === undefined && classified.forced) ? 'behind' : 'primary-only'
+    const result = await this.#onPrimary(scope, moved, refusal && reason, why).catch(error => {
       // Without a primary, the replica's error is the best answer.
       const isUnanswered = error instanceof NoPrimaryError || this.executor.rerouteReasonOf(error, false) !== undefined
       throw refusal !== undefined && reason === 'behind' && isUnanswered ? refusal.cause : error
@@ -192,6 +208,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
       scopes: this.scopesOf(classified, options),
       tables: () => this.classifier.classify(text).scopes,
       own: options.cache === undefined ? undefined : this.ownRows(options.cache),
+      onServed: (outcome: Outcome) => this.noteServed(scope, text, outcome),
     }
     return this.read(scope, statement, read).catch(error => {
       if (error instanceof PrimaryNeeded) return this.moveToPrimary(scope, statement, error)
@@ -199,8 +216,13 @@ export abstract class SqlStatements<T extends SqlTypes> {
     })
   }
 
-  #onPrimary(scope: Scope, statement: PendingStatement<T>, fallback?: PrimaryNeeded['reason']): Promise<T['result']> {
-    const { classified, options, on } = statement
+  #onPrimary(
+    scope: Scope,
+    statement: PendingStatement<T>,
+    fallback?: PrimaryNeeded['reason'],
+    reason?: PrimaryReason,
+  ): Promise<T['result']> {
+    const { classified, options, on, text } = statement
     const isRead = classified.statement.kind === 'read'
     return this.write(scope, statement, {
       on,
@@ -214,6 +236,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
       mayWrite: !isRead || classified.onlyReads !== true,
       isPending: isRead && classified.isPending,
       fallback,
+      reason: isRead ? (reason ?? primaryReasonOf({ classified, scope, options }, on !== undefined)) : undefined,
+      onServed: isRead ? outcome => this.noteServed(scope, text, outcome) : undefined,
       own: options.cache === undefined ? undefined : this.ownRows(options.cache),
     })
   }

@@ -5,12 +5,14 @@
  * - A connection to the primary: until the client is released.
  * - A connection to a replica: until its read-only transaction or its stream has ended.
  */
-import type { Scope } from '../../core/execution/execution-context.js'
+import type { PrimaryReason } from '../../core/events/primary-reason.js'
+import { type Scope, tokenlessOf } from '../../core/execution/execution-context.js'
 import type { Transaction } from '../../core/execution/transaction.js'
 import type { Step, StepAnswer, StepOutcome, StepPlan } from '../../core/execution/transaction-steps.js'
 import type { Session } from '../../core/session/session.js'
 import type { SqlClassified } from './classified.js'
 import { NeedsPrimaryError } from './needs-primary-error.js'
+import { primaryReasonOf } from './primary-reason-of.js'
 import type { QueryOptions } from './query-options.js'
 import type { Input, NodeOf, SqlTypes, Values } from './sql-types.js'
 import type { SqlStatements } from './statements.js'
@@ -25,7 +27,22 @@ export interface ClientStatement<T extends SqlTypes> {
   readonly classified: T['classified']
   readonly scope: Scope
   readonly options: QueryOptions
+  /** Why it runs on the primary, after a move. */
+  readonly reason?: PrimaryReason
+  /** See `Step.isOwn`. */
+  readonly isOwn?: boolean
 }
+
+/**
+ * What a statement leaves in a read-only transaction on a replica:
+ *
+ * - `none`: nothing but table locks.
+ * - `repeatable`: state that the same text makes again, such as a savepoint or a constant setting.
+ * - `sets`: local settings whose values the replica must tell.
+ * - `pins`: something that cannot move, such as a cursor.
+ * - `needs-primary`: perhaps such a thing. So it runs on the replica only if the transaction cannot move anyway.
+ */
+export type Effect = 'none' | 'repeatable' | 'sets' | 'pins' | 'needs-primary'
 
 /** The result of a statement. After a commit, the application gets it only when `acknowledge` has resolved. */
 export interface StatementResult<R> {
@@ -75,9 +92,24 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
     return this.transaction.kept.isSpoiled || this.transaction.isLost
   }
 
-  /** Whether the client can change to a connection to the primary without noticing a difference. */
+  /** Whether the application has ended the connection on purpose. No other server takes its transaction over then. */
+  get isEnded(): boolean {
+    return this.transaction.kept.isSpoiled
+  }
+
+  /** Whether a transaction on a replica has not read yet. */
   get isReplaceable(): boolean {
     return this.transaction.isFresh && !this.onPrimary && !this.isSpoiled
+  }
+
+  effectOf({ classified: { statement, standby, forced, state } }: ClientStatement<T>): Effect {
+    if (statement.kind === 'begin' || (statement.kind === 'session' && state === 'none')) return 'repeatable'
+    return statement.kind === 'end' || statement.looksBack || (standby && !forced) ? 'none' : 'pins'
+  }
+
+  /** Returns the statement that leaves on another connection what `statement` has just left on this one. */
+  carry(statement: ClientStatement<T>, _effect: Effect): ClientStatement<T> | Promise<ClientStatement<T>> {
+    return statement
   }
 
   /**
@@ -86,7 +118,7 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
    */
   takes({ statement, standby, state, isPending }: T['classified']): boolean {
     if (this.onPrimary || standby) return true
-    // The catalog cannot be read, and the transaction cannot move any more. The server refuses what would write.
+    // The catalog cannot be read. If the transaction cannot move any more, the server refuses what would write.
     if (isPending && !this.transaction.isFresh && !statement.leavesState) return true
     const { kind, transactionAfter } = statement
     return kind === 'begin' || (kind === 'end' && transactionAfter === 'closed') || (kind === 'session' && state === 'none')
@@ -100,14 +132,16 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
 
   /**
    * Runs one statement. Rejects with the driver's error or the signal's reason. Rejects with {@link
-   * NeedsPrimaryError} when this replica cannot run the statement: nothing was sent then.
+   * NeedsPrimaryError} when this replica cannot run the statement: nothing was sent then. `canMove`: see `Step.canMove`.
    */
-  async query(statement: ClientStatement<T>): Promise<StatementResult<T['result']>> {
+  async query(statement: ClientStatement<T>, canMove = false): Promise<StatementResult<T['result']>> {
     const { classified, scope, options } = statement
     options.signal?.throwIfAborted()
-    const step = this.#stepOf(classified, scope, options, this.#statements.textOf(statement.input))
+    const text = this.#statements.textOf(statement.input)
+    const step = this.#stepOf(statement, text, canMove)
     const outcome = await this.transaction.run(step, plan => this.send(statement, plan))
     this.ended(classified, outcome)
+    if (outcome.served !== undefined) this.#statements.noteServed(scope, text, outcome.served)
     if (outcome.error !== undefined) throw outcome.error
     const { timeout } = this
     if (timeout === undefined) return outcome
@@ -117,18 +151,27 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
 
   /** Runs a cursor or a stream to its end: see `Transaction.stream`. Resolves to the error that it got, if any. */
   protected async stream(
-    classified: T['classified'],
-    scope: Scope,
+    statement: ClientStatement<T>,
     send: (onEnd: () => void) => Promise<StepAnswer<unknown>>,
   ): Promise<unknown> {
-    const outcome = await this.transaction.stream(this.#stepOf(classified, scope, {}, undefined), send)
-    this.ended(classified, outcome)
+    const outcome = await this.transaction.stream(this.#stepOf(statement, undefined, false), send)
+    this.ended(statement.classified, outcome)
+    if (outcome.served !== undefined)
+      this.#statements.noteServed(statement.scope, this.#statements.textOf(statement.input), outcome.served)
     return outcome.error
   }
 
   /** Gives the connection back. The engine's lease clears its state before the next user gets it. */
   release(discard: boolean): void {
     this.transaction.release(discard || this.isSpoiled)
+  }
+
+  /** Rolls back a transaction that has moved, and gives the connection back. Never rejects. */
+  async leave(): Promise<void> {
+    const rollback = { input: 'ROLLBACK', values: undefined, scope: 'primary', options: {} } as const
+    if (!this.isSpoiled && this.transaction.node.reachable)
+      await this.query({ ...rollback, classified: this.#statements.classify('ROLLBACK') }, true).catch(() => {})
+    this.release(this.inTransaction)
   }
 
   /** Closes the connection. A running statement fails at once. */
@@ -148,12 +191,16 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
     return {}
   }
 
-  #stepOf(classified: T['classified'], scope: Scope, options: QueryOptions, text: string | undefined): Step {
+  #stepOf(sent: ClientStatement<T>, text: string | undefined, canMove: boolean): Step {
+    const { classified, scope, options, isOwn } = sent
     const { statement, standby } = classified
     if (!this.takes(classified)) throw new NeedsPrimaryError(whyPrimary(classified))
     this.#mayHaveChangedCatalog ||= statement.changesCatalog
     const scopes = standby ? undefined : this.#statements.scopesOf(classified, options)
-    const step = { statement, standby, session: sessionOf(scope), scopes, writePolicy: options.writePolicy, cache: options.cache }
+    const reason = sent.reason ?? (this.onPrimary && !this.inTransaction ? primaryReasonOf(sent, true, text) : undefined)
+    const { writePolicy, cache } = options
+    const guarantee = tokenlessOf(scope, options)
+    const step = { statement, standby, session: sessionOf(scope), scopes, writePolicy, cache, reason, guarantee, isOwn, canMove }
     const waits = text !== undefined && this.#statements.executor.commitWait !== undefined
     return waits ? { ...step, ...this.factsForCommitWait(classified, text) } : step
   }

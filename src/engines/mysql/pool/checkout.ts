@@ -5,7 +5,7 @@ import { runsAnywhere, SqlCheckout, type SqlCheckoutOptions, type TieOptions } f
 import type { QueryOptions } from '../../sql/query-options.js'
 import type { Input } from '../../sql/sql-types.js'
 import type { ClientStatement, StatementResult } from '../../sql/tied-connection.js'
-import { isCatalogError, rerouteReasonOf } from '../driver/driver-errors.js'
+import { isCatalogError, isReadOnlyError, rerouteReasonOf } from '../driver/driver-errors.js'
 import { type Request, type Result, toRequest } from '../driver/request.js'
 import type { MysqlTypes } from '../mysql-types.js'
 import type { Statements } from '../send/statements.js'
@@ -112,11 +112,13 @@ export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
       connection.on('error', onLoss)
       this.#stopListening = () => connection.off('error', onLoss)
     }
+    if (tied !== undefined) tied.transaction.keepsSnapshot = this.#keepsSnapshot
     if (!tied?.transaction.needsLatest || this.#keepsSnapshot !== undefined) return undefined
     // Asked before BEGIN: between two statements, the question would change FOUND_ROWS().
     return tied.lease.wire.ask(ISOLATION).then(
       ([row]) => {
         this.#keepsSnapshot = row?.Value === 'REPEATABLE-READ'
+        tied.transaction.keepsSnapshot = this.#keepsSnapshot
       },
       () => {},
     )
@@ -128,7 +130,10 @@ export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
   }
 
   protected mayWorkOnPrimary({ statement }: Classified, error: unknown): boolean {
-    return isCatalogError(error) || (statement.kind !== 'end' && rerouteReasonOf(error, true) !== undefined)
+    return (
+      isCatalogError(error) ||
+      (rerouteReasonOf(error, true) !== undefined && (statement.kind !== 'write' || !isReadOnlyError(error)))
+    )
   }
 
   protected override failed(error: unknown): unknown {

@@ -18,6 +18,7 @@ import { type Result, toRequest } from '../driver/request.js'
 import type { MysqlTypes } from '../mysql-types.js'
 import { READ_ONLY } from '../server/questions.js'
 import { type Classified, Classifier } from '../statement/index.js'
+import { withoutValues } from '../statement/without-values.js'
 import { positionAfter } from './capture.js'
 
 type Pending = PendingStatement<MysqlTypes>
@@ -35,6 +36,7 @@ class Final {
 
 export class Statements extends SqlStatements<MysqlTypes> {
   readonly classifier: SqlClassifier<Classified>
+  protected readonly withoutValues = withoutValues
   readonly #code: CodeWatch
   #hasWarned = false
 

@@ -26,6 +26,8 @@ const RESET = [
 
 /** Clears the values that `lastval()` and `currval()` would show from earlier users. If that fails, closes the connection. */
 export function forgetSequences(connection: Connection): void {
+  // A failed transaction takes no statement. Its caller is about to give the connection back.
+  if (connection.getTransactionStatus?.() === 'E') return
   send(connection, 'DISCARD SEQUENCES', undefined, error => error && destroy(connection, error))
 }
 

@@ -31,10 +31,10 @@ export class ClientEvents {
   /** Resolves when the last held notification has been emitted. */
   #held: Promise<unknown> | undefined
 
-  /** `forwarded`: the events that the client passes on from its connection. */
-  constructor(client: EventEmitter, forwarded: readonly string[]) {
+  /** `forwarded`: the events that the client passes on from its connection, unless `hides` says no. */
+  constructor(client: EventEmitter, forwarded: readonly string[], hides = (_event: string) => false) {
     this.#client = client
-    this.#forwarders = forwarded.map(event => [event, (...args) => this.#forward(event, args)])
+    this.#forwarders = forwarded.map(event => [event, (...args) => hides(event) || this.#forward(event, args)])
   }
 
   /** To be called in the context of the caller who gets the client. */

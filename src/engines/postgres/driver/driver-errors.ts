@@ -5,6 +5,7 @@ import { ServerReplacedError } from '../server/answerer.js'
 import { codeOf } from '../statement/error-code.js'
 
 export const UNDEFINED_TABLE = '42P01'
+export const QUERY_CANCELED = '57014'
 export const INSUFFICIENT_PRIVILEGE = '42501'
 
 export { codeOf }

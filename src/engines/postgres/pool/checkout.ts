@@ -20,6 +20,7 @@ import {
   isCatalogError,
   isRefusedByStandby,
   isServerError,
+  QUERY_CANCELED,
   rerouteReasonOf,
   withCallersStack,
 } from '../driver/driver-errors.js'
@@ -28,12 +29,10 @@ import { withSettings } from '../driver/with-settings.js'
 import type { PostgresTypes } from '../postgres-types.js'
 import type { Classified } from '../statement/classified.js'
 import type { CheckoutOptions } from './checkout-options.js'
-import { isAccepted, noteAccepted, PlannerSettings, setsPlanner } from './planner-settings.js'
+import { acceptedAs, noteAccepted, PlannerSettings, plannerSettingOf } from './planner-settings.js'
 import { dropStandIn, newStandIn } from './stand-in-id.js'
 import { TiedConnection, TRANSACTION_LINK } from './tied-connection.js'
 import { UntiedReads } from './untied-reads.js'
-
-const QUERY_CANCELED = '57014'
 
 export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
   readonly #options: CheckoutOptions
@@ -143,7 +142,11 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
 
   protected onTie(tied: TiedConnection | undefined): Promise<void> | undefined {
     this.#options.onTie?.(tied?.lease.connection)
-    return tied && this.#untied?.settings?.applyTo(tied.lease)
+    return undefined
+  }
+
+  protected override prepare({ lease }: TiedConnection): Promise<void> | undefined {
+    return this.#untied?.settings?.applyTo(lease)
   }
 
   protected get isClosed(): boolean {
@@ -152,8 +155,12 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
 
   /** A standby refuses some things that a read-only transaction may do: SERIALIZABLE, the primary's snapshot, an unlogged table. */
   protected mayWorkOnPrimary({ statement }: Classified, error: unknown): boolean {
-    if (statement.kind === 'session') return isServerError(error) && codeOf(error) !== QUERY_CANCELED
-    return isCatalogError(error) || (statement.kind === 'read' && rerouteReasonOf(error, true) !== undefined)
+    const onlySets = statement.kind === 'session' || statement.onlySetsLocally
+    if (isCatalogError(error) || (onlySets && isServerError(error) && codeOf(error) !== QUERY_CANCELED)) return true
+    const reason = rerouteReasonOf(error, true)
+    // The primary refuses a write, too. And `mayBeginAgain` finds another replica for a BEGIN.
+    if (statement.kind === 'begin' && reason === 'new-incarnation') return false
+    return reason !== undefined && !(reason === 'needs-primary' && statement.targets.length > 0)
   }
 
   protected override mayBeginAgain(error: unknown): boolean {
@@ -175,8 +182,8 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
     this.#untied ??= new UntiedReads()
     if (runsAnywhere(statement.classified))
       return super.runUntied({ ...statement, options: this.#untied.mark(statement.options) })
-    const text = statementText(statement.input)
-    return !statement.values?.length && setsPlanner(text) ? this.#carry(text, statement) : undefined
+    const name = statement.values?.length ? undefined : plannerSettingOf(statement.classified.statement)
+    return name === undefined ? undefined : this.#carry(name, statement)
   }
 
   /** The type parsers of the client's connection. Without a connection, those of the driver. */
@@ -191,17 +198,20 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
     return withSettings(input, { types: this.#types })
   }
 
-  /** Runs a SET for the planner, and takes no connection for good. */
-  async #carry(text: string, { classified, scope }: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
+  /** Runs a SET or RESET for the planner, and takes no connection for good. */
+  async #carry(name: string, { input, classified, scope }: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
     const { statements, driver } = this.#options
-    if (!isAccepted(statements, text)) {
+    const text = statementText(input)!
+    let command = acceptedAs(statements, text)
+    if (command === undefined) {
       const tied = await this.tie(scope)
-      await tied.query({ input: text, values: undefined, classified, scope: 'primary', options: {} }).finally(() => this.untie())
-      noteAccepted(statements, text)
+      const sent = tied.query({ input: text, values: undefined, classified, scope: 'primary', options: {} })
+      command = (await sent.finally(() => this.untie())).result.command
+      noteAccepted(statements, text, command)
     }
     this.#untied!.settings ??= new PlannerSettings()
-    this.#untied!.settings.add(text)
-    return Object.assign(new driver.Result('', driver.types), { command: 'SET' })
+    this.#untied!.settings.add(name, text)
+    return Object.assign(new driver.Result('', driver.types), { command })
   }
 
   async #cancel(terminate: boolean): Promise<void> {
@@ -221,15 +231,17 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
 
   #submit(submittable: Submittable, stopWatching: () => boolean): Promise<unknown> {
     const text = textOf(submittable)
-    return this.hold(text, async ({ lease }, classify, scope) => {
+    return this.hold(text, async ({ lease }, statement) => {
       // Through a pooler, only a transaction stays on one server.
-      const isEnclosed = lease.pooler !== undefined && !this.inTransaction && classify().standby
+      const isEnclosed = lease.pooler !== undefined && !this.inTransaction && statement().classified.standby
       if (isEnclosed) await this.runNow('BEGIN READ ONLY', undefined, {})
       const tied = this.tied!
       try {
+        const asking = isEnclosed ? undefined : tied.askIsolation(statement().classified)
+        if (asking !== undefined) await asking
         this.queue.throwIfAborted()
         if (stopWatching()) throw new Error('The cursor was closed before it was sent')
-        const error = await tied.submit(submittable, classify(), scope)
+        const error = await tied.submit(submittable, statement())
         // This read cannot be repeated, since the application may have rows from it. But the next read with this text
         // goes to the primary.
         if ((isEnclosed || !tied.isNeeded) && text !== undefined && isRefusedByStandby(error))

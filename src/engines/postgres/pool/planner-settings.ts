@@ -10,40 +10,42 @@
 import { RecentMap } from '../../../core/support/recent-map.js'
 import type { Lease } from '../connections/lease.js'
 import { sendAndWait } from '../driver/driver.js'
+import type { Statement } from '../statement/index.js'
 
-const NAME = String.raw`jit|geqo|(?:jit|geqo|enable)_\w+|\w+_cost|\w+_collapse_limit|work_mem|effective_cache_size|plan_cache_mode|max_parallel_workers_per_gather`
-/** A whole text that sets one of these to a constant. */
-const SET = new RegExp(String.raw`^\s*set\s+(?:session\s+)?(${NAME})(?:\s*=\s*|\s+to\s+)(?:'[\w .+-]*'|[+-]?[\w.]+)[\s;]*$`, 'i')
+const NAME =
+  /^(jit|geqo|(jit|geqo|enable)_\w+|\w+_cost|\w+_collapse_limit|work_mem|effective_cache_size|plan_cache_mode|max_parallel_workers_per_gather)$/
 const MAX_ACCEPTED = 100
 
-/** For each database, the texts that its primary has accepted. */
-const accepted = new WeakMap<object, RecentMap<string, true>>()
+/** For each database, the texts that its primary has accepted, each with its command tag. */
+const accepted = new WeakMap<object, RecentMap<string, string>>()
 
-export function setsPlanner(text: string | undefined): text is string {
-  return text !== undefined && SET.test(text)
+/** The name of the setting, if the whole text is one SET or RESET of a planner's setting for the session. */
+export function plannerSettingOf({ kind, isMulti, sets: [change] }: Statement): string | undefined {
+  return kind === 'session' && !isMulti && change?.isLocal === false && NAME.test(change.name ?? '') ? change.name : undefined
 }
 
-/** Whether the primary of `database` has accepted this text. Only a server can tell whether a value is valid. */
-export function isAccepted(database: object, text: string): boolean {
-  return accepted.get(database)?.peek(text) === true
+/** The command tag with which the primary of `database` has accepted this text. Only a server can tell whether a value is valid. */
+export function acceptedAs(database: object, text: string): string | undefined {
+  return accepted.get(database)?.peek(text)
 }
 
-export function noteAccepted(database: object, text: string): void {
+export function noteAccepted(database: object, text: string, command: string): void {
   if (!accepted.has(database)) accepted.set(database, new RecentMap(MAX_ACCEPTED))
-  accepted.get(database)!.set(text, true)
+  accepted.get(database)!.set(text, command)
 }
 
 export class PlannerSettings {
   /** The newest SET for each name. */
   readonly #texts = new Map<string, string>()
 
-  add(text: string): void {
-    this.#texts.set(SET.exec(text)![1]!.toLowerCase(), text)
+  add(name: string, text: string): void {
+    this.#texts.set(name, text)
   }
 
-  /** Never rejects. On a broken connection, the statement that follows gets the error. */
+  /** If it rejects, the client's statement must not run on this connection. */
   async applyTo(lease: Lease): Promise<void> {
     lease.uses('any')
-    await sendAndWait(lease.connection, [...this.#texts.values()].join(';')).catch(() => {})
+    // A text may end in a comment.
+    await sendAndWait(lease.connection, [...this.#texts.values()].join('\n;'))
   }
 }

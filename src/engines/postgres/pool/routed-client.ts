@@ -12,7 +12,8 @@ const FORWARDED = ['notification', 'notice', 'end', 'error']
 /** A checked-out client. It gets a connection of its own only when a statement needs that: see {@link Checkout}. */
 export class RoutedClient extends EventEmitter {
   readonly #checkout: Checkout
-  readonly #events = new ClientEvents(this, FORWARDED)
+  /** A transaction that can move outlives its replica's connection. Libraries would discard the client at these events. */
+  readonly #events = new ClientEvents(this, FORWARDED, event => (event === 'error' || event === 'end') && this.#checkout.canMove)
   readonly #driver: Driver
   readonly #primary: pg.Pool
   /** What `connection` shows while the client keeps none. */

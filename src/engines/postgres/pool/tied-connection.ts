@@ -1,12 +1,11 @@
 /** Sends the statements of a checked-out client on the connection that it keeps. */
 import type pg from 'pg'
-import type { Scope } from '../../../core/execution/execution-context.js'
 import type { Transaction } from '../../../core/execution/transaction.js'
 import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../../core/execution/transaction-steps.js'
-import { type ClientStatement, SqlTiedConnection } from '../../sql/tied-connection.js'
+import { type ClientStatement, type Effect, SqlTiedConnection } from '../../sql/tied-connection.js'
 import type { Lease } from '../connections/lease.js'
 import { settleOnFailure } from '../driver/cursor-failure.js'
-import { send, sendAndWait } from '../driver/driver.js'
+import { type QueryInput, send } from '../driver/driver.js'
 import { breaksConnection, isDriverTimeout, isServerError } from '../driver/driver-errors.js'
 import { type Submittable, sendSubmittable } from '../driver/submittable.js'
 import type { PostgresTypes } from '../postgres-types.js'
@@ -14,15 +13,27 @@ import { endLongCommit, REMOTE_APPLY_LOCAL } from '../send/remote-apply.js'
 import type { Statements } from '../send/statements.js'
 import { OWN_TYPES } from '../server/own-types.js'
 import type { Classified } from '../statement/classified.js'
-import { askPosition, type PositionAnswer, sendAndAsk, sendCheckedBegin, shownUpTo } from './ask-position.js'
+import {
+  askPosition,
+  type PositionAnswer,
+  type StatementAnswer,
+  sendAndAsk,
+  sendCheckedBegin,
+  shownUpTo,
+} from './ask-position.js'
 import { KeptLease } from './kept-lease.js'
 import { takesLock, warnOfLeftLock } from './left-locks.js'
+import { byValues, copyOf, effectOf } from './local-settings.js'
 import { timed } from './timed-statement.js'
 import { cancelOn } from './untied-reads.js'
 
 /** Statements that change only a setting or a savepoint, and words by which a text can commit. */
 const ONLY_SETS = /^\s*(set|reset|savepoint|release|deallocate|discard)\b/i
 const COMMITS = /\b(commit|end|prepare)\b/i
+/** SHOW takes no snapshot. */
+const ISOLATION = { text: 'SHOW transaction_isolation', types: OWN_TYPES }
+const ABORTED =
+  "the transaction was rolled back: Tidemark's position query in it has failed, perhaps by a time-out or a cancel request"
 
 export const TRANSACTION_LINK: TransactionLink<Lease, KeptLease> = {
   keep: lease => new KeptLease(lease),
@@ -30,15 +41,18 @@ export const TRANSACTION_LINK: TransactionLink<Lease, KeptLease> = {
     const status = connection.getTransactionStatus?.() ?? 'I'
     return status === 'I' ? 'idle' : status === 'T' ? 'open' : 'failed'
   },
-  async keepsSnapshot({ connection }) {
-    const { rows } = await sendAndWait(connection, { text: 'SHOW transaction_isolation', types: OWN_TYPES })
-    return rows[0].transaction_isolation === 'repeatable read'
-  },
 }
 
 export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> {
   readonly #statements: Statements
   #mayHoldLock = false
+  #isTerminated = false
+  /** Whether a statement may have left any state, and the lease has not been told yet. */
+  #leavesAny = false
+  /** The error of one of our own statements, which has aborted the application's transaction. */
+  #ownError: Error | undefined
+  /** Whether the application has got an error in the open transaction. */
+  #hasToldError = false
 
   constructor(transaction: Transaction<Lease, KeptLease>, statements: Statements) {
     super(transaction, statements)
@@ -48,7 +62,22 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
   /** A replica also shows its settings. And it takes writes to tables, which it refuses with the server's own error. */
   override takes(classified: Classified): boolean {
     const { statement, state } = classified
-    return super.takes(classified) || (statement.showsSettings && state === 'none') || statement.targets.length > 0
+    if (super.takes(classified) || statement.onlySetsLocally || statement.targets.length > 0) return true
+    // A failed transaction refuses every single statement but its end.
+    const isRefused = this.transaction.hasFailed && !statement.isMulti && statement.kind !== 'end' && statement.kind !== 'unknown'
+    return isRefused || (statement.showsSettings && state === 'none' && statement.hint !== 'primary')
+  }
+
+  override get isEnded(): boolean {
+    return this.#isTerminated
+  }
+
+  override effectOf(statement: ClientStatement<PostgresTypes>): Effect {
+    return effectOf(statement)
+  }
+
+  override carry(statement: ClientStatement<PostgresTypes>, effect: Effect) {
+    return effect === 'sets' ? byValues(statement, async asked => (await this.query(asked, true)).result) : copyOf(statement)
   }
 
   override read(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
@@ -60,9 +89,10 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
   }
 
   /** Runs a cursor or a stream to its end. Resolves to the error that the cursor or stream got, if any. */
-  async submit(submittable: Submittable, classified: Classified, scope: Scope): Promise<unknown> {
+  async submit(submittable: Submittable, statement: ClientStatement<PostgresTypes>): Promise<unknown> {
+    const { classified } = statement
     let tell = () => {}
-    const failure = await this.stream(classified, scope, async onEnd => {
+    const failure = await this.stream(statement, async onEnd => {
       this.#note(classified)
       const commitsAtEnd = !this.inTransaction && !classified.standby
       settleOnFailure(submittable, commitsAtEnd)
@@ -86,27 +116,67 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
 
   override release(discard: boolean): void {
     const { lease } = this
-    if (this.inTransaction) lease.uses('any')
+    if (this.inTransaction || this.#leavesAny) lease.uses('any')
     // Through a pooler the question may reach another database session.
-    else if (this.#mayHoldLock && !discard && !this.isSpoiled && lease.pooler === undefined)
+    if (!this.inTransaction && this.#mayHoldLock && !discard && !this.isSpoiled && lease.pooler === undefined)
       warnOfLeftLock(lease.connection, message => this.#statements.executor.warn(message))
     super.release(discard)
   }
 
   /** Asks the server to end the running statement. `terminate`: and the connection. */
   cancel(terminate: boolean): Promise<void> {
+    this.#isTerminated ||= terminate
     return cancelOn(this.lease, this.target, terminate)
   }
 
-  protected send(
+  protected send(statement: ClientStatement<PostgresTypes>, plan: StepPlan): Promise<StepAnswer<pg.QueryResult>> {
+    if (!this.inTransaction) this.#hasToldError = false
+    const before = plan.policy?.remoteApply ? this.#sendOwn(REMOTE_APPLY_LOCAL) : this.askIsolation(statement.classified)
+    const waits = before !== undefined && this.lease.connection.pipeline !== true
+    return waits ? before.then(() => this.#send(statement, plan)) : this.#send(statement, plan)
+  }
+
+  /** Whether a transaction on a replica can move depends on its isolation level. Its first snapshot fixes that. */
+  askIsolation({ statement }: Classified): Promise<void> | undefined {
+    const { transaction } = this
+    if (this.onPrimary || !statement.takesSnapshot || transaction.keepsSnapshot !== undefined) return undefined
+    return this.#sendOwn(ISOLATION, ({ rows }) => {
+      transaction.keepsSnapshot = !rows[0].transaction_isolation.startsWith('read ')
+    })
+  }
+
+  /** Sends a statement of our own in the open transaction. If it fails, the server refuses the application's next one. */
+  #sendOwn(input: QueryInput, take?: (result: pg.QueryResult) => void): Promise<void> | undefined {
+    if (!this.inTransaction || this.transaction.hasFailed) return undefined
+    return new Promise(resolve => {
+      send(this.lease.connection, input, undefined, (error, result) => {
+        if (error) this.#ownError = error
+        else take?.(result)
+        resolve()
+      })
+    })
+  }
+
+  /**
+   * The answer that the application gets if one of our statements has aborted its transaction. The server would only say
+   * that the transaction is aborted, or answer the COMMIT with ROLLBACK and no error.
+   */
+  #withOwnError({ answer, asked }: StatementAnswer, { statement }: Classified): StatementAnswer['answer'] {
+    const isAbortedBehind = answer.error === undefined && this.inTransaction && statement.kind !== 'end'
+    const own = this.#ownError ?? (isAbortedBehind ? asked?.bound?.error : undefined)
+    this.#ownError = undefined
+    if (own !== undefined) return { error: own }
+    const isUndone = statement.commits && answer.result?.command === 'ROLLBACK' && !this.#hasToldError
+    return isUndone ? { error: new Error(ABORTED) } : answer
+  }
+
+  #send(
     { input, values, classified, options }: ClientStatement<PostgresTypes>,
     { asks, policy }: StepPlan,
   ): Promise<StepAnswer<pg.QueryResult>> {
     const { lease, target } = this
     const { kept } = this.transaction
     this.#note(classified)
-    // In a failed transaction this statement fails, too. That does no harm: the COMMIT is a ROLLBACK then.
-    if (policy?.remoteApply) send(lease.connection, REMOTE_APPLY_LOCAL, undefined, () => {})
     const stopWatching = policy?.remoteApply
       ? endLongCommit(lease, target, policy.timeoutMs, this.#statements.executor.clock)
       : undefined
@@ -119,9 +189,10 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
       !this.inTransaction &&
       classified.statement.transactionAfter === 'open'
     const sent = checks ? sendCheckedBegin(kept, own) : sendAndAsk(kept, target, own, classified, asks, timer.signal)
-    return sent.then(({ answer, asked }) => {
+    return sent.then(answered => {
       this.timeout = timer.stop()
-      const told = this.#answerOf(answer.result, answer.error, asked)
+      const { result, error } = this.#withOwnError(answered, classified)
+      const told = this.#answerOf(result, error, answered.asked)
       return stopWatching === undefined ? told : stopWatching().then(() => told)
     })
   }
@@ -138,12 +209,16 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
 
   /** Notes what a statement may leave on the connection, before it is sent. */
   #note({ statement, state, reachesCode }: Classified): void {
-    this.lease.uses(reachesCode ? 'any' : state)
+    this.#leavesAny ||= reachesCode === true || state === 'any'
+    // The lease may send DISCARD SEQUENCES. That would take the snapshot before a LOCK or a SET TRANSACTION, or fail.
+    const waits = this.inTransaction && (!statement.takesSnapshot || this.transaction.hasFailed)
+    if (!waits) this.lease.uses(this.#leavesAny ? 'any' : state)
     this.#mayHoldLock ||= takesLock(statement)
     if (statement.changesReading || (state === 'any' && statement.kind !== 'session')) this.transaction.kept.searchPath = null
   }
 
   #answerOf(result: pg.QueryResult | undefined, error: unknown, asked?: PositionAnswer): StepAnswer<pg.QueryResult> {
+    this.#hasToldError ||= error !== undefined
     return {
       result,
       error,

@@ -4,9 +4,11 @@
  */
 import { setImmediate } from 'node:timers/promises'
 import type { Node } from '../../../core/cluster/node.js'
+import { Reroute } from '../../../core/routing/reroute.js'
 import type { QueryOptions } from '../../sql/query-options.js'
 import { type Lease, PooledLease } from '../connections/lease.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
+import { codeOf, isServerError, QUERY_CANCELED } from '../driver/driver-errors.js'
 import type { PlannerSettings } from './planner-settings.js'
 
 /** A symbol, since the options of a read may go to another region as those of an application, and are checked there. */
@@ -34,8 +36,14 @@ export class UntiedReads {
     await Promise.allSettled(own.map(([lease, target]) => cancelOn(lease, target, false)))
   }
 
-  send<R>(lease: Lease, target: PostgresNode, send: () => Promise<R>): Promise<R> {
-    const sent = this.settings === undefined ? send() : this.settings.applyTo(lease).then(send)
+  /** `releases`: `send` would release the lease, also after an error. */
+  send<R>(lease: Lease, target: PostgresNode, releases: boolean, send: () => Promise<R>): Promise<R> {
+    const refused = (error: unknown): never => {
+      if (releases) lease.release(true)
+      const isReplicas = lease.writes === undefined && isServerError(error) && codeOf(error) !== QUERY_CANCELED
+      throw releases && isReplicas ? new Reroute('busy', error, 'connection-state') : error
+    }
+    const sent = this.settings === undefined ? send() : this.settings.applyTo(lease).then(send, refused)
     const ended = () => this.#running.delete(lease)
     this.#running.set(lease, target)
     sent.then(ended, ended)
@@ -48,11 +56,12 @@ export function forClient<A, R>(
   options: Options,
   executor: { targetOf(node: Node): PostgresNode },
   send: Send<A, R>,
+  releases = true,
 ): Send<A, R> {
   const reads = options[READS]
   return reads === undefined
     ? send
-    : (lease, node, how) => reads.send(lease, executor.targetOf(node), () => send(lease, node, how))
+    : (lease, node, how) => reads.send(lease, executor.targetOf(node), releases, () => send(lease, node, how))
 }
 
 /** Ends the statement on a connection. The request may come late, so nobody gets that connection next. */

@@ -30,6 +30,7 @@ import type { PostgresTypes } from '../postgres-types.js'
 import { PreparedTransactions } from '../server/prepared-transactions.js'
 import type { CatalogClassifier } from '../statement/catalog-classifier.js'
 import type { Classified } from '../statement/classified.js'
+import { withoutValues } from '../without-values.js'
 import { capturedPosition, sendReadOnly, sendStatement } from './capture.js'
 import { finishForError, Interrupt } from './interrupt.js'
 import { sendRead } from './read.js'
@@ -49,6 +50,7 @@ export class Statements extends SqlStatements<PostgresTypes> {
   readonly preparedTransactions = new PreparedTransactions()
   readonly textOf = statementText
   protected readonly ownRows = ownRows
+  protected readonly withoutValues = withoutValues
   readonly #waitForCatalog: boolean
 
   constructor(options: StatementsOptions) {
@@ -147,7 +149,7 @@ export class Statements extends SqlStatements<PostgresTypes> {
     const { input, classified, options, on, firstSentAt } = statement
     const mayRepeat = typeof input === 'object' && input.name !== undefined && on === undefined && firstSentAt === undefined
     const send = (lease: Lease, node: Node, plan: WritePlan) => this.#sendWrite(statement, lease, node, plan)
-    const sent = this.executor.write(scope, write, forClient(options, this.executor, send))
+    const sent = this.executor.write(scope, write, forClient(options, this.executor, send, false))
     // After a migration, the server refuses a prepared statement whose columns have changed. The second time it has no name.
     const repeated = (error: unknown) => (isRefusedPlan(error) ? this.write(scope, statement, write) : Promise.reject(error))
     const asWrite = (error: unknown) =>

@@ -1,0 +1,79 @@
+/** Gives each read on a kept connection an outcome, and counts it on the server that has answered. */
+import type { Node } from '../cluster/node.js'
+import { publish } from '../events/events.js'
+import type { FallbackReason, Outcome } from '../events/outcome.js'
+import type { PrimaryReason } from '../events/primary-reason.js'
+import { type Fence, fenceOf, NO_FENCE, opens } from '../routing/fence.js'
+import type { Session } from '../session/session.js'
+import type { EngineNode, Lease } from './engine.js'
+import type { ExecutionContext } from './execution-context.js'
+import { noteRead } from './read-on-primary.js'
+import type { Step } from './transaction-steps.js'
+
+/** With these reasons a replica should have served. The others are no fallbacks, so no alert counts them. */
+const FALLBACK_OF: Partial<Record<PrimaryReason, FallbackReason>> = { behind: 'behind', 'replica-failed': 'no-replica' }
+
+export class TransactionReads<L extends Lease> {
+  readonly #context: ExecutionContext<L, EngineNode<L>>
+  readonly #node: Node
+  /** How the ladder has chosen the node. `undefined`: the transaction needed the primary. */
+  #routed: Outcome | undefined
+  #routedAt = 0
+  #reason: PrimaryReason | undefined
+
+  constructor(context: ExecutionContext<L, EngineNode<L>>, node: Node) {
+    this.#context = context
+    this.#node = node
+  }
+
+  /** The ladder has chosen the node. The first read reports the wait for it. */
+  routed(outcome: Outcome): void {
+    this.#routed = outcome
+    this.#routedAt = this.#context.clock.now()
+  }
+
+  /** Whether the replica may lack a write that the session has made since the transaction began, on another connection. */
+  lacksWritesOf(session: Session | undefined): boolean {
+    if (session === undefined || session.tokenless !== undefined || this.#routed?.guarantee === 'eventual') return false
+    return !opens(fenceOf(session.here, 'read-your-writes', this.#context.cluster), this.#node)
+  }
+
+  /** To be called when a statement has succeeded. Returns the outcome of a read of the application. */
+  count(step: Step): Outcome | undefined {
+    const { statement, isOwn } = step
+    if (statement.kind === 'begin') this.#reason ??= step.reason
+    if (statement.kind !== 'read' || isOwn) return undefined
+    return this.#routed === undefined ? this.#countOnPrimary(step) : this.#countRouted(step, this.#routed)
+  }
+
+  /** No transaction is open any more. */
+  clear(): void {
+    this.#routed = this.#reason = undefined
+  }
+
+  #countRouted({ session }: Step, routed: Outcome): Outcome {
+    const { clock, cluster } = this.#context
+    const { stalenessMs, reason } = routed
+    // The snapshot may be as old as the transaction.
+    const ageMs = reason === undefined ? clock.now() - this.#routedAt : 0
+    const outcome = { ...routed, stalenessMs: stalenessMs === undefined ? undefined : stalenessMs + ageMs }
+    if (routed.wait !== undefined || routed.waitedMs + routed.reroutes > 0)
+      this.#routed = { ...routed, wait: undefined, waitedMs: 0, reroutes: 0 }
+    if (session !== undefined) session.lastOutcome = outcome
+    if (session?.quiet !== true) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
+    return outcome
+  }
+
+  #countOnPrimary({ session, guarantee, reason = this.#reason ?? 'transaction' }: Step): Outcome {
+    const { cluster } = this.#context
+    const fence = session === undefined ? NO_FENCE : this.#fenceOf(session)
+    const read = { session, node: this.#node, fence, doubts: 0, fallback: FALLBACK_OF[reason], reroutes: 0, reason, guarantee }
+    return noteRead(read, undefined, cluster)
+  }
+
+  /** The outcome must not claim a write that a failover may have lost, or that has not arrived from another region. */
+  #fenceOf(session: Session): Fence {
+    const fence = fenceOf(session.here, session.guarantee, this.#context.cluster)
+    return session.lacksAbroad ? { ...fence, lacksAbroad: true } : fence
+  }
+}

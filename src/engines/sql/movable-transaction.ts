@@ -1,0 +1,100 @@
+/**
+ * A read-only transaction on a replica, and what it takes to begin it again on the primary. The rule is in
+ * `engines/postgres/transaction-rule.ts`, and holds for MySQL, too.
+ *
+ * **The order of a move.** The transaction is built on the primary first, and only then ended on the replica. In the
+ * other order, a move that fails would leave the client without a transaction. Its next read would then run without the
+ * tenant or the role that it has set.
+ */
+import type { Cluster } from '../../core/cluster/cluster.js'
+import type { PrimaryReason } from '../../core/events/primary-reason.js'
+import { takesSnapshot } from '../../core/execution/transaction-steps.js'
+import { NotServedError } from '../../core/routing/not-served-error.js'
+import type { SqlTypes } from './sql-types.js'
+import type { ClientStatement, Effect, SqlTiedConnection } from './tied-connection.js'
+
+/** A move sends each carried statement again. A transaction moves before it has more. */
+const MAX_CARRIED = 100
+
+export class MovableTransaction<T extends SqlTypes> {
+  readonly #replica: SqlTiedConnection<T>
+  readonly #cluster: Cluster
+  /** The history of the log when the transaction began. */
+  readonly #lineage: string | undefined
+  /** BEGIN, then the local settings and savepoints, in their order. */
+  readonly #carried: ClientStatement<T>[] = []
+  #hasRead = false
+  #isPinned = false
+  /** The application has been told that the connection broke. */
+  #isBroken = false
+
+  constructor(replica: SqlTiedConnection<T>, cluster: Cluster) {
+    this.#replica = replica
+    this.#cluster = cluster
+    this.#lineage = cluster.lineage ?? replica.transaction.node.lineage
+  }
+
+  /** Whether the next statement could run on the primary, and the application would notice no difference. */
+  get canMove(): boolean {
+    const { transaction, isEnded } = this.#replica
+    if (this.#isPinned || isEnded || transaction.hasFailed) return false
+    return !this.#hasRead || (transaction.keepsSnapshot === false && this.#primaryHasAllSeen)
+  }
+
+  /** As {@link canMove}. A statement that only ends the transaction needs neither its snapshot nor its cursors. */
+  canMoveFor({ classified }: ClientStatement<T>): boolean {
+    const { transaction, isEnded } = this.#replica
+    if (!onlyEnds(classified)) return this.canMove && !(this.#hasRead && classified.statement.looksBack)
+    return !isEnded && !(classified.statement.commits && (this.#isBroken || transaction.hasFailed))
+  }
+
+  /**
+   * Whether a statement should not run on the replica. With `latest`, a later read may find the replica behind. The
+   * transaction could then neither move nor wait, so nothing may pin it there.
+   */
+  shouldLeave({ classified }: ClientStatement<T>, effect: Effect): boolean {
+    if (!this.#replica.takes(classified) || effect === 'needs-primary') return true
+    if (effect === 'pins') return this.#replica.transaction.needsLatest
+    return effect !== 'none' && this.#carried.length >= MAX_CARRIED
+  }
+
+  /** To be called when a statement has succeeded on the replica. Rejects if the replica does not tell a setting's value. */
+  async ran(statement: ClientStatement<T>, effect: Effect): Promise<void> {
+    const { keepsSnapshot } = this.#replica.transaction
+    const hasRead = this.#hasRead || readsData(statement)
+    this.#isPinned ||= effect === 'pins' || effect === 'needs-primary' || (hasRead && keepsSnapshot === true)
+    if (effect !== 'none' && !this.#isPinned) this.#carried.push(await this.#replica.carry(statement, effect))
+    this.#isPinned ||= this.#carried.length > MAX_CARRIED
+    this.#hasRead = hasRead
+  }
+
+  /** To be called when the application gets a statement's error. Of several statements in one text, some may have run. */
+  failed(statement: ClientStatement<T>, effect: Effect): void {
+    this.#hasRead ||= readsData(statement)
+    this.#isBroken ||= this.#replica.transaction.isLost
+    this.#isPinned ||= this.#isBroken || (effect !== 'none' && statement.classified.statement.isMulti)
+  }
+
+  /** Builds the transaction on `primary`, for the statement `next`. `reason`: why its later reads run there. */
+  async repeatOn(primary: SqlTiedConnection<T>, next: ClientStatement<T>, reason: PrimaryReason): Promise<void> {
+    const isEnd = onlyEnds(next.classified)
+    if (!isEnd && this.#hasRead && !this.#primaryHasAllSeen)
+      throw new NotServedError('what this transaction has read', ['another server has become the primary'], 0)
+    const options = { signal: next.options.signal }
+    for (const statement of isEnd ? this.#carried.slice(0, 1) : this.#carried)
+      await primary.query({ ...statement, scope: 'primary', options, reason, isOwn: true })
+  }
+
+  /** After a failover, the new primary may lack commits that the replica has shown. */
+  get #primaryHasAllSeen(): boolean {
+    return this.#lineage !== undefined && this.#cluster.isWritten(this.#lineage)
+  }
+}
+
+function onlyEnds({ statement }: SqlTypes['classified']): boolean {
+  return statement.kind === 'end' && statement.transactionAfter === 'closed'
+}
+
+function readsData({ classified: { statement } }: ClientStatement<SqlTypes>): boolean {
+  return takesSnapshot(statement) && statement.onlySetsLocally !== true
+}
