@@ -5,7 +5,7 @@ import type { Outcome } from '../../src/core/events/outcome.js'
 import type { Position } from '../../src/core/position/position.js'
 import { SESSION_CACHE } from '../../src/core/routing/outcome-of.js'
 import { TidemarkError } from '../../src/core/support/errors.js'
-import { allWrites } from '../../src/core/token/history.js'
+import { allWrites, isTokenless } from '../../src/core/token/history.js'
 import type { Simulation } from '../../src/engines/simulated/simulation.js'
 import type { Row } from '../../src/engines/simulated/statements.js'
 import type { SimulatedTransaction } from '../../src/engines/simulated/transaction.js'
@@ -102,7 +102,7 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
   const [key] = plan.keys
   const ladder = plan.ladder === undefined ? undefined : ladderOf(plan.ladder)
   const lives = context.lives()
-  const isLatest = plan.latest === true || session.guarantee === 'latest'
+  const isLatest = plan.latest === true || isTokenless(session.guarantee)
   const isNarrow = plan.scoped || (isLatest && context.byTable)
   // Without the primary's answer, a `latest` read has no position either, so no pin.
   const certain = !session.history.uncertain && session.arriving === undefined && !plan.scoped && !isLatest
@@ -253,7 +253,7 @@ function statusOf({ writes, error = '' }: Noted, committed: boolean): Noted['sta
   return writes === undefined || NOTHING_SENT.includes(error) ? 'failed' : 'unknown'
 }
 
-function abortAfter(ms: number | undefined, simulation: Simulation) {
+export function abortAfter(ms: number | undefined, simulation: Simulation) {
   if (ms === undefined) return undefined
   const controller = new AbortController()
   const timer = simulation.after(ms, () => controller.abort(new Error('gave up')))

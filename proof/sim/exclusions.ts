@@ -2,6 +2,7 @@
  * Cases that look like violations and are not. Each exclusion is as narrow as possible, and has its reason. One more assumption
  * is in `requests.ts`: the network never loses a report of a lost write.
  */
+import { isTokenless } from '../../src/core/token/history.js'
 import type { OperationRecord, WrittenValue } from '../../src/testing/history/record.js'
 import type { Violation } from '../../src/testing/history/report.js'
 import type { Noted } from './recorder.js'
@@ -31,22 +32,23 @@ export function excludeSilentLosses(operations: readonly Noted[], losses: Silent
  * `newest-primary` check whether the router could have known better.) Or one failover has lost a write, and a second one
  * brings it back later.
  *
- * This takes the claim `latest` from a read only if the router's primary itself lacked every write that the read has missed.
+ * This takes the claim `latest`, or commit wait, from a read only if the router's primary itself lacked every write that the read has missed.
  * The read must still keep its session's guarantee.
  */
 export function excludeMisledReads(operations: readonly Noted[], truth: Truth): readonly Noted[] {
-  const isMisled = ({ trusted = [], reads = [], start }: Noted) => {
+  const isMisled = ({ trusted = [], reads = [], start, achieved }: Noted) => {
+    const seenAt = ({ end, seenAfterMs = 0 }: Noted) => end! + (achieved === 'commit-wait' ? seenAfterMs : 0)
     if (trusted.length === 0) return false
     const missed = operations
-      .flatMap(({ status, end, writes = [] }) => (status === 'ok' && end! <= start ? writes : []))
+      .flatMap(each => (each.status === 'ok' && seenAt(each) <= start ? (each.writes ?? []) : []))
       .filter(([key, value]) => reads.some(([read, shown]) => read === key && !truth.includes(key, shown, value)))
       .filter(([key, value]) => truth.isKept(key, value))
     const isLacked = ([key, value]: WrittenValue) => trusted.some(values => !truth.includes(key, values.get(key) ?? null, value))
     return missed.length > 0 && missed.every(isLacked)
   }
   return operations.map(noted => {
-    if ((noted.achieved ?? noted.asked) !== 'latest' || !isMisled(noted)) return noted
-    const own = noted.asked === 'latest' ? 'read-your-writes' : noted.asked
+    if (!isTokenless(noted.achieved ?? noted.asked) || !isMisled(noted)) return noted
+    const own = isTokenless(noted.asked) ? 'read-your-writes' : noted.asked
     return { ...noted, asked: own, achieved: own }
   })
 }

@@ -1,4 +1,5 @@
 /** Events that must happen at least once in a run of many seeds. The run proves nothing about an event that never happened. */
+import type { Focus } from './focus.js'
 import type { Coverage } from './seed-report.js'
 
 const FAULTS = [
@@ -28,6 +29,11 @@ const LATEST = [
   'open transaction', 'replica served', 'replica served, by table', 'replica served in a world with a promotion',
 ] // biome-ignore format: a list of words
 
+const COMMIT_WAIT = [
+  'single write, ok', 'single write, unknown', 'transaction write, ok', 'rollback write, failed', 'skipped write, ok', 'replica served',
+  'replica served a session', 'replica served, with numbered commits', 'replica served in a world with a promotion',
+].map(each => `commit wait: ${each}`) // biome-ignore format: a list of words
+
 const NUMBERED = ['fault lose-tail', 'numbered: number used again, and seen', 'numbered: replica skips a commit']
 
 const REGION_FAULTS = [
@@ -50,11 +56,13 @@ export const EXPECTED: readonly string[] = [
   ...ERRORS.map(each => `error ${each}`),
   ...OTHERS,
   ...LATEST.map(each => `latest: ${each}`),
+  ...COMMIT_WAIT,
+  'fault stop-process',
   ...NUMBERED,
   ...REGIONS,
 ]
 
-/** `onlyRegions`: the run had only worlds with several regions. */
-export function neverHappened(coverage: Coverage, onlyRegions = false): readonly string[] {
-  return (onlyRegions ? REGIONS : EXPECTED).filter(what => (coverage[what] ?? 0) === 0)
+/** `only`: the run had only worlds with several regions, or only worlds with commit wait. */
+export function neverHappened(coverage: Coverage, only?: Focus): readonly string[] {
+  return (only?.regions ? REGIONS : only?.commitWait ? COMMIT_WAIT : EXPECTED).filter(what => (coverage[what] ?? 0) === 0)
 }

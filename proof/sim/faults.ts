@@ -105,6 +105,11 @@ export async function applyFault(fault: Fault, world: SimWorld): Promise<void> {
         () => router!.clock.setRate(fault.rate),
         () => router!.clock.setRate(router!.plan.rate),
       )
+    case 'stop-process':
+      router!.clock.stallTimers(fault.ms)
+      return applyFault({ name: 'cut', router: fault.router, target: 'primary', oneWay: false, ms: fault.ms }, world).then(() =>
+        happens(router!.id, 'goes on'),
+      )
     case 'join':
     case 'leave':
       return changeMembers(fault, node, world, happens)

@@ -4,6 +4,8 @@ import type { Fault, Schedule, World } from './schedule.js'
 export interface Focus {
   /** Only the worlds with several regions are played. They need no other condition. */
   readonly regions?: boolean
+  /** Only the worlds with commit wait are played. They need no other condition either. */
+  readonly commitWait?: boolean
   readonly world?: Partial<Pick<World, 'quorums' | 'asyncCommit'>>
   /** The servers number their commits. `gaps`: replicas also apply them out of order. Default: they have one log. */
   readonly numbered?: true | 'gaps'

@@ -11,6 +11,7 @@ import {
   isToldMeanwhile,
   isUnheard,
 } from './exclusions.js'
+import { judgeErrors } from './held-writes.js'
 import { judgeDiverged, judgeOperations, judgeOwnCaches, judgeServers } from './own-rules.js'
 import { type Noted, recordOf } from './recorder.js'
 import type { SimWorld } from './sim-world.js'
@@ -28,7 +29,9 @@ export async function judgeWorld(world: SimWorld): Promise<readonly HistoryRecor
   tally.add('loss by a commit that nobody can tell', losses.size)
   countWorld(world)
   const operations = excludeMisledReads(excludeSilentLosses(recorder.noted, losses), truth)
-  if (plan.latest !== undefined) countLatest(world, operations)
+  if (plan.commitWait !== undefined) countCommitWait(world, operations)
+  else if (plan.latest !== undefined) countLatest(world, operations)
+  if (plan.commitWait !== undefined && !rivals) judgeErrors(operations, truth, violations)
   judgeOperations(operations, truth, { quorums: plan.quorums, rivals }, violations)
   world.fills.judge(truth, violations)
   judgeOwnCaches(operations, violations)
@@ -75,6 +78,19 @@ function countLatest({ plan, recorder, tally, cluster }: SimWorld, operations: r
     if (path !== 'replica' && path !== 'wait') continue
     tally.add(plan.latest?.byTable ? 'latest: replica served, by table' : 'latest: replica served')
     if (cluster.latestTimeline > 1) tally.add('latest: replica served in a world with a promotion')
+  }
+}
+
+/** Counts the reads that are held to commit wait, for the coverage of a run. */
+function countCommitWait({ recorder, tally, cluster, plan }: SimWorld, operations: readonly Noted[]): void {
+  tally.add('commit wait: worlds')
+  for (const [i, { achieved, outside, path }] of operations.entries()) {
+    if (recorder.noted[i]!.achieved !== 'commit-wait') continue
+    tally.add(achieved === 'commit-wait' ? 'commit wait: reads' : 'commit wait: reads excused by two primaries')
+    if (path !== 'replica' && path !== 'wait') continue
+    tally.add(outside ? 'commit wait: replica served' : 'commit wait: replica served a session')
+    if (plan.numbered !== undefined) tally.add('commit wait: replica served, with numbered commits')
+    if (cluster.latestTimeline > 1) tally.add('commit wait: replica served in a world with a promotion')
   }
 }
 

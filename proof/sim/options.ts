@@ -11,6 +11,7 @@ Usage: npm run sim -- [options]
   --ops N       The number of client operations for each seed (default 500)
   --jobs N      The number of threads (default: all cores)
   --regions     Run only the worlds with several regions that take writes
+  --commit-wait Run only the worlds with commit wait
   --seed K      Run only this seed, and print its history
   --keep LIST   With --seed: run only these steps of its schedule. A failure prints the list
   --mutants     Run deliberately broken versions of the core. The rules must catch each of them
@@ -28,6 +29,8 @@ export interface RunSettings {
   readonly jobs: number
   /** Only the worlds with several regions. */
   readonly regions: boolean
+  /** Only the worlds with commit wait. */
+  readonly commitWait: boolean
   readonly json: boolean
 }
 
@@ -38,6 +41,8 @@ export interface ReplaySettings {
   readonly keep: string | undefined
   /** Only the world with several regions. */
   readonly regions: boolean
+  /** Only the world with commit wait. */
+  readonly commitWait: boolean
   readonly json: boolean
 }
 
@@ -70,6 +75,7 @@ export function parseSimOptions(args: readonly string[]): SimSettings {
     seed: { type: 'string' },
     keep: { type: 'string' },
     regions: { type: 'boolean' },
+    'commit-wait': { type: 'boolean' },
     mutants: { type: 'boolean' },
     only: { type: 'string' },
     remember: { type: 'boolean' },
@@ -80,6 +86,8 @@ export function parseSimOptions(args: readonly string[]): SimSettings {
   if (values.help) return { mode: 'help' }
   const json = values.json ?? false
   const regions = values.regions ?? false
+  const commitWait = values['commit-wait'] ?? false
+  if (commitWait && (regions || values.mutants)) throw new UsageError('--commit-wait excludes --regions and --mutants')
   const ops = wholeNumber('--ops', values.ops, DEFAULT_OPS, 1, 1_000_000)
   if (values.keep !== undefined && values.seed === undefined)
     throw new UsageError('--keep needs --seed: it selects steps of one seed')
@@ -89,12 +97,20 @@ export function parseSimOptions(args: readonly string[]): SimSettings {
   if (regions && values.mutants) throw new UsageError('--regions and --mutants exclude each other')
   if (values.seed !== undefined) {
     if (values.mutants) throw new UsageError('--seed and --mutants exclude each other')
-    return { mode: 'replay', seed: wholeNumber('--seed', values.seed, 0, 0, MAX_SEED), ops, keep: values.keep, regions, json }
+    return {
+      mode: 'replay',
+      seed: wholeNumber('--seed', values.seed, 0, 0, MAX_SEED),
+      ops,
+      keep: values.keep,
+      regions,
+      commitWait,
+      json,
+    }
   }
   const from = wholeNumber('--from', values.from, 1, 0, MAX_SEED)
   const jobs = wholeNumber('--jobs', values.jobs, availableParallelism(), 1, 256)
   const seeds = (fallback: number) => wholeNumber('--seeds', values.seeds, fallback, 1, MAX_SEED)
   if (values.mutants)
     return { mode: 'mutants', seeds: seeds(DEFAULT_MUTANT_SEEDS), from, ops, jobs, only: values.only, remember, json }
-  return { mode: 'run', seeds: seeds(DEFAULT_SEEDS), from, ops, jobs, regions, json }
+  return { mode: 'run', seeds: seeds(DEFAULT_SEEDS), from, ops, jobs, regions, commitWait, json }
 }

@@ -17,7 +17,8 @@ export async function writeOutside(step: OutsideWriteStep, world: SimWorld): Pro
   const { cluster, simulation, tally } = world
   const server = cluster.primary
   if (server === undefined) return
-  const noted = begin('writer', world)
+  const noted = beginOutside('writer', world)
+  if (world.plan.commitWait !== undefined) noted.seenAfterMs = world.plan.commitWait.seenAfterMs
   const values = step.keys.map(key => [key, `${key}.${noted.id}`] as const)
   noted.writes = values
   cluster.place('outsider', server.region)
@@ -75,16 +76,19 @@ export function logOpenChange(server: Server, { simulation, tally }: SimWorld): 
   }
 }
 
-/** Reads with the guarantee `latest`, without a session. Resolves to nothing if the router is down. Never rejects. */
+/** Reads with the guarantee `latest` or commit wait, without a session. Resolves to nothing if the router is down. Never rejects. */
 export async function readSessionless(step: SessionlessReadStep, world: SimWorld): Promise<Noted | undefined> {
   const router = world.routers[step.router]!
   const { running } = router
   if (running === undefined) return undefined
-  const noted = begin('reader', world)
+  const noted = beginOutside('reader', world)
+  if (step.hasCommitWait) noted.asked = 'commit-wait'
   noted.deadlineMs = LONGEST_MS
   const trusted = world.watchTrusted(running)
   try {
-    const rows = await running.db.readLatest(step.keys, { ladder: step.ladder && ladderOf(step.ladder) })
+    const rows = await running.db[step.hasCommitWait ? 'readWithCommitWait' : 'readLatest'](step.keys, {
+      ladder: step.ladder && ladderOf(step.ladder),
+    })
     noted.reads = valuesOf(rows)
     noted.status = 'ok'
     noted.trusted = trusted()
@@ -98,7 +102,7 @@ export async function readSessionless(step: SessionlessReadStep, world: SimWorld
 }
 
 /** Each operation is a session of its own: nothing connects it to another one. */
-function begin(role: 'writer' | 'reader', { recorder, simulation }: SimWorld): Noted {
+export function beginOutside(role: 'writer' | 'reader', { recorder, simulation }: SimWorld): Noted {
   const name = `${role}-${recorder.noted.length + 1}`
   const asked = role === 'reader' ? 'latest' : 'read-your-writes'
   const noted = recorder.begin({ session: name, user: undefined, device: name, start: simulation.now(), asked })

@@ -2,6 +2,7 @@
 import type { HistoryRecord } from '../../src/testing/history/record.js'
 import { applyFault } from './faults.js'
 import { finalReads } from './final-reads.js'
+import { writeAndLook } from './held-writes.js'
 import { judgeWorld } from './judge-world.js'
 import { observeEvents } from './observe-events.js'
 import { readSessionless, writeOutside } from './outsiders.js'
@@ -69,6 +70,7 @@ async function play({ steps, endMs }: Schedule, world: SimWorld): Promise<void> 
       if (step.kind === 'request') begin(request(step, world))
       else if (step.kind === 'outside-write') begin(writeOutside(step, world))
       else if (step.kind === 'sessionless-read') begin(readSessionless(step, world))
+      else if (step.kind === 'held-write') begin(writeAndLook(step, world))
       else begin(applyFault(step.fault, world))
     })
   }

@@ -25,6 +25,9 @@ export interface Noted {
   mayDegrade?: boolean
   reportsLoss?: boolean
   fromOwnCache?: boolean
+  seenAfterMs?: number
+  /** The values that a write which has failed has told its caller of. */
+  met?: readonly WrittenValue[]
   deadlineMs?: number
   path?: string
   error?: string
@@ -69,6 +72,7 @@ const UNTOLD: ReadonlySet<keyof Noted> = new Set([
   'unpinnedBehind',
   'overlooked',
   'unheard',
+  'met',
   'fromOwnCache',
 ] as const)
 

@@ -4,16 +4,16 @@ import type { Terminal } from '../../src/cli/terminal.js'
 import { parseIndices } from './index-list.js'
 import type { ReplaySettings } from './options.js'
 import { historyLines, printViolations } from './print-history.js'
-import { oneCluster, type SeedWorld, severalRegions } from './seed-worlds.js'
+import { oneCluster, type SeedWorld, severalRegions, withCommitWait } from './seed-worlds.js'
 
 /**
  * Plays the worlds of one seed, or some steps of one of them, and prints the history: as text, or as JSON Lines for other tools.
  * Steps and JSON Lines belong to a single world.
  */
 export async function replaySeed(settings: ReplaySettings, terminal: Terminal): Promise<number> {
-  const { seed, ops, keep, json, regions } = settings
-  const worlds: SeedWorld[] = regions ? [] : [oneCluster(seed, ops)]
-  if (regions || (keep === undefined && !json)) worlds.push(severalRegions(seed))
+  const { seed, ops, keep, json, regions, commitWait } = settings
+  const worlds: SeedWorld[] = regions ? [] : [(commitWait ? withCommitWait : oneCluster)(seed, ops)]
+  if (regions || (keep === undefined && !json && !commitWait)) worlds.push(severalRegions(seed))
   let violations = 0
   for (const world of worlds) violations += await replay(world, settings, terminal)
   return violations === 0 ? EXIT.OK : EXIT.FAILED

@@ -96,6 +96,7 @@ export class RouterProcess {
       readsHistory,
       ...(this.plan.latestByTable && { latestByTable: true }),
       ...(this.plan.isLatest && { guarantee: 'latest' }),
+      commitWaitMs: this.plan.commitWaitMs,
       sessionCache: SESSION_CACHE_LIMITS,
       maxWaiting: MAX_WAITING,
       maxConnections: MAX_CONNECTIONS,

@@ -5,7 +5,7 @@ import type { RunSettings } from './options.js'
 import { historyLines, printViolations } from './print-history.js'
 import { type RunReport, runSeeds } from './run-seeds.js'
 import type { Coverage, SeedReport } from './seed-report.js'
-import { oneCluster, severalRegions } from './seed-worlds.js'
+import { oneCluster, severalRegions, withCommitWait } from './seed-worlds.js'
 import { shrinkSeed } from './shrink-seed.js'
 
 /** After this many failed seeds, the run ends. More failures would tell nothing new. */
@@ -18,14 +18,15 @@ const COVERAGE_SEEDS = 1_000
 
 /** Runs the seeds and prints the results. Fails if a rule was broken, or if an expected event never happened. */
 export async function runAndReport(settings: RunSettings, terminal: Terminal): Promise<number> {
-  const { seeds, from, ops, jobs, regions, json } = settings
+  const { seeds, from, ops, jobs, regions, commitWait, json } = settings
+  const focus = regions || commitWait ? { regions, commitWait } : undefined
   const startedAt = performance.now()
   const report = await runSeeds({
     seeds,
     from,
     ops,
     jobs,
-    focus: regions ? { regions } : undefined,
+    focus,
     maxFailures: MAX_FAILURES,
     signal: terminal.signal,
     onProgress: (played, failed) => {
@@ -33,13 +34,14 @@ export async function runAndReport(settings: RunSettings, terminal: Terminal): P
     },
   })
   const seconds = Math.round((performance.now() - startedAt) / 100) / 10
-  const never = seeds >= COVERAGE_SEEDS && report.failures.length === 0 ? neverHappened(report.coverage, regions) : []
+  const never = seeds >= COVERAGE_SEEDS && report.failures.length === 0 ? neverHappened(report.coverage, focus) : []
   if (json) printJson(report, seconds, never, terminal)
   else {
     for (const [what, times] of Object.entries(report.coverage)) terminal.print(`${String(times).padStart(12)}  ${what}`)
     const latest = report.coverage['latest: reads'] ?? 0
+    const waited = report.coverage['commit wait: reads'] ?? 0
     terminal.print(
-      `${report.seeds} seeds, ${report.ops} operations (${latest} reads with latest), ${countOf(report)} violations, ${seconds} s`,
+      `${report.seeds} seeds, ${report.ops} operations (${latest} reads with latest, ${waited} with commit wait), ${countOf(report)} violations, ${seconds} s`,
     )
   }
   for (const what of never) terminal.fail(`never happened, so the run proves nothing about it: ${what}`)
@@ -53,9 +55,10 @@ function printJson(
   never: readonly string[],
   terminal: Terminal,
 ): void {
-  const failed = failures.map(({ seed, hasRegions, violations }) => ({
+  const failed = failures.map(({ seed, hasRegions, hasCommitWait, violations }) => ({
     seed,
     hasRegions,
+    hasCommitWait,
     rules: [...new Set(violations.map(({ rule }) => rule))],
   }))
   const violations = failures.reduce((sum, failure) => sum + failure.violations.length, 0)
@@ -74,7 +77,7 @@ function countOf({ failures }: RunReport): number {
 
 /** Prints the shrunk history, the violated rule, and the command that repeats it. With --json, prints to stderr. */
 async function explain(
-  { seed, hasRegions, violations }: SeedReport,
+  { seed, hasRegions, hasCommitWait, violations }: SeedReport,
   ops: number,
   json: boolean,
   terminal: Terminal,
@@ -83,9 +86,9 @@ async function explain(
   if (first === undefined) return
   const until = performance.now() + SHRINK_MS
   if (!json) terminal.progress(`shrinking seed ${seed}`)
-  const world = hasRegions ? severalRegions(seed) : oneCluster(seed, ops)
+  const world = hasRegions ? severalRegions(seed) : (hasCommitWait ? withCommitWait : oneCluster)(seed, ops)
   const { played, keep } = await shrinkSeed(world, first.rule, () => performance.now() > until || terminal.signal.aborted)
-  const command = `npm run sim -- --seed ${seed} ${hasRegions ? '--regions' : `--ops ${ops}`} --keep ${keep}`
+  const command = `npm run sim -- --seed ${seed} ${hasRegions ? '--regions' : `--ops ${ops}`}${hasCommitWait ? ' --commit-wait' : ''} --keep ${keep}`
   if (json) {
     terminal.warn(`seed ${seed} broke ${first.rule}: ${first.words}\nto replay: ${command}`)
     return

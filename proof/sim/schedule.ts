@@ -33,6 +33,8 @@ export interface World {
   readonly quorums: boolean
   /** Set if some reads have the guarantee `latest`. `byTable`: each key is a table, and routers follow the primary's log. */
   readonly latest?: { readonly byTable: boolean }
+  /** Set if all routers have commit wait. `seenAfterMs`: the bound by the slowest clock, in true time. */
+  readonly commitWait?: { readonly boundMs: number; readonly seenAfterMs: number }
   /** Set if the servers number their commits, as MySQL does. */
   readonly numbered?: Required<NumberingOptions>
 }
@@ -66,6 +68,7 @@ export interface RouterPlan {
   /** Whether `latest` is the guarantee of the whole database. Default false. */
   readonly isLatest?: boolean
   readonly latestByTable?: boolean
+  readonly commitWaitMs?: number
 }
 
 export type RungPlan =
@@ -94,7 +97,24 @@ export interface DevicePlan {
   readonly guarantee: Guarantee
 }
 
-export type Step = RequestStep | FaultStep | OutsideWriteStep | SessionlessReadStep
+export type Step = RequestStep | FaultStep | OutsideWriteStep | SessionlessReadStep | HeldWriteStep
+
+/** A write of a router with commit wait. When it has been answered, the router `reader` reads the keys. */
+export interface HeldWriteStep {
+  readonly kind: 'held-write'
+  readonly at: number
+  readonly router: number
+  readonly reader: number
+  readonly keys: readonly string[]
+  /** `rollback`: a transaction that writes, and gives up. `skipped`: a single write that does not wait. */
+  readonly how: 'single' | 'transaction' | 'rollback' | 'skipped'
+  readonly asyncCommit: boolean
+  readonly abortMs: number | undefined
+  /** The ladder of the read, instead of the router's. */
+  readonly ladder: readonly RungPlan[] | undefined
+  /** Before the read, this standby is rebuilt from a copy that was made when the write began. */
+  readonly rebuilds?: number
+}
 
 /** A write that goes to the primary without a router. */
 export interface OutsideWriteStep {
@@ -116,6 +136,8 @@ export interface SessionlessReadStep {
   readonly keys: readonly string[]
   /** The ladder of this read, instead of the router's. */
   readonly ladder: readonly RungPlan[] | undefined
+  /** Whether the guarantee is commit wait instead. Default false. */
+  readonly hasCommitWait?: boolean
 }
 
 /** One request of a device: one session with one to three actions. */
@@ -233,6 +255,8 @@ export type Fault =
     }
   | { readonly name: 'clock-jump'; readonly router: number; readonly byMs: number }
   | { readonly name: 'clock-drift'; readonly router: number; readonly rate: number; readonly ms: number }
+  /** No timer of the process fires, and the primary's answers do not arrive. A request may come first afterwards. */
+  | { readonly name: 'stop-process'; readonly router: number; readonly ms: number }
   /** A server joins for a while. It applies the log `applyDelayMs` later. */
   | { readonly name: 'join'; readonly applyDelayMs: number; readonly ms: number }
   | { readonly name: 'leave'; readonly target: number; readonly ms: number }

@@ -16,6 +16,8 @@ export interface SeedReport {
   readonly seed: number
   /** Whether this is about the seed's world with several regions. */
   readonly hasRegions: boolean
+  /** Whether it is about the seed's world with commit wait. */
+  readonly hasCommitWait?: boolean | undefined
   readonly ops: number
   readonly violations: readonly Violation[]
   readonly coverage: Coverage

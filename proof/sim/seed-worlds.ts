@@ -1,4 +1,5 @@
-/** The worlds that belong to a seed: one cluster, and several regions that take writes. */
+/** The worlds that belong to a seed: one cluster, one cluster with commit wait, and several regions that take writes. */
+import { drawCommitWait } from './draw-commit-wait.js'
 import { drawSchedule } from './draw-schedule.js'
 import { type Focus, isInFocus } from './focus.js'
 import { type Played, playSchedule } from './play-schedule.js'
@@ -10,6 +11,7 @@ export interface SeedWorld {
   readonly seed: number
   /** Whether it has several regions that take writes. */
   readonly hasRegions: boolean
+  readonly hasCommitWait?: boolean
   /** The world in one line of text. */
   readonly summary: string
   readonly steps: number
@@ -23,20 +25,26 @@ interface AnySchedule<S> {
   readonly steps: readonly S[]
 }
 
-/** Of so many seeds, one also plays its world with several regions. So a run takes little longer. */
+/** Of so many seeds, one also plays its world with several regions. Another one plays its world with commit wait. */
 const REGIONS_EVERY = 4
 
 /** The worlds that a run plays for this seed. None if the seed is not in focus. */
 export function worldsToPlay(seed: number, ops: number, focus: Focus | undefined): readonly SeedWorld[] {
   if (focus?.regions) return [severalRegions(seed)]
+  if (focus?.commitWait) return [withCommitWait(seed, ops)]
   const schedule = drawSchedule(seed, ops)
   if (focus !== undefined && !isInFocus(schedule, focus)) return []
   const world = seedWorld(schedule, playSchedule, false)
+  if (focus === undefined && seed % REGIONS_EVERY === 2) return [world, withCommitWait(seed, ops)]
   return focus === undefined && seed % REGIONS_EVERY === 0 ? [world, severalRegions(seed)] : [world]
 }
 
 export function oneCluster(seed: number, ops: number): SeedWorld {
   return seedWorld(drawSchedule(seed, ops), playSchedule, false)
+}
+
+export function withCommitWait(seed: number, ops: number): SeedWorld {
+  return { ...seedWorld(drawCommitWait(seed, ops), playSchedule, false), hasCommitWait: true }
 }
 
 export function severalRegions(seed: number): SeedWorld {

@@ -12,7 +12,7 @@ import { MutatedTree, patched } from '../../proof/sim/mutants/mutated-tree.js'
 import { parseSimOptions } from '../../proof/sim/options.js'
 import { playSchedule } from '../../proof/sim/play-schedule.js'
 import { Tally } from '../../proof/sim/seed-report.js'
-import { severalRegions, withSteps, worldsToPlay } from '../../proof/sim/seed-worlds.js'
+import { severalRegions, withCommitWait, withSteps, worldsToPlay } from '../../proof/sim/seed-worlds.js'
 import { UsageError } from '../../src/cli/errors.js'
 import { compiledTree } from '../support/compiled-tree.js'
 
@@ -87,6 +87,17 @@ describe('worlds with several regions', () => {
     expect(worldsToPlay(4, OPS, undefined).map(({ hasRegions }) => hasRegions)).toEqual([false, true])
     expect(worldsToPlay(3, OPS, { regions: true }).map(({ hasRegions }) => hasRegions)).toEqual([true])
   })
+})
+
+test('worlds with commit wait break no rule, and replicas serve in them', async () => {
+  const coverage = new Tally()
+  for (let seed = 1; seed <= 10; seed++) {
+    const played = await withCommitWait(seed, OPS).play()
+    expect(played.violations, `seed ${seed}`).toEqual([])
+    coverage.addAll(played.coverage)
+  }
+  expect(coverage.coverage['commit wait: replica served']).toBeGreaterThan(20)
+  expect(worldsToPlay(2, OPS, undefined).map(({ hasCommitWait }) => hasCommitWait)).toEqual([undefined, true])
 })
 
 describe('coverage', () => {

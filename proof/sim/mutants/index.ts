@@ -1,3 +1,4 @@
+import { COMMIT_WAIT_MUTANTS } from './commit-wait.js'
 import { ENGINE_MUTANTS } from './engine.js'
 import { LATEST_MUTANTS } from './latest.js'
 import type { Mutant } from './mutant.js'
@@ -15,6 +16,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...REGION_MUTANTS,
   ...ENGINE_MUTANTS,
   ...LATEST_MUTANTS,
+  ...COMMIT_WAIT_MUTANTS,
   ...TRANSACTION_MUTANTS,
   ...NUMBERED_MUTANTS,
 ]

@@ -39,6 +39,8 @@ export class ProcessClock implements Clock {
   readonly #zero: number
   /** The latest time that `now()` has returned. Rounding must not make the clock go back. */
   #shown = 0
+  /** No timer fires before this time of the simulation. */
+  #stalledUntil = 0
 
   constructor(world: World, random: Random, { wallOffsetMs = 0, rate = 1 }: ProcessClockOptions) {
     this.#world = world
@@ -87,11 +89,20 @@ export class ProcessClock implements Clock {
     this.#rate = checkedRate(rate)
   }
 
+  /** No timer fires for `ms` of the simulation's time, as in a process that was stopped. The clocks go on. */
+  stallTimers(ms: number): void {
+    this.#stalledUntil = Math.max(this.#stalledUntil, this.#world.now() + ms)
+  }
+
   #arm(timer: ProcessTimer): void {
     timer.event = this.#world.at(this.#since + (timer.due - this.#base) / this.#rate, () => this.#expire(timer))
   }
 
   #expire(timer: ProcessTimer): void {
+    if (this.#world.now() < this.#stalledUntil) {
+      timer.event = this.#world.at(this.#stalledUntil, () => this.#expire(timer))
+      return
+    }
     if (timer.due - this.now() > ROUNDING_MS) {
       // The rate has fallen since the timer was set, so it is too early.
       this.#arm(timer)

@@ -1,0 +1,137 @@
+/**
+ * Draws a world in which all routers have commit wait. It has the servers, devices and faults of an ordinary world, and
+ * episodes that aim at the rules of commit wait. Each ends with a write, and a read by any router as soon as that is answered.
+ */
+import { CLOCK_MARGIN } from '../../src/core/execution/commit-wait.js'
+import { drawSchedule } from './draw-schedule.js'
+import { Random } from './random.js'
+import type { Fault, HeldWriteStep, Schedule, Step, World } from './schedule.js'
+import { drawLadder } from './strategies.js'
+
+/** The fastest clock runs just within the margin of the slowest one. */
+const FASTEST = Math.sqrt(1 + 0.95 * CLOCK_MARGIN)
+const RATES = [1 / FASTEST, 1, FASTEST]
+/** After this time a router has given up a server that does not answer. */
+const GIVEN_UP_MS = 1_700
+
+export function drawCommitWait(seed: number, ops: number): Schedule {
+  const random = new Random(Math.imul(seed, 0x165667b1))
+  const ordinary = drawSchedule(seed, Math.ceil(ops / 2))
+  const world = withCommitWait(random, ordinary.world)
+  // An operator changes the list of servers in all processes, and the simulated one does not wait for a process that starts.
+  const left: readonly Fault['name'][] = world.quorums || random.chance(0.5) ? ['join', 'leave'] : ['router-restart']
+  const steps = ordinary.steps.flatMap((step): Step[] => {
+    if (step.kind !== 'fault') return [step]
+    if (step.fault.name === 'clock-drift') return [{ ...step, fault: { ...step.fault, rate: random.pick(RATES) } }]
+    return left.includes(step.fault.name) ? [] : [step]
+  })
+  const episodes = new Episodes(random, world)
+  for (let at = random.around(100); at < ordinary.endMs; at += random.around(120)) episodes.draw(at)
+  for (const step of steps) if (step.kind === 'fault') episodes.during(step.at, step.fault)
+  const all = [...steps, ...episodes.steps].sort((a, b) => a.at - b.at)
+  return { seed, world, steps: all, endMs: Math.max(ordinary.endMs, all.at(-1)?.at ?? 0) + 1 }
+}
+
+function withCommitWait(random: Random, world: World): World {
+  const boundMs = random.pick([30, 100, 300])
+  const balanced = world.routers.every(router => router.balanced)
+  return {
+    ...world,
+    summary: `${world.summary}; commit wait of ${boundMs} ms`,
+    latest: world.latest ?? { byTable: false },
+    commitWait: { boundMs, seenAfterMs: boundMs * FASTEST },
+    routers: world.routers.map(router => ({ ...router, balanced, commitWaitMs: boundMs, rate: random.pick(RATES) })),
+    devices: world.devices.map(device => (random.chance(0.6) ? { ...device, guarantee: 'commit-wait' } : device)),
+  }
+}
+
+class Episodes {
+  readonly steps: Step[] = []
+  readonly #random: Random
+  readonly #world: World
+  readonly #boundMs: number
+
+  constructor(random: Random, world: World) {
+    this.#random = random
+    this.#world = world
+    this.#boundMs = world.commitWait!.boundMs
+  }
+
+  draw(at: number): void {
+    const random = this.#random
+    const boundMs = this.#boundMs
+    const write = this.#write()
+    const { router, reader } = write
+    const target = random.int(0, 3)
+    const falls = (from: number, ms: number) => this.#fault(from, { name: 'pause-replay', target, ms })
+    switch (random.weighted({ plain: 6, lag: 8, stopped: 3, rebuilt: this.#world.quorums ? 0 : 3, unreached: 1, slow: 2 })) {
+      case 'plain':
+        this.#readThenWrite(at, write)
+        break
+      case 'lag':
+        falls(at + 3, 2 * boundMs)
+        this.#readThenWrite(at, write)
+        break
+      // The reader's timers are late, and its next read comes before them.
+      case 'stopped':
+        falls(at + 3, 3 * boundMs)
+        this.#fault(at + 8, { name: 'stop-process', router: reader, ms: 2 * boundMs })
+        this.#readThenWrite(at, write)
+        break
+      case 'rebuilt':
+        this.#readThenWrite(at, { ...write, how: 'single', rebuilds: target })
+        break
+      // The writer has given the replica up, and the reader still reaches it.
+      case 'unreached':
+        this.#fault(at, { name: 'cut', router, target, oneWay: false, ms: GIVEN_UP_MS + 2 * boundMs })
+        falls(at + GIVEN_UP_MS + 3, 2 * boundMs)
+        this.#readThenWrite(at + GIVEN_UP_MS, write)
+        break
+      // The primary has answered the reader before the commit, and that answer arrives after it.
+      case 'slow':
+        this.#fault(at, { name: 'slow-link', router: reader, target: 'primary', delayMs: boundMs / 3, ms: 2 * boundMs })
+        falls(at + boundMs / 3, 2 * boundMs)
+        this.#read(at, reader)
+        this.steps.push({ ...write, at: at + boundMs / 3 + 3 })
+    }
+  }
+
+  /** Writes and reads all through a change of the primary. */
+  during(at: number, fault: Fault): void {
+    if (fault.name !== 'split' && fault.name !== 'failover') return
+    for (let passed = 0; passed < Math.min(2 * fault.ms, 1_500); passed += 100) this.#readThenWrite(at + passed, this.#write())
+  }
+
+  /** The first read gives the reader a position from just before the write. */
+  #readThenWrite(at: number, write: HeldWriteStep): void {
+    this.#read(at, write.reader)
+    const { keys, asyncCommit, how } = write
+    if (how === 'rollback') this.steps.push({ kind: 'outside-write', at: at + 2, keys, asyncCommit })
+    this.steps.push({ ...write, at: at + (how === 'rollback' ? 12 : this.#random.int(1, 10)) })
+  }
+
+  #write(): HeldWriteStep {
+    const random = this.#random
+    const { keys, routers, quorums, asyncCommit } = this.#world
+    return {
+      kind: 'held-write',
+      at: 0,
+      router: random.below(routers.length),
+      reader: random.below(routers.length),
+      keys: random.some(keys, 1),
+      how: random.weighted({ single: 10, transaction: 5, rollback: 3, skipped: quorums ? 0 : 1 }),
+      asyncCommit: asyncCommit && random.chance(0.3),
+      abortMs: random.chance(0.2) ? random.pick([3, 4, 5, 20]) : undefined,
+      ladder: random.chance(0.2) ? drawLadder(random, quorums) : undefined,
+    }
+  }
+
+  #read(at: number, router: number): void {
+    const keys = this.#random.some(this.#world.keys, 2)
+    this.steps.push({ kind: 'sessionless-read', at, router, keys, ladder: undefined, hasCommitWait: true })
+  }
+
+  #fault(at: number, fault: Fault): void {
+    this.steps.push({ kind: 'fault', at, fault })
+  }
+}

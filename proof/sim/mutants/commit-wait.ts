@@ -1,0 +1,78 @@
+/** Mutants of commit wait. */
+import type { Edit, Mutant } from './mutant.js'
+
+const WRITER = 'src/core/execution/commit-wait.js'
+const READER = 'src/core/execution/recent-fences.js'
+const TRANSACTION = 'src/core/execution/transaction.js'
+const WAITS = 'this.onPrimary && record.mustWait'
+
+function mutant(name: string, breaks: string, ...edits: Edit[]): Mutant {
+  return { name: `commit-wait-${name}`, breaks, edits, focus: { commitWait: true } }
+}
+
+export const COMMIT_WAIT_MUTANTS: readonly Mutant[] = [
+  mutant(
+    'expires-by-a-timer',
+    'a timer ends a position, and not the read that arrives, so a stopped process uses an old one',
+    { file: READER, find: 'this.#isTooOld(samples[0], now)', replace: 'samples[0].isOver' },
+    {
+      file: READER,
+      find: 'if (samples.push(sample)',
+      replace: `const { clock } = this.#context;
+        const leftMs = sample.sentAt + this.#boundMs - clock.now();
+        if (leftMs <= 0) return;
+        clock.setTimer(() => { sample.isOver = true }, leftMs);
+        if (samples.push(sample)`,
+    },
+  ),
+  mutant('ages-from-the-answer', 'the age of a position counts from its arrival, and not from the query', {
+    file: READER,
+    find: 'incarnations }, sentAt, sentAtWall }',
+    replace: 'incarnations }, sentAt: clock.now(), sentAtWall: clock.wallNow() }',
+  }),
+  mutant('ignores-restarts', 'a position from before the restart of a replica counts for its new incarnation', {
+    file: READER,
+    find: 'this.#noteIncarnation(node));',
+    replace: '{});\n        this.#incarnations = undefined;',
+  }),
+  mutant('ignores-restarts-during-a-read', "a restart that shows only on the read's own connection is overlooked", {
+    file: 'src/core/routing/fence.js',
+    find: 'fence.incarnations !== undefined &&',
+    replace: 'false &&',
+  }),
+  mutant('skips-commits-of-transactions', 'only single writes are held, and no COMMIT', {
+    file: TRANSACTION,
+    find: WAITS,
+    replace: `${WAITS} && isUndone`,
+  }),
+  mutant('skips-rollbacks', 'a ROLLBACK is not held, although the transaction has met the rows of others', {
+    file: TRANSACTION,
+    find: WAITS,
+    replace: `${WAITS} && !isUndone`,
+  }),
+  mutant('skips-errors', 'the error of a single write is not held, although the write may be committed', {
+    file: 'src/core/execution/writes.js',
+    find: 'await held;',
+    replace: '',
+  }),
+  mutant(
+    'skips-unreachable-replicas',
+    'a writer does not wait for a replica that it cannot reach',
+    {
+      file: WRITER,
+      find: 'cluster.nodes.every(node => hasPosition(',
+      replace: 'cluster.nodes.every(node => !node.usable || hasPosition(',
+    },
+    { file: WRITER, find: 'return !usable || balanced', replace: 'return balanced' },
+  ),
+  mutant('without-a-margin', 'a writer waits for the bound by its own clock, which may be faster than that of a reader', {
+    file: WRITER,
+    find: 'this.boundMs * (1 + CLOCK_MARGIN)',
+    replace: 'this.boundMs',
+  }),
+  mutant('ends-with-the-waiting-room', 'a hold ends when the waiting room is full or closed', {
+    file: WRITER,
+    find: 'while (!reached &&',
+    replace: 'while ((isInVain || position === undefined) &&',
+  }),
+]
