@@ -22,7 +22,6 @@ export function watchPrimary(cluster: Cluster, clock: Clock, broken: (how: strin
   const standbyUntil = new Map<Node, number>()
   /** The life in which each server was last seen, and since when. */
   const lives = new Map<Node, { readonly life: string | undefined; readonly since: number }>()
-  const nameOf = ({ id, lineage, executed }: Node) => `${id} ${executed?.server ?? lineage}`
   const isFollowed = (node: Node) =>
     cluster.nodes.some(other => other !== node && other.role === 'replica' && follows(other, node))
 
@@ -77,6 +76,16 @@ export function watchPrimary(cluster: Cluster, clock: Clock, broken: (how: strin
   // The router has already chosen its first primary.
   look()
   cluster.onChange(look)
+}
+
+/**
+ * Names one promotion of a server. With numbered commits, no history does that. But a server that takes writes gets no commits
+ * of other servers. If it has more of them than before, it has been a replica in between, and was promoted again.
+ */
+function nameOf({ id, lineage, executed }: Node): string {
+  if (executed === undefined) return `${id} ${lineage}`
+  const inherited = [...executed.applied].filter(([origin]) => !executed.own.includes(origin))
+  return `${id} ${executed.server} ${inherited.sort().join()}`
 }
 
 function follows(standby: Node, { executed, lineage }: Node): boolean {

@@ -69,6 +69,8 @@ export class ReusedNumbers {
     const lineage = lineageOf(server)
     const earlier = this.#commits.get(`${origin} ${number}`) ?? []
     this.#commits.set(`${origin} ${number}`, [...earlier, { versions, lineage }])
+    // Also after a rebuild and a promotion, a router may refuse replicas for that, until the operator rebuilds them.
+    this.#world.hasFallen ||= earlier.length > 0
     for (const commit of earlier) {
       const isSeen = this.#every(({ lineages }) => lineages.has(lineage) && lineages.has(commit.lineage))
       this.#world.tally.add(isSeen ? 'numbered: number used again, and seen' : 'numbered: number used again, unseen')
