@@ -20,6 +20,8 @@ export interface Dialect {
   readonly occupy: string
   /** Makes a replica a primary. */
   readonly promote: readonly string[]
+  /** Whether a running primary can become a replica. */
+  readonly demotes: boolean
 }
 
 const POSTGRES_WRITE = `
@@ -43,6 +45,7 @@ const postgres: Dialect = {
   plainWrite: POSTGRES_WRITE,
   occupy: 'SELECT pg_sleep(0.5)',
   promote: ['SELECT pg_promote()'],
+  demotes: false,
 }
 
 const MYSQL_SCHEMA = [
@@ -69,6 +72,7 @@ const mysql: Dialect = {
   plainWrite: 'UPDATE item JOIN (SELECT ? AS k) AS given ON item.key = given.k SET item.value = ?',
   occupy: 'SELECT SLEEP(0.5)',
   promote: ['STOP REPLICA', 'RESET REPLICA ALL', 'SET GLOBAL read_only = OFF'],
+  demotes: true,
 }
 
 interface Address {

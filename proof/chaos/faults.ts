@@ -1,8 +1,8 @@
 /** Starts and ends each kind of fault. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cluster } from '../../src/testing/cluster.js'
-import { promote, promoteBehind, promoteStray, promoteTwice } from './promotion.js'
-import type { Router } from './routers.js'
+import { promote, promoteBehind, promoteStray, promoteTwice, switchBack } from './promotion.js'
+import { type Router, untilRouters } from './routers.js'
 import type { Scene } from './scene.js'
 import type { FaultKind, PlannedFault, Target } from './schedule.js'
 
@@ -11,6 +11,7 @@ type Fault = (scene: Scene, plan: PlannedFault) => Promise<() => Promise<void>>
 
 /** Twice the number of connections that a router's pools have to one node. */
 const OCCUPIERS = 8
+const FOLLOWED_TIMEOUT_MS = 60_000
 
 export const FAULTS: Readonly<Record<FaultKind, Fault>> = {
   kill: onNode(
@@ -49,6 +50,8 @@ export const FAULTS: Readonly<Record<FaultKind, Fault>> = {
   promoteBehind: onCluster(promoteBehind),
   promoteStray: onCluster(promoteStray),
   promoteTwice: onCluster(promoteTwice),
+  switchBack: onCluster(switchBack),
+  moveAddress: onCluster(moveAddress),
   rebuild: onNode(
     (cluster, node) => cluster.rejoin(node),
     async () => {},
@@ -60,6 +63,27 @@ export const FAULTS: Readonly<Record<FaultKind, Fault>> = {
   },
   restartRouter: onRouter('SIGTERM'),
   killRouter: onRouter('SIGKILL'),
+}
+
+/**
+ * The addresses of the primary and of a replica change places. Only one of them loses its connections, so a router sees one
+ * server at both. It must find the other server by itself. Finally the addresses move back.
+ */
+async function moveAddress({ cluster, addresses, routers, injected, nextWrite }: Scene, plan: PlannedFault): Promise<void> {
+  const { primary } = cluster
+  const replica = nodeOf(cluster, plan.variant < 0.5 ? 'replica 1' : 'replica 2')
+  addresses.swap(primary, replica)
+  addresses.disconnect((plan.variant * 10) % 1 < 0.5 ? primary : replica)
+  injected('moveAddress')
+  await untilRouters(
+    routers,
+    status => status.every(({ node, role, usable }) => usable && (role === 'primary') === (node === replica)),
+    'every router had followed the addresses',
+    FOLLOWED_TIMEOUT_MS,
+  )
+  await Promise.all([sleep(plan.holdMs), nextWrite()])
+  addresses.swap(primary, replica)
+  for (const node of [primary, replica]) addresses.disconnect(node)
 }
 
 /** A fault that ends by itself. */

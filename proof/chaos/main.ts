@@ -1,5 +1,5 @@
 /** `npm run chaos`: see docs/proof.md. */
-import { mkdir } from 'node:fs/promises'
+import { mkdir, mkdtemp } from 'node:fs/promises'
 import { join } from 'node:path'
 import { oneOf, parse, refusePositionals, wholeNumber } from '../../src/cli/command.js'
 import { applyOption, engineOption } from '../../src/cli/engine-option.js'
@@ -26,7 +26,8 @@ Options:
   --rounds <n>     Instead of --minutes: the number of rounds of faults
   --seed <n>       Determines the faults, their times and targets (default 1)
   --faults <list>  Only these kinds, separated by commas: ${FAULT_KINDS.slice(0, 6).join(', ')},
-                   ${FAULT_KINDS.slice(6).join(', ')}
+                   ${FAULT_KINDS.slice(6, 12).join(', ')},
+                   ${FAULT_KINDS.slice(12).join(', ')}
   --engine <name>  postgres (default), mysql or mariadb
   --apply <how>    With mysql and mariadb: replicas apply the log serial (default) or parallel
   --proxy          The applications use plain pg clients, write through one proxy and read through another
@@ -123,11 +124,12 @@ function nameOf({ engine, proxy, seed }: Settings): string {
 
 /**
  * Writes the histories for `checkHistory` to files: one with devices as sessions, one with users as sessions. Returns their
- * paths.
+ * paths. Each run gets a directory of its own: the same seed may not fail in the same way again.
  */
 async function keep(trace: Trace, name: string): Promise<string[]> {
   await mkdir('.tmp', { recursive: true })
-  const [devices, users] = [join('.tmp', `${name}.jsonl`), join('.tmp', `${name}-users.jsonl`)]
+  const directory = await mkdtemp(join('.tmp', `${name}-`))
+  const [devices, users] = [join(directory, 'devices.jsonl'), join(directory, 'users.jsonl')]
   await writeHistory(devices, trace.byDevice())
   await writeHistory(users, trace.byUser())
   return [devices, users]

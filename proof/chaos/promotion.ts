@@ -113,6 +113,31 @@ export async function promoteTwice(
   }
 }
 
+/**
+ * A planned switchover, and another one back to the old primary. No write is lost. With MySQL and MariaDB, no server restarts,
+ * so one life of a server is the primary twice.
+ */
+export async function switchBack(scene: Scene, { holdMs, variant }: PlannedFault): Promise<void> {
+  const { cluster, dialect, routers, injected, nextWrite } = scene
+  for (const next of [inTurn(cluster, variant)[0], cluster.primary]) {
+    const old = cluster.primary
+    if (dialect.demotes) {
+      // `read_only` does not bind root. So the clients are cut off until the server follows.
+      await cluster.cut(old)
+      await sleep(holdMs / 4)
+      await cluster.query(old, 'SET GLOBAL read_only = ON')
+      await cluster.caughtUp()
+    } else await cluster.stop(old)
+    await cluster.promote(next)
+    await (dialect.demotes ? cluster.follow(old) : cluster.rejoin(old))
+    await cluster.heal(old)
+    await untilKnown(next, routers)
+    await Promise.all([sleep(holdMs / 2), nextWrite()])
+    await cluster.caughtUp()
+  }
+  injected('switchBack')
+}
+
 /** The two replicas, in an order that `variant` decides. */
 function inTurn(cluster: Cluster, variant: number): readonly [string, string] {
   const [first, second] = [...cluster.replicas].sort()

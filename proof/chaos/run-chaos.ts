@@ -5,6 +5,7 @@ import type { Cluster } from '../../src/testing/index.js'
 import { until } from '../../src/testing/until.js'
 import type { ToolEngine } from '../../src/verify/engines/tool-engine.js'
 import { Random } from '../random.js'
+import { Addresses } from './addresses.js'
 import type { Flaw } from './application.js'
 import { playRound } from './deal-rounds.js'
 import { DIALECTS } from './dialects.js'
@@ -57,16 +58,19 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRun> {
   const dialect = DIALECTS[engine.name]
   const cluster = await engine.startCluster({ replicas: 2, links: true, settings: dialect.settings, apply, signal })
   const client = new HttpClient()
+  const addresses = new Addresses(cluster)
   let routers: readonly Router[] = []
   try {
     await dialect.setUp(cluster, KEYS)
     await cluster.caughtUp()
-    const nodes = cluster.nodes.map(name => ({ name, url: cluster.url(name) }))
+    const urlOf = (name: string) => (kinds.includes('moveAddress') ? addresses.open(name) : cluster.url(name))
+    const nodes = await Promise.all(cluster.nodes.map(async name => ({ name, url: await urlOf(name) })))
     routers = await startRouters({ nodes, secret: randomBytes(32).toString('base64url'), flaw }, client, proxy)
     const trace = new Trace()
     const counted = new Map<CountedFault, number>(kinds.map(kind => [kind, 0]))
     const scene: Scene = {
       cluster,
+      addresses,
       dialect,
       routers,
       injected: kind => counted.set(kind, (counted.get(kind) ?? 0) + 1),
@@ -88,6 +92,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRun> {
   } finally {
     client.close()
     await stopRouters(routers)
+    addresses.close()
     await cluster.close()
   }
 }

@@ -1,5 +1,6 @@
 import type { Cluster } from '../../src/testing/cluster.js'
 import type { VersionRecord } from '../../src/testing/history/record.js'
+import type { Addresses } from './addresses.js'
 import type { Dialect } from './dialects.js'
 import type { Router } from './routers.js'
 import type { FaultKind } from './schedule.js'
@@ -10,6 +11,8 @@ export type CountedFault = FaultKind | 'rejoin'
 /** The parts of a run that faults can hit. */
 export interface Scene {
   readonly cluster: Cluster
+  /** The routers' way to the servers. Open only in a run with the fault `moveAddress`. */
+  readonly addresses: Addresses
   readonly dialect: Dialect
   readonly routers: readonly Router[]
   /** Counts a fault that has taken effect. */

@@ -25,6 +25,8 @@ export const FAULT_TARGETS = {
   promoteBehind: ['cluster'],
   promoteStray: ['cluster'],
   promoteTwice: ['cluster'],
+  switchBack: ['cluster'],
+  moveAddress: ['cluster'],
   rebuild: REPLICAS,
   fillPools: ROUTERS,
   restartRouter: ROUTERS,
@@ -52,9 +54,12 @@ type Placed = Pick<PlannedFault, 'kind' | 'target'>
  * - A promotion and any fault on a node or its link. During a promotion, two servers are primaries. A router that can reach only
  * the old   one would have to take it for the primary.
  * - A rebuild of a replica and a stopped or frozen primary: the copy needs a primary that answers.
+ * - A moving address and a router that starts: it may find two addresses of one server, and then uses only one.
  */
 function collide(a: Placed, b: Placed): boolean {
   if (a.target === b.target) return true
+  const starts = ({ kind }: Placed) => kind === 'restartRouter' || kind === 'killRouter'
+  if ((a.kind === 'moveAddress' && starts(b)) || (b.kind === 'moveAddress' && starts(a))) return true
   const isNode = ({ target }: Placed) => NODES.includes(target)
   if (a.target === 'cluster') return isNode(b)
   if (b.target === 'cluster') return isNode(a)

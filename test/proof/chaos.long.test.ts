@@ -3,7 +3,7 @@
  * run must find the errors of an application that is broken on purpose.
  */
 import { rmSync } from 'node:fs'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { checkHistory, readHistory } from '../../src/testing/index.js'
 import { CompiledCli } from '../cli/compiled-cli.js'
@@ -57,7 +57,8 @@ test('clients of proxies miss nothing in a failover; without the guarantee they 
   expect(code, stdout + stderr).toBe(0)
   expect(JSON.parse(stdout).lostWithoutToken).toBeGreaterThan(0)
   const control = await chaos.run(['--proxy', '--rounds', '2', '--faults', 'pause', '--flaw', 'unfenced', '--json'])
-  for (const each of control.stderr.matchAll(/the history is in (\S+)/g)) rmSync(each[1]!)
+  for (const each of control.stderr.matchAll(/the history is in (\S+)/g))
+    rmSync(dirname(each[1]!), { recursive: true, force: true })
   expect(JSON.parse(control.stdout).violations).toBeGreaterThan(0)
 })
 
@@ -98,7 +99,7 @@ test.each([
     const [, path] = /the history is in (\S+)/.exec(stderr)!
     const { rules } = await checkHistory(readHistory(path!))
     for (const rule of broken) expect(rules[rule].violations, rule).toBeGreaterThan(0)
-    for (const each of stderr.matchAll(/the history is in (\S+)/g)) rmSync(each[1]!)
+    for (const each of stderr.matchAll(/the history is in (\S+)/g)) rmSync(dirname(each[1]!), { recursive: true, force: true })
   },
 )
 
