@@ -34,10 +34,18 @@ export function answer(
   }
 }
 
+/** Gives each node a server of its own, unless an answer's incarnation begins with "server". */
+export class SeparateServers extends Cluster {
+  override observe(node: Node, seen: Observation): void {
+    const { incarnation } = seen
+    super.observe(node, incarnation.startsWith('server') ? seen : { ...seen, incarnation: `${incarnation} of ${node.id}` })
+  }
+}
+
 /** A primary `p` and replicas `r1`, `r2`, … that have not been heard of yet. */
 export function newCluster(replicas: number | readonly NodeConfig[] = 2, region?: string): Cluster {
   const configs = typeof replicas === 'number' ? Array.from({ length: replicas }, (_, i) => ({ id: `r${i + 1}` })) : replicas
-  return new Cluster([{ id: 'p' }, ...configs], { region })
+  return new SeparateServers([{ id: 'p' }, ...configs], { region })
 }
 
 /** Of {@link newCluster}, all heard of at time 0: the primary at `at`, the replicas where they are said to be. */

@@ -3,7 +3,7 @@ import mysql from 'mysql2/promise'
 import { expect, onTestFinished, test } from 'vitest'
 import type { TokenStore } from '../../src/core/session/token-store.js'
 import { mysqlTokenStore, type Tidemark } from '../../src/engines/mysql/index.js'
-import { type StartMysqlClusterOptions, startMysqlCluster } from '../../src/testing/index.js'
+import { type Cluster, type StartMysqlClusterOptions, startMysqlCluster } from '../../src/testing/index.js'
 import { portOf, until, withPort } from '../support/database.js'
 import { describeEachFlavor, describeFlavor } from '../support/mysql-flavors.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
@@ -111,6 +111,73 @@ describeEachFlavor('a failover', flavor => {
     const late = await open(cluster)
     await late.db.session().query(WRITE, [1, 3])
     expect(await cluster.query('replica-1', READ, [1])).toEqual([{ v: 3 }])
+  })
+})
+
+/** A planned switchover. */
+async function switchTo(cluster: Cluster, next: string): Promise<void> {
+  const old = cluster.primary
+  await cluster.query(old, 'SET GLOBAL read_only = ON')
+  await cluster.caughtUp()
+  await cluster.promote(next)
+  await cluster.follow(old)
+}
+
+describeEachFlavor('a server that keeps running', flavor => {
+  test('writes follow an address that has left it; and when it counts from 1 again, no write is missed', async () => {
+    const cluster = await started({ flavor, replicas: 1 })
+    const writer = await tcpProxy(portOf(cluster.url('primary')))
+    onTestFinished(() => writer.close())
+    const pool = { allowPublicKeyRetrieval: true }
+    // Not root, who may write on a read-only server.
+    await runAll(cluster, 'primary', 'CREATE USER shop', 'GRANT ALL ON app.* TO shop')
+    const primary = withPort(nodeOf(cluster, 'primary', 'shop').url, writer.port)
+    const moving = await open(cluster, { primary, replicas: [], pool })
+    const takesWrites = () =>
+      moving.db.pool
+        .promise()
+        .query(WRITE, [2, 1])
+        .then(Boolean, () => false)
+    expect(await takesWrites()).toBe(true)
+    await switchTo(cluster, 'replica-1')
+    writer.target = portOf(cluster.url('replica-1'))
+    await until(takesWrites, 'writes succeed again', PATIENCE_MS)
+    await moving.db.close()
+
+    for (let v = 0; v < 10; v++) await cluster.query('replica-1', WRITE, [1, v])
+    await cluster.caughtUp()
+    await cluster.pauseReceiver('primary')
+    // No poll comes between the reset and the read.
+    const { db } = await open(cluster, { pollIntervalMs: 600_000, pool })
+    expect(await untilServedBy(db.session(), 'primary', READ, [1])).toEqual([9])
+    await db.session().query('SELECT v FROM t FOR UPDATE')
+    // MariaDB and MySQL 8.0 know only the older words.
+    await cluster.query('replica-1', 'RESET BINARY LOGS AND GTIDS').catch(() => cluster.query('replica-1', 'RESET MASTER'))
+    const later = db.session()
+    await later.query(WRITE, [1, 10])
+    expect([await scalar(later, READ, [1]), later.lastOutcome?.node]).toEqual([10, 'replica-1'])
+    await until(() => problemOf(db, 'primary').includes('diverged'), 'the replica is refused', PATIENCE_MS)
+  })
+})
+
+describeFlavor('mariadb', 'a late commit on the old primary', flavor => {
+  test('after the switch back, the server that has skipped it serves nothing', async () => {
+    const cluster = await started({ flavor, replicas: 1, settings: { gtid_strict_mode: 'OFF' } })
+    const { db } = await open(cluster, { idleAfterMs: 600_000 })
+    await switchTo(cluster, 'replica-1')
+    await untilPrimary(db, 'replica-1')
+    // MariaDB lets root write on a read-only server.
+    await cluster.query('primary', WRITE, [1, 1])
+    await db.session().query(WRITE, [2, 1])
+    await until(() => problemOf(db, 'primary').includes('diverged'), 'the old primary is refused', PATIENCE_MS)
+    await db.session().query(WRITE, [2, 2])
+    await switchTo(cluster, 'primary')
+    await untilPrimary(db, 'primary')
+    await db.session().query(WRITE, [2, 3])
+    await cluster.caughtUp()
+    expect(await cluster.query('replica-1', 'SELECT v FROM t ORDER BY id')).toEqual([{ v: 0 }, { v: 3 }])
+    await until(() => problemOf(db, 'replica-1').includes('replication skips them'), 'it is refused', PATIENCE_MS)
+    expect(await scalar(db.eventual, READ, [1])).toBe(1)
   })
 })
 

@@ -152,7 +152,7 @@ export class AuthorityFollower {
 
   #notice(node: Node): void {
     if (!this.#context.cluster.nodes.includes(node)) this.#leave(node)
-    const writes = node.reachable && node.role === 'primary' ? node.incarnation : undefined
+    const writes = node.reachable && node.role === 'primary' && node.twinOf === undefined ? node.incarnation : undefined
     if (writes === this.#writers.get(node)) return
     this.#writers.set(node, writes)
     this.#pauseMs = SHORTEST_PAUSE_MS
@@ -224,7 +224,10 @@ export class AuthorityFollower {
 
   async #follow(chosen: ChosenServer): Promise<void> {
     const { cluster, refresh } = this.#context
-    const find = () => cluster.nodes.find(node => !node.balanced && chosen.isAt(node))
+    const find = () => {
+      const named = cluster.nodes.filter(node => !node.balanced && chosen.isAt(node))
+      return named.find(({ twinOf }) => twinOf === undefined) ?? named[0]
+    }
     const question = this.#signal
     let node = find()
     if (node === undefined) {

@@ -1,10 +1,9 @@
 import { describe, expect, test } from 'vitest'
-import { answer, fallSilent, SYSTEM, T1 } from '../../../test/core/kit.js'
-import { Cluster } from './cluster.js'
+import { answer, fallSilent, SeparateServers, SYSTEM, T1 } from '../../../test/core/kit.js'
 import type { NodeView } from './node-view.js'
 
 function withConfiguredPrimary() {
-  const cluster = new Cluster([{ id: 'p', definesCluster: true }, { id: 'r' }])
+  const cluster = new SeparateServers([{ id: 'p', definesCluster: true }, { id: 'r' }])
   return { cluster, p: cluster.node('p'), r: cluster.node('r') }
 }
 

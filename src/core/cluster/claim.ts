@@ -43,7 +43,8 @@ export interface KnownBefore {
 
 /** What is known of a server that says that it takes writes. All times are on this process's monotonic clock. */
 export interface Claim {
-  readonly node: Node
+  /** The address at which the server answers. */
+  node: Node
   readonly epoch: number
   /** The history that the server writes. If its commits are numbered: the server's own name, by which replicas follow it. */
   readonly lineage: string
@@ -166,9 +167,15 @@ export function isLive({ node }: Claim): boolean {
   return node.reachable && node.role === 'primary'
 }
 
-/** Whether a standby follows this server. A standby that does not answer counts, too: as far as is known, it still follows. */
-export function isFollowed({ lineage, node }: Claim, nodes: readonly Node[]): boolean {
-  return nodes.some(other => other !== node && other.role === 'replica' && upstreamOf(other) === lineage)
+/**
+ * Whether a standby follows this server. A standby that does not answer counts, too: as far as is known, it still follows.
+ *
+ * With numbered commits, a replica names its source, and no history. The source may have been a primary before. So an answer
+ * from before its present promotion says nothing about that promotion.
+ */
+export function isFollowed({ lineage, node, before }: Claim, nodes: readonly Node[]): boolean {
+  const isRecent = ({ executed, observedAt }: Node) => executed === undefined || observedAt >= before.at
+  return nodes.some(other => other !== node && other.role === 'replica' && upstreamOf(other) === lineage && isRecent(other))
 }
 
 function upstreamOf({ executed, lineage }: Node): string | undefined {

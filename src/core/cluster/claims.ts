@@ -11,11 +11,17 @@
  * gives the second history a new number before it uses that server. That server stores the new number, together with
  * the decision that it is the primary. From then on all processes treat the history as an ordinary later one. (A
  * process that has seen only the second history cannot know of the problem, until a server tells it the new number.)
+ *
+ * **A claim belongs to a server, not to an address.** If the same life of a server answers at another address, its claim
+ * moves there. Otherwise the one promotion would look like two.
  */
 
 import { type Observation, renumbered } from '../position/lineage.js'
+import { RecentMap } from '../support/recent-map.js'
 import { type Claim, FIRST_EPOCH, type KnownBefore } from './claim.js'
 import type { Node } from './node.js'
+
+const MAX_LIVES = 64
 
 export class Claims {
   readonly #byNode = new Map<Node, Claim>()
@@ -25,6 +31,8 @@ export class Claims {
    * another one.
    */
   readonly #firstWith = new Map<number, Node | undefined>()
+  /** The last claim of each life of a server, and whether it was the first with its number. Also after its address has moved. */
+  readonly #byLife = new RecentMap<string, { readonly claim: Claim; readonly isFirst: boolean }>(MAX_LIVES)
 
   get all(): readonly Claim[] {
     return [...this.#byNode.values()]
@@ -39,6 +47,23 @@ export class Claims {
    * writes, and `epoch` is the number of that history.
    */
   enter(node: Node, epoch: number, lineage: string, seen: Observation, before: KnownBefore): void {
+    this.#moveTo(node, lineage, seen.incarnation)
+    this.#update(node, epoch, lineage, seen, before)
+    const claim = this.#byNode.get(node)!
+    this.#byLife.set(seen.incarnation, { claim, isFirst: this.isFirst(claim) })
+  }
+
+  #moveTo(node: Node, lineage: string, incarnation: string): void {
+    const { claim, isFirst } = this.#byLife.get(incarnation) ?? {}
+    if (claim?.lineage !== lineage || claim.seen.incarnation !== incarnation || this.#byNode.get(node) === claim) return
+    if (this.#byNode.get(claim.node) === claim) this.#byNode.delete(claim.node)
+    this.withdraw(node)
+    claim.node = node
+    this.#byNode.set(node, claim)
+    if (isFirst) this.#firstWith.set(claim.epoch, node)
+  }
+
+  #update(node: Node, epoch: number, lineage: string, seen: Observation, before: KnownBefore): void {
     const known = this.#byNode.get(node)
     const { receivedAt, incarnation } = seen
     const { decided = known?.left ?? 0 } = seen
@@ -76,6 +101,7 @@ export class Claims {
   withdraw(node: Node): void {
     const claim = this.#byNode.get(node)
     this.#byNode.delete(node)
+    if (node.role === 'replica') this.#byLife.delete(node.incarnation!)
     // If it takes writes again with the same number, it has been rebuilt: a mere promotion would give it a later
     // number.
     if (claim !== undefined && this.isFirst(claim)) this.#firstWith.set(claim.epoch, undefined)

@@ -32,6 +32,7 @@ export class ClusterPositions extends NodeList {
    */
   primaryAt(lineage: string, offset: bigint, sentAt: number): void {
     this.#logOf(lineage)?.record(sentAt, offset)
+    this.numbering?.noteCommit(lineage, offset, sentAt)
   }
 
   /** Whether positions in this lineage are those of the present primary. With numbered commits there may be several. */

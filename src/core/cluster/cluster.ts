@@ -18,6 +18,7 @@ import { Numbering } from './numbering.js'
 import { isLook } from './reign.js'
 import { learnLag } from './replay-lag.js'
 import { Succession } from './succession.js'
+import { settleTwins, twinProblemOf } from './twins.js'
 import { whyRefused } from './why-refused.js'
 
 export interface ClusterOptions {
@@ -100,6 +101,7 @@ export class Cluster extends ClusterPositions {
     node.role = seen.role
     node.record = Math.max((sameLife ? node.record : undefined) ?? 0, seen.record ?? 0, seen.epoch ?? 0)
     node.incarnation = seen.incarnation
+    this.#settleTwins(node)
     if (isLook(seen) && seen.system === this.system) {
       this.numbering ??= new Numbering(this.nodes, this.log)
       this.numbering.observe(node, seen)
@@ -108,7 +110,7 @@ export class Cluster extends ClusterPositions {
       node.notePosition(lineage, seen.applied, sameLife)
     }
     if (seen.refusal !== undefined) node.lineage = lineage
-    const problem = this.#belonging.problemOf(node, seen) ?? this.differenceOf(node)
+    const problem = this.#belonging.problemOf(node, seen) ?? twinProblemOf(node) ?? this.differenceOf(node)
     this.setProblem(node, problem ?? this.#divergenceOf(node) ?? leftBehind(node, this, this.#lineageSince, seen.sentAt))
     if (problem === undefined) this.#enterRole(node, seen, before)
     else this.#succession.withdraw(node)
@@ -236,6 +238,14 @@ export class Cluster extends ClusterPositions {
   /** Whether the primary takes writes, as far as is known. */
   get writable(): boolean {
     return this.primary?.usable === true
+  }
+
+  #settleTwins(node: Node): void {
+    const { appointed, held } = this.#succession
+    const displaced = settleTwins(node, this.nodes, appointed ?? held?.node)
+    if (displaced === undefined) return
+    this.setProblem(displaced, twinProblemOf(displaced))
+    this.#succession.withdraw(displaced)
   }
 
   #divergenceOf(node: Node): NodeProblem | undefined {

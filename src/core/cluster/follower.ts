@@ -59,6 +59,12 @@ export class Follower {
     return [...this.#extra.values()].some(({ isReused }) => isReused)
   }
 
+  /** The replica's numbers that the primary was seen to lack. */
+  get extra(): Vector {
+    const seen = [...this.#extra].filter(([, { isGuess }]) => !isGuess)
+    return new Map(seen.map(([origin, { of }]) => [origin, numberIn(of.highest, origin)]))
+  }
+
   /** Why the replica must not be used. `undefined`: it has not diverged, as far as is known. */
   get problem(): string | undefined {
     if (this.#extra.size === 0) return undefined

@@ -14,6 +14,7 @@
  */
 import { lifePart } from '../position/executed.js'
 import type { Verdict } from '../position/failover-verdict.js'
+import type { Vector } from '../position/lineage.js'
 import { RecentMap } from '../support/recent-map.js'
 import { numberIn, type Reign } from './reign.js'
 
@@ -35,6 +36,13 @@ export class FormerLives {
       for (const [, limits] of this.#limits.entries()) {
         limits.set(origin, least(reign.keptOf(origin), least(inherited, limits.get(origin)))!)
       }
+    }
+  }
+
+  /** Records that the new primary may lack the former lives' commits after these numbers. */
+  limit(kept: Vector): void {
+    for (const [, limits] of this.#limits.entries()) {
+      for (const [origin, number] of kept) limits.set(origin, least(number, limits.get(origin))!)
     }
   }
 

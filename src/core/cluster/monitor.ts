@@ -19,6 +19,7 @@ import type { Observation, Probe } from '../position/lineage.js'
 import type { Clock, Timer } from '../support/clock.js'
 import type { Cluster } from './cluster.js'
 import { inFlightOn, type Node } from './node.js'
+import { Renewal } from './renewal.js'
 import type { WaitingRoom } from './waiting-room.js'
 
 export interface MonitorOptions {
@@ -33,6 +34,8 @@ export interface MonitorOptions {
    * `start`, or when a request needs the node's position.
    */
   readonly onRest?: (node: Node) => void
+  /** The engine's access to a node, for new connections: see `renewal.ts`. Default: the monitor never asks for one. */
+  readonly accessTo?: (node: Node) => { renewProbe?(): void } | undefined
 }
 
 /** Faster polls gain nothing, and only load the server. */
@@ -76,6 +79,7 @@ export class Monitor {
   #isStarted = false
   #refreshing: Promise<void> | undefined
   #nextRefresh: Promise<void> | undefined
+  #reconnecting: Promise<unknown> | undefined
 
   constructor(cluster: Cluster, waitingRoom: WaitingRoom, probe: Probe, clock: Clock, options: MonitorOptions = {}) {
     const context: PollerContext = {
@@ -87,6 +91,7 @@ export class Monitor {
       pollTimeoutMs: options.pollTimeoutMs ?? 1_000,
       goesOn: options.goesOn ?? (() => true),
       onRest: options.onRest ?? (() => {}),
+      accessTo: options.accessTo ?? (() => undefined),
     }
     this.#context = context
     this.#pollers = cluster.nodes.map(node => new Poller(node, context))
@@ -148,6 +153,20 @@ export class Monitor {
     return this.#nextRefresh
   }
 
+  /**
+   * Asks the nodes that answer once more, on new connections: their addresses may lead to other servers by now. Resolves
+   * within the poll's time-out, and never rejects. `undefined`: each was asked like that a moment ago.
+   */
+  reconnect(): Promise<unknown> | undefined {
+    if (this.#reconnecting !== undefined) return this.#reconnecting
+    const asked = this.#pollers.flatMap(poller => poller.reconnect() ?? [])
+    if (asked.length === 0) return undefined
+    this.#reconnecting = Promise.all(asked).finally(() => {
+      this.#reconnecting = undefined
+    })
+    return this.#reconnecting
+  }
+
   /** Like {@link refresh}, but asks only `node`. Several calls that wait for the node's next answer share one poll. */
   async ask(node: Node): Promise<void> {
     await this.#pollers.find(poller => poller.node === node)?.refresh()
@@ -194,6 +213,7 @@ class Poller {
   readonly node: Node
   lastAnswer: Observation | undefined
   readonly #context: PollerContext
+  readonly #renewal: Renewal
   #timer: Timer | undefined
   #dueAt = Number.POSITIVE_INFINITY
   #polling = false
@@ -203,6 +223,14 @@ class Poller {
   constructor(node: Node, context: PollerContext) {
     this.node = node
     this.#context = context
+    this.#renewal = new Renewal(node, context.cluster, context.clock)
+  }
+
+  reconnect(): Promise<void> | undefined {
+    const access = this.#context.accessTo(this.node)
+    if (access?.renewProbe === undefined || !this.#renewal.takeTurn()) return undefined
+    access.renewProbe()
+    return this.refresh()
   }
 
   nudge(): void {
@@ -259,6 +287,8 @@ class Poller {
     this.node.isMissed = false
     this.#dueAt = Number.POSITIVE_INFINITY
     try {
+      const access = this.#context.accessTo(this.node)
+      if (access?.renewProbe !== undefined && this.#renewal.isDue(this.lastAnswer)) access.renewProbe()
       return { seen: await this.#context.probe(this.node.id, timeoutMs) }
     } catch (error) {
       return { error }

@@ -58,6 +58,8 @@ export class Node {
   limitation: string | undefined
   readonly views: NodeViews = {}
   incarnation: string | undefined
+  /** Another node that leads to the same server, and stands for it. Then this one is not used: no server may count twice. */
+  twinOf: Node | undefined
   /** The history that `applied` belongs to. `undefined`: not known, so the node counts as behind. */
   lineage: string | undefined
   applied: bigint | undefined

@@ -7,7 +7,7 @@ type Numbers = Record<string, number>
 const vector = (numbers: Numbers) => new Map(Object.entries(numbers).map(([origin, number]) => [origin, BigInt(number)]))
 
 /** Three servers. Each answer is later than all earlier ones. */
-function servers() {
+function servers({ hidesGaps = false } = {}) {
   const cluster = new Cluster([{ id: 'a', definesCluster: true }, { id: 'b' }, { id: 'c' }])
   let now = 0
   /** Without `source`, the server takes writes. `beyondGaps`: numbers that it has without all smaller ones. */
@@ -20,7 +20,14 @@ function servers() {
       epoch: undefined,
       applied: undefined,
       incarnation: `${id}${life}`,
-      executed: { server: id, source, own: [id], applied: vector(numbers), highest: vector({ ...numbers, ...beyondGaps }) },
+      executed: {
+        hidesGaps,
+        server: id,
+        source,
+        own: [id],
+        applied: vector(numbers),
+        highest: vector({ ...numbers, ...beyondGaps }),
+      },
     }
     cluster.observe(cluster.node(id), seen)
     return seen
@@ -28,7 +35,7 @@ function servers() {
   const dies = (id: string) => {
     for (let i = 0; i < 3; i++) cluster.lose(cluster.node(id), { reason: 'is silent' }, true)
   }
-  return { cluster, says, dies }
+  return { cluster, says, dies, now: () => ++now }
 }
 
 test('a position leaves out 200 old origins, but not one that a replica lacks', () => {
@@ -117,4 +124,78 @@ test('an old primary that returns writable gets nothing, until the replicas are 
   expect(cluster.node('a').usable).toBe(false)
   says('c', { a: 5 }, 'a')
   expect(cluster.primary?.id).toBe('a')
+})
+
+test("a silent replica's source from an earlier reign does not make a stray the primary", () => {
+  const { cluster, says, dies } = servers()
+  says('a', { a: 5 })
+  for (const id of ['b', 'c']) says(id, { a: 5 }, 'a')
+  dies('c')
+  says('a', { a: 5 }, 'b', 2)
+  says('b', { a: 5 })
+  says('a', { a: 5 }, 'b', 2)
+  says('a', { a: 5 }, undefined, 2)
+  says('b', { a: 5, b: 1 })
+  expect([cluster.primary?.id, cluster.node('a').problem?.reason]).toEqual(['b', expect.stringContaining('is a stray')])
+})
+
+test('a commit with too small a number suspends the replicas, until the next look at the primary decides', () => {
+  const { cluster, says, now } = servers()
+  const counts = () => cluster.node('b').hasApplied(cluster.lineage!, 1n)
+  const early = now()
+  says('a', { a: 40 })
+  const seen = says('b', { a: 40 }, 'a')
+  // This commit was sent before the look.
+  cluster.primaryAt(cluster.lineage!, 39n, early)
+  expect(counts()).toBe(true)
+  cluster.primaryAt(cluster.lineage!, 1n, now())
+  says('b', { a: 40 }, 'a')
+  expect([counts(), cluster.proves(seen, []), cluster.numbering!.awaitsPrimary]).toEqual([false, false, true])
+  says('a', { a: 40 })
+  expect(counts()).toBe(true)
+  cluster.primaryAt(cluster.lineage!, 1n, now())
+  says('a', { a: 2 })
+  expect([counts(), cluster.node('b').problem?.reason]).toEqual([false, expect.stringContaining('has diverged')])
+})
+
+/** A commits number 6 after a switchover to B, and then becomes the primary again. B goes on with number 9. */
+function lateCommit(hidesGaps: boolean) {
+  const all = servers({ hidesGaps })
+  const { says } = all
+  says('a', { a: 5 })
+  says('b', { a: 5 }, 'a')
+  says('a', { a: 6 }, 'b')
+  says('b', { a: 5, b: 8 })
+  says('a', { a: 6, b: 8 }, 'b')
+  says('b', { a: 5, b: 8 }, 'a')
+  says('a', { a: 9, b: 8 })
+  says('b', { a: 9, b: 8 }, 'a')
+  return all
+}
+
+test.each([false, true])('a replica that lacked a late commit serves only if its numbers show gaps (hidden: %s)', hidesGaps => {
+  const { cluster, says } = lateCommit(hidesGaps)
+  const b = cluster.node('b')
+  expect([b.usable, b.hasApplied(cluster.lineage!, 6n)]).toEqual([!hidesGaps, !hidesGaps])
+  says('b', { a: 9, b: 8 }, 'a', 2)
+  expect(b.hasApplied(cluster.lineage!, 6n)).toBe(true)
+})
+
+test('if a server with a hidden gap is promoted, the commits from the gap on are possibly lost', () => {
+  const { cluster, says, dies } = lateCommit(true)
+  dies('a')
+  says('b', { a: 9, b: 8 })
+  expect([5n, 6n].map(number => cluster.verdict(lineageIn('a', 'a1'), number))).toEqual(['preserved', 'possibly-lost'])
+})
+
+test('a diverged server stays refused at another address', () => {
+  const { cluster, says, now } = servers()
+  says('a', { a: 8 })
+  says('b', { a: 8 }, 'a')
+  says('a', { a: 5 }, undefined, 2)
+  says('a', { a: 9 }, undefined, 2)
+  const seen = says('b', { a: 9 }, 'a')
+  cluster.lose(cluster.node('b'), { reason: 'is gone' })
+  cluster.observe(cluster.node('c'), { ...seen, sentAt: now(), receivedAt: now() })
+  expect(cluster.node('c').problem?.reason).toContain('has diverged')
 })

@@ -10,10 +10,14 @@ import type { Verdict } from '../position/failover-verdict.js'
 import type { Executed } from '../position/lineage.js'
 import { Position, type PositionEntry } from '../position/position.js'
 import type { PrimaryLog } from '../position/primary-log.js'
+import { RecentMap } from '../support/recent-map.js'
 import { Follower, hasAll } from './follower.js'
 import { FormerLives } from './former-lives.js'
+import { HiddenGaps } from './hidden-gaps.js'
 import type { Node } from './node.js'
 import { hasFallen, type Look, numberIn, Reign } from './reign.js'
+
+const MAX_LIVES = 256
 
 export class Numbering {
   /** `undefined`: no primary has been seen. */
@@ -21,7 +25,12 @@ export class Numbering {
   readonly #nodes: readonly Node[]
   readonly #log: PrimaryLog
   readonly #followers = new WeakMap<Node, Follower>()
+  /** The same by the server's life. So what is known of a server stays with it when it answers at another address. */
+  readonly #byLife = new RecentMap<string, Follower>(MAX_LIVES)
   readonly #former = new FormerLives()
+  readonly #gaps = new HiddenGaps()
+  /** When a commit was sent that got too small a number. Until a later look at the primary, no replica's numbers count. */
+  #doubtedAt = Number.NEGATIVE_INFINITY
   /** For the origins of all servers that have taken writes: the last number that was seen on a primary. */
   readonly #written = new Map<string, bigint>()
 
@@ -36,10 +45,12 @@ export class Numbering {
     if (node.balanced) return
     if (node.executed !== undefined && executed.source !== node.executed.source) node.pointedAt = seen.sentAt
     node.executed = executed
-    const known = this.#followers.get(node)
     // A server that takes writes is compared, too: it may be a replica again later.
-    if (known?.seen.executed.server === executed.server) known.enter(seen)
-    else this.#followers.set(node, new Follower(seen))
+    const isSame = (each: Follower | undefined) => each?.seen.executed.server === executed.server
+    const known = [this.#followers.get(node), this.#byLife.get(seen.incarnation)].find(isSame)
+    if (known !== undefined && known !== this.#followers.get(node) && this.reign !== undefined) known.begin(this.reign)
+    known?.enter(seen)
+    this.#keep(node, known ?? new Follower(seen))
     for (const each of this.#nodes) this.#followers.get(each)?.noteAuthor(seen)
     if (seen.role === 'primary') for (const origin of executed.own) if (!this.#written.has(origin)) this.#written.set(origin, 0n)
     node.lineage = writesOf(seen)
@@ -55,13 +66,30 @@ export class Numbering {
       const reign = new Reign(seen, previous?.last, this.#log, this.#written)
       this.reign = reign
       if (previous !== undefined) this.#former.succeed(previous.life, reign)
+      this.#former.limit(this.#gaps.of(seen.incarnation))
+      this.#gaps.succeed(seen, this.#followers.get(node)?.extra ?? new Map(), this.#nodes)
       for (const each of this.#nodes) this.#followers.get(each)?.begin(reign)
     } else if (previous.last !== seen) previous.enter(seen)
     for (const origin of seen.executed.own) this.#written.set(origin, numberIn(seen.executed.applied, origin))
     // The primary defines what the numbers mean, whatever it had as a replica.
-    this.#followers.set(node, new Follower(seen))
+    this.#keep(node, new Follower(seen))
     node.origins = this.reign!.origins
     return this.reign!.lineage
+  }
+
+  /**
+   * Takes in the position of a commit that was sent at `sentAt`. After RESET BINARY LOGS AND GTIDS, or RESET MASTER, a running
+   * primary counts from 1 again, and each replica seems to have every new commit. The commit's own number shows that before
+   * any poll does: it is smaller than one that the primary had before. The next look at the primary then decides.
+   */
+  noteCommit(lineage: string, offset: bigint, sentAt: number): void {
+    const { reign } = this
+    const origin = reign?.origins.get(lineage)
+    if (origin === undefined || !reign!.isOwn(origin)) return
+    const { executed, receivedAt } = reign!.last
+    if (receivedAt > sentAt || offset >= numberIn(executed.applied, origin)) return
+    this.#doubtedAt = Math.max(this.#doubtedAt, sentAt)
+    for (const node of this.#nodes) if (node.role === 'replica') this.compare(node)
   }
 
   /** Compares a replica with the primary, and sets its position. */
@@ -70,7 +98,8 @@ export class Numbering {
     const follower = this.#followers.get(node)
     if (follower === undefined || reign === undefined) return
     follower.compare(reign, this.#isErrant)
-    const { isBelieved, seen } = follower
+    const { seen } = follower
+    const isBelieved = follower.isBelieved && !this.#isDoubted && this.#gapOf(node) === undefined
     node.lineage = isBelieved ? reign.lineage : undefined
     node.applied = isBelieved ? numberIn(seen.executed.applied, reign.origins.get(reign.lineage)!) : undefined
     node.origins = isBelieved ? reign.origins : undefined
@@ -78,12 +107,12 @@ export class Numbering {
 
   /** Why a replica must not be used, by the last comparison. */
   problemOf(node: Node): string | undefined {
-    return node.role === 'replica' ? this.#followers.get(node)?.problem : undefined
+    return node.role === 'replica' ? (this.#followers.get(node)?.problem ?? this.#gapOf(node)) : undefined
   }
 
   /** Whether the primary's next answer may let a replica serve. */
   get awaitsPrimary(): boolean {
-    return this.#nodes.some(node => node.role === 'replica' && this.#followers.get(node)?.awaitsPrimary)
+    return this.#isDoubted || this.#nodes.some(node => node.role === 'replica' && this.#followers.get(node)?.awaitsPrimary)
   }
 
   verdict(lineage: string, offset: bigint): Verdict {
@@ -152,8 +181,8 @@ export class Numbering {
   proves({ executed }: Look, entries: readonly PositionEntry[]): boolean {
     const { reign } = this
     // Nothing is remembered of such a server, so nothing says which commits its numbers name if they are used twice.
-    if (reign === undefined || reign.fallen.length > 0 || this.#nodes.some(node => this.#followers.get(node)?.hasReused))
-      return false
+    if (reign === undefined || reign.fallen.length > 0 || this.#isDoubted) return false
+    if (this.#nodes.some(node => this.#followers.get(node)?.hasReused || this.#gapOf(node) !== undefined)) return false
     for (const origin of executed.highest.keys()) {
       if (!reign.isOwn(origin) && reign.lacks(executed, origin) && !this.#isErrant(origin, executed)) return false
     }
@@ -184,6 +213,19 @@ export class Numbering {
       if (newest > numberIn(applied, origin)) missing += newest - numberIn(applied, origin)
     }
     return Number(missing)
+  }
+
+  get #isDoubted(): boolean {
+    return this.reign !== undefined && this.reign.last.sentAt <= this.#doubtedAt
+  }
+
+  #gapOf({ incarnation }: Node): string | undefined {
+    return this.reign && this.#gaps.problemOf(incarnation, this.reign.last.incarnation)
+  }
+
+  #keep(node: Node, follower: Follower): void {
+    this.#followers.set(node, follower)
+    this.#byLife.set(follower.seen.incarnation, follower)
   }
 
   /** Whether the primary had inherited the commits up to this number when its reign began, and every replica has them. */

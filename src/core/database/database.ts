@@ -113,6 +113,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       pollTimeoutMs,
       goesOn: () => this.#watch.goesOn(),
       onRest: node => this.#byNode.get(node)?.rest?.(),
+      accessTo: node => this.#byNode.get(node),
     })
     this.#membership = new Membership({
       engine,

@@ -9,7 +9,6 @@ import { checkQuorums } from '../routing/quorum.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import { describeValue } from '../support/describe-value.js'
 import { ConfigurationError } from '../support/errors.js'
-import { findTwins } from './start-checks.js'
 
 export interface MembershipContext<S extends NodeSpec, N extends EngineNode> {
   readonly engine: Pick<Engine<S, N>, 'connect' | 'authority'>
@@ -59,10 +58,10 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
       throw error
     }
     await monitor.add(node)
-    const twins = findTwins(cluster)
-    if (twins !== undefined) {
+    const { twinOf } = node
+    if (twinOf !== undefined) {
       await this.remove(spec.id)
-      throw new ConfigurationError(`${twins[0].id} and ${twins[1].id} are two addresses of the same server; list it once`)
+      throw new ConfigurationError(`${twinOf.id} and ${node.id} are two addresses of the same server; list it once`)
     }
     if (!node.usable) warn(`a node is not used until it can be: ${node.id}: ${node.problem?.reason}`)
   }
@@ -75,8 +74,8 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
   async mergeTwins(): Promise<void> {
     const { cluster, ladder, writePolicy, warn } = this.#context
     const closing: Promise<void>[] = []
-    for (let twins = findTwins(cluster); twins !== undefined; twins = findTwins(cluster)) {
-      const [kept, dropped] = twins[1] === cluster.primary ? [twins[1], twins[0]] : twins
+    for (const dropped of cluster.nodes.filter(({ twinOf }) => twinOf !== undefined)) {
+      const kept = dropped.twinOf!
       warn(`${kept.id} and ${dropped.id} are two addresses of the same server: this process uses only ${kept.id}`)
       closing.push(this.#drop(dropped))
     }

@@ -1,7 +1,6 @@
 /** Checks the nodes when a database starts, and tells the operator what is wrong with them. */
 
 import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../cluster/node.js'
 import type { Clock } from '../support/clock.js'
 import { ConfigurationError } from '../support/errors.js'
 
@@ -17,18 +16,6 @@ export async function askAgainIfSilent(ask: () => Promise<void>, cluster: Cluste
     await ask()
     if (cluster.nodes.some(node => node.reachable) || clock.now() - askedAt < timeoutMs / 2) return
   }
-}
-
-/** Finds two nodes that are the same server, in the order of the configuration. */
-export function findTwins({ nodes }: Cluster): readonly [Node, Node] | undefined {
-  const seen = new Map<string, Node>()
-  for (const node of nodes) {
-    if (node.incarnation === undefined || node.balanced) continue
-    const twin = seen.get(node.incarnation)
-    if (twin !== undefined) return [twin, node]
-    seen.set(node.incarnation, node)
-  }
-  return undefined
 }
 
 /** For the log: what happens without a primary. `isAbroad`: in another region, where this process never writes. */

@@ -43,12 +43,19 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
     const { cluster, nodes, monitor, judge } = this.#context
     const finding = session === undefined ? undefined : judge.findLaterPrimary(session)
     if (finding !== undefined) await untilAborted(finding, signal)
+    let hasReconnected = false
     // Nothing has been sent yet, so another try repeats no write.
-    for (let tries = 0; tries < MAX_TRIES; tries++) {
+    for (let tries = 0; tries < MAX_TRIES + Number(hasReconnected); tries++) {
       const atHand = this.take()
       if (atHand !== undefined) return atHand
       const node = cluster.primary ?? this.#declared()
-      if (node === undefined) break
+      if (node === undefined) {
+        const asking = hasReconnected ? undefined : monitor.reconnect()
+        if (asking === undefined) break
+        hasReconnected = true
+        await untilAborted(asking, signal)
+        continue
+      }
       const lease = await this.#inFlight.arrival(node, nodes.get(node)!.acquired(undefined, signal, caller)).catch(error => {
         if (!signal?.aborted) noteError(error, node, true, this.#context)
         throw error

@@ -17,6 +17,8 @@ export interface Observation {
   /** When the answer was complete, on this process's monotonic clock. */
   readonly receivedAt: number
   readonly role: Role
+  /** Whether a primary refuses writes for now. Its address may lead to a successor by now. Default false. */
+  readonly isReadOnly?: boolean | undefined
   /** Identifies the replicated database system. Nodes of different systems never share a history. */
   readonly system: string
   /**
@@ -36,7 +38,7 @@ export interface Observation {
   readonly decided?: number | undefined
   /**
    * Names one uninterrupted life of the node. A restart or a rebuild begins a new incarnation; a promotion may keep
-   * it. Within one incarnation the applied position only grows. So a remembered position is a safe lower bound.
+   * it. No two servers have the same. Within one incarnation the applied position only grows. So a remembered position is a safe lower bound.
    */
   readonly incarnation: string
   /** In the history `epoch` of `system`: the offset up to which readers of this node see all writes. `undefined`: not known. */
@@ -68,6 +70,8 @@ export interface Executed {
   readonly applied: Vector
   /** Neither the server's readers nor its replicas have seen a greater number. A commit that is under way counts. */
   readonly highest: Vector
+  /** Whether the server tells only the last number of each origin, so that a skipped commit does not show. Default false. */
+  readonly hidesGaps?: boolean | undefined
 }
 
 /**

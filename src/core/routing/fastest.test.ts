@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { answer, T1 } from '../../../test/core/kit.js'
-import { Cluster } from '../cluster/cluster.js'
+import { answer, SeparateServers, T1 } from '../../../test/core/kit.js'
+import type { Cluster } from '../cluster/cluster.js'
 import { NEAR_REPLICA } from '../cluster/target.js'
 import { fastest } from './fastest.js'
 import { type Fence, NO_FENCE } from './fence.js'
@@ -19,7 +19,7 @@ interface Known {
 
 /** A cluster whose primary `p` is at 100 and has just written, with these measurements for each node. */
 function world(known: Readonly<Record<string, Known>>, region?: string): Cluster {
-  const cluster = new Cluster(
+  const cluster = new SeparateServers(
     Object.entries(known).map(([id, { region }]) => ({ id, region })),
     { region },
   )

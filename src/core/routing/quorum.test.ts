@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { answer, clusterAt, ids, newCluster, promote, T1, T2 } from '../../../test/core/kit.js'
-import { Cluster } from '../cluster/cluster.js'
+import { answer, clusterAt, ids, newCluster, promote, SeparateServers, T1, T2 } from '../../../test/core/kit.js'
+import type { Cluster } from '../cluster/cluster.js'
 import { Position } from '../position/position.js'
 import { ConfigurationError } from '../support/errors.js'
 import { type Fence, NO_FENCE } from './fence.js'
@@ -115,7 +115,7 @@ describe('while the number of nodes changes', () => {
 
 describe('settings that cannot work', () => {
   test('an address that several servers share is refused, for reads and for writes', () => {
-    const cluster = new Cluster([{ id: 'p' }, { id: 'readers', balanced: true }])
+    const cluster = new SeparateServers([{ id: 'p' }, { id: 'readers', balanced: true }])
     expect(() => checkQuorums([quorum()], quorum(), cluster)).toThrow(/the address of readers hides an unknown number/)
     expect(() => checkQuorums([primary()], quorum(), cluster)).toThrow(/readers/)
     expect(() => checkQuorums([quorum(2)], COMMITTED, cluster)).toThrow(/readers/)
@@ -135,7 +135,7 @@ describe('settings that cannot work', () => {
   })
 
   test('a name that is neither a node nor a region is refused', () => {
-    const cluster = new Cluster([
+    const cluster = new SeparateServers([
       { id: 'p', region: 'eu' },
       { id: 'r1', region: 'us' },
     ])

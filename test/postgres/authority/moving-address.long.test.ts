@@ -1,5 +1,5 @@
 /** An address that always leads to the primary decides, as a virtual IP or a `-rw` service does: here a proxy on real servers. */
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openDatabase, portOf, SECRET, until, withPort } from '../../support/database.js'
@@ -117,4 +117,31 @@ describe('the address itself is the node for writes', () => {
     for (const body of ['1', '2', '3']) await save(body)
     expect([await bodies('primary'), await bodies('replica-1')]).toEqual([['before'], ['1', '2', '3', 'before']])
   })
+})
+
+test.each([true, false])('a writer and a reader name change places after a failover (authority: %s)', async hasAuthority => {
+  const reader = await tcpProxy(portOf(cluster.url('replica-1')))
+  onTestFinished(() => reader.close())
+  const { authority, ...others } = options()
+  db = await tidemark({
+    ...others,
+    ...(hasAuthority && { authority }),
+    primary: { name: 'rw', url: withPort(cluster.url('primary'), address.port) },
+    replicas: [{ name: 'ro', url: withPort(cluster.url('primary'), reader.port) }],
+    secret: SECRET,
+    idleAfterMs: 600_000,
+  })
+  await cluster.kill('primary')
+  await cluster.promote('replica-1')
+  await until(() => statusOf('ro').role === 'primary', 'the promotion is seen')
+  moveTo('replica-1')
+  const author = db.session()
+  await until(() => author.query(SAVE, ['after']).then(Boolean, () => false), 'writes succeed', 20_000)
+  await until(() => statusOf('rw').timeline === 2, 'both names lead to the new primary', 20_000)
+  reader.target = portOf(cluster.url('replica-2'))
+  await until(() => isPrimary('rw') && statusOf('ro').role === 'replica', 'the names are followed', 30_000)
+  await save('later')
+  const isServed = async () => (await author.query('SELECT * FROM notes')).rows.length > 0 && author.lastOutcome?.node === 'ro'
+  await until(isServed, 'the replica serves', 20_000)
+  expect([statusOf('rw').timeline, warnings.filter(line => /Rebuild|lost/.test(line))]).toEqual([2, []])
 })

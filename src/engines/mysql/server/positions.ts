@@ -88,7 +88,7 @@ function ofMariadb(row: Row, { isPrimary, source, ofPrimary }: Surroundings): Ex
     raised(applied, new Map(before))
   }
   const own = new Set([row.own!, ...[...logged.keys()].filter(isOwn)])
-  return { server, source, own: [...own], applied, highest: raised(logged, applied) }
+  return { server, source, own: [...own], applied, highest: raised(logged, applied), hidesGaps: true }
 }
 
 function numbersOf(set: GtidSet, which: 'complete' | 'highest'): Map<string, bigint> {

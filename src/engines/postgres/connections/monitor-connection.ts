@@ -5,7 +5,7 @@
 import type pg from 'pg'
 import type { Cluster } from '../../../core/cluster/cluster.js'
 import type { Node } from '../../../core/cluster/node.js'
-import { isLater, type Observation } from '../../../core/position/lineage.js'
+import type { Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import type { PostgresNodeSpec } from '../config.js'
 import { byDeadline, Dialer, LateError } from '../driver/dialer.js'
@@ -16,15 +16,11 @@ import type { Question, Questions } from '../server/questions.js'
 import { type Connections, PIPELINED } from './connections.js'
 import type { Identifier } from './identifier.js'
 
-/** How often the monitor connects anew to a primary that another server seems to have replaced at the same address. */
-const RECONNECT_MS = 5_000
-
 /** The monitor's open connection, and the server that answers on it. */
 export interface Monitoring {
   readonly client: pg.Client
   readonly identity: ServerIdentity
   readonly questions: Questions
-  readonly since: number
 }
 
 /** The function that gives the monitor's password has failed. The server itself may be well. */
@@ -74,7 +70,7 @@ export class MonitorConnection {
    * there is no connection by `connectBy`, or no answer by the deadline.
    */
   probe(deadline: number, connectBy: number): Promise<Observation> {
-    if (this.#mayLeadElsewhere()) this.#close()
+    if (this.#mustRenew) this.#close()
     return this.#open === undefined ? this.#connect(deadline, connectBy) : this.#ask(this.#open, deadline)
   }
 
@@ -132,7 +128,7 @@ export class MonitorConnection {
           ? await this.#within(deadline, newestRecord(client, questions.record), client)
           : undefined
       if (this.#isClosed) throw new Error('closed')
-      this.#open = { client, identity, questions, since: sentAt }
+      this.#open = { client, identity, questions }
       // As with the driver's pool, an idle connection does not keep the process alive.
       ;(client as pg.Client & { unref(): void }).unref()
       const seen = { ...observationOf(row, identity, sentAt, this.#clock.now()), record }
@@ -143,26 +139,6 @@ export class MonitorConnection {
       end(client)
       throw error
     }
-  }
-
-  /**
-   * Whether a new connection may reach another server than the open connection does. When an address moves to another
-   * server, the old server may go on and keep its connections. There are two signs of that:
-   *
-   * - A newer connection of the pool has reached another server.
-   * - A standby follows a later history than the one this primary writes.
-   */
-  #mayLeadElsewhere(): boolean {
-    if (this.#mustRenew) return true
-    const node = this.#node
-    if (this.#open === undefined || node.balanced || node.role !== 'primary') return false
-    if (this.#open.identity.incarnation !== node.incarnation) return true
-    const { primary } = this.#cluster
-    if ((primary !== undefined && node !== primary) || this.#clock.now() - this.#open.since < RECONNECT_MS) return false
-    return this.#cluster.nodes.some(
-      ({ reachable, role, lineage }) =>
-        reachable && role === 'replica' && lineage !== undefined && isLater(lineage, node.lineage),
-    )
   }
 
   #close(client = this.#open?.client): void {

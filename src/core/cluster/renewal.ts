@@ -1,0 +1,77 @@
+/**
+ * Decides when the monitor opens a new connection to a node that answers.
+ *
+ * **The danger.** An address can lead to another server tomorrow: a DNS name, a Kubernetes service, a virtual IP. An open
+ * connection stays with the old server, and goes on answering. The monitor would describe that server for ever, while new
+ * connections reach another one.
+ *
+ * **The rule.** The monitor connects anew
+ *
+ * - at once, if another connection to the address has reached another server;
+ * - after longer and longer pauses, while the node's answers make no sense: see {@link isInDoubt};
+ * - before a write is refused for want of a primary (`Monitor.reconnect`).
+ *
+ * While all is well, it keeps its connection. The pauses are partly random: all processes see a failover at once.
+ */
+import type { Observation } from '../position/lineage.js'
+import type { Clock } from '../support/clock.js'
+import type { Cluster } from './cluster.js'
+import type { Node } from './node.js'
+
+const SHORTEST_PAUSE_MS = 250
+/** The longest pause while no server takes writes, and while only replica reads are missed. */
+const LONGEST_WITHOUT_WRITES_MS = 4_000
+const LONGEST_PAUSE_MS = 15_000
+
+export class Renewal {
+  readonly #node: Node
+  readonly #cluster: Cluster
+  readonly #clock: Clock
+  #renewedAt = Number.NEGATIVE_INFINITY
+  /** When the present pause began. `undefined`: the node's answers make sense. */
+  #since: number | undefined
+  #pauseMs = SHORTEST_PAUSE_MS
+  /** The share of each pause that this process waits. */
+  #share: number | undefined
+
+  constructor(node: Node, cluster: Cluster, clock: Clock) {
+    this.#node = node
+    this.#cluster = cluster
+    this.#clock = clock
+  }
+
+  /** Whether the next poll needs a new connection. Call it once for each poll. `last`: the answer to the previous one. */
+  isDue(last: Observation | undefined): boolean {
+    const node = this.#node
+    // Without an answer there is no connection to keep. And a balanced address leads to any server by design.
+    if (last === undefined || node.balanced) return false
+    if (last.incarnation !== node.incarnation) return true
+    const takesNoWrites = this.#cluster.primary === undefined || (node === this.#cluster.primary && last.isReadOnly === true)
+    if (!takesNoWrites && !isInDoubt(node, this.#cluster)) {
+      this.#since = undefined
+      this.#pauseMs = SHORTEST_PAUSE_MS
+      return false
+    }
+    const now = this.#clock.now()
+    this.#since ??= now
+    this.#share ??= 0.5 + this.#clock.random() / 2
+    this.#pauseMs = Math.min(this.#pauseMs, takesNoWrites ? LONGEST_WITHOUT_WRITES_MS : LONGEST_PAUSE_MS)
+    if (now - this.#since < this.#pauseMs * this.#share) return false
+    this.#since = this.#renewedAt = now
+    this.#pauseMs *= 2
+    return true
+  }
+
+  /** Whether a refused write may cause a new connection now. Many such writes cause only a few connections. */
+  takeTurn(): boolean {
+    const now = this.#clock.now()
+    if (!this.#node.reachable || this.#node.balanced || now - this.#renewedAt < SHORTEST_PAUSE_MS) return false
+    this.#renewedAt = now
+    return true
+  }
+}
+
+/** Whether the node answers and is refused, or another address leads to its server, too. Either address may have moved. */
+function isInDoubt(node: Node, { nodes }: Cluster): boolean {
+  return !node.usable || nodes.some(other => other.twinOf === node)
+}
