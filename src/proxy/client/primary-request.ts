@@ -8,6 +8,7 @@ import { FRONT } from '../wire/index.js'
 import type { Client } from './client.js'
 import { tokensOf } from './local-answer.js'
 import { leavesPortal, type Obstacle } from './obstacle.js'
+import { askedGuarantee } from './read-scope.js'
 import type { Request } from './request-reader.js'
 
 /** Why the primary runs a request, and what is known of it from a try on the replicas. */
@@ -25,6 +26,7 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
   const { context, servers, state, transaction, onPrimary } = client
   const primary = servers.primary!
   const skipsWait = state.settings !== undefined && /^(off|false|no|0)$/.test(state.lastValue(COMMIT_WAIT))
+  const guarantee = askedGuarantee(client) === 'latest' ? 'latest' : context.guarantee
   let isCounted = why.isCounted === true
   let pins = why.writes === true || leavesPortal(request)
   if (why.writes) state.leave('anything')
@@ -46,7 +48,7 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
       if (kind !== 'read' || !takesSnapshot || onlySetsLocally) continue
       if (transaction.canMove) transaction.lastRead = primary
       if (isCounted) onPrimary.add(text.trim(), why.reason)
-      else countPrimaryRead(context.database.cluster, primary.node, why.reason, text.trim(), onPrimary)
+      else countPrimaryRead(context.database.cluster, primary.node, why.reason, text.trim(), onPrimary, guarantee)
       isCounted = false
     }
     if (type === FRONT.query) state.resets = shape.resets

@@ -1,0 +1,247 @@
+/** Commit wait and tokens through the proxy. The replica is paused, so a held answer can come only after it is resumed. */
+import { subscribe } from 'node:diagnostics_channel'
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { tidemark } from '../../src/engines/postgres/index.js'
+import { type ProxyOptions, type RunningProxy, startProxy } from '../../src/proxy/index.js'
+import * as wire from '../../src/proxy/wire/index.js'
+import { FLUSH, FRONT, query, SYNC } from '../../src/proxy/wire/index.js'
+import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { keepFlushing } from './flushing.js'
+import { extended, RawClient } from './raw-client.js'
+
+const REPLICA = 'replica-1'
+const SECRET = 'a secret of the tests, which is long enough'
+const SCHEMA = `CREATE TABLE items (id int PRIMARY KEY); CREATE TABLE three AS SELECT generate_series(1, 3) AS n;
+  CREATE FUNCTION add_item(id int) RETURNS int LANGUAGE sql AS 'INSERT INTO items VALUES (id) RETURNING 1';
+  CREATE PROCEDURE add_and_fail(id int) LANGUAGE plpgsql AS 'BEGIN INSERT INTO items VALUES (id); COMMIT; RAISE ''no''; END'`
+const READ = 'select count(*) from three'
+const add = (id: number) => `insert into items values (${id})`
+const look = (id: number) => `select count(*) from items where id = ${id}`
+
+let cluster: Cluster
+let stopFlushing: () => Promise<void>
+let ids = 0
+let holds = 0
+subscribe('tidemark:acknowledged', () => holds++)
+
+const start = (options: Partial<ProxyOptions>) =>
+  startProxy({ nodes: cluster.urls, port: 0, pollTimeoutMs: 30_000, waitForCatalog: true, logger: { warn() {} }, ...options })
+
+beforeAll(async () => {
+  cluster = await startCluster({ replicas: 1, settings: { autovacuum: 'off' } })
+  await cluster.query('primary', SCHEMA)
+  await cluster.caughtUp()
+  stopFlushing = await keepFlushing(cluster.url('primary'))
+})
+afterEach(() => (cluster.primary === REPLICA ? undefined : cluster.resume(REPLICA)))
+afterAll(async () => {
+  await stopFlushing?.()
+  await cluster?.close()
+})
+
+async function pause(): Promise<void> {
+  await cluster.caughtUp()
+  await cluster.pause(REPLICA)
+}
+
+describe('commit wait', () => {
+  const PATIENT = { guarantee: 'commit-wait', commitWaitMs: 10_000 } as const
+  let proxy: RunningProxy
+  beforeAll(async () => {
+    proxy = await start(PATIENT)
+  })
+  afterAll(() => proxy?.close())
+
+  const committed = (id: number) => expect.poll(() => cluster.query('primary', look(id))).toEqual([{ count: '1' }])
+
+  /** Resolves to the answer, and whether it came while the replica was paused. `meanwhile` runs after the commit. */
+  async function held(answer: Promise<string[]>, id: number, meanwhile?: () => unknown) {
+    let isPaused = true
+    const noted = answer.then(lines => ({ last: lines.at(-1), isEarly: isPaused }))
+    await committed(id)
+    await meanwhile?.()
+    // An answer that is not held would overtake these.
+    for (let round = 0; round < 3; round++) await cluster.query('primary', 'select')
+    isPaused = false
+    await cluster.resume(REPLICA)
+    return noted
+  }
+
+  test.each<[string, (id: number) => string[], (id: number) => Buffer[], string]>([
+    ['a write without BEGIN', () => [], id => [query(add(id))], 'C INSERT 0 1'],
+    ['a write by the extended protocol', () => [], id => [...extended(add(id)), SYNC], 'C INSERT 0 1'],
+    ['COMMIT', id => ['begin', add(id)], () => [query('commit')], 'C COMMIT'],
+    ['COMMIT before Flush', id => ['begin', add(id)], () => [...extended('commit'), FLUSH], 'C COMMIT'],
+    ['COMMIT AND CHAIN', id => ['begin', add(id)], () => [query('commit and chain')], 'C COMMIT'],
+    ['a function in a SELECT', () => [], id => [query(`select add_item(${id})`)], 'C SELECT 1'],
+    ['a procedure that fails behind its commit', () => [], id => [query(`call add_and_fail(${id})`)], 'E ERROR P0001'],
+    [
+      'COPY',
+      () => [],
+      id => [query('copy items from stdin'), wire.message(FRONT.copyData, `${id}\n`), wire.message(FRONT.copyDone)],
+      'C COPY 1',
+    ],
+  ])('holds the answer to %s', async (_, before, messages, last) => {
+    const [client, id] = [await RawClient.open(proxy.url), ++ids]
+    await pause()
+    const earlier = holds
+    for (const text of before(id)) await client.value(text)
+    expect(holds).toBe(earlier)
+    client.send(...messages(id))
+    expect(await held(client.until('CE'), id)).toEqual({ last, isEarly: false })
+  })
+
+  test("holds a duplicate key and a notification, which tell of another client's commit", async () => {
+    const [writer, listener, id] = [await RawClient.open(proxy.url), await RawClient.open(proxy.url), ++ids]
+    await listener.value('listen news')
+    await pause()
+    await cluster.query('primary', `${add(id)}; notify news`)
+    writer.send(query(add(id)))
+    const first = Promise.race([writer.until('E'), listener.until('A')])
+    expect(await held(first, id)).toMatchObject({ isEarly: false })
+  })
+
+  test('neither a cancel request nor a stop ends the hold, or makes the write fail', async () => {
+    const own = await start(PATIENT)
+    const [client, id] = [await RawClient.open(own.url), ++ids]
+    await pause()
+    client.send(query(add(id)))
+    let closed: Promise<void> | undefined
+    const disturb = async () => {
+      await expect.poll(() => own.db.waiting).toBe(1)
+      await client.server.cancel()
+      closed = own.close()
+    }
+    expect(await held(client.until('CE'), id, disturb)).toEqual({ last: 'C INSERT 0 1', isEarly: false })
+    await closed
+  })
+
+  test('a read behind a write in one pipeline sees it', async () => {
+    const [client, id] = [await RawClient.open(proxy.url), ++ids]
+    await expect.poll(() => client.read(look(id))).toBe('0 from the replica')
+    await pause()
+    client.send(query(add(id)), query(look(id)))
+    expect(await held(client.until('D'), id)).toEqual({ last: 'D 1', isEarly: false })
+  })
+
+  test('reads, settings and a job that has turned it off do not wait', async () => {
+    const client = await RawClient.open(proxy.url)
+    await expect.poll(() => client.read(READ)).toBe('3 from the replica')
+    await pause()
+    const earlier = holds
+    for (const text of ['select 1', "set timezone = 'UTC'", 'begin isolation level repeatable read', READ, 'commit'])
+      await client.value(text)
+    for (const text of ['set tidemark.commit_wait = off', add(++ids), 'reset tidemark.commit_wait']) await client.value(text)
+    expect(holds).toBe(earlier)
+    await client.value("set tidemark.guarantee = 'latest'")
+    expect(await client.read(look(ids))).toBe('1 from the primary')
+    client.send(query(add(++ids)))
+    expect(await held(client.until('C'), ids)).toEqual({ last: 'C INSERT 0 1', isEarly: false })
+  })
+
+  test('a transaction that has read on the primary does not go back in time', async () => {
+    const [client, id] = [await RawClient.open(proxy.url), ++ids]
+    await expect.poll(() => client.read(look(id))).toBe('0 from the replica')
+    await pause()
+    await cluster.query('primary', add(id))
+    await client.value('begin read only')
+    expect([await client.value(`/* tidemark: primary */ ${look(id)}`), await client.value(look(id))]).toEqual(['1', '1'])
+  })
+
+  test('with more lag than the bound, another proxy reads the write from the primary', async () => {
+    const hasty = { guarantee: 'commit-wait', commitWaitMs: 500 } as const
+    const [one, other] = await Promise.all([start(hasty), start(hasty)])
+    onTestFinished(async () => void (await Promise.all([one.close(), other.close()])))
+    const [writer, reader, id] = [await RawClient.open(one.url), await RawClient.open(other.url), ++ids]
+    await expect.poll(() => reader.read(look(id))).toBe('0 from the replica')
+    await pause()
+    await reader.value(look(id))
+    await writer.value(add(id))
+    expect(await reader.read(look(id))).toBe('1 from the primary')
+  })
+})
+
+describe('tokens', () => {
+  let proxy: RunningProxy
+  beforeAll(async () => {
+    proxy = await start({ secret: SECRET, waitMs: 0 })
+  })
+  afterAll(() => proxy?.close())
+
+  async function withToken(token: string | undefined): Promise<RawClient> {
+    const client = await RawClient.open(proxy.url)
+    await client.value(`set tidemark.token = '${token}'`)
+    return client
+  }
+
+  test("fence the reads of their connection by its own writes, and by the library's", async () => {
+    const db = await tidemark({ nodes: cluster.urls, secret: SECRET, logger: { warn() {} } })
+    onTestFinished(() => db.close())
+    const [author, stranger, id] = [await withToken('none'), await withToken('none'), ++ids]
+    await expect.poll(() => author.read(look(id))).toBe('0 from the replica')
+    expect(await author.value('show tidemark.token')).toBe('none')
+    await pause()
+    expect(await author.query(add(id))).toEqual([expect.stringMatching(/^S tidemark.token \S{20}/), 'C INSERT 0 1', 'Z I'])
+    expect(await author.read(look(id))).toBe('1 from the primary')
+    await expect.poll(() => stranger.read(look(id))).toBe('0 from the replica')
+    const token = await author.value('show tidemark.token')
+    expect((await db.session(token).query(look(id))).rows).toEqual([{ count: '1' }])
+
+    const session = db.session()
+    await session.query(add(++ids))
+    await cluster.resume(REPLICA)
+    const joined = await withToken(`forged, ${token},${session.token()}`)
+    expect(await joined.value(look(ids))).toBe('1')
+    await expect.poll(() => joined.read(look(ids))).toBe('1 from the replica')
+    expect(await (await withToken(token)).value('show tidemark.token')).toBe(token)
+  })
+
+  test.each(['reset tidemark.token', 'reset all', 'discard all', "set timezone = 'UTC';set tidemark.token='';", 'begin'])(
+    'give way to the default guarantee after %s',
+    async text => {
+      const [client, id] = [await withToken('none'), ++ids]
+      await pause()
+      await cluster.query('primary', add(id))
+      await expect.poll(() => client.read(look(id))).toBe('0 from the replica')
+      await client.value(text)
+      expect(await client.read(look(id))).toBe('1 from the primary')
+    },
+  )
+
+  test('without a SET, SHOW covers the writes of other connections', async () => {
+    const id = ++ids
+    await pause()
+    await cluster.query('primary', add(id))
+    const client = await withToken(await (await RawClient.open(proxy.url)).value('show tidemark.token'))
+    expect(await client.read(look(id))).toBe('1 from the primary')
+  })
+
+  test('are refused where they would be wrong', async () => {
+    const client = await withToken('none')
+    for (const text of ['begin', add(++ids)]) await client.value(text)
+    expect(await client.query('show tidemark.token')).toEqual(['E ERROR 25001', 'Z E'])
+    expect(await client.query('commit')).toContain('C ROLLBACK')
+    expect(await client.query("select set_config('tidemark.token', 'none', false)")).toContain('E ERROR 22023')
+    const without = await start({})
+    onTestFinished(() => without.close())
+    expect(await (await RawClient.open(without.url)).query("set tidemark.token = 'none'")).toEqual(['E ERROR 55000', 'Z I'])
+  })
+
+  test('tell of a write that a failover has lost, once', async () => {
+    const [author, id] = [await withToken('none'), ++ids]
+    await stopFlushing()
+    stopFlushing = async () => {}
+    await cluster.caughtUp()
+    await cluster.stop(REPLICA)
+    await author.value(add(id))
+    const token = await author.value('show tidemark.token')
+    await cluster.kill('primary')
+    await cluster.start(REPLICA)
+    await cluster.promote(REPLICA)
+    const client = await withToken(token)
+    const warnings = async () => (await client.query(look(id))).filter(line => line[0] === 'N')
+    await expect.poll(warnings).toEqual(['N WARNING 01000'])
+    expect(await warnings()).toEqual([])
+    expect(await client.value('show tidemark.token')).not.toBe(token)
+  })
+})
