@@ -131,6 +131,7 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
   const after = before && context.replicas(needed)
   const letGo =
     outcome !== undefined &&
+    !isShared(outcome) &&
     outcome.node !== SESSION_CACHE &&
     outcome.rung !== 'sticky' &&
     outcome.rung !== 'primary' &&
@@ -143,6 +144,15 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
   const served = outcome && !isNarrow ? context.look(outcome.node) : undefined
   // Within one life, a server's positions only grow. So a write that it lacks now was also missing when it served the read.
   if (served !== undefined && lives.get(outcome!.node) === served.life) noted.served = served.values
+}
+
+const outcomes = new WeakSet<object>()
+
+/** Whether the read has waited for another read's query of the same cached value. That read's ladder has chosen the node. */
+function isShared(outcome: object): boolean {
+  const isKnown = outcomes.has(outcome)
+  outcomes.add(outcome)
+  return isKnown
 }
 
 /** Whether the ladder begins with a pin (`sticky`) that ends when every replica has caught up. */

@@ -5,7 +5,7 @@
 import { isTokenless } from '../../src/core/token/history.js'
 import type { OperationRecord, WrittenValue } from '../../src/testing/history/record.js'
 import type { Violation } from '../../src/testing/history/report.js'
-import type { Noted } from './recorder.js'
+import type { Noted, Values } from './recorder.js'
 import type { SilentLosses } from './silent-losses.js'
 import type { Truth } from './truth.js'
 
@@ -91,6 +91,23 @@ export function isOfTransaction(
     rivals &&
     operations.some(({ session, reportsLoss, end = 0 }) => reportsLoss && session === read.session && earlier.start <= end)
   )
+}
+
+/**
+ * A user's other device has made the write, and the token store has failed or forgotten the user. So this request has no
+ * position of the write, and reads what its router's primary has. No router can report the loss of a write that it does not
+ * know of; the author's device gets that report. This excludes only a write that the primary lacked:
+ *
+ * - The write is lost in the end.
+ * - Two servers take writes, and the router uses the other one: see {@link excludeMisledReads}.
+ */
+export function isUnknownToDevice({ rule, records, key }: Violation, truth: Truth, operations: readonly Noted[]): boolean {
+  if (rule !== 'read-your-writes' && rule !== 'monotonic-reads') return false
+  const [read, earlier] = (records as readonly OperationRecord[]).map(({ id }) => operations.find(each => each.id === id))
+  if (read?.unaided !== true || earlier === undefined || earlier.device === read.device) return false
+  const lacks = (values: Values, value: string) => !truth.includes(key!, values.get(key!) ?? null, value)
+  const missed = seenIn(earlier).filter(each => each[0] === key)
+  return missed.some(([, value]) => !truth.isKept(key!, value) || read.trusted?.some(values => lacks(values, value)) === true)
 }
 
 /**

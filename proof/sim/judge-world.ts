@@ -10,6 +10,7 @@ import {
   isOutOfOrder,
   isToldMeanwhile,
   isUnheard,
+  isUnknownToDevice,
 } from './exclusions.js'
 import { judgeErrors } from './held-writes.js'
 import { judgeDiverged, judgeOperations, judgeOwnCaches, judgeServers } from './own-rules.js'
@@ -48,6 +49,7 @@ export async function judgeWorld(world: SimWorld): Promise<readonly HistoryRecor
     if (isOfLostWrite(violation, truth, rivals) || isOfTransaction(violation, truth, operations, rivals)) continue
     if (isToldMeanwhile(violation, operations, rivals) || isUnheard(violation, operations)) continue
     if (isOfOneMoment(violation, operations) || isOutOfOrder(violation, (plan.numbered?.gapChance ?? 0) > 0)) continue
+    if (isUnknownToDevice(violation, truth, operations)) continue
     const ids = about.flatMap(record => (record.type === 'op' ? [record.id] : []))
     violations.add(rule, message, ids)
   }

@@ -35,6 +35,8 @@ export interface Noted {
   doubted?: boolean
   /** The device had no token, and its user is known. */
   tokenless?: boolean
+  /** The token store did not tell the user's position, so the primary's position stood for it. */
+  unaided?: boolean
   /** The ladder's pin had ended, but these replicas still lacked writes of the session. */
   unpinnedBehind?: readonly string[]
   /** An old primary acknowledged the write, although the router knew the new one or only had to ask it. */
@@ -65,6 +67,7 @@ const UNTOLD: ReadonlySet<keyof Noted> = new Set([
   'device',
   'doubted',
   'tokenless',
+  'unaided',
   'served',
   'trusted',
   'outside',

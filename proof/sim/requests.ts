@@ -100,6 +100,10 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
   }
   const noted: Noted[] = []
   const underWay: Promise<void>[] = []
+  let isUnaided = false
+  void session.arriving?.then(() => {
+    isUnaided = session.history.uncertain
+  })
   let start = arrived.sentAt
   for (const plan of step.actions) {
     const asked = askedBy(plan, guarantee)
@@ -117,6 +121,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     underWay.push(
       done.then(() => {
         if (each.doubted) each.doubted = world.shows(each.writes)
+        if (isUnaided) each.unaided = true
         if (wasAstray || isAstray()) each.astray = true
       }),
     )

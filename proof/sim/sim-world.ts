@@ -180,7 +180,7 @@ export class SimWorld {
    * then died or been rebuilt. So if its life has changed during the read, its values from before count, too.
    */
   watchTrusted({ db }: Running): Trusted {
-    if (this.plan.latest === undefined) return () => []
+    if (this.plan.latest === undefined && !(this.joinsDevices && this.rivalHistories)) return () => []
     const first = db.core.cluster.primary?.id
     const lookAt = (id: string) => {
       const { state, recovering } = this.cluster.server(id)

@@ -1,0 +1,46 @@
+/** Reduced schedules of seeds that have failed. They are stored, so they stay the same when worlds are drawn differently. */
+import { readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import type { Violation } from '../../src/testing/history/report.js'
+import { isUnknownToDevice } from './exclusions.js'
+import { playSchedule } from './play-schedule.js'
+import type { Noted } from './recorder.js'
+import type { Schedule } from './schedule.js'
+import { Truth } from './truth.js'
+
+const STORED = readFileSync(new URL('./failed-once.jsonl', import.meta.url), 'utf8')
+  .trim()
+  .split('\n')
+  .map(line => JSON.parse(line) as Schedule)
+
+test.each([
+  [2810, 'a stray is rebuilt and promoted again between two polls, and the primary restarts'],
+  [6620, 'a stray is rebuilt and promoted again between two polls, and the primary dies'],
+  [4240, 'an old primary is rebuilt and promoted again while a router cannot reach it'],
+  [3845, 'a rebuilt server is promoted, and uses a number again before its replica is compared'],
+  [6824, "a pinned read shares the query of another device's read"],
+])('seed %i: %s', async seed => {
+  const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed)!)
+  expect(violations).toEqual([])
+  expect(operations).toBeGreaterThan(10)
+})
+
+test("without the store's position, a read may miss another device's write only if the primary lacked it", () => {
+  const versions = ['kept', 'lost'].map(value => ({ type: 'version' as const, key: 'k', value, prev: null }))
+  const truth = new Truth(versions, [{ type: 'final', key: 'k', value: 'kept' }], new Map())
+  const isExcused = (value: string, read: Partial<Noted> = {}) => {
+    const operations = [
+      { id: 2, device: 'phone', unaided: true, ...read },
+      { id: 1, device: 'laptop', writes: [['k', value]] },
+    ] as unknown as Noted[]
+    const violation = { rule: 'read-your-writes', key: 'k', records: operations } as unknown as Violation
+    return isUnknownToDevice(violation, truth, operations)
+  }
+  expect([isExcused('lost'), isExcused('kept', { trusted: [new Map()] })]).toEqual([true, true])
+  expect([
+    isExcused('kept'),
+    isExcused('kept', { trusted: [new Map([['k', 'kept']])] }),
+    isExcused('lost', { unaided: false }),
+    isExcused('lost', { device: 'laptop' }),
+  ]).toEqual([false, false, false, false])
+})
