@@ -1,0 +1,15 @@
+import { expect, test } from 'vitest'
+import { withoutValues } from './without-values.js'
+
+test.each([
+  [
+    "SELECT c1, `it's 2` FROM t3 WHERE a = 'x' AND b = 1.5e3 AND c = 0xFF",
+    "SELECT c1, `it's 2` FROM t3 WHERE a = ? AND b = ? AND c = ?",
+  ],
+  [String.raw`SELECT 'a\'secret', "b""secret", 'c''secret'`, 'SELECT ?, ?, ?'],
+  ['SELECT 1 /* user 7 */ -- secret\n# secret\nFROM t WHERE a IN (1, 2, 3)', 'SELECT ?    \n \nFROM t WHERE a IN (?)'],
+  ["SELECT 'a secret that does not end", 'SELECT ?'],
+  [`SELECT '${'secret'.repeat(10_000)}', 1`, 'SELECT ?'],
+])('takes the values out of text %#', (text, expected) => {
+  expect(withoutValues(text)).toBe(expected)
+})

@@ -1,0 +1,67 @@
+/** Every read is counted where it ran, with its reason. The servers' own counters are the measure. */
+import Cursor from 'pg-cursor'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import type { Cluster } from '../../src/testing/index.js'
+import { withClient } from '../pool/setup.js'
+import { openFor, startTenants } from '../pool/tenants.js'
+
+const READ = 'select tenant as counted from plain'
+
+let cluster: Cluster
+beforeAll(async () => {
+  cluster = await startTenants({ shared_preload_libraries: 'pg_stat_statements' })
+  await cluster.query('primary', 'create extension pg_stat_statements')
+  await cluster.caughtUp()
+}, 120_000)
+afterAll(() => cluster?.close())
+
+async function callsOn(node: string): Promise<number> {
+  const counted = "select coalesce(sum(calls), 0)::int as calls from pg_stat_statements where query like '%as counted%'"
+  return (await cluster.query<{ calls: number }>(node, counted))[0]!.calls
+}
+
+test('db.stats() and db.reasons() agree with pg_stat_statements for a mixed load', async () => {
+  const db = await openFor(cluster)
+  const onClient = (...texts: string[]) =>
+    withClient(db.session().pool, async client => {
+      for (const text of texts) await client.query(text)
+    })
+  for (let round = 0; round < 3; round++) {
+    await db.session().query(READ)
+    await db.pool.query(READ)
+    await db.session().query(`${READ} where tenant <> 'secret ${round}' and ${round + 100} > 0`, [], { on: 'primary' })
+    await db.session().query('select volatile() as counted')
+    await onClient('begin read only', READ, READ, READ, 'commit')
+    await onClient('begin read only', 'commit')
+    await onClient('begin read only', "set local app.tenant = 'a'", READ, 'select volatile() as counted', READ, 'commit')
+    await onClient('begin', READ, READ, READ, 'commit')
+    await onClient('begin isolation level serializable read only', READ, 'commit')
+    await onClient("set application_name = 'pinned'", READ)
+    await withClient(db.session().pool, async client => {
+      const cursor = client.query(new Cursor(READ))
+      await cursor.read(10)
+      await cursor.close()
+      await client.query(READ)
+    })
+  }
+  // These reads always belonged to the primary, so no alert counts them.
+  expect(db.stats().reads.fallbacks).toEqual({})
+
+  await cluster.pause('replica-1')
+  const author = db.session()
+  await author.query("update plain set tenant = 'a'")
+  await author.transaction(transaction => Promise.all([transaction.query(READ), transaction.query(READ)]), { readOnly: true })
+  expect(author.lastOutcome).toMatchObject({ node: 'primary', reason: 'behind' })
+
+  const { byRung, onPrimary, fallbacks } = db.stats().reads
+  expect(byRung).toEqual({ primary: await callsOn('primary'), replica: await callsOn('replica-1') })
+  expect(byRung.replica).toBe(21)
+  expect(fallbacks).toEqual({ behind: 2 })
+  const reasons = { 'no-session': 3, requested: 3, isolation: 3, 'connection-state': 3, behind: 2 }
+  expect(onPrimary).toEqual({ transaction: 12, 'primary-only': 6, ...reasons })
+  expect(db.reasons().slice(0, 2)).toEqual([
+    { text: READ, reason: 'transaction', count: 12 },
+    { text: 'select volatile() as counted', reason: 'primary-only', count: 6 },
+  ])
+  expect(db.reasons()).toContainEqual({ text: `${READ} where tenant <> '' and 1 > 1`, reason: 'requested', count: 3 })
+}, 120_000)
