@@ -53,7 +53,7 @@ export interface Outcome {
    *
    * - the session asked for no guarantee
    * - the caller's ladder has a rung that gives less, and that rung served
-   * - a write of the session may be lost (see `possiblyLost`)
+   * - a write of the session may be lost (see `possiblyLost`, which a transaction that may write does not set)
    * - a write of the session in another region has not arrived in this one (`fallback` is `other-region`)
    */
   readonly guarantee: Guarantee | 'eventual'

@@ -31,7 +31,7 @@ export interface PrimaryRead {
   /** Whether the read has asked for the guarantee `latest`. Default false. */
   readonly isLatest?: boolean
   /** The guarantee that the read has asked for, if it needs no token. Default: the session's. */
-  readonly guarantee?: TokenlessGuarantee | undefined
+  readonly guarantee?: TokenlessGuarantee | 'eventual' | undefined
 }
 
 /**

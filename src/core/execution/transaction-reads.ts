@@ -64,16 +64,16 @@ export class TransactionReads<L extends Lease> {
     return outcome
   }
 
-  #countOnPrimary({ session, guarantee, reason = this.#reason ?? 'transaction' }: Step): Outcome {
+  /**
+   * The outcome must not claim a write that a failover may have lost. It reports no loss either: the servers have not been
+   * asked what the failover has kept, since the transaction may hold locks.
+   */
+  #countOnPrimary({ session, guarantee: asked, reason = this.#reason ?? 'transaction' }: Step): Outcome {
     const { cluster } = this.#context
-    const fence = session === undefined ? NO_FENCE : this.#fenceOf(session)
-    const read = { session, node: this.#node, fence, doubts: 0, fallback: FALLBACK_OF[reason], reroutes: 0, reason, guarantee }
-    return noteRead(read, undefined, cluster)
-  }
-
-  /** The outcome must not claim a write that a failover may have lost, or that has not arrived from another region. */
-  #fenceOf(session: Session): Fence {
-    const fence = fenceOf(session.here, session.guarantee, this.#context.cluster)
-    return session.lacksAbroad ? { ...fence, lacksAbroad: true } : fence
+    const isInDoubt = session !== undefined && fenceOf(session.here, session.guarantee, cluster).kind === 'possibly-lost'
+    const guarantee = isInDoubt ? 'eventual' : asked
+    const fence: Fence = session?.lacksAbroad ? { kind: 'none', lacksAbroad: true } : NO_FENCE
+    const read = { session, node: this.#node, fence, doubts: 0, fallback: FALLBACK_OF[reason], reroutes: 0, reason }
+    return noteRead({ ...read, guarantee }, undefined, cluster)
   }
 }
