@@ -168,6 +168,24 @@ describe("the error is PostgreSQL's own for", () => {
   })
 })
 
+test('the log tells that clients do not get the options of the URLs', async () => {
+  const lines: string[] = []
+  await another({
+    nodes: [`${cluster.url('primary')}?options=-c%20search_path%3Dshop`],
+    logger: { warn: line => lines.push(line) },
+  })
+  expect(lines).toContainEqual(expect.stringContaining("clients do not get these options of the servers' URLs: options."))
+})
+
+test('the error names the cause: sslmode=prefer, or a missing password', async () => {
+  await expect(start({ nodes: [`${cluster.url('primary')}?sslmode=prefer`] })).rejects.toThrow('write sslmode=disable')
+  const proxy = await another({
+    nodes: ['trusted', 'unlisted'].map(user => cluster.url('primary').replace(/\/\/.*@/, `//${user}@`)),
+    users: undefined,
+  })
+  await expect(open({ user: 'unlisted' }, proxy)).rejects.toThrow('.pgpass is not read')
+})
+
 test('the log tells of a failed login, in one line', async () => {
   const lines: string[] = []
   const proxy = await another({ logger: { warn: line => lines.push(line) } })

@@ -33,6 +33,24 @@ export function startHaProxy(backends: readonly Backend[]): Promise<HaProxy> {
   return runHaProxy(port => configuration(port, backends))
 }
 
+/** Leads each new connection to the next of these ports. */
+export function startBalancer(ports: readonly number[]): Promise<HaProxy> {
+  const servers = ports.map(each => `  server db-${each} 127.0.0.1:${each}`)
+  const defaults = ['defaults', '  mode tcp', '  timeout connect 2s', '  timeout client 30m', '  timeout server 30m']
+  return runHaProxy(port =>
+    [
+      'global',
+      '  maxconn 100',
+      ...defaults,
+      'listen replicas',
+      `  bind 127.0.0.1:${port}`,
+      '  balance roundrobin',
+      ...servers,
+      '',
+    ].join('\n'),
+  )
+}
+
 /** With a shared cache of 60 seconds in front of a web server. */
 export function startHttpCache(server: string): Promise<HaProxy> {
   return runHaProxy(port => cacheConfiguration(port, new URL(server).host))

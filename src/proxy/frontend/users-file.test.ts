@@ -24,3 +24,15 @@ test.each(['ann s3cret', '"ann" s3cret', '"ann" "s3cret', '"ann" "s3cret""', 'â€
 test('another encoding is refused, since its passwords would be wrong', () => {
   expect(() => parseUsersFile(Buffer.from('"ann" "pÃ¤"', 'latin1'), 'users.txt')).toThrow('users.txt is not text in UTF-8')
 })
+
+test.each([
+  ['"ann" "a"\\n"bob" "b"', 1],
+  ['"ann" "a" "bob" "b"', 1],
+  ['"ann" "a"b"', 1],
+  ['"ann" "a" "" ; was "b"', 0],
+  ['"ann" "a" "2030-01-01 00:00:00"', 0],
+])('the line %s is read as PgBouncer reads it, with %i warning', (line, count) => {
+  const warnings: string[] = []
+  expect([...parseUsersFile(Buffer.from(line), 'users.txt', text => warnings.push(text))]).toEqual([['ann', 'a']])
+  expect(warnings).toEqual(Array(count).fill(expect.stringContaining('users.txt, line 1')))
+})

@@ -1,0 +1,148 @@
+/** Addresses as providers give them: one for several replicas, and a gateway that chooses by the user's name. */
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer } from 'node:net'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { grantsFor } from '../../src/engines/postgres/server/grants.js'
+import * as wire from '../../src/proxy/wire/index.js'
+import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { portOf } from '../support/database.js'
+import { type HaProxy, haproxyMissing, startBalancer } from '../support/haproxy.js'
+import { tcpProxy } from '../support/tcp-proxy.js'
+import { changed, clientOf, NOTES, portThatShows, proxyOf, servedBy, untilOnReplica } from './installation-kit.js'
+
+let cluster: Cluster
+const port = (node: string) => portOf(cluster.url(node))
+const urlAt = (at: number, username = 'app') => changed(cluster.url('primary'), { port: at, username, password: 'pw' })
+/** `ann` has no privilege beyond the table. */
+const users = new Map([['ann', 'pw']])
+
+beforeAll(async () => {
+  cluster = await startCluster({ replicas: 2 })
+  await cluster.query('primary', `create role app login password 'pw'; create role ann login password 'pw'; ${NOTES}`)
+  await cluster.query('primary', grantsFor(['app']))
+  await cluster.caughtUp()
+})
+
+afterAll(() => cluster?.close())
+
+describe.skipIf(haproxyMissing)('behind HAProxy', () => {
+  let balancer: HaProxy
+  beforeAll(async () => {
+    balancer = await startBalancer([port('replica-1'), port('replica-2')])
+  })
+  afterAll(() => balancer?.close())
+
+  async function readersOf(count: number) {
+    const proxy = await proxyOf({ nodes: [urlAt(port('primary'))], balanced: [urlAt(balancer.port)], users, waitMs: 500 })
+    const clients = await Promise.all(Array.from({ length: count }, () => clientOf(urlAt(proxy.port, 'ann'))))
+    for (const client of clients) await untilOnReplica(client)
+    return { proxy, clients }
+  }
+
+  test('with one replica a minute behind, no write is missed, and the clients move to the other', async () => {
+    const { proxy, clients } = await readersOf(6)
+    const writer = await clientOf(urlAt(port('primary')))
+    const round = async () => {
+      const shown = []
+      for (const reader of clients) shown.push(await portThatShows(writer, reader))
+      return shown
+    }
+    await expect.poll(async () => new Set(await round())).toEqual(new Set([port('replica-1'), port('replica-2')]))
+    await cluster.lag('replica-2', 60_000)
+    onTestFinished(() => cluster.lag('replica-2', 0).then(() => cluster.caughtUp()))
+    expect(await portThatShows(writer, await clientOf(urlAt(port('replica-2'))))).toBe('missed')
+
+    const ports: unknown[] = []
+    const isAllOnFirst = async () => {
+      ports.push(...(await round()))
+      return ports.slice(-clients.length).every(each => each === port('replica-1'))
+    }
+    await expect.poll(isAllOnFirst, { timeout: 60_000 }).toBe(true)
+    const settled = ports.length
+    while (ports.length < settled + 300) ports.push(...(await round()))
+    expect(ports).not.toContain('missed')
+    const onReplica = ports.filter(each => each === port('replica-1')).length
+    console.log(`${ports.length} reads, none missed, ${onReplica} on the replica that is up to date`)
+    expect(onReplica / ports.length).toBeGreaterThan(0.5)
+    expect(proxy.log).toEqual([])
+  })
+
+  test('a replica that has restarted with less is not believed to have more', async () => {
+    const { clients } = await readersOf(4)
+    const writer = await clientOf(urlAt(port('primary')))
+    const { id } = (await writer.query('insert into notes default values returning id')).rows[0]
+    await cluster.caughtUp()
+    const read = async () => {
+      const answers = clients.map(client => client.query('select from notes where id = $1', [id]))
+      return (await Promise.all(answers)).map(({ rowCount }) => rowCount)
+    }
+    expect(await read()).toEqual([1, 1, 1, 1])
+    await cluster.lag('replica-2', 60_000)
+    onTestFinished(() => cluster.lag('replica-2', 0).then(() => cluster.caughtUp()))
+    await cluster.kill('replica-2')
+    await cluster.start('replica-2')
+    for (let rounds = 0; rounds < 30; rounds++) expect(await read()).toEqual([1, 1, 1, 1])
+    for (const client of clients) await untilOnReplica(client)
+  })
+
+  test('without --balanced, the log names the option', async () => {
+    const proxy = await proxyOf({ nodes: [urlAt(port('primary')), urlAt(balancer.port)] })
+    const logAfterRead = async () => servedBy(await clientOf(proxy.url)).then(() => proxy.log.join())
+    await expect.poll(logAfterRead).toMatch(/leads to several servers.*--balanced/)
+  })
+})
+
+test('a balanced address that leads a client to another cluster serves it nothing', async () => {
+  const other = await startCluster({ replicas: 1 })
+  onTestFinished(() => other.close())
+  await other.query('primary', `create role app login password 'pw' in role pg_monitor; ${NOTES}`)
+  await other.caughtUp()
+  const address = await tcpProxy(port('replica-1'))
+  onTestFinished(() => address.close())
+  const proxy = await proxyOf({ nodes: [urlAt(port('primary'))], balanced: [urlAt(address.port)] })
+  address.target = portOf(other.url('replica-1'))
+  const client = await clientOf(proxy.url)
+  await client.query("set tidemark.guarantee = 'eventual'")
+  await expect.poll(() => servedBy(client)).toMatch(/^primary.*belongs to another cluster/)
+})
+
+test("a gateway gets its suffix behind each client's name", async () => {
+  const gateway = createServer(client => {
+    client.on('error', () => {})
+    client.once('data', bytes => {
+      const { parameters } = wire.readOpening(bytes) as wire.Startup
+      const [user, suffix] = parameters.get('user')!.split('|')
+      const server = connect(port(suffix === 'replica' ? 'replica-1' : 'primary'), '127.0.0.1').on('error', () => {})
+      server.write(wire.startupMessage(parameters.set('user', user!)))
+      client.pipe(server).pipe(client)
+    })
+  })
+  await once(gateway.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => void gateway.close())
+  const at = (gateway.address() as AddressInfo).port
+  const proxy = await proxyOf({ nodes: [urlAt(at, 'app|replica'), urlAt(at)], users })
+  for (const user of ['app', 'ann']) await untilOnReplica(await clientOf(urlAt(proxy.port, user)))
+})
+
+test("a replica's URL with another user changes no client's user", async () => {
+  await cluster.query('primary', `create role app_ro login password 'pw' in role pg_monitor`)
+  await cluster.caughtUp()
+  const replica = urlAt(port('replica-1'), 'app_ro')
+  const client = await clientOf((await proxyOf({ nodes: [urlAt(port('primary')), replica] })).url)
+  await untilOnReplica(client)
+  const balanced = await proxyOf({ nodes: [urlAt(port('primary')), urlAt(port('replica-1'))], balanced: [replica] })
+  await cluster.query('primary', "create table guarded as select 'app' as who; grant select on guarded to public")
+  const second = await clientOf(balanced.url)
+  await untilOnReplica(second, 'select from guarded')
+  for (const each of [client, second]) expect((await each.query('select from guarded where who = current_user')).rowCount).toBe(1)
+})
+
+test('when replicas serve nothing, one line says why', async () => {
+  await cluster.query('primary', `create role blind login password 'pw'`)
+  await cluster.caughtUp()
+  const nodes = ['primary', 'replica-1'].map(node => urlAt(port(node), 'blind'))
+  const blind = await proxyOf({ nodes, unusedReplicasMs: 600 })
+  const client = await clientOf(blind.url)
+  const lines = async () => servedBy(client).then(() => blind.log.filter(line => line.startsWith('replicas have served no read')))
+  await expect.poll(lines).toEqual([expect.stringMatching(/no replica is usable \(127.*tidemark grants/)])
+})
