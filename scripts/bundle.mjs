@@ -1,7 +1,8 @@
 // Joins the compiled modules into the few files that the package ships. Node loads each module by several system calls, and a
 // process that starts for one request pays for all of them.
 // `node scripts/bundle.mjs [compiled]`: reads what tsc has compiled, by default dist, and writes its folder `bundle`.
-import { chmodSync, readFileSync } from 'node:fs'
+import { chmodSync, readdirSync, readFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
 import { basename, join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { build } from 'rolldown'
@@ -40,3 +41,32 @@ await build({
   },
 })
 chmodSync(join(compiled, 'bundle', basename(bin.tidemark)), 0o755)
+
+// The command uses these copies where the peers are not installed. As dependencies they would burden every user of the library.
+for (const peer of ['pg', 'prom-client']) {
+  await build({
+    input: createRequire(import.meta.url).resolve(peer),
+    platform: 'node',
+    external: ['pg-native', 'pg-cloudflare'],
+    output: {
+      file: join(compiled, 'bundle', `built-in-${peer}.cjs`),
+      format: 'cjs',
+      comments: { legal: true, annotation: false, jsdoc: false },
+      banner: ({ moduleIds }) => `/*!\n${licencesOf(moduleIds).replaceAll('*/', '* /')}\n*/`,
+    },
+  })
+}
+
+/** The name, version and licence of each package that these modules belong to. Some have their licence in their README. */
+function licencesOf(moduleIds) {
+  const folders = new Set(moduleIds.flatMap(id => /^.*node_modules[\\/](@[^\\/]+[\\/])?[^\\/]+/.exec(id)?.[0] ?? []))
+  const notices = [...folders].sort().map(folder => {
+    const read = pattern =>
+      readdirSync(folder).flatMap(name => (pattern.test(name) ? readFileSync(join(folder, name), 'utf8') : []))[0]
+    const { name, version } = JSON.parse(read(/^package\.json$/))
+    const text = read(/^licen[cs]e/i) ?? /^#+ licen[cs]e.*/ims.exec(read(/^readme/i))?.[0]
+    if (text === undefined) throw new Error(`${name} has no licence to go with its copy`)
+    return `${name} ${version}\n\n${text.trim()}`
+  })
+  return notices.join('\n\n')
+}

@@ -1,5 +1,8 @@
 #!/usr/bin/env node
+import { existsSync } from 'node:fs'
+import { createRequire } from 'node:module'
 import { constants } from 'node:os'
+import { builtInPeers } from '../core/support/require-peer.js'
 import { EXIT } from './command.js'
 import { runCommandLine } from './command-line.js'
 import { Terminal } from './terminal.js'
@@ -18,6 +21,12 @@ function interruption(): AbortSignal {
     })
   }
   return controller.signal
+}
+
+// `scripts/bundle.mjs` puts these copies beside the bundled command.
+for (const peer of ['pg', 'prom-client']) {
+  const file = `./built-in-${peer}.cjs`
+  if (existsSync(new URL(file, import.meta.url))) builtInPeers.set(peer, () => createRequire(import.meta.url)(file))
 }
 
 // The reader of a pipe may stop early (`| head`). That is no error.

@@ -43,7 +43,11 @@ try {
   const postgres = await createProject('pg only', [...installed('pg', '@types/pg', '@types/node', 'typescript'), ...BUNDLERS])
   await checkTypes(postgres, 'postgres-only.ts')
   await checkBundles(postgres)
-  await checkMainJob({ 'the tarball': postgres, ...(await installFromGit(postgres)) })
+  const fromGit = await installFromGit(postgres)
+  await checkProxy({ 'the tarball': bare, ...fromGit })
+  // The library's users add the driver themselves.
+  for (const path of Object.values(fromGit)) await npm(path, 'install', ...QUIETLY, ...installed('pg'))
+  await checkMainJob({ 'the tarball': postgres, ...fromGit })
 
   const newest = await createProject('all peers, newest', installed(...peers, ...TOOLS))
   await checkTypes(newest, 'everything.ts')
@@ -112,7 +116,7 @@ function emptyProject(title) {
   return path
 }
 
-/** Installs what a commit of the working tree would hold, as `npm install git+… pg` does. It must equal `fromTarball`'s package. */
+/** Installs what a commit of the working tree would hold, as `npm install git+…` does. It must equal `fromTarball`'s package. */
 async function installFromGit(fromTarball) {
   if (!existsSync(join(PROJECT, '.git'))) {
     console.log('skipped installs from git: this is no git checkout')
@@ -126,7 +130,7 @@ async function installFromGit(fromTarball) {
     for (const file of files) cpSync(join(PROJECT, file), join(repository, file))
     const settings = ['user.name=check', 'user.email=check@localhost', 'commit.gpgsign=false'].flatMap(each => ['-c', each])
     for (const args of [['init'], ['add', '.'], ['commit', '-m', 'check']]) await run('git', [...settings, ...args], repository)
-    await npm(path, 'install', ...QUIETLY, `git+${pathToFileURL(repository)}`, ...installed('pg'))
+    await npm(path, 'install', ...QUIETLY, `git+${pathToFileURL(repository)}`)
   })
   await check('git gives the same dist as the tarball', async () => {
     const filesOf = project => readdirSync(join(project, 'node_modules/tidemark/dist'), { recursive: true }).sort()
@@ -151,6 +155,35 @@ async function checkMainJob(projects) {
   } finally {
     await cluster.close()
   }
+}
+
+/** `projects`: as for `checkMainJob`, but without any peer. */
+async function checkProxy(projects) {
+  const cluster = await startCluster({ replicas: 1 })
+  const serves = (...command) => node(directory, join(HERE, 'proxy.mjs'), packageOf('pg'), ...cluster.urls, ...command)
+  try {
+    await cluster.query('primary', 'create table photos (caption text)')
+    for (const [source, path] of Object.entries(projects)) {
+      await check(`from ${source}: the proxy alone serves a replica read`, () =>
+        serves(join(path, 'node_modules/.bin/tidemark'), 'proxy'),
+      )
+    }
+    await check('the commands of the Dockerfile give such a proxy', async () => serves(...(await followDockerfile())))
+  } finally {
+    await cluster.close()
+  }
+}
+
+/** Runs the Dockerfile's commands with a folder in place of its WORKDIR. Resolves to the command of its ENTRYPOINT. */
+async function followDockerfile() {
+  const workdir = join(directory, 'image')
+  const lines = readFileSync(join(PROJECT, 'deploy/Dockerfile'), 'utf8').replaceAll('/opt/tidemark', workdir).split('\n')
+  const all = name => lines.filter(line => line.startsWith(`${name} `)).map(line => line.slice(name.length + 1))
+  assert.deepEqual([all('WORKDIR'), all('USER')], [[workdir], ['1000:1000']])
+  mkdirSync(workdir)
+  for (const copy of all('COPY')) await run('sh', ['-c', `cp ${directory}/${copy}`], workdir)
+  for (const command of all('RUN')) await run('sh', ['-c', `export npm_config_prefer_offline=true; ${command}`], workdir)
+  return ['sh', '-c', `export ${all('ENV').join(' ')}; exec "$@"`, 'sh', ...JSON.parse(all('ENTRYPOINT')[0])]
 }
 
 /** With the types of all libraries checked, so that nothing is `any` unnoticed; what is wrong in others' is not our business. */

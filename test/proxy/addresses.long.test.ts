@@ -144,5 +144,12 @@ test('when replicas serve nothing, one line says why', async () => {
   const blind = await proxyOf({ nodes, unusedReplicasMs: 600 })
   const client = await clientOf(blind.url)
   const lines = async () => servedBy(client).then(() => blind.log.filter(line => line.startsWith('replicas have served no read')))
-  await expect.poll(lines).toEqual([expect.stringMatching(/no replica is usable \(127.*tidemark grants/)])
+  await expect.poll(lines).toEqual([expect.stringMatching(/None is usable: 127.*tidemark grants/)])
+
+  const well = await proxyOf({ nodes: cluster.urls, unusedReplicasMs: 600, name: 'well' })
+  const other = await clientOf(well.url)
+  await untilOnReplica(other)
+  await other.query('create temporary table mine ()')
+  const logAfterRead = () => servedBy(other).then(() => well.log.at(-1))
+  await expect.poll(logAfterRead).toMatch(/most frequent reason.*: its connection has state/)
 })

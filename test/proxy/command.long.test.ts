@@ -1,6 +1,8 @@
 /** `tidemark proxy` as a process: its settings, its HTTP port, its end, and PgBouncer in front of it. */
+
+import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { writeFileSync } from 'node:fs'
+import { existsSync, writeFileSync } from 'node:fs'
 import { get } from 'node:http'
 import { join } from 'node:path'
 import pg from 'pg'
@@ -71,6 +73,12 @@ test.each<[string[], RegExp, NodeJS.ProcessEnv?]>([
   const code = await runCommandLine(['proxy', ...args], new Terminal({ ...streams, env, signal: new AbortController().signal }))
   expect(stderr).toMatch(expected)
   expect([code, stdout, stderr.includes('s3cret')]).toEqual([2, '', false])
+})
+
+test.skipIf(!existsSync('/usr/bin/systemd-analyze'))('systemd finds no fault in the unit', () => {
+  const unit = join(import.meta.dirname, '..', '..', 'deploy', 'tidemark-proxy.service')
+  const { status, stderr } = spawnSync('systemd-analyze', ['verify', unit], { encoding: 'utf8' })
+  expect([status, stderr.split('\n').filter(line => line.includes('tidemark'))]).toEqual([0, []])
 })
 
 test('variables configure it, and its HTTP port tells how it is', async () => {

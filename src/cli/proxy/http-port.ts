@@ -2,6 +2,7 @@
 import { once } from 'node:events'
 import { createServer, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { requirePeer } from '../../core/support/require-peer.js'
 import { dashboard, toNodeListener } from '../../dashboard/index.js'
 import { prometheus } from '../../observe/index.js'
 import { isLoopback } from '../../proxy/frontend/loopback.js'
@@ -14,7 +15,7 @@ type Answer = readonly [status: number, text: string, type?: string]
 
 export async function serveHttp(proxy: RunningProxy, { host, port }: Address, terminal: Terminal) {
   const routes = new Map([
-    ['/metrics', await metricsOf(proxy, terminal)],
+    ['/metrics', await metricsOf(proxy)],
     ['/health', () => healthOf(proxy, terminal.signal)],
   ])
   const page = dashboard(proxy.db)
@@ -53,14 +54,8 @@ async function healthOf({ db }: RunningProxy, stopping: AbortSignal): Promise<An
   return db.status().some(node => node.role === 'primary' && node.usable) ? [200, 'ok\n'] : [503, 'no primary\n']
 }
 
-/** Without prom-client the rest of the port still works. */
-async function metricsOf({ db, listener }: RunningProxy, terminal: Terminal): Promise<() => Promise<Answer>> {
-  const client = await import('prom-client').catch(() => undefined)
-  if (client === undefined) {
-    const advice = '/metrics needs the package "prom-client". Run: npm install prom-client'
-    terminal.warn(`warning: ${advice}`)
-    return async () => [501, `${advice}\n`]
-  }
+async function metricsOf({ db, listener }: RunningProxy): Promise<() => Promise<Answer>> {
+  const client = requirePeer<typeof import('prom-client')>('prom-client', '--http')
   const register = new client.Registry()
   await prometheus(db, { register })
   const clients = new client.Gauge({ name: 'tidemark_proxy_clients', help: 'Clients that are logged in.', registers: [register] })

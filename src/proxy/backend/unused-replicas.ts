@@ -1,6 +1,8 @@
 /** Tells the operator why replicas serve nothing. Every read succeeds then, so nothing else would show it. */
+import type { Cluster } from '../../core/cluster/cluster.js'
 import { listen } from '../../core/events/events.js'
 import { PRIMARY_REASONS, type PrimaryReason } from '../../core/events/primary-reason.js'
+import { isReadable } from '../../core/routing/pick-replica.js'
 import { describeError } from '../../core/support/describe-error.js'
 import { HYSTERESIS_DEFAULTS } from '../../core/support/hysteresis.js'
 import type { ProxyDatabase } from './connector.js'
@@ -34,14 +36,7 @@ export function watchUnusedReplicas(database: ProxyDatabase, holdMs: number = HY
       failure = undefined
     } else if (++steps >= STEPS && hasReads && !isTold) {
       isTold = true
-      const grown = now.reasons.map(([reason, count]) => [reason, count - (new Map(start.reasons).get(reason) ?? 0)] as const)
-      const [reason] = grown.reduce((most, each) => (each[1] > most[1] ? each : most))
-      const problems = cluster.nodes.flatMap(({ id, problem }) => (problem === undefined ? [] : `${id}: ${problem.reason}`))
-      const details = reason === 'no-replica' && problems.length > 0 ? problems.join('; ') : failure
-      const why = `${PRIMARY_REASONS[reason as PrimaryReason] ?? reason}${details === undefined ? '' : ` (${details})`}`
-      database.warn(
-        `replicas have served no read for ${holdMs / 1_000} s. The most frequent reason for a read on the primary: ${why}`,
-      )
+      database.warn(`replicas have served no read for ${holdMs / 1_000} s. ${causeOf(cluster, start, now, failure)}`)
     }
   }
   let timer = clock.setTimer(look, holdMs / STEPS)
@@ -56,4 +51,17 @@ function countsOf(database: ProxyDatabase) {
   const sum = (counts: readonly (readonly [string, number])[]) => counts.reduce((all, [, count]) => all + count, 0)
   const reasons = Object.entries(onPrimary).filter(([reason]) => !MEANT.includes(reason))
   return { reasons, onPrimary: sum(reasons), onReplicas: total - sum(Object.entries(onPrimary)) }
+}
+
+type Counts = ReturnType<typeof countsOf>
+
+function causeOf({ nodes, primary }: Cluster, start: Counts, now: Counts, failure: string | undefined): string {
+  const others = nodes.filter(node => node !== primary)
+  if (!others.some(node => isReadable(node, undefined)))
+    return `None is usable: ${others.map(({ id, problem }) => `${id}: ${problem?.reason ?? 'it is no standby'}`).join('; ')}`
+  const before = new Map(start.reasons)
+  const grown = now.reasons.map(([reason, count]) => [reason, count - (before.get(reason) ?? 0)] as const)
+  const [reason] = grown.reduce((most, each) => (each[1] > most[1] ? each : most))
+  const last = failure === undefined ? '' : `. The last failure: ${failure}`
+  return `The most frequent reason for a read on the primary: ${PRIMARY_REASONS[reason as PrimaryReason] ?? reason}${last}`
 }

@@ -66,6 +66,8 @@ export class Listener {
   readonly #server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS })
   /** Connections that have not proved a password, the oldest first. They take no client's place. */
   readonly #strangers = new Set<AbortController>()
+  /** Those of them that have sent a startup message, and so are no cancel requests. */
+  readonly #proving = new WeakSet<AbortController>()
   /** Clients that wait for their server connection. */
   readonly #connecting = new Set<AbortController>()
   /** By their cancel key, in hex. */
@@ -98,7 +100,8 @@ export class Listener {
     const drained = new Promise<void>(resolve => {
       this.#onDrained = resolve
     })
-    for (const login of this.#connecting) login.abort(STOPPING)
+    const proving = [...this.#strangers].filter(login => this.#proving.has(login))
+    for (const login of [...proving, ...this.#connecting]) login.abort(STOPPING)
     for (const served of this.#clients.values()) served.drain()
     let ends: Promise<unknown>[] = []
     const deadline = setTimeout(() => {
@@ -156,6 +159,7 @@ export class Listener {
     const database = parameters.get('database') || user
     for (const name of ['user', 'database']) parameters.delete(name)
     this.#needRoom()
+    this.#proving.add(login)
     const credential = await this.#prove(talk, user, isEncrypted ? binding : undefined, login.signal)
     this.#needRoom()
     this.#strangers.delete(login)

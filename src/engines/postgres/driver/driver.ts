@@ -1,7 +1,6 @@
 /** Loads the `pg` driver, and sends statements on its connections. */
-import { createRequire } from 'node:module'
 import type pg from 'pg'
-import { MissingPeerError } from '../../../core/support/errors.js'
+import { requirePeer } from '../../../core/support/require-peer.js'
 import type { Connection, QueryClass, QueryInput } from './driver-query.js'
 import { rememberingClass } from './known-columns.js'
 import { type TimedQuery, timeoutOf, withTimeoutOf } from './query-timeout.js'
@@ -10,7 +9,7 @@ import { withSettings } from './with-settings.js'
 /** The `pg` module. */
 export type Driver = typeof pg
 
-/** Loads `pg`, an optional peer dependency. Throws {@link MissingPeerError} when it is not installed. */
+/** Loads `pg`, an optional peer dependency. Throws `MissingPeerError` when it is not installed. */
 export async function loadDriver(): Promise<Driver> {
   try {
     return (await import('pg')).default
@@ -19,7 +18,7 @@ export async function loadDriver(): Promise<Driver> {
   }
 }
 
-/** Loads `pg` at once, without a promise. Throws {@link MissingPeerError} when it is not installed. */
+/** Loads `pg` at once, without a promise. Throws `MissingPeerError` when it is not installed. */
 export function requireDriver(): Driver {
   try {
     // In a bundle this finds the bundled driver. Node's own ES modules have no `require`.
@@ -27,15 +26,7 @@ export function requireDriver(): Driver {
   } catch {
     // A bundle of ES modules may contain the driver and be unable to run it, since the driver is CommonJS. Then the
     // driver in node_modules serves.
-    return installedDriver()
-  }
-}
-
-function installedDriver(): Driver {
-  try {
-    return createRequire(import.meta.url)('pg')
-  } catch (cause) {
-    throw new MissingPeerError('pg', 'tidemark/postgres', { cause })
+    return requirePeer('pg', 'tidemark/postgres')
   }
 }
 

@@ -1,0 +1,13 @@
+# The proxy. Build it in the folder that holds the tarball of `npm pack`:
+#   docker build -f deploy/Dockerfile -t tidemark .
+FROM node:22-slim
+WORKDIR /opt/tidemark
+COPY tidemark-*.tgz ./
+RUN npm install --global --prefix . --ignore-scripts --no-audit --no-fund ./tidemark-*.tgz && rm tidemark-*.tgz
+ENV PATH=/opt/tidemark/bin:$PATH
+# On this address the proxy starts only with a certificate, or with --allow-plaintext.
+ENV TIDEMARK_PROXY_LISTEN=0.0.0.0:6543
+EXPOSE 6543
+# The user `node` of the base image. Kubernetes' runAsNonRoot needs the number.
+USER 1000:1000
+ENTRYPOINT ["tidemark", "proxy"]
