@@ -7,6 +7,7 @@ const BENCHMARKS = {
   compare: () => import('./compare.mjs'),
   scale: () => import('./scale.mjs'),
   latest: () => import('./latest.mjs'),
+  relief: () => import('./relief.mjs'),
   fleet: () => import('./fleet.mjs'),
   flood: () => import('./flood.mjs'),
   regions: () => import('./regions.mjs'),
@@ -19,8 +20,8 @@ const ONLY_FOR = {
   engine: ['overhead'],
   main: ['compare'],
   'slot-ms': ['compare', 'scale'],
-  rounds: ['compare', 'overhead', 'proxy'],
-  only: ['compare', 'scale', 'clients'],
+  rounds: ['compare', 'overhead', 'proxy', 'relief'],
+  only: ['compare', 'scale', 'clients', 'relief'],
   lag: ['compare'],
   mix: ['compare', 'scale'],
   replicas: ['scale'],
@@ -36,10 +37,11 @@ Benchmarks:
   compare   The same HTTP application on each of the usual ways to read from replicas (half an hour)
   scale     What 1, 2, 4 and 8 replicas gain, in a model of servers with a fixed capacity (six minutes)
   latest    The replicas' share of reads with the guarantee latest, under steady writes (80 seconds)
+  relief    How much of the primary's CPU each way saves, with page and write times (five minutes; on Linux)
   fleet     What idle routers cost the servers (nine minutes; on Linux)
   flood     What one client's flood does to other users (eight minutes)
   regions   Users who travel between regions that take writes, against everything in one region (three minutes)
-  proxy     What tidemark proxy costs, against PgBouncer and pgpool-II, and its memory (four minutes; on Linux)
+  proxy     What tidemark proxy costs, against PgBouncer and pgpool-II, and its memory (five minutes; on Linux)
   clients   Django, Rails, JDBC and others through two proxies: missed writes, and the replicas' share (two minutes)
 
 Options:
@@ -47,8 +49,8 @@ Options:
       --engine E   overhead only: postgres or mysql. Default postgres
       --main       compare only: just the main options, with two replicas and 16 clients (six minutes)
       --slot-ms N  compare, scale: length of one measurement. Default 2500 (--main 2000, --quick 350); scale 4000 (--quick 1200)
-      --rounds N   compare, proxy, overhead: how often each variant is measured. Default 2 (--quick 1); overhead 21 or more (--quick 7); proxy 5
-      --only TEXT  compare, scale, clients: just the options whose names contain TEXT; may be repeated
+      --rounds N   compare, proxy, relief, overhead: how often each variant is measured. Default 2 (--quick 1); overhead 21 or more (--quick 7); proxy 5; relief 3
+      --only TEXT  compare, scale, clients, relief: just the options whose names contain TEXT; may be repeated
       --lag MS     compare only: just one lag of the replicas: 0, 50, 500 or paused
       --mix NAME   compare, scale: just one mix of reads and writes: read-heavy or balanced
       --replicas N scale only: just this number of replicas, from 1 to 8

@@ -8,6 +8,7 @@ import { comparison, headline, overhead, scaleImage, where, withBlock } from './
 import { csv, description } from './page/data-files.mjs'
 import { missedPicture, scalePicture } from './page/pictures.mjs'
 import { clientsTable, proxyTables } from './proxy/tables.mjs'
+import { tables as reliefTables } from './relief/tables.mjs'
 import { tables as scaleTables } from './scale/tables.mjs'
 
 process.chdir(fileURLToPath(new URL('../docs', import.meta.url)))
@@ -20,6 +21,7 @@ const USES = {
     fill('scale', [headline(result)], '../README.md')
   },
   'latest.json': result => fill('latest', [latestTables(result), where(result, 'latest.json')]),
+  'relief.json': result => fill('relief', [reliefTables(result), where(result, 'relief.json')]),
   'proxy.json': result => fill('proxy', [proxyTables(result), where(result, 'proxy.json')]),
   'clients.json': result => fill('clients', [clientsTable(result), where(result, 'clients.json')]),
   'compare.json'(result) {

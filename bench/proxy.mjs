@@ -13,7 +13,9 @@ import { proxyTables } from './proxy/tables.mjs'
 
 const CLIENTS = 8
 const MODES = ['simple', 'prepared']
-const [TIDEMARK, PGBOUNCER, PGPOOL] = ['Tidemark', 'PgBouncer', 'pgpool-II']
+const [PGBOUNCER, PGPOOL] = ['PgBouncer', 'pgpool-II']
+/** The proxy's options for each of its rows. */
+const TIDEMARK = { 'Tidemark, latest': [], 'Tidemark, commit wait': ['--guarantee', 'commit-wait'] }
 
 const pgbench = (...args) => promisify(execFile)('pgbench', args)
 
@@ -32,14 +34,15 @@ async function speedFigures({ rounds, seconds, warmUp, progress }) {
   try {
     await pgbench('--initialize', '--quiet', primary)
     await cluster.caughtUp()
-    // All three send the reads to the replica. Only Tidemark makes sure that it has every write.
+    // All send the reads to the replica. Only Tidemark makes sure that it has every write.
     running[PGBOUNCER] = await startPgBouncer(replica)
     running[PGPOOL] = await startPgpool({ primary, replicas: [replica] }, 'transaction')
-    running[TIDEMARK] = await startProxyProcess(cluster.urls)
+    for (const [option, flags] of Object.entries(TIDEMARK)) running[option] = await startProxyProcess(cluster.urls, flags)
     const options = Object.keys(running)
     const turns = []
     // V8 compiles after a number of runs, not after a time. On a busy machine a timed warm-up would leave the code cold.
-    for (const mode of MODES) await turn(running[TIDEMARK], mode, `--transactions=${warmUp / CLIENTS}`)
+    for (const option of Object.keys(TIDEMARK))
+      for (const mode of MODES) await turn(running[option], mode, `--transactions=${warmUp / CLIENTS}`)
     for (let number = 1; number <= rounds; number++) {
       for (const mode of MODES) {
         for (const option of options.map((_, i) => options[(i + number) % options.length])) {
@@ -66,16 +69,19 @@ async function turn({ url, pid }, mode, length) {
 function summary(turns, options) {
   const samples = (option, mode, key) => turns.filter(each => each.option === option && each.mode === mode).map(each => each[key])
   const middle = (...which) => round(median(samples(...which)), 1)
-  const ratio = (other, mode, key) =>
-    round(median(samples(TIDEMARK, mode, key).map((own, i) => own / samples(other, mode, key)[i])), 2)
+  const ratio = (option, other, mode, key) =>
+    round(median(samples(option, mode, key).map((own, i) => own / samples(other, mode, key)[i])), 2)
   return {
     rows: options.flatMap(option =>
       MODES.map(mode => ({ option, mode, perSecond: middle(option, mode, 'perSecond'), cpuUs: middle(option, mode, 'cpuUs') })),
     ),
-    ratios: MODES.map(mode => ({
-      mode,
-      cpuToPgBouncer: ratio(PGBOUNCER, mode, 'cpuUs'),
-      throughputToPgpool: ratio(PGPOOL, mode, 'perSecond'),
-    })),
+    ratios: Object.keys(TIDEMARK).flatMap(option =>
+      MODES.map(mode => ({
+        option,
+        mode,
+        cpuToPgBouncer: ratio(option, PGBOUNCER, mode, 'cpuUs'),
+        throughputToPgpool: ratio(option, PGPOOL, mode, 'perSecond'),
+      })),
+    ),
   }
 }

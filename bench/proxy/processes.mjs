@@ -8,8 +8,30 @@ export function cpuUsOf(pid) {
   const fields = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ').at(-1).split(' ')
   // In user and in kernel mode: its own time, and that of children that have ended.
   const own = fields.slice(11, 15).reduce((sum, ticks) => sum + ticks * US_PER_TICK, 0)
-  const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').match(/\d+/g) ?? []
-  return children.reduce((sum, child) => sum + cpuUsOf(child), own)
+  return childrenOf(pid).reduce((sum, child) => sum + cpuUsOf(child), own)
+}
+
+const childrenOf = pid => readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').match(/\d+/g) ?? []
+
+/**
+ * Returns a function that tells how many microseconds the children of a process have run since this call. It is exact, where
+ * `cpuUsOf` counts ticks. But it misses children that have ended.
+ */
+export function watchChildren(pid) {
+  const before = runTimes(pid)
+  return () => [...runTimes(pid)].reduce((sum, [child, us]) => sum + us - (before.get(child) ?? 0), 0)
+}
+
+function runTimes(pid) {
+  const times = new Map()
+  for (const child of childrenOf(pid)) {
+    try {
+      times.set(child, Number.parseInt(readFileSync(`/proc/${child}/schedstat`, 'utf8'), 10) / 1_000)
+    } catch {
+      // It has just ended.
+    }
+  }
+  return times
 }
 
 /** The resident memory in megabytes. */

@@ -6,9 +6,9 @@ import { createInterface } from 'node:readline'
 
 const COMMAND = join(import.meta.dirname, '..', '..', 'dist', 'bundle', 'cli.js')
 
-export async function startProxyProcess(urls, options = []) {
+export async function startProxyProcess(urls, options = [], env = {}) {
   const child = spawn(process.execPath, [COMMAND, 'proxy', '--listen', '0', '--drain-timeout', '0', ...options], {
-    env: { ...process.env, TIDEMARK_PROXY_URLS: urls.join(' ') },
+    env: { ...process.env, ...env, TIDEMARK_PROXY_URLS: urls.join(' ') },
     stdio: ['ignore', 'pipe', 'inherit'],
   })
   const kill = () => child.kill('SIGKILL')

@@ -3,6 +3,8 @@ import type { IncomingMessage } from 'node:http'
 import { LostWriteError, type LostWrites, NoPrimaryError } from '../../src/core/execution/errors.js'
 import { NotServedError } from '../../src/core/routing/not-served-error.js'
 import type { PresetName } from '../../src/core/routing/presets.js'
+import { COMMITTED } from '../../src/core/routing/write-policy.js'
+import type { SessionOptions, Tokens } from '../../src/core/session/session.js'
 import type { TokenStore } from '../../src/core/session/token-store.js'
 import { ConfigurationError } from '../../src/core/support/errors.js'
 import type { Guarantee } from '../../src/core/token/history.js'
@@ -45,6 +47,9 @@ export interface ApplicationConfig {
 /** Short time-outs, so that a request ends before its deadline. */
 export const TIME_OUTS = { pollIntervalMs: 500, pollTimeoutMs: 1_000, connectTimeoutMs: 1_500 }
 
+/** Only the clients with commit wait make their writes wait. Held writes would hide the faults of the other guarantees. */
+export const COMMIT_WAIT_MS = 100
+
 /** Starts the application. Returns the function that stops it, after it has answered all running requests. */
 export async function startApplication(config: ApplicationConfig): Promise<() => Promise<void>> {
   const engine = engineOf(config.nodes[0]!.url)
@@ -55,6 +60,7 @@ export async function startApplication(config: ApplicationConfig): Promise<() =>
     secret: config.secret,
     preset: config.preset,
     lostWrites: config.lostWrites,
+    commitWaitMs: COMMIT_WAIT_MS,
     // Only PostgreSQL's log tells which tables a commit has changed.
     ...(config.latestByTable && engine.name === 'postgres' && { latestByTable: true }),
     store: query => {
@@ -96,6 +102,7 @@ class Application {
       '/read-your-writes': this.#fenced('read-your-writes'),
       '/monotonic-reads': this.#fenced('monotonic-reads'),
       '/latest': this.#fenced('latest'),
+      '/commit-wait': this.#fenced('commit-wait'),
       '/eventual': this.#route(() => undefined),
       '/occupy/primary': occupyRoute(() => promisePool(db).query(occupy)),
       '/occupy/replica': occupyRoute(() => db.eventual.query(occupy, undefined, { on: 'replica' })),
@@ -105,7 +112,9 @@ class Application {
 
   #fenced(guarantee: Guarantee): Route {
     const user = (request: IncomingMessage) => request.headers[USER_HEADER] as string | undefined
-    const route = readYourWrites(this.#db, { user, guarantee })(this.#route(() => this.#db.currentSession!))
+    const writePolicy = guarantee === 'commit-wait' ? undefined : COMMITTED
+    const session = (tokens?: Tokens, options?: SessionOptions) => this.#db.session(tokens, { ...options, writePolicy })
+    const route = readYourWrites({ session }, { user, guarantee })(this.#route(() => this.#db.currentSession!))
     return (request, response) => {
       if (this.#flaw === 'stripped')
         for (const header of ['cookie', 'tidemark-token', USER_HEADER]) delete request.headers[header]

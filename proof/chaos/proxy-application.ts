@@ -7,7 +7,7 @@ import pg from 'pg'
 import { startProxy } from '../../src/proxy/index.js'
 import { postgres } from '../../src/verify/engines/postgres.js'
 import { onOneConnection, readThrough } from '../../src/verify/paths/proxy-paths.js'
-import { type ApplicationConfig, TIME_OUTS } from './application.js'
+import { type ApplicationConfig, COMMIT_WAIT_MS, TIME_OUTS } from './application.js'
 import { DIALECTS } from './dialects.js'
 import { readAll, type Sender, TIMEOUT_MS, writeAll } from './items.js'
 import type { Done, WorkRequest } from './protocol.js'
@@ -26,22 +26,26 @@ export async function startProxyApplication(
     ...TIME_OUTS,
     nodes: nodes.map(({ url }) => url),
     port: ports.own,
+    commitWaitMs: COMMIT_WAIT_MS,
     logger: { warn: () => {} },
   })
   const names = new Map(nodes.map(({ name, url }) => [new URL(url).host, name]))
   const eventual = '-c tidemark.guarantee=eventual'
   const pools = {
-    writing: poolAt(proxy.url, ports.own),
+    writing: poolAt(proxy.url, ports.own, '-c tidemark.commit_wait=off'),
+    waiting: poolAt(proxy.url, ports.own),
+    recent: poolAt(proxy.url, ports.other, flaw === 'unfenced' ? eventual : '-c tidemark.guarantee=commit-wait'),
     reading: poolAt(proxy.url, ports.other, flaw === 'unfenced' ? eventual : undefined),
     eventual: poolAt(proxy.url, ports.other, eventual),
   }
-  const route = (reading: pg.Pool) =>
+  const route = (reading: pg.Pool, writing = pools.writing) =>
     workRoute(
-      request => work(request, pools.writing, reading),
+      request => work(request, writing, reading),
       error => ({ certain: postgres.isRefusal(error), possiblyLost: false }),
     )
   const stop = await serve(port, {
     '/latest': route(pools.reading),
+    '/commit-wait': route(pools.recent, pools.waiting),
     '/eventual': route(pools.eventual),
     '/occupy/primary': occupyRoute(() => pools.writing.query(dialect.occupy)),
     '/occupy/replica': occupyRoute(() => pools.eventual.query(dialect.occupy)),

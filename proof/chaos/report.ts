@@ -23,6 +23,7 @@ export function describe(judged: Judged, deadlineMs: number, paint: Paint): stri
     ['  refused or failed', String(failed)],
     ['  without an answer', String(unknown)],
     ['fenced reads on replicas', count(verdict.replicaReads, verdict.replicaReads === 0)],
+    ['  with commit wait', count(judged.withCommitWait, judged.withCommitWait === 0)],
     ...Object.entries(faults).map(([kind, times]): Cell[] => [`fault: ${kind}`, times === 0 ? count(0, true) : String(times)]),
     ['violations', count(violations)],
     ...losses,

@@ -30,6 +30,12 @@ export class Trace {
     return this.#noted.filter(({ circumstances }) => circumstances.onReplica).length
   }
 
+  /** How many of those had commit wait. */
+  get replicaReadsWithCommitWait(): number {
+    return this.#noted.filter(({ operation, circumstances }) => circumstances.onReplica && operation.asked === 'commit-wait')
+      .length
+  }
+
   /** Whether a write that began at this time or later has been acknowledged. */
   hasWriteSince(time: number): boolean {
     return this.#noted.some(

@@ -20,6 +20,8 @@ export interface Verdict {
 
 export interface Judged {
   readonly verdict: Verdict
+  /** Reads with commit wait that replicas served. */
+  readonly withCommitWait: number
   /** The checker's report with devices as sessions; below, with users as sessions. See `Trace`. */
   readonly byDevice: HistoryReport
   readonly byUser: HistoryReport
@@ -40,7 +42,7 @@ export async function judge({ faults, trace, proxy }: ChaosRun): Promise<Judged>
     ...(proxy && { lostWithoutToken: total }),
     worstStallMs: Math.round(trace.worstStallMs),
   }
-  return { verdict, byDevice, byUser }
+  return { verdict, withCommitWait: trace.replicaReadsWithCommitWait, byDevice, byUser }
 }
 
 export function holds({ violations, lostUnreported }: Verdict): boolean {

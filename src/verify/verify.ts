@@ -9,6 +9,7 @@ import { runLagSchedule } from './lag-schedule.js'
 import { Pace } from './pace.js'
 import type { Path } from './path.js'
 import { balancedPath } from './paths/balanced-path.js'
+import { commitWaitPaths } from './paths/commit-wait-paths.js'
 import { controlPaths } from './paths/control-paths.js'
 import { HttpApplication } from './paths/http-paths.js'
 import { latestPaths } from './paths/latest-paths.js'
@@ -78,10 +79,10 @@ export async function verify(target: Target, options: VerifyOptions): Promise<Ve
 
 async function withApplication(context: PathContext, options: VerifyOptions): Promise<VerifyReport> {
   const application = await HttpApplication.listen(context.routers.shared, context.scratch)
-  const proxies = context.target.engine.name === 'postgres' ? new Proxies(context) : undefined
+  const proxies = context.target.engine.name === 'postgres' ? [new Proxies(context), new Proxies(context, 'commit-wait')] : []
   return withCleanUp(
     async () => run(context, await pathsOf(context, application, proxies), options),
-    async () => void (await Promise.all([application.close(), proxies?.close()])),
+    async () => void (await Promise.all([application.close(), ...proxies.map(each => each.close())])),
     options.onWarning,
   )
 }
@@ -92,7 +93,7 @@ interface Paths extends RunPaths {
   readonly promoted: readonly Path[]
 }
 
-async function pathsOf(context: PathContext, application: HttpApplication, proxies: Proxies | undefined): Promise<Paths> {
+async function pathsOf(context: PathContext, application: HttpApplication, proxies: readonly Proxies[]): Promise<Paths> {
   const balanced = await balancedPath(context)
   const skipped: SkippedPath[] = []
   if (balanced === undefined) skipped.push({ path: 'balanced address', reason: 'no --balanced URL was given' })
@@ -102,13 +103,20 @@ async function pathsOf(context: PathContext, application: HttpApplication, proxi
       reason: 'verify promotes nothing on your cluster. Use --embedded to test a failover',
     })
   }
-  const others = [...(await sessionPaths(context)), ...application.paths, ...(await latestPaths(context))]
+  const commitWait = await commitWaitPaths(context)
+  const others = [
+    ...(await sessionPaths(context)),
+    ...application.paths,
+    ...(await latestPaths(context)),
+    commitWait('commit wait'),
+  ]
   const fenced = [...strategyPaths(context), ...others, ...(balanced === undefined ? [] : [balanced])]
-  const promoted: Path[] = []
+  const promoted = [commitWait('commit wait, after promotion')]
   try {
-    await proxies?.start()
-    if (proxies) fenced.push(proxies.path('two proxies'))
-    if (proxies) promoted.push(proxies.path('two proxies, after promotion'))
+    for (const each of proxies) await each.start()
+    const [latest, waiting] = proxies
+    if (latest && waiting) fenced.push(latest.path('two proxies'), waiting.path('two proxies, commit wait'))
+    if (latest) promoted.push(latest.path('two proxies, after promotion'))
   } catch (error) {
     // The proxy refuses some URLs that the pool takes, such as one for another machine without a password.
     if (!(error instanceof ConfigurationError)) throw error

@@ -43,10 +43,13 @@ const PATHS = [
   'http, header',
   'latest, no token',
   'latest, waiting',
+  'commit wait',
   'balanced address',
   'two proxies',
+  'two proxies, commit wait',
   'after promotion',
   'latest, after promotion',
+  'commit wait, after promotion',
   'two proxies, after promotion',
 ]
 
@@ -75,7 +78,7 @@ describe('on a cluster of its own', () => {
     expect(lines[PATHS.length + 1]).toMatch(/^control replica-2 \(no fence\) +[1-9]\d* +\d+ /)
     expect(lines[PATHS.length + 2]).toMatch(/^control latest \(no fence\) +[1-9]\d* +[1-9]\d* /)
     expect(verdictOf(report).text).toMatch(
-      /^The guarantee holds: none of \d+ fenced reads on 31 paths missed a write; without a fence [1-9]\d* of \d+ did\.$/,
+      /^The guarantee holds: none of \d+ fenced reads on 34 paths missed a write; without a fence [1-9]\d* of \d+ did\.$/,
     )
     expect(report).toMatchObject({ conclusive: true, inconclusive: [], violations: 0, lag: 'injected', skipped: [] })
     expect(report.control.violations).toBeGreaterThan(0)

@@ -6,6 +6,7 @@ import { once } from 'node:events'
 import pg from 'pg'
 import Cursor from 'pg-cursor'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { postgresAdmin } from '../../src/engines/postgres/admin/postgres-admin.js'
 import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { COMMITTED, ConfigurationError } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
@@ -218,4 +219,17 @@ test('a bound that makes no sense is refused, and so is the guarantee where writ
     await expect(open({ commitWaitMs })).rejects.toThrow(/commitWaitMs must be a whole number of at least 10/)
   const db = await openForTest({ guarantee: 'latest', commitWaitMs: undefined })
   expect(() => db.session(undefined, { guarantee: 'commit-wait' })).toThrow(ConfigurationError)
+})
+
+test('processes with another bound or other servers are reported in the log and by status', async () => {
+  const lines: string[] = []
+  const db = await openForTest({ commitWaitMs: 300, nodes: [cluster.url('primary')], logger: { warn: line => lines.push(line) } })
+  const isTold = async () => {
+    await Promise.all([db.wake(), reader.wake()])
+    return lines.some(line => /300 ms and 1 server in this process, and .*200 ms and 2 servers/.test(line))
+  }
+  await until(isTold, 'a line in the log', 30_000)
+  const [group] = await postgresAdmin([cluster.url('primary')], { connectTimeoutMs: 20_000 }).examine()
+  const found = group!.servers[0]!.problems(db.status()[0]!, true).map(({ found }) => found)
+  expect(found).toContainEqual(expect.stringMatching(/different settings of commit wait: .*300 ms and 1 server/))
 })

@@ -132,6 +132,15 @@ export interface OlderEpoch {
   readonly exact: boolean
 }
 
+/** What all processes with commit wait must have in common. */
+export interface WaitSetting {
+  readonly boundMs: number
+  /** The number of configured servers. */
+  readonly servers: number
+  /** Below 4 096, and the same for the same servers. 0: not known. */
+  readonly fingerprint: number
+}
+
 /** Connects Tidemark to one kind of database. */
 export interface Engine<S extends NodeSpec = NodeSpec, N extends EngineNode = EngineNode> {
   /** The system that chooses the primary, such as Patroni. Default: none, so Tidemark chooses the primary. */
@@ -153,4 +162,9 @@ export interface Engine<S extends NodeSpec = NodeSpec, N extends EngineNode = En
    * this method, the option `latestByTable` changes nothing, and a warning says so.
    */
   readLog?(node: N, request: LogRequest, timeoutMs: number): Promise<LogAnswer>
+  /**
+   * Shows this process's setting of commit wait on the primary, for some seconds at least, and resolves to those that other
+   * processes show. Settles within `timeoutMs`. Without this method, settings that differ are not reported.
+   */
+  shareSetting?(node: N, own: WaitSetting, timeoutMs: number): Promise<readonly WaitSetting[]>
 }

@@ -180,6 +180,7 @@ export function proxyEngine(engine: Postgres, parts: ProxyEngineParts): Engine<P
       if (isInRefuge) throw new Error('the database is being dropped or copied')
       return engine.readLog!(own, ...rest)
     },
+    shareSetting: async ({ own, isInRefuge }, ...rest) => (isInRefuge ? [] : engine.shareSetting!(own, ...rest)),
     connect: (spec, cluster) => new ProxyNode(spec, cluster, engine, parts),
   }
 }

@@ -3,6 +3,7 @@
  * proxies share nothing.
  */
 import type pg from 'pg'
+import type { TokenlessGuarantee } from '../../core/token/history.js'
 import { loadDriver } from '../../engines/postgres/driver/driver.js'
 import { type RunningProxy, startProxy } from '../../proxy/index.js'
 import type { Client, Path, Seen } from '../path.js'
@@ -15,14 +16,16 @@ const MAX_CONNECTIONS = 2
 
 export class Proxies {
   readonly #context: PathContext
+  readonly #guarantee: TokenlessGuarantee
   readonly #proxies: RunningProxy[] = []
   readonly #pools: pg.Pool[] = []
   /** The run's name for each node, by the name that the proxies use. */
   readonly #names: ReadonlyMap<string, string>
 
-  constructor(context: PathContext) {
+  constructor(context: PathContext, guarantee: TokenlessGuarantee = 'latest') {
     const { engine, nodes } = context.target
     this.#context = context
+    this.#guarantee = guarantee
     this.#names = new Map(nodes.map(({ name, url }) => [engine.nodesOf([url])[0]!.name, name]))
   }
 
@@ -31,7 +34,7 @@ export class Proxies {
     const { Pool } = await loadDriver()
     const nodes = this.#context.target.nodes.map(({ url }) => url)
     while (this.#proxies.length < 2) {
-      const proxy = await startProxy({ ...UNDISTURBED, nodes, port: 0 })
+      const proxy = await startProxy({ ...UNDISTURBED, nodes, port: 0, guarantee: this.#guarantee })
       this.#proxies.push(proxy)
       // `ssl`: PGSSLMODE is meant for the servers.
       const pool = new Pool({ connectionString: proxy.url, ssl: false, max: MAX_CONNECTIONS, query_timeout: QUERY_TIMEOUT_MS })
@@ -41,7 +44,7 @@ export class Proxies {
   }
 
   path(name: string): Path {
-    return { name, asked: 'latest', readsOthers: true, client: index => this.#client(index) }
+    return { name, asked: this.#guarantee, readsOthers: true, client: index => this.#client(index) }
   }
 
   async close(): Promise<void> {
@@ -59,7 +62,12 @@ export class Proxies {
 
   async #read(pool: pg.Pool, key: string): Promise<Seen> {
     const { rows, node } = await readThrough(pool, client => client.query(this.#context.scratch.read, [key]))
-    const outcome = { node: this.#names.get(node) ?? node, rung: 'replica', guarantee: 'latest', possiblyLost: false } as const
+    const outcome = {
+      node: this.#names.get(node) ?? node,
+      rung: 'replica',
+      guarantee: this.#guarantee,
+      possiblyLost: false,
+    } as const
     return { value: rows[0]?.value ?? null, outcome: { ...outcome, stalenessMs: undefined } }
   }
 }

@@ -1,4 +1,6 @@
 /** Finds what endangers the guarantee in a cluster of any engine, or makes it expensive. Pure functions of the nodes' answers. */
+import { DANGER_OF_OTHER_SETTINGS, describeSetting, differ } from '../../../core/database/peer-settings.js'
+import type { WaitSetting } from '../../../core/execution/engine.js'
 import { duration } from '../../../core/support/duration.js'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from './admin.js'
 
@@ -119,6 +121,21 @@ export function silent(message: string, alsoCheck: string): Problem {
     why: 'Tidemark cannot use it',
     advice: `check that the server runs, that the address is right, and ${alsoCheck}`,
   }
+}
+
+/** The finding for a primary on which processes show different settings of commit wait. */
+export function otherWaitSettings(shown: readonly WaitSetting[] | undefined, status: ServerStatus): Problem[] {
+  const first = shown?.find(each => shown.some(other => differ(each, other)))
+  if (first === undefined || !isPrimary(status)) return []
+  const others = new Set(shown!.filter(each => differ(first, each)).map(each => describeSetting(each, first)))
+  return [
+    {
+      severity: 'warning',
+      found: `its clients have different settings of commit wait: ${[describeSetting(first), ...others].join('; ')}`,
+      why: DANGER_OF_OTHER_SETTINGS,
+      advice: 'give all processes the same commitWaitMs and the same servers',
+    },
+  ]
 }
 
 /** The finding for a replica, if it is far behind. */

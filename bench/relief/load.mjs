@@ -1,0 +1,64 @@
+// An ordinary page: the login by key, its user by key, a list of 20 with a join, and a count. One page in ten also writes.
+export const PAGES_PER_SECOND = 300
+const USERS = 2_000
+const WRITES_EVERY = 10
+
+export const SCHEMA = `
+  create table users (id int primary key, name text);
+  create table logins (id int primary key, user_id int);
+  create table posts (id serial primary key, user_id int, body text);
+  create index on posts (user_id, id);
+  insert into users select i, 'user ' || i from generate_series(1, ${USERS}) i;
+  insert into logins select i, i from generate_series(1, ${USERS}) i;
+  insert into posts (user_id, body) select i % ${USERS} + 1, repeat('x', 100) from generate_series(1, ${30 * USERS}) i`
+
+/** Each read tells which server has answered. */
+const SELECT = 'select inet_server_port() as port,'
+const LOGIN = `${SELECT} user_id from logins where id = $1`
+const USER = `${SELECT} name from users where id = $1`
+const LIST = `${SELECT} p.id, p.body, u.name from posts p join users u on u.id = p.user_id where p.user_id = $1 order by p.id desc limit 20`
+const COUNT = `${SELECT} count(*) from posts where user_id = $1`
+
+/** The pages of one way. */
+export class Pages {
+  #count = 0
+  /** Each user's last acknowledged post. */
+  #lastPost = new Map()
+
+  /** Serves the page of a random user. `missed` is `undefined` if that user has not written. */
+  async next(way) {
+    const user = 1 + Math.floor(Math.random() * USERS)
+    const writes = this.#count++ % WRITES_EVERY === 0
+    const startedAt = performance.now()
+    const page = await way.serve(user, access => this.#render(user, writes, access))
+    return { ...page, ms: performance.now() - startedAt }
+  }
+
+  async #render(user, writes, { read, write }) {
+    const ports = []
+    const rowsOf = async text => {
+      const { rows } = await read(text, [user])
+      ports.push(rows[0].port)
+      return rows
+    }
+    await rowsOf(LOGIN)
+    await rowsOf(USER)
+    const writeMs = writes ? await this.#post(user, write) : undefined
+    const last = this.#lastPost.get(user)
+    const list = await rowsOf(LIST)
+    await rowsOf(COUNT)
+    return { ports, writeMs, missed: last && !list.some(({ id }) => id === last) }
+  }
+
+  async #post(user, write) {
+    const startedAt = performance.now()
+    const id = await write(async client => {
+      await client.query('begin')
+      const { rows } = await client.query("insert into posts (user_id, body) values ($1, 'new') returning id", [user])
+      await client.query('commit')
+      return rows[0].id
+    })
+    this.#lastPost.set(user, id)
+    return performance.now() - startedAt
+  }
+}

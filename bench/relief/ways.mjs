@@ -1,0 +1,97 @@
+// The ways to use a replica. `serve(user, page)` calls `page` with `read(text, values)` and `write(work)`.
+import { randomBytes } from 'node:crypto'
+import pg from 'pg'
+import { tidemark } from '../../dist/engines/postgres/index.js'
+import { startProxyProcess } from '../proxy/proxy-process.mjs'
+
+export const PLAIN = 'always the primary'
+const PIN_MS = 2_000
+const POOL = { max: 10, idleTimeoutMillis: 0, query_timeout: 10_000 }
+const SECRET = randomBytes(32).toString('base64url')
+
+export const WAYS = {
+  [PLAIN]: urls => plain(urls, () => true),
+  'a replica, unchecked': urls => plain(urls, () => false),
+  'session pinned 2 s': urls => plain(urls, wroteAt => performance.now() - wroteAt < PIN_MS),
+  sessions,
+  latest: urls => library(urls, { guarantee: 'latest' }),
+  'commit wait': urls => library(urls, { guarantee: 'commit-wait' }),
+  'proxy, latest': urls => proxy(urls, []),
+  'proxy, commit wait': urls => proxy(urls, ['--guarantee', 'commit-wait']),
+  'proxy, tokens': proxyWithTokens,
+}
+
+const poolAt = connectionString => new pg.Pool({ ...POOL, connectionString })
+const accessBy = pool => ({ read: (text, values) => pool.query(text, values), write: work => onClient(pool, work) })
+
+async function onClient(pool, work) {
+  const client = await pool.connect()
+  return work(client).finally(() => client.release())
+}
+
+/** Two plain pools. `readsPrimary` gets the time of the user's last write. */
+function plain(urls, readsPrimary) {
+  const [primary, replica] = urls.map(poolAt)
+  const wroteAt = new Map()
+  return {
+    serve: (user, page) =>
+      page({
+        read: (text, values) => (readsPrimary(wroteAt.get(user)) ? primary : replica).query(text, values),
+        write: work => onClient(primary, work).finally(() => wroteAt.set(user, performance.now())),
+      }),
+    close: () => Promise.all([primary.end(), replica.end()]),
+  }
+}
+
+async function library([primary, ...replicas], options) {
+  const db = await tidemark({ primary, replicas, pool: POOL, ...options })
+  const access = accessBy(db.pool)
+  return { db, serve: (_, page) => page(access), close: () => db.close() }
+}
+
+/** A user's concurrent pages each bring back a token, as cookies with their own names do. */
+function tokenJar() {
+  const jar = new Map()
+  return {
+    of: user => jar.get(user) ?? [],
+    replace: (user, sent, token) => jar.set(user, [...(jar.get(user) ?? []).filter(each => !sent.includes(each)), token]),
+  }
+}
+
+async function sessions(urls) {
+  const { db, serve, close } = await library(urls, { secret: SECRET })
+  const jar = tokenJar()
+  return {
+    async serve(user, page) {
+      const sent = jar.of(user)
+      const session = db.session(sent)
+      const result = await session.run(() => serve(user, page))
+      if (session.changed) jar.replace(user, sent, session.token())
+      return result
+    },
+    close,
+  }
+}
+
+async function proxy(urls, options) {
+  const running = await startProxyProcess(urls, options, { TIDEMARK_PROXY_SECRET: SECRET })
+  const pool = poolAt(running.url)
+  const access = accessBy(pool)
+  return { pool, serve: (_, page) => page(access), close: () => pool.end().then(() => running.stop()) }
+}
+
+/** As the middleware does: one connection for each page, with a SET before it and a SHOW after it. */
+async function proxyWithTokens(urls) {
+  const { pool, close } = await proxy(urls, [])
+  const jar = tokenJar()
+  const serve = (user, page) =>
+    onClient(pool, async client => {
+      const sent = jar.of(user)
+      await client.query(`SET tidemark.token = ${client.escapeLiteral(sent.join() || 'none')}`)
+      const result = await page({ read: (text, values) => client.query(text, values), write: work => work(client) })
+      const token = (await client.query('SHOW tidemark.token')).rows[0]['tidemark.token']
+      if (token !== 'none') jar.replace(user, sent, token)
+      return result
+    })
+  return { serve, close }
+}

@@ -1,0 +1,90 @@
+/** Commit wait between two instances that share nothing. `test/postgres/commit-wait.test.ts` has what is the same for all engines. */
+import type { Connection } from 'mysql2/promise'
+import { expect, onTestFinished, test } from 'vitest'
+import { mysqlAdmin } from '../../src/engines/mysql/admin/mysql-admin.js'
+import type { Tidemark } from '../../src/engines/mysql/index.js'
+import { COMMITTED } from '../../src/index.js'
+import { until } from '../support/database.js'
+import { describeEachFlavor } from '../support/mysql-flavors.js'
+import { REPLICA, useLabelledCluster } from './labelled-cluster.js'
+
+const SCHEMA = [
+  'CREATE TABLE items (id int PRIMARY KEY)',
+  'CREATE FUNCTION add_item(n int) RETURNS int DETERMINISTIC BEGIN INSERT INTO items VALUES (n); RETURN 1; END',
+]
+const ADD = 'INSERT INTO items VALUES (?)'
+const LOOK = 'SELECT node, (SELECT count(*) FROM items WHERE id = ?) AS n FROM here'
+
+let ids = 0
+
+async function look(db: Tidemark, id: number): Promise<{ readonly node: string; readonly n: number }> {
+  const [rows] = await db.pool.promise().query(LOOK, [id])
+  return (rows as never[])[0]!
+}
+
+describeEachFlavor('commit wait', flavor => {
+  const kit = useLabelledCluster(flavor, SCHEMA)
+  const open = (commitWaitMs = 200, config = {}) => kit.open({ guarantee: 'commit-wait', commitWaitMs, ...config })
+  const untilReplicaServes = (db: Tidemark) => until(async () => (await look(db, 0)).node === 'replica', 'the replica serves')
+
+  const inOrder =
+    (...texts: string[]) =>
+    async (connection: Connection, id: number) => {
+      for (const text of texts) await connection.query(text, text.includes('?') ? [id] : undefined)
+    }
+
+  test.each<[string, (connection: Connection, id: number, db: Tidemark) => Promise<unknown>]>([
+    ['pool.query', (_, id, db) => db.pool.promise().query(ADD, [id])],
+    ['execute', (connection, id) => connection.execute(ADD, [id])],
+    ['a stored function', inOrder('SELECT add_item(?)')],
+    ['COMMIT', inOrder('BEGIN', ADD, 'COMMIT')],
+    ['COMMIT AND CHAIN', inOrder('BEGIN', ADD, 'COMMIT AND CHAIN')],
+    ['a second BEGIN', inOrder('BEGIN', ADD, 'BEGIN')],
+    ['autocommit', inOrder('SET autocommit = 0', ADD, 'SET autocommit = 1')],
+    [
+      'a duplicate key',
+      async (connection, id) => {
+        await kit.cluster.query('primary', `INSERT INTO items VALUES (${id})`)
+        await expect(connection.query(ADD, [id])).rejects.toThrow(/Duplicate/)
+      },
+    ],
+  ])('another process sees what the answer has told of: %s', async (_, write) => {
+    const [reader, writer, id] = [await open(), await open(), ++ids]
+    const connection = await writer.pool.promise().getConnection()
+    await untilReplicaServes(reader)
+    await kit.cluster.pause(REPLICA)
+    await look(reader, id)
+    await write(connection, id, writer)
+    expect(await look(reader, id)).toEqual({ node: 'primary', n: 1 })
+    connection.release()
+  })
+
+  test('a write is acknowledged when the replica has it, which then serves; one that skips the wait is missed', async () => {
+    const [reader, writer] = [await open(10_000), await open(10_000)]
+    await untilReplicaServes(reader)
+    const session = writer.session()
+    await session.query(ADD, [++ids])
+    expect(session.lastWrite).toMatchObject({ policy: 'commit-wait', acknowledged: true })
+    expect(await look(reader, ids)).toEqual({ node: 'replica', n: 1 })
+    await kit.cluster.pause(REPLICA)
+    await session.query(ADD, [++ids], { writePolicy: COMMITTED })
+    expect(await look(reader, ids)).toEqual({ node: 'replica', n: 0 })
+  })
+
+  test('different bounds are reported in the log and by status', async () => {
+    const lines: string[] = []
+    const logger = { warn: (line: string) => lines.push(line) }
+    const both = [await open(200, { logger }), await open(9_999, { logger })]
+    const isTold = async () => {
+      for (const db of both) await db.wake()
+      return lines.some(line => line.includes('200 ms and 2 servers') && line.includes('9999 ms and 2 servers'))
+    }
+    await until(isTold, 'a line in the log', 30_000)
+    const urls = kit.cluster.nodes.map(name => kit.cluster.url(name))
+    const [group] = await mysqlAdmin(urls, { connectTimeoutMs: 20_000, pollTimeoutMs: 20_000, guarantee: 'latest' }).examine()
+    const db = await group!.open()
+    onTestFinished(() => db.close())
+    const found = group!.servers[0]!.problems(db.status()[0]!, true).map(({ found }) => found)
+    expect(found).toContainEqual(expect.stringMatching(/different settings of commit wait: .*9999 ms/))
+  })
+})
