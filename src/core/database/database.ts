@@ -10,7 +10,7 @@ import type { Node } from '../cluster/node.js'
 import { SILENT_AFTER } from '../cluster/succession.js'
 import { WaitingRoom } from '../cluster/waiting-room.js'
 import { type Stats, StatsCollector } from '../events/stats.js'
-import type { Engine, EngineNode, Lease, NodeSpec } from '../execution/engine.js'
+import type { Engine, EngineNode, Lease, NodeSpec, WaitSetting } from '../execution/engine.js'
 import { Executor } from '../execution/executor.js'
 import { Judge } from '../execution/judge.js'
 import { Position } from '../position/position.js'
@@ -41,6 +41,7 @@ import { Membership } from './membership.js'
 import { type NodeStatus, statusOf } from './node-status.js'
 import { Notices } from './notices.js'
 import { OperatorLog } from './operator-log.js'
+import { comparePeers } from './peer-settings.js'
 import { recurringWarnings } from './recurring-warnings.js'
 import { secretOf } from './secret-of.js'
 import { askAgainIfSilent } from './start-checks.js'
@@ -76,7 +77,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   #stored: StoredPositions | undefined
   #expiry: Expiry | undefined
   #regions: Regions | undefined
-  #stopTelling: (() => void) | undefined
+  #stopTelling: readonly (() => void)[] = []
   #closed: Promise<void> | undefined
 
   /** Opens no connection: `start` does. Throws {@link ConfigurationError} when the configuration cannot work. */
@@ -309,7 +310,15 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#notices.start()
     this.#decisions.start()
     const { commitWait } = this.executor
-    this.#stopTelling = commitWait && tellHeldWrites(this.cluster, commitWait.boundMs, this.clock, this.#log)
+    if (commitWait !== undefined && this.#closed === undefined) this.#tellOfCommitWait(commitWait.boundMs, pollTimeoutMs)
+  }
+
+  #tellOfCommitWait(boundMs: number, timeoutMs: number): void {
+    const { cluster, clock } = this
+    const log = this.#log
+    const share = (primary: Node, own: WaitSetting) =>
+      inBackground(async () => this.#engine.shareSetting?.(this.#byNode.get(primary)!, own, timeoutMs) ?? [])
+    this.#stopTelling = [tellHeldWrites(cluster, boundMs, clock, log), comparePeers(boundMs, { cluster, clock, log, share })]
   }
 
   /**
@@ -370,7 +379,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   async #shutDown(): Promise<void> {
     this.#monitor.stop()
     this.#notices.close()
-    this.#stopTelling?.()
+    for (const stop of this.#stopTelling) stop()
     this.#stored?.close()
     this.#regions?.ownLog.close()
     this.#expiry?.stop()
