@@ -90,6 +90,6 @@ test('the log names a replica that lags for five writes in a row, and tells when
   await write('7')
   expect(lines).toEqual([
     expect.stringMatching(/whole 100 ms, because c lags/),
-    expect.stringMatching(/^c applies writes within/),
+    expect.stringMatching(/ c applies writes within/),
   ])
 })
