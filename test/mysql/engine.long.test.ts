@@ -9,6 +9,7 @@ import { describeTokenStore } from '../stores/token-store-contract.js'
 import { portOf, SECRET, until, withPort } from '../support/database.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
+import { CONNECTION_SCHEMA, describeConnectionState } from './connection-state.js'
 import { nodeOf, open, PATIENCE_MS, runAll, scalar, untilServedBy } from './engine-kit.js'
 
 const REPLICA = 'replica-1'
@@ -77,7 +78,7 @@ describeEachFlavor('the engine', flavor => {
 
   beforeAll(async () => {
     cluster = await startMysqlCluster({ flavor, replicas: 1 })
-    await runAll(cluster, 'primary', ...SCHEMA)
+    await runAll(cluster, 'primary', ...SCHEMA, ...CONNECTION_SCHEMA)
     await cluster.caughtUp()
   }, MYSQL_START_MS)
   afterAll(() => cluster?.close())
@@ -225,21 +226,25 @@ describeEachFlavor('the engine', flavor => {
       await db.session().query('START TRANSACTION')
       await db.session().query('INSERT INTO t VALUES (?, 1)', [++ids])
       expect(await cluster.query('primary', READ, [ids])).toEqual([{ v: 1 }])
-      expect(log.filter(line => line.includes('getConnection()'))).toHaveLength(1)
+      await db.session().query('USE other')
+      const told = log.filter(line => line.includes('getConnection()')).map(line => line.split(' …')[0])
+      expect(told).toEqual(['"USE', '"SET TIME_ZONE', '"SET NAMES', '"START'])
     })
   })
 
-  test('a reset keeps what the login and the application have set up', async () => {
+  test('the next user gets what the login and the application set up', async () => {
     await cluster.query('primary', 'SET GLOBAL init_connect = "SET time_zone = \'+03:00\'; SET group_concat_max_len = 77"')
     onTestFinished(() => runAll(cluster, 'primary', "SET GLOBAL init_connect = ''"))
     const { db } = await alone(ONE, 'modest')
     db.pool.on('connection', connection => connection.query("SET @tenant = 'shop'"))
-    const state = "SELECT CONCAT_WS(' ', @@time_zone, @@group_concat_max_len, @tenant, @@sql_mode, CONNECTION_ID())"
+    const state = "SELECT CONCAT_WS(' ', @@time_zone, @@group_concat_max_len, @tenant, @@sql_mode)"
     const before = await scalar(db.session(), state)
     expect(before).toMatch(/^\+03:00 77 shop .*IGNORE_SPACE/)
     await db.session().query("SET @tenant = 'other', group_concat_max_len = 5")
     expect(await scalar(db.session(), state)).toBe(before)
   })
+
+  describeConnectionState(flavor, () => cluster)
 
   describe('Tidemark’s own machinery causes no outage', () => {
     test('without a connection for the monitor, the pool serves', async () => {

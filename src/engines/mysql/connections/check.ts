@@ -8,8 +8,11 @@ import type { Clock } from '../../../core/support/clock.js'
 import { isServerError } from '../driver/driver-errors.js'
 import type { Wire } from '../driver/wire.js'
 import { boundsReads } from '../server/positions.js'
-import { CHECK, isOn, LOCATE, PLAIN_CHECK, READ_ONLY, type Row, restore, setUp } from '../server/questions.js'
+import { CHECK, isOn, LOCATE, PLAIN_CHECK, READ_ONLY, type Row } from '../server/questions.js'
+import { askSettings, assignment, type LoginSettings } from '../server/session-settings.js'
+import { sessionQuestion, setUp } from '../server/set-up.js'
 import type { Observer } from './observer.js'
+import type { NodeSettings } from './primary-settings.js'
 
 /** What is known of a connection. It leads to one life of one server. */
 export interface Checked {
@@ -18,11 +21,16 @@ export interface Checked {
   readonly writes: string | undefined
   readonly autocommit: boolean
   readonly isReadOnly: boolean
+  readonly isLogged: boolean
+  /** The settings that the connection was given, before the application has set it up. `undefined`: they are not known. */
+  readonly settings: LoginSettings | undefined
+  /** Whether a reset gives what a new connection would have. The server runs `init_connect` only at a login. */
+  readonly canReset: boolean
   /** Asks the server for its position, after all earlier statements on this connection. */
   locate(): Promise<Observation>
   /** Asks for a position that includes all that this connection has written or read. */
   position(): Promise<Position | undefined>
-  /** Queues a reset and the set-up. If either fails, the connection is cut. */
+  /** Resets the connection, and sets it up again. If a step fails, the connection is cut. */
   reset(): Promise<void>
 }
 
@@ -32,53 +40,72 @@ export interface CheckContext {
   readonly clock: Clock
   /** Whether the connection is read-only on a primary, too. */
   readonly onlyReads: boolean
-  /** Lets the application set the connection up, before Tidemark does. `undefined`: the connection is Tidemark's own. */
+  readonly settings: NodeSettings
+  /** Whether the login shows which settings the application's user gets. */
+  readonly tellsSettings: boolean
+  /** Lets the application set the connection up. `undefined`: the connection is Tidemark's own. */
   readonly onConnection: ((connection: Connection) => void) | undefined
 }
 
-export async function check(wire: Wire, { observer, cluster, clock, onlyReads, onConnection }: CheckContext): Promise<Checked> {
+type SetUp = Pick<Checked, 'row' | 'autocommit' | 'isReadOnly' | 'isLogged' | 'settings' | 'canReset' | 'reset'>
+
+const unlessRefused = (error: unknown) => (isServerError(error) ? undefined : Promise.reject(error))
+
+export async function check(wire: Wire, context: CheckContext): Promise<Checked> {
+  const { observer, cluster, clock, settings, onConnection } = context
   const ask = (sql: string) => wire.ask(sql)
-  const ifRefused = (sql: string) => (error: unknown) => (isServerError(error) ? ask(sql) : Promise.reject(error))
-  onConnection?.(wire.connection)
   const sentAt = clock.now()
-  const row = (await ask(CHECK).catch(ifRefused(PLAIN_CHECK)))[0]!
+  const row = ((await ask(CHECK).catch(unlessRefused)) ?? (await ask(PLAIN_CHECK)))[0]!
   const seen = await observer.observe(ask, row, sentAt)
   const { incarnation, role, refusal } = seen
-  const isReadOnly = role === 'replica' || onlyReads
-  // A server that tracks nothing still serves: positions are asked for, and a connection with state is closed.
-  const setUpText = setUp(row, isReadOnly)
-  if (onConnection !== undefined) await ask(setUpText).catch(ifRefused(isReadOnly ? READ_ONLY : 'SELECT 1'))
+  const login = context.tellsSettings ? await askSettings(ask, row).catch(unlessRefused) : undefined
+  if (login !== undefined) settings.login = login
   const locate = async () => {
     const sentAt = clock.now()
     const answer = refusal === undefined ? (await ask(LOCATE))[0]! : row
     return observer.describe(answer, { sentAt, receivedAt: clock.now(), incarnation, role })
   }
   const hasBound = refusal === undefined && boundsReads(row, role === 'primary')
+  const isReadOnly = role === 'replica' || context.onlyReads
+  const own = { row, autocommit: isOn(row.autocommit ?? '1'), isReadOnly, isLogged: true, settings: login, canReset: false }
   return {
-    row,
+    ...(onConnection === undefined ? { ...own, reset: async () => wire.cut() } : await forApplication(wire, own, context)),
     seen,
     writes: writesOf(seen),
-    autocommit: isOn(row.autocommit ?? '1'),
-    isReadOnly,
     locate,
     position: async () => (hasBound ? cluster.positionOf(await locate()) : undefined),
+  }
+}
+
+/** The order is that of a plain pool on the primary: the login's settings, then the application's. Tidemark's come last. */
+async function forApplication(wire: Wire, own: Omit<SetUp, 'reset'>, context: CheckContext): Promise<SetUp> {
+  const ask = (sql: string) => wire.ask(sql)
+  const given = own.isReadOnly ? await context.settings.forReads(ask, own.settings) : undefined
+  const values = given?.values ?? own.settings?.values
+  context.onConnection!(wire.connection)
+  const session = (await ask(sessionQuestion(own.row)).catch(unlessRefused))?.[0]
+  const setUpText = session && setUp(own.row, session, own.isReadOnly)
+  // A server that tracks nothing still serves: positions are asked for, and a connection with state is closed.
+  const isSetUp = setUpText !== undefined && (await ask(setUpText).catch(unlessRefused)) !== undefined
+  if (!isSetUp && own.isReadOnly) await ask(READ_ONLY)
+  const reset = async () => {
+    await new Promise<void>((resolve, reject) => wire.connection.reset(error => (error ? reject(error) : resolve())))
+    // The server forgets the mode that the driver has asked for, and MySQL also the character set.
+    if (values !== undefined) await ask(assignment(values))
+    context.onConnection!(wire.connection)
+    if (isSetUp || own.isReadOnly) await ask(isSetUp ? setUpText : READ_ONLY)
+  }
+  return {
+    row: { ...own.row, db: session?.db ?? own.row.db },
+    autocommit: isOn(session?.autocommit ?? own.row.autocommit ?? '1'),
+    isReadOnly: own.isReadOnly || isOn(session?.read_only),
+    isLogged: isOn(session?.logs ?? '1'),
+    settings: own.isReadOnly ? given?.source : own.settings,
+    canReset: isSetUp && values !== undefined && !isOn(session!.has_init_connect),
     reset: () =>
-      new Promise<void>((resolve, reject) => {
-        // Cut at once, before the driver sends the next statement: it must not run on a connection that is not set up.
-        const fail = (error: Error) => {
-          wire.cut(error)
-          reject(error)
-        }
-        const orFail = (error: Error | null) => error && fail(error)
-        const { connection } = wire
-        connection.reset(orFail)
-        for (const sql of restore(row)) connection.query(sql, orFail)
-        try {
-          onConnection?.(connection)
-        } catch (error) {
-          fail(error as Error)
-        }
-        connection.query(setUpText, error => (error ? fail(error) : resolve()))
+      reset().catch(error => {
+        wire.cut(error)
+        throw error
       }),
   }
 }

@@ -2,18 +2,26 @@
  * Knows which names lead to the application's code: views, and tables with triggers. Such code may set a variable or
  * take a lock, unseen in the statement's text. So the connection is reset after the statement, whatever the code does.
  *
- * The list is read from the primary while statements run, and nobody waits for it. Without a fresh list, every
+ * The list is read from the primary while statements run, and no statement waits for it. If the list is old, as in a
+ * quiet application, the statement's connection waits for the next list before its next user. If that list is late, the
  * statement counts as reaching code. A name never leaves the list, since a replica may still have the dropped object.
  */
 import type { Clock } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
-import { type Ask, isMariadb, NAMES_WITH_CODE, type Row, seesTriggers } from '../server/questions.js'
+import { settleWithin } from '../../../core/support/settle-within.js'
+import { type Ask, isMariadb, NAMES_WITH_CODE, NAMES_WITH_SEQUENCE, type Row, seesTriggers } from '../server/questions.js'
+import { HARMLESS } from '../statement/builtins.js'
 import type { Statement } from '../statement/statement.js'
 
 /** A list is read again after half of this time. */
 const FRESH_MS = 1_000
 /** A list that is slow to read lasts longer, so that it takes at most a tenth of one connection's time. */
 const FRESH_PER_MS = 20
+/** How long after its question a list is awaited. A reset is quicker than a longer wait. */
+const AWAITED_MS = 250
+
+/** A promise: the verdict needs a list that is being read. It never rejects. */
+export type ReachesCode = boolean | Promise<boolean>
 
 export interface CodeWatchContext {
   readonly clock: Clock
@@ -33,25 +41,23 @@ export class CodeWatch {
   #dueAt = Number.NEGATIVE_INFINITY
   #freshUntil = Number.NEGATIVE_INFINITY
   #changedAt = Number.NEGATIVE_INFINITY
-  #isReading = false
+  /** Settles when the list that is being read has come, or is late. */
+  #reading: Promise<unknown> | undefined
+  #isLate = false
 
   constructor(context: CodeWatchContext) {
     this.#context = context
   }
 
-  reachesCode(statement: Statement): boolean {
+  reachesCode(statement: Statement): ReachesCode {
     const { kind, words, callsCode } = statement
     if (callsCode || words === undefined) return true
     if (kind === 'begin' || kind === 'end') return false
     const now = this.#context.clock.now()
-    if (now >= this.#dueAt && !this.#isReading) inBackground(() => void this.#read())
-    if (now >= this.#freshUntil || (kind === 'write' && !this.#seesTriggers)) return true
-    let verdict = this.#verdicts.get(statement)
-    if (verdict === undefined) {
-      verdict = words.some(word => this.#names.has(word))
-      this.#verdicts.set(statement, verdict)
-    }
-    return verdict
+    if (now >= this.#dueAt && this.#reading === undefined) inBackground(() => this.#begin())
+    if (now < this.#freshUntil) return this.#isListed(statement)
+    if (this.#reading === undefined || this.#isLate || (this.#hasListed && this.#isListed(statement))) return true
+    return this.#reading.then(() => now >= this.#freshUntil || this.#isListed(statement))
   }
 
   /** This process has changed the schema. */
@@ -60,15 +66,38 @@ export class CodeWatch {
     this.#dueAt = this.#freshUntil = Number.NEGATIVE_INFINITY
   }
 
+  #isListed(statement: Statement): boolean {
+    if (statement.kind === 'write' && !this.#seesTriggers) return true
+    let verdict = this.#verdicts.get(statement)
+    if (verdict === undefined) {
+      verdict = statement.words!.some(word => this.#names.has(word))
+      this.#verdicts.set(statement, verdict)
+    }
+    return verdict
+  }
+
+  #begin(): void {
+    this.#isLate = false
+    const done = this.#read().then(() => {
+      this.#reading = undefined
+    })
+    this.#reading = settleWithin(this.#context.clock, AWAITED_MS, () => done).then(settled => {
+      this.#isLate = 'cause' in settled
+    })
+  }
+
   async #read(): Promise<void> {
     const { clock, onPrimary, onNewCode, warn } = this.#context
-    this.#isReading = true
     try {
       await onPrimary(async (ask, row) => {
         const askedAt = clock.now()
         const sees = isMariadb(row) || seesTriggers(await ask('SHOW GRANTS'))
         const known = this.#names.size
-        for (const { name } of await ask(NAMES_WITH_CODE)) this.#names.add(name!)
+        const objects = await ask(NAMES_WITH_CODE)
+        const counting = objects.some(({ kind }) => kind === 'SEQUENCE') ? await ask(NAMES_WITH_SEQUENCE) : []
+        // A stored function shows in the text, unless it has the name of one that other versions have built in.
+        for (const { name, kind } of [...objects, ...counting])
+          if (kind !== 'FUNCTION' || HARMLESS.has(name!)) this.#names.add(name!)
         if (this.#names.size > known) this.#verdicts = new WeakMap()
         if (this.#names.size > known && this.#hasListed) onNewCode()
         if (!sees && (this.#seesTriggers || !this.#hasListed)) warn(HIDDEN_TRIGGERS)
@@ -82,7 +111,6 @@ export class CodeWatch {
     } catch {
       this.#dueAt = clock.now() + FRESH_MS
     }
-    this.#isReading = false
   }
 }
 

@@ -83,7 +83,7 @@ export class Connections implements LeaseHome {
   take(): PooledLease | undefined {
     for (let lease = this.#idle.pop(); lease !== undefined; lease = this.#idle.pop()) {
       if (lease.wire.isBroken || !this.#context.isCurrent(lease.checked)) this.#end(lease)
-      else if (lease.hasState) this.#reset(lease)
+      else if (lease.hasState) this.#clean(lease)
       else {
         this.#context.events?.emit('acquire', lease.connection)
         return lease
@@ -111,17 +111,17 @@ export class Connections implements LeaseHome {
 
   giveBack(lease: PooledLease, discard: boolean): void {
     this.#context.events?.emit('release', lease.connection)
-    if (discard || lease.wire.isBroken || this.#closed !== undefined) this.#end(lease, discard)
-    else if (lease.hasState || lease.isUncommitted || !lease.checked.autocommit || this.#context.options.resetOnRelease)
-      this.#reset(lease)
-    else this.#offer(lease)
+    if (this.#context.options.resetOnRelease) lease.leavesState()
+    if (discard || lease.wire.isBroken || lease.isOutdated || this.#closed !== undefined) this.#end(lease, discard)
+    else if (lease.isClean) this.#offer(lease)
+    else this.#clean(lease)
     this.onGivenBack()
   }
 
   /** Resets each connection before its next lease. */
   resetAll(): void {
-    for (const lease of this.#leases) lease.hasState = true
-    for (const lease of this.#idle.splice(0)) this.#reset(lease)
+    for (const lease of this.#leases) lease.leavesState()
+    for (const lease of this.#idle.splice(0)) this.#clean(lease)
   }
 
   /** Closes the free connections. The others are closed at their release. */
@@ -196,10 +196,10 @@ export class Connections implements LeaseHome {
     }
   }
 
-  #reset(lease: PooledLease): void {
+  #clean(lease: PooledLease): void {
     inBackground(() =>
-      this.#comes(lease.wire, () => lease.reset()).then(
-        () => this.#offer(lease),
+      this.#comes(lease.wire, () => lease.clean()).then(
+        isClean => (isClean ? this.#offer(lease) : this.#end(lease)),
         () => this.#end(lease, true),
       ),
     )

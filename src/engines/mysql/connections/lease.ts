@@ -2,28 +2,34 @@
 import type { Connection, ResultSetHeader } from 'mysql2'
 import type { Lease as EngineLease } from '../../../core/execution/engine.js'
 import type { Position } from '../../../core/position/position.js'
-import { breaksConnection } from '../driver/driver-errors.js'
+import { breaksConnection, isReadOnlyServer, isServerError } from '../driver/driver-errors.js'
 import { type Answer, answerTo, type Request } from '../driver/request.js'
+import { AUTOCOMMIT, IN_TRANSACTION } from '../driver/server-status.js'
 import type { Wire } from '../driver/wire.js'
-import type { StateUse } from '../statement/statement.js'
+import { isOn, READ_ONLY, READ_WRITE, ROLLBACK } from '../server/questions.js'
+import type { Statement } from '../statement/statement.js'
 import type { Checked } from './check.js'
-
-/** Bits of the server's status in each header. */
-const IN_TRANSACTION = 1
-const AUTOCOMMIT = 2
+import type { ReachesCode } from './code-watch.js'
+import { CLEAR_ALL, Traces } from './traces.js'
 
 export interface Lease extends EngineLease {
   readonly connection: Connection
   readonly wire: Wire
   readonly checked: Checked
+  /** Whether `sql_log_bin` is on, so that replicas get this connection's writes. */
+  isLogged(): boolean
   /** Sends a statement. Never rejects. Notes what the server says that the statement has left. */
   send(request: Request): Promise<Answer>
   /**
-   * To be called before each statement. After `leaves`, the connection is reset before its next lease. If the first
-   * statement of a lease `reads` state, such as `LAST_INSERT_ID()`, it sees none of another `user`.
+   * To be called before each statement. Notes what it may leave behind, and clears what it could see of another `user`.
+   * If that takes a statement, it returns a promise. If the promise rejects, the caller's statement must not be sent.
    */
-  uses(state: StateUse, user?: unknown): void
-  /** Resets the connection, and sets it up again. Statements that are sent meanwhile wait. If it fails, they fail. */
+  prepareFor(statement: Statement, reachesCode: ReachesCode, user: unknown): Promise<void> | undefined
+  /** The connection is reset before its next lease. */
+  leavesState(): void
+  /** Makes the connection read-only until its release. Rejects with the driver's error. */
+  guard(): Promise<void>
+  /** Resets the connection, and sets it up again. If that fails, the connection is cut. */
   reset(): Promise<void>
   /** Asks for a position that includes all that this connection has written or read. `undefined`: not known. Never rejects. */
   position(): Promise<Position | undefined>
@@ -50,12 +56,16 @@ export class PooledLease implements Lease {
   readonly writes: string | undefined
   /** Whether anything may be left on the connection. */
   hasState = false
-  /** Whether the last header has shown an open transaction, or that statements are not committed at once. */
-  isUncommitted = false
-  isNewLease = true
+  /** Whether the connection is to be closed at its release. */
+  isOutdated = false
   freeSince = 0
-  /** Who has used the connection since its last reset. */
-  #user: unknown
+  /** Whether the last header has shown an open transaction, or that statements are not committed at once. */
+  #isUncommitted = false
+  #isGuarded = false
+  #isLogged: boolean
+  /** The verdicts that are still awaited for statements of this lease. */
+  #verdicts: Promise<boolean> | undefined
+  readonly #traces = new Traces()
   readonly #home: LeaseHome
 
   constructor(wire: Wire, checked: Checked, home: LeaseHome) {
@@ -64,7 +74,17 @@ export class PooledLease implements Lease {
     this.checked = checked
     this.incarnation = checked.seen.incarnation
     this.writes = checked.writes
+    this.#isLogged = checked.isLogged
     this.#home = home
+  }
+
+  /** Whether the next user may get the connection as it is. */
+  get isClean(): boolean {
+    return !this.hasState && !this.#isUncommitted && !this.#isGuarded && this.#verdicts === undefined && this.checked.autocommit
+  }
+
+  isLogged(): boolean {
+    return this.#isLogged
   }
 
   send(request: Request): Promise<Answer> {
@@ -72,29 +92,60 @@ export class PooledLease implements Lease {
   }
 
   readonly #note = ({ error, rows, fields }: Answer): void => {
+    if (error !== undefined) this.#traces.hasId = true
     if (error !== undefined && breaksConnection(error)) this.wire.isBroken = true
+    // As in mysql2's pool: the address may lead to a new primary by now.
+    if (isReadOnlyServer(error) && this.writes !== undefined) this.isOutdated = true
     // Plain rows have no header. Several results have a list of fields for each, or none.
     if (Array.isArray(fields) && !Array.isArray(fields[0]) && fields[0] !== undefined) return
     for (const header of (Array.isArray(rows) ? rows : [rows]) as (ResultSetHeader | undefined)[]) {
       if (header?.serverStatus === undefined) continue
-      this.isUncommitted = (header.serverStatus & (IN_TRANSACTION | AUTOCOMMIT)) !== AUTOCOMMIT
+      this.#isUncommitted = (header.serverStatus & (IN_TRANSACTION | AUTOCOMMIT)) !== AUTOCOMMIT
+      if (header.insertId) this.#traces.hasId = true
       if (header.stateChanges?.trackStateChange) this.hasState = true
+      const logs = header.stateChanges?.systemVariables.sql_log_bin
+      if (logs !== undefined) this.#isLogged = isOn(logs)
     }
   }
 
-  uses(state: StateUse, user: unknown = Symbol()): void {
-    if (this.isNewLease) {
-      if (state === 'reads' && this.#user !== undefined && this.#user !== user) this.reset().catch(() => {})
-      this.isNewLease = false
-      this.#user = this.#user === undefined || this.#user === user ? user : SEVERAL
+  prepareFor(statement: Statement, reachesCode: ReachesCode, user: unknown, isKept = false): Promise<void> | undefined {
+    if (statement.state === 'leaves' || reachesCode === true) this.hasState = true
+    else if (reachesCode !== false) {
+      const earlier = this.#verdicts
+      this.#verdicts = reachesCode.then(reaches => reaches || (earlier ?? false))
     }
-    if (state === 'leaves') this.hasState = true
+    const clearing = this.#traces.clearingFor(statement, user, this.writes !== undefined && (isKept || reachesCode !== false))
+    return clearing === undefined ? undefined : this.#clear(clearing)
   }
 
-  reset(): Promise<void> {
-    this.hasState = this.isUncommitted = false
-    if (this.isNewLease) this.#user = undefined
-    return this.checked.reset()
+  leavesState(): void {
+    this.hasState = true
+  }
+
+  async guard(): Promise<void> {
+    this.#isGuarded = true
+    await this.wire.ask(READ_ONLY)
+  }
+
+  async reset(): Promise<void> {
+    this.hasState = !this.checked.canReset
+    this.#isUncommitted = this.#isGuarded = false
+    this.#isLogged = this.checked.isLogged
+    this.#verdicts = undefined
+    this.#traces.cleared()
+    await this.checked.reset()
+  }
+
+  /** Makes the connection what a new one would be. Resolves to false if only a new one will do. */
+  async clean(): Promise<boolean> {
+    if (!this.hasState && (await this.#verdicts)) this.hasState = true
+    this.#verdicts = undefined
+    if (this.hasState && !this.checked.canReset) return false
+    if (this.hasState) await this.reset()
+    else if (this.#isUncommitted || !this.checked.autocommit) await this.wire.ask(ROLLBACK)
+    if (this.#isGuarded) await this.wire.ask(READ_WRITE)
+    this.#isUncommitted = this.#isGuarded = false
+    return true
   }
 
   position(): Promise<Position | undefined> {
@@ -105,8 +156,11 @@ export class PooledLease implements Lease {
     const { connection, wire, checked, incarnation, writes } = this
     const kept: Lease = {
       ...{ connection, wire, checked, incarnation, writes },
+      isLogged: () => this.#isLogged,
       send: request => this.send(request),
-      uses: (state, user) => this.uses(state, user),
+      prepareFor: (statement, reachesCode, user) => this.prepareFor(statement, reachesCode, user, true),
+      leavesState: () => this.leavesState(),
+      guard: () => this.guard(),
       reset: () => this.reset(),
       position: () => (wire.isBroken ? this.position() : this.#home.positionElsewhere(incarnation).catch(() => this.position())),
       kept: () => kept,
@@ -116,9 +170,21 @@ export class PooledLease implements Lease {
   }
 
   release(discard = false): void {
-    this.isNewLease = true
+    this.#traces.released()
     this.#home.giveBack(this, discard)
   }
-}
 
-const SEVERAL = Symbol('several users')
+  /** If the server refuses the statement, a reset does the same. It must not erase what the user has done since. */
+  async #clear(sql: string): Promise<void> {
+    try {
+      await this.wire.ask(sql)
+    } catch (error) {
+      if (this.#isUncommitted || sql !== CLEAR_ALL || !isServerError(error) || !this.checked.canReset) {
+        this.wire.cut(error as Error)
+        throw error
+      }
+      await this.reset()
+      this.hasState = true
+    }
+  }
+}

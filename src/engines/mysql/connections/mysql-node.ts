@@ -7,18 +7,20 @@ import type { EngineNode, LatestAnswer } from '../../../core/execution/engine.js
 import type { Caller } from '../../../core/fairness/fair-queue.js'
 import { PoolTurns } from '../../../core/fairness/pool-turns.js'
 import type { Observation } from '../../../core/position/lineage.js'
+import { batched } from '../../../core/support/batched.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { MAX_TIMER_MS } from '../../../core/support/kinds.js'
 import type { MysqlNodeSpec } from '../config.js'
 import type { Driver } from '../driver/driver.js'
 import { isServerError, PoolError } from '../driver/driver-errors.js'
 import { SYSTEM } from '../server/positions.js'
-import { LOCATE, PLAIN_CHECK, POSITION } from '../server/questions.js'
+import { LOCATE, PLAIN_CHECK, POSITION, type Row } from '../server/questions.js'
 import { check } from './check.js'
 import { Connections, timedOut } from './connections.js'
 import type { Lease } from './lease.js'
 import { Observer, type Peer } from './observer.js'
 import { OwnConnections, type Purpose, within } from './own-connections.js'
+import { NodeSettings } from './primary-settings.js'
 
 export interface NodeContext {
   readonly cluster: Cluster
@@ -27,7 +29,7 @@ export interface NodeContext {
   /** The option `connectTimeoutMs`, if it is given. */
   readonly waitMs: number | undefined
   readonly pollTimeoutMs: number
-  nodes(): readonly Peer[]
+  nodes(): readonly MysqlNode[]
 }
 
 export class MysqlNode implements EngineNode<Lease>, Peer {
@@ -36,6 +38,9 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   /** The events of mysql2's pool. `connection` comes again after each reset, so that the application sets it up again. */
   readonly events = new EventEmitter()
   readonly own: OwnConnections
+  readonly settings: NodeSettings
+  /** The answer to the check of the newest connection. */
+  server: Row | undefined
   readonly #context: NodeContext
   readonly #observer: Observer
   readonly #connections: Connections
@@ -52,6 +57,8 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     this.own = new OwnConnections(spec, clock, (options, purpose) => this.#pool(options, purpose))
     const peers = () => context.nodes().filter(other => other !== this)
     this.#observer = new Observer({ node, isDeclared: spec.declaredPrimary, cluster, clock, peers })
+    const ofPrimary = () => context.nodes().find(each => each.node === cluster.primary)?.settings.login
+    this.settings = new NodeSettings(clock, ofPrimary, () => this.#noteView('application', this.server?.db))
     const connections = this.#pool(spec.options)
     this.#connections = connections
     const waitMs = () => this.#waitMs
@@ -72,6 +79,10 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     return this.spec.options
   }
 
+  get filters(): Observer['filters'] {
+    return this.#observer.filters
+  }
+
   get totalCount(): number {
     return this.#connections.totalCount
   }
@@ -90,10 +101,25 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   }
 
   take(): Lease | undefined {
-    return this.#connections.take()
+    return this.#observer.isResting ? undefined : this.#connections.take()
   }
 
+  /** A read-only primary may have been replaced since the last poll. Its reads would then miss the successor's writes. */
   acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller): Promise<Lease> {
+    const acquire = () => this.#acquired(signal, caller)
+    return this.#observer.isResting ? this.#askForRole(undefined).then(acquire) : acquire()
+  }
+
+  readonly #askForRole = batched<undefined, void>(() =>
+    this.own
+      .run('latest', this.#context.pollTimeoutMs, lease => this.#ask(lease))
+      .then(
+        seen => this.#context.cluster.observe(this.node, seen),
+        () => {},
+      ),
+  )
+
+  #acquired(signal: AbortSignal | undefined, caller: Caller | undefined): Promise<Lease> {
     if (!this.#connections.hasFree) {
       const { waitForConnections = true, queueLimit } = this.options
       if (!waitForConnections) return Promise.reject(new PoolError('POOL_CONNLIMIT', 'No connections available.'))
@@ -154,6 +180,11 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     return this.own.run('position', this.#context.pollTimeoutMs / 2, ask).catch(() => false)
   }
 
+  replicatesFrom(server: string | undefined): Promise<boolean> {
+    const ask = ({ wire }: Lease) => this.#observer.replicatesFrom(sql => wire.ask(sql), server)
+    return this.own.run('position', this.#context.pollTimeoutMs / 2, ask).catch(() => false)
+  }
+
   /** A commit is acknowledged only when its GTID is in the server's set. So the plain position serves. */
   latest(timeoutMs: number): Promise<LatestAnswer> {
     return this.own.run('latest', timeoutMs, async lease => ({
@@ -209,12 +240,18 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     return this.own.beside('cancel', incarnation, kill, timeoutMs)
   }
 
+  #noteView(kind: 'monitor' | 'application', database: Row[string]): void {
+    this.#context.cluster.noteView(this.node, kind, { database: database ?? '', differenceFrom: () => this.settings.difference })
+  }
+
   #pool(options: PoolOptions, purpose?: Purpose): Connections {
     const { node, spec, events } = this
     const { cluster, clock, driver } = this.#context
     const isOwn = purpose !== undefined
     const onConnection = isOwn ? undefined : (connection: unknown) => void events.emit('connection', connection)
-    const context = { observer: this.#observer, cluster, clock, onlyReads: spec.balanced, onConnection }
+    const { settings } = this
+    const tellsSettings = !isOwn || purpose === 'catalog' || (purpose === 'monitor' && spec.monitor === undefined)
+    const context = { observer: this.#observer, cluster, clock, onlyReads: spec.balanced, settings, tellsSettings, onConnection }
     return new Connections({
       driver,
       clock,
@@ -226,16 +263,19 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
       check: async wire => {
         if (isOwn) wire.unref()
         const checked = await check(wire, context)
-        const view = { database: checked.row.db ?? '', differenceFrom: () => undefined }
-        if (!isOwn || purpose === 'monitor') cluster.noteView(node, isOwn ? 'monitor' : 'application', view)
+        this.server = checked.row
+        if (!isOwn || purpose === 'monitor') this.#noteView(isOwn ? 'monitor' : 'application', checked.row.db)
         // The monitor passes its answers on itself. At the start it collects those of all nodes first.
         if (!isOwn || purpose === 'store') cluster.observe(node, checked.seen)
         return checked
       },
-      isCurrent: ({ seen }) =>
-        (isOwn && purpose !== 'store') ||
-        spec.balanced ||
-        (seen.incarnation === node.incarnation && seen.role === node.role && seen.refusal === node.refusal),
+      isCurrent: ({ seen, settings: given }) => {
+        if (!isOwn && !settings.areCurrent(given, seen.role === 'replica' || spec.balanced)) return false
+        if (purpose === 'monitor' || spec.balanced) return true
+        // A connection that is newer than the picture may be the first to see another server at the address.
+        if (isOwn && purpose !== 'store') return seen.incarnation === node.incarnation || seen.sentAt >= node.observedAt
+        return seen.incarnation === node.incarnation && seen.role === node.role && seen.refusal === node.refusal
+      },
       positionElsewhere: incarnation => this.own.beside('position', incarnation, lease => lease.position()),
     })
   }

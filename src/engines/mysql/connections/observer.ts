@@ -8,14 +8,19 @@
  * - A replica is not read-only, and our user may not ask whether it replicates. While it has no commit of its own, it
  *   is a replica.
  * - Without GTIDs, nothing tells a promotion from a careless replica. The declared primary stays.
+ *
+ * A primary that is read-only for maintenance stays the primary: it has every write, so it serves reads, and refuses
+ * writes by itself. But a switchover begins in the same way. So it stays only while every other node answers that it
+ * still replicates from it, and they are asked again before each use of a connection (`MysqlNode.acquired`).
  */
 import type { Cluster } from '../../../core/cluster/cluster.js'
 import type { Node } from '../../../core/cluster/node.js'
 import type { Observation, Role } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { isServerError } from '../driver/driver-errors.js'
+import { askLogFilters, type Filter } from '../server/filters.js'
 import { executedOf, incarnationOf, refusalOf, type Surroundings, SYSTEM } from '../server/positions.js'
-import { type Ask, GROUP, isOn, POSITION, type Row, variablesIn } from '../server/questions.js'
+import { type Ask, GROUP, isMariadb, isOn, POSITION, type Row, variablesIn } from '../server/questions.js'
 import { askReplication, type Replication } from '../server/replication.js'
 
 /** While a server's life and `read_only` stay, it is asked again for its source and its group after these times. */
@@ -28,6 +33,8 @@ export interface Peer {
   readonly spec: { readonly declaredPrimary?: boolean }
   /** Whether it takes writes. With `alone`: and is not known to replicate. False if it does not answer soon. */
   takesWrites(alone: boolean): Promise<boolean>
+  /** Whether it replicates from this server, as far as the user may see. False if it does not answer soon. */
+  replicatesFrom(server: string | undefined): Promise<boolean>
 }
 
 export interface ObserverContext {
@@ -44,9 +51,10 @@ interface Facts extends Replication {
   readonly askedAt: number
   readonly group: Row
   readonly groupAskedAt: number
+  readonly logFilters?: readonly Filter[] | undefined
 }
 
-const ALONE: Facts = { state: '', follows: undefined, group: {}, askedAt: 0, groupAskedAt: 0 }
+const ALONE: Facts = { state: '', follows: undefined, group: {}, askedAt: 0, groupAskedAt: 0, filters: [], logFilters: [] }
 
 const isWritable = (row: Row) => !isOn(row.read_only) && !isOn(row.shares_storage)
 
@@ -58,6 +66,11 @@ export class Observer {
   /** The life in which the server took writes beside the declared primary. */
   #carelessIn: string | undefined
 
+  /** The life in which the server was the primary, unless another one has been since. */
+  #primaryIn: string | undefined
+  /** Whether the last answer was that of a read-only primary. */
+  isResting = false
+
   constructor(context: ObserverContext) {
     this.#context = context
   }
@@ -67,7 +80,10 @@ export class Observer {
     const receivedAt = this.#context.clock.now()
     const incarnation = row.life === undefined ? this.#context.node.id : incarnationOf(row)
     const facts = await this.#factsOf(ask, row)
-    return this.describe(row, { sentAt, receivedAt, incarnation, role: await this.#roleOf(row, incarnation, facts) }, facts)
+    const role = await this.#roleOf(row, incarnation, facts)
+    if (role === 'primary') this.#primaryIn = incarnation
+    this.isResting = role === 'primary' && !isWritable(row)
+    return this.describe(row, { sentAt, receivedAt, incarnation, role }, facts)
   }
 
   /** The observation of a server whose life and role are known. */
@@ -84,16 +100,43 @@ export class Observer {
       ofPrimary: this.#context.cluster.primary?.executed?.highest,
     }
     const refusal = refusalOf(row, around)
-    const seen = { ...known, system: SYSTEM, applied: undefined }
+    const seen = { ...known, system: SYSTEM, applied: undefined, isReadOnly: isPrimary && !isWritable(row) }
     return refusal === undefined
       ? { ...seen, epoch: undefined, executed: executedOf(row, around) }
       : { ...seen, epoch: 1, refusal }
+  }
+
+  /** The filters of the server's channels, and of its binary log. `undefined`: the user may not ask. */
+  get filters(): Pick<Facts, 'filters' | 'logFilters'> {
+    return this.#facts
   }
 
   /** See {@link Peer.takesWrites}. */
   async takesWrites(ask: Ask, alone: boolean): Promise<boolean> {
     const [row] = await ask(POSITION)
     return isWritable(row!) && !(alone && (await this.#factsOf(ask, row!)).follows)
+  }
+
+  /** See {@link Peer.replicatesFrom}. */
+  async replicatesFrom(ask: Ask, server: string | undefined): Promise<boolean> {
+    const [row] = await ask(POSITION)
+    const { follows, source = server } = await this.#factsOf(ask, row!)
+    return (follows ?? !isWritable(row!)) && source === server
+  }
+
+  /** Whether a read-only server is still the primary. */
+  async #staysPrimary(row: Row, life: string, { follows, group }: Facts): Promise<boolean> {
+    const { node, cluster, isDeclared, peers } = this.#context
+    const isReplaced = (cluster.appointed ?? node) !== node || peers().some(peer => peer.node.role === 'primary')
+    // A group chooses its own primary, and makes the others read-only.
+    if (isReplaced || follows || node.balanced || group.group_replication_group_name) {
+      this.#primaryIn = undefined
+      return false
+    }
+    const isFirst = isDeclared && cluster.lineage === undefined && follows === false
+    if (this.#primaryIn !== life && !isFirst && !(isDeclared && peers().length === 0)) return false
+    const server = isMariadb(row) ? row.own?.split('-')[1] : (row.own ?? undefined)
+    return !(await Promise.all(peers().map(peer => peer.replicatesFrom(server)))).includes(false)
   }
 
   async #factsOf(ask: Ask, row: Row): Promise<Facts> {
@@ -105,15 +148,20 @@ export class Observer {
     if (known !== undefined && askedAt - known.askedAt < REPLICATION_MS) return known
     const keepsGroup = known !== undefined && askedAt - known.groupAskedAt < GROUP_MS
     const group = keepsGroup ? known.group : variablesIn(row.own === undefined ? [] : await ask(GROUP))
+    // Only a restart changes the filter of the binary log.
+    const logFilters = known?.logFilters ?? (keepsGroup ? undefined : await askLogFilters(ask, row, isServerError))
     const replication = await askReplication(ask, row, isServerError)
-    this.#facts = { ...replication, state, askedAt, group, groupAskedAt: keepsGroup ? known.groupAskedAt : askedAt }
+    this.#facts = { ...replication, state, askedAt, logFilters, group, groupAskedAt: keepsGroup ? known.groupAskedAt : askedAt }
     return this.#facts
   }
 
-  async #roleOf(row: Row, life: string, { follows, group }: Facts): Promise<Role> {
+  async #roleOf(row: Row, life: string, facts: Facts): Promise<Role> {
     const { node, cluster, isDeclared, peers } = this.#context
-    if (!isWritable(row)) this.#readOnlyIn = life
-    if (!isWritable(row)) return 'replica'
+    if (!isWritable(row)) {
+      this.#readOnlyIn = life
+      return (await this.#staysPrimary(row, life, facts)) ? 'primary' : 'replica'
+    }
+    const { follows, group } = facts
     if (cluster.appointed === node) return 'primary'
     if (isDeclared && follows) {
       const leads = (peer: Peer) => (peer.node.role === undefined ? peer.takesWrites(true) : peer.node.role === 'primary')

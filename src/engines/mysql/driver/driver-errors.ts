@@ -38,6 +38,7 @@ export const isServerError = (error: unknown): boolean => errnoOf(error) > 0
 export const isMissingTable = (error: unknown): boolean => errnoOf(error) === 1146
 export const isFull = (error: unknown): boolean => FULL.has(errnoOf(error))
 export const isReadOnlyError = (error: unknown): boolean => READ_ONLY.has(errnoOf(error))
+export const isReadOnlyServer = (error: unknown): boolean => isReadOnlyError(error) && errnoOf(error) !== 1792
 /** Just after a migration a replica refuses such a statement, and the primary may accept it. */
 export const isCatalogError = (error: unknown): boolean => CATALOG.has(errnoOf(error))
 /** mysql2's option `timeout` has ended the wait. The statement still runs on the server. */

@@ -11,6 +11,8 @@ export interface Request {
   send(connection: Connection, done: Done): void
   /** Whether the caller has got rows already, so that no other server may serve the read. Default false. */
   readonly isSpent?: boolean
+  /** Whether the caller gets the rows as they come, so that they cannot be discarded. Default false. */
+  readonly isStream?: boolean
 }
 
 /** What mysql2's promises resolve to. */

@@ -24,12 +24,14 @@ export interface CheckoutOptions extends SqlCheckoutOptions<MysqlTypes> {
 const DONE = { fieldCount: 0, affectedRows: 0, insertId: 0, info: '', serverStatus: 2, warningStatus: 0, changedRows: 0 }
 const ISOLATION = "SHOW VARIABLES WHERE Variable_name IN ('transaction_isolation', 'tx_isolation')"
 
+type LastRead = ClientStatement<MysqlTypes> & { hasFailed?: boolean }
+
 export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
   readonly #options: CheckoutOptions
   /** SET TRANSACTION comes before BEGIN, and may say that a replica can serve. So it is held back until then. */
   readonly #held: { readonly sql: string; readonly statement: Statement }[] = []
   /** The previous statement, if it was a read without a kept connection. */
-  #lastRead: ClientStatement<MysqlTypes> | undefined
+  #lastRead: LastRead | undefined
   #reading: AbortController | undefined
   #stopListening: (() => void) | undefined
   /** Whether all reads of the open transaction use its first snapshot. `undefined`: the connection's default decides. */
@@ -91,9 +93,12 @@ export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
     // Without autocommit, a read that locks rows begins a transaction.
     if (!runsAnywhere(statement.classified) || !statement.classified.standby) return undefined
     // A forced read could write if it were repeated on the primary.
-    if (!statement.classified.forced) this.#lastRead = statement
+    const read: LastRead = { ...statement }
+    if (!statement.classified.forced) this.#lastRead = read
     this.#reading = new AbortController()
-    return super.runUntied({ ...statement, options: { ...statement.options, signal: this.#reading.signal } })
+    const running = super.runUntied({ ...statement, options: { ...statement.options, signal: this.#reading.signal } })
+    running?.catch(() => (read.hasFailed = true))
+    return running
   }
 
   protected async connectFor(scope: Scope, options: TieOptions): Promise<TiedConnection> {
@@ -157,9 +162,12 @@ export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
     const request: Request = {
       sql: !needsPrimary && all.some(each => each.readOnly) ? 'START TRANSACTION READ ONLY' : begin.sql,
       send(connection, done) {
-        let failure: unknown
-        for (const { sql } of held) connection.query(sql, error => (failure ??= error ?? undefined))
-        begin.send(connection, (error, rows, fields) => done(failure ?? error, rows, fields))
+        // Without its SET, the transaction would have another isolation level, or could write.
+        const sendFrom = (at: number): void => {
+          if (at === held.length) begin.send(connection, done)
+          else connection.query(held[at]!.sql, error => (error ? done(error) : sendFrom(at + 1)))
+        }
+        sendFrom(0)
       },
     }
     return super.runNow(request, undefined, needsPrimary ? { ...options, on: 'primary' } : options)
@@ -169,10 +177,10 @@ export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
    * Brings a connection to the primary into the state that the next statement expects. `FOUND_ROWS()` and `SHOW
    * WARNINGS` tell of the previous read, so that read runs again there.
    */
-  async #catchUp(read: ClientStatement<MysqlTypes> | undefined): Promise<void> {
+  async #catchUp(read: LastRead | undefined): Promise<void> {
     for (const { sql } of this.#held.splice(0)) await super.runNow(sql, undefined, {})
     if (read === undefined) return
     await this.tie(read.scope)
-    await super.runNow(read.input, read.values, {}).catch(() => {})
+    await super.runNow(read.input, read.values, {}).catch(error => read.hasFailed || Promise.reject(error))
   }
 }

@@ -9,13 +9,13 @@ import type { PoolParts } from '../../sql/dialect.js'
 import type { MysqlNode } from '../connections/mysql-node.js'
 import type { Driver } from '../driver/driver.js'
 import type { Request, Result } from '../driver/request.js'
+import { AUTOCOMMIT, statusOf } from '../driver/server-status.js'
 import type { Statements } from '../send/statements.js'
 import { RoutedConnection } from './routed-connection.js'
 import { type Method, RoutedQuery } from './routed-query.js'
 import { changedSettings, copyOf } from './settings.js'
 import { forStandIns } from './stand-in-id.js'
 import { type PoolConfig, Template } from './template.js'
-import { AUTOCOMMIT, statusOf } from './tied-connection.js'
 
 export interface RoutedPoolOptions extends PoolParts<Statements, MysqlNode> {
   readonly driver: Driver

@@ -65,6 +65,10 @@ export class RoutedQuery extends EventEmitter implements Request {
     if (done === undefined) this.#emit = inThisContext((event: string, ...args: unknown[]) => this.emit(event, ...args))
   }
 
+  get isStream(): boolean {
+    return this.#callback === undefined
+  }
+
   /** As in mysql2, `await` fails loudly. A query that somebody listens to may be the result of an async function. */
   // biome-ignore lint/suspicious/noThenProperty: it exists to refuse `await`
   get then(): (() => never) | undefined {

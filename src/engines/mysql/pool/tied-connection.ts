@@ -6,18 +6,13 @@ import { type ClientStatement, SqlTiedConnection } from '../../sql/tied-connecti
 import type { Lease } from '../connections/lease.js'
 import { breaksConnection, isServerError } from '../driver/driver-errors.js'
 import { type Result, toRequest } from '../driver/request.js'
+import { AUTOCOMMIT, IN_TRANSACTION, statusOf } from '../driver/server-status.js'
 import type { MysqlTypes } from '../mysql-types.js'
 import { positionAfter } from '../send/capture.js'
 import type { Statements } from '../send/statements.js'
 import type { Classified } from '../statement/index.js'
 
 type KeptLease = Lease & { isSpoiled: boolean }
-
-/** Bits of the status that the server sends with each answer but an error. */
-const IN_TRANSACTION = 1
-export const AUTOCOMMIT = 2
-
-export const statusOf = (connection: object): number => (connection as { readonly serverStatus: number }).serverStatus
 
 export const TRANSACTION_LINK: TransactionLink<Lease, KeptLease> = {
   keep: lease => Object.assign(lease.kept(), { isSpoiled: false }),
@@ -26,6 +21,9 @@ export const TRANSACTION_LINK: TransactionLink<Lease, KeptLease> = {
 
 export class TiedConnection extends SqlTiedConnection<MysqlTypes, KeptLease> {
   readonly #statements: Statements
+  /** The text that has left state which no statement has used yet. `null`: some state was used, so its lifetime is known. */
+  #unusedState: string | null | undefined
+  #hasUncommitted = false
 
   constructor(transaction: Transaction<Lease, KeptLease>, statements: Statements) {
     super(transaction, statements)
@@ -39,15 +37,27 @@ export class TiedConnection extends SqlTiedConnection<MysqlTypes, KeptLease> {
   override takes(classified: Classified): boolean {
     const { statement, state } = classified
     if (super.takes(classified) || statement.kind === 'end') return true
-    const isPlain = state !== 'leaves' && statement.kind !== 'session' && statement.hint !== 'primary'
+    const isPlain =
+      state !== 'leaves' && statement.kind !== 'session' && statement.hint !== 'primary' && !classified.isUnreplicated
     return isPlain && !this.isReplaceable && !statement.words?.includes('connection_id')
   }
 
   /** Without autocommit, a read begins a transaction. What a stored function writes there is committed later. */
   override read(statement: ClientStatement<MysqlTypes>): Promise<Result> {
+    this.#noteState(statement)
     return statusOf(this.lease.connection) & AUTOCOMMIT
       ? super.read(statement)
       : this.query(statement).then(({ result }) => result)
+  }
+
+  /** A library that checks out a connection for each statement loses a SET here, and the application cannot know that. */
+  override release(discard: boolean): void {
+    const { dropped } = this.#statements
+    if (this.onPrimary && !discard && !this.isSpoiled && !this.lease.wire.isBroken) {
+      if (this.#hasUncommitted && this.inTransaction) dropped.ofTransaction()
+      else if (typeof this.#unusedState === 'string') dropped.ofStatement(this.#unusedState)
+    }
+    super.release(discard)
   }
 
   /** Asks the server to end the running statement. The request may come late, so nobody gets this connection next. */
@@ -59,13 +69,14 @@ export class TiedConnection extends SqlTiedConnection<MysqlTypes, KeptLease> {
   protected async send({ input, values, classified, scope, options }: ClientStatement<MysqlTypes>): Promise<StepAnswer<Result>> {
     const { kept } = this.transaction
     const { statement } = classified
-    this.#statements.uses(kept, classified, scope)
     const interrupt = Interrupt.of(options.signal, kept, this.target)
-    const answer = await kept.send(toRequest(input, values))
+    const answer = await this.#statements.send(kept, toRequest(input, values), statement, scope)
     const { rows, fields } = answer
     const error = interrupt ? await new Promise(resolve => interrupt.settle(false, answer.error, resolve)) : answer.error
     // SET TRANSACTION may still wait for its transaction.
-    if (error !== undefined && statement.kind === 'begin') kept.uses('leaves')
+    if (error !== undefined && statement.kind === 'begin') kept.leavesState()
+    if (error === undefined) this.#noteState({ input, classified })
+    this.#hasUncommitted = this.inTransaction && (this.#hasUncommitted || (statement.mayWrite && error === undefined))
     const hasEnded = statement.kind === 'end'
     return {
       result: [rows, fields] as Result,
@@ -80,5 +91,11 @@ export class TiedConnection extends SqlTiedConnection<MysqlTypes, KeptLease> {
         return need === 'commit' ? positionAfter(lease, answer) : lease.position()
       },
     }
+  }
+
+  #noteState({ input, classified: { statement } }: Pick<ClientStatement<MysqlTypes>, 'input' | 'classified'>): void {
+    if (this.#unusedState === null) return
+    if (statement.leavesState && !statement.isMulti) this.#unusedState = this.#statements.textOf(input)
+    else if (this.#unusedState !== undefined) this.#unusedState = null
   }
 }

@@ -8,18 +8,21 @@ import type { Sent } from '../../../core/execution/sent.js'
 import type { WriteOptions, WritePlan } from '../../../core/execution/writes.js'
 import type { Classifier as SqlClassifier } from '../../sql/classified.js'
 import { Interrupt } from '../../sql/interrupt.js'
+import type { QueryOptions } from '../../sql/query-options.js'
 import type { Input } from '../../sql/sql-types.js'
 import { type PendingStatement, PrimaryNeeded, SqlStatements, type SqlStatementsOptions } from '../../sql/statements.js'
-import { CodeWatch } from '../connections/code-watch.js'
+import { CodeWatch, type CodeWatchContext } from '../connections/code-watch.js'
 import type { Lease } from '../connections/lease.js'
 import type { MysqlNode } from '../connections/mysql-node.js'
-import { isCatalogError, isDriverTimeout, isReadOnlyError } from '../driver/driver-errors.js'
-import { type Result, toRequest } from '../driver/request.js'
+import { UnreplicatedTables } from '../connections/unreplicated-tables.js'
+import { isCatalogError, isDriverTimeout, isReadOnlyError, isServerError } from '../driver/driver-errors.js'
+import { type Answer, type Request, type Result, toRequest } from '../driver/request.js'
 import type { MysqlTypes } from '../mysql-types.js'
-import { READ_ONLY } from '../server/questions.js'
-import { type Classified, Classifier } from '../statement/index.js'
+import { isMariadb } from '../server/questions.js'
+import { type Classified, Classifier, type Statement } from '../statement/index.js'
 import { withoutValues } from '../statement/without-values.js'
 import { positionAfter } from './capture.js'
+import { DroppedState } from './dropped-state.js'
 
 type Pending = PendingStatement<MysqlTypes>
 
@@ -38,24 +41,30 @@ export class Statements extends SqlStatements<MysqlTypes> {
   readonly classifier: SqlClassifier<Classified>
   protected readonly withoutValues = withoutValues
   readonly #code: CodeWatch
-  #hasWarned = false
+  readonly #unreplicated: UnreplicatedTables
+  readonly dropped: DroppedState
 
   constructor(options: SqlStatementsOptions<MysqlTypes>) {
     super(options)
     const { executor } = options
     const { cluster, clock } = executor
     const texts = new Classifier()
-    this.#code = new CodeWatch({
-      clock,
-      warn: message => executor.warn(message),
-      onPrimary: work =>
-        cluster.primary &&
-        executor
-          .targetOf(cluster.primary)
-          .own.run('catalog', CATALOG_MS, ({ wire, checked }) => work(sql => wire.ask(sql), checked.row)),
-      onNewCode: () => {
-        for (const node of cluster.nodes) executor.targetOf(node).resetConnections()
-      },
+    const warn = (message: string) => executor.warn(message)
+    const onPrimary: CodeWatchContext['onPrimary'] = work =>
+      cluster.primary &&
+      executor
+        .targetOf(cluster.primary)
+        .own.run('catalog', CATALOG_MS, ({ wire, checked }) => work(sql => wire.ask(sql), checked.row))
+    const onNewCode = () => {
+      for (const node of cluster.nodes) executor.targetOf(node).resetConnections()
+    }
+    this.#code = new CodeWatch({ clock, warn, onPrimary, onNewCode })
+    this.#unreplicated = new UnreplicatedTables({ clock, warn, onPrimary })
+    this.dropped = new DroppedState(warn)
+    cluster.onChange(node => {
+      const target: MysqlNode | undefined = executor.targetOf(node)
+      if (target?.server !== undefined) texts.noteServer(isMariadb(target.server) ? 'mariadb' : 'mysql')
+      if (target !== undefined && cluster.nodes.length > 1) this.#unreplicated.noteFilters(target)
     })
     this.classifier = {
       classify: text => texts.classify(text),
@@ -63,6 +72,7 @@ export class Statements extends SqlStatements<MysqlTypes> {
       invalidate: () => {
         texts.invalidate()
         this.#code.invalidate()
+        this.#unreplicated.invalidate()
       },
     }
   }
@@ -71,12 +81,48 @@ export class Statements extends SqlStatements<MysqlTypes> {
     return typeof input === 'string' ? input : input?.sql
   }
 
-  /** To be called before each statement. Notes what it may leave on its connection. Returns whether it may reach code. */
-  uses(lease: Lease, { statement, state }: Classified, user?: Scope): boolean {
+  /** A statement that a replica may serve needs to know which tables replicas lack. */
+  override readyFor(scope: Scope, text?: string, options?: QueryOptions): Promise<void> | undefined {
+    const opening = super.readyFor(scope, text, options)
+    if (opening !== undefined || scope === 'primary' || text === undefined || this.executor.cluster.nodes.length === 1)
+      return opening
+    if (!this.#unreplicated.isDue) return undefined
+    const { standby, statement } = super.classify(text, options)
+    return standby || statement.readOnly ? this.#unreplicated.refresh() : undefined
+  }
+
+  override classify(text: string | undefined, options?: QueryOptions): Classified {
+    const classified = super.classify(text, options)
+    const { statement, standby } = classified
+    if (!this.#unreplicated.exist) return classified
+    // Once it has read on a replica, a transaction could not move for such a table.
+    if (statement.kind === 'begin') return { ...classified, statement: { ...statement, hint: 'primary' } }
+    if (statement.kind !== 'read' && !standby) return classified
+    if (!this.#unreplicated.areReadBy(statement)) return classified
+    return { ...classified, standby: false, forced: false, isUnreplicated: true, reason: UNREPLICATED }
+  }
+
+  /**
+   * Sends a statement, after those of Tidemark that must come first. Never rejects. If one of them fails, the statement
+   * is not sent. `guards`: code that the statement reaches must not write. If that cannot be had, the answer's error is
+   * {@link PrimaryNeeded}.
+   */
+  send(lease: Lease, request: Request, statement: Statement, user: Scope, guards = false): Promise<Answer> {
     const reachesCode = this.#code.reachesCode(statement)
-    lease.uses(state, user)
-    if (reachesCode) lease.uses('leaves')
-    return reachesCode
+    if (statement.mayWrite && lease.writes !== undefined && this.executor.cluster.nodes.length > 1) {
+      if (!lease.isLogged() || statement.words?.includes('sql_log_bin')) this.#unreplicated.noteUnlogged(statement)
+    }
+    let before = lease.prepareFor(statement, reachesCode, user)
+    if (guards && reachesCode !== false && !lease.checked.isReadOnly) {
+      const unguarded = (error: unknown) => Promise.reject(isServerError(error) ? new PrimaryNeeded('needs-primary') : error)
+      before = Promise.resolve(before).then(() => lease.guard().catch(unguarded))
+    }
+    return before === undefined
+      ? lease.send(request)
+      : before.then(
+          () => lease.send(request),
+          error => ({ error }),
+        )
   }
 
   protected ownRows(key: string): OwnValue<Result> {
@@ -99,7 +145,7 @@ export class Statements extends SqlStatements<MysqlTypes> {
     const { classified, on } = statement
     // A view may call a function that writes. The server refuses that on a read-only connection. A kept one stays as it is.
     const tracksWrites = typeof scope === 'object' || this.executor.commitWait !== undefined
-    const mayHideWrite = classified.onlyReads && tracksWrites && this.#code.reachesCode(classified.statement)
+    const mayHideWrite = classified.onlyReads && tracksWrites && this.#code.reachesCode(classified.statement) !== false
     const guards = mayHideWrite && on === undefined
     const send = (lease: Lease, node: Node, plan: WritePlan) => this.#sendWrite(scope, statement, lease, node, plan, guards)
     const sent = this.executor.write(
@@ -109,7 +155,9 @@ export class Statements extends SqlStatements<MysqlTypes> {
     )
     if (!guards) return sent
     return sent.catch(error =>
-      isReadOnlyError(error) ? this.moveToPrimary(scope, statement, new PrimaryNeeded('needs-primary')) : Promise.reject(error),
+      isReadOnlyError(error) || error instanceof PrimaryNeeded
+        ? this.moveToPrimary(scope, statement, new PrimaryNeeded('needs-primary'))
+        : Promise.reject(error),
     )
   }
 
@@ -121,10 +169,17 @@ export class Statements extends SqlStatements<MysqlTypes> {
     }
     const target = this.executor.targetOf(node)
     const request = toRequest(input, values)
+    // A filter may have shown while the read waited. And if the check of an address fails, rows must be discarded.
+    if (
+      node.role === 'replica' &&
+      (this.#unreplicated.areReadBy(classified.statement) || (form === 'checked' && request.isStream))
+    ) {
+      lease.release()
+      throw new PrimaryNeeded('behind')
+    }
     const interrupt = Interrupt.of(options.signal, lease, target)
-    if (this.uses(lease, classified, scope) && !lease.checked.isReadOnly) guard(lease)
     const checked = form === 'checked' ? await lease.checked.locate().catch(() => undefined) : undefined
-    const answer = await lease.send(request)
+    const answer = await this.send(lease, request, classified.statement, scope, true)
     const position = form === 'plain' || answer.error !== undefined ? undefined : await lease.position()
     const finished = finish(lease, target, interrupt, answer.error)
     const error = finished instanceof Promise ? await finished : finished
@@ -151,18 +206,13 @@ export class Statements extends SqlStatements<MysqlTypes> {
     const isRead = statement.kind === 'read'
     const target = this.executor.targetOf(node)
     const interrupt = Interrupt.of(options.signal, lease, target)
-    this.uses(lease, classified, scope)
-    if (guards) guard(lease)
-    const answer = await lease.send(toRequest(input, values))
+    const request = toRequest(input, values)
+    const answer = await this.send(lease, request, statement, scope, guards)
     const error = answer.error ?? (isRead && options.signal?.aborted ? options.signal.reason : undefined)
     // The position of a read may have to settle a doubt, so it must cover more than this statement's commit.
     const position = !plan.capture ? undefined : isRead ? lease.position() : positionAfter(lease, answer)
     if (statement.changesCatalog) this.classifier.invalidate()
-    const isUndone = statement.transactionAfter === 'open' || (statement.leavesState && !statement.isMulti)
-    if (on === undefined && isUndone && !this.#hasWarned) {
-      this.#hasWarned = true
-      this.executor.warn(UNOWNED_STATE)
-    }
+    if (on === undefined && error === undefined) this.dropped.atRelease(lease, statement, request.sql)
     return {
       result: [answer.rows, answer.fields] as Result,
       error,
@@ -170,12 +220,6 @@ export class Statements extends SqlStatements<MysqlTypes> {
       release: () => finish(lease, target, interrupt, error),
     }
   }
-}
-
-/** Makes the connection read-only until the reset that follows. */
-function guard(lease: Lease): void {
-  lease.uses('leaves')
-  lease.connection.query(READ_ONLY, error => error && lease.wire.cut(error))
 }
 
 /** Gives the connection back. Returns the error for the caller, or a promise of it while a KILL may be under way. */
@@ -188,5 +232,4 @@ function finish(lease: Lease, target: MysqlNode, interrupt: Interrupt<Lease> | u
   return error
 }
 
-const UNOWNED_STATE =
-  "a statement sent through the pool's query() left an open transaction or session state on its connection. Tidemark has removed it. For START TRANSACTION, SET, USE and the like, check out a connection with getConnection(). For settings of all connections, use pool.on('connection')."
+const UNREPLICATED = 'it may read a table that replicas lack rows of'

@@ -21,12 +21,7 @@ const GTIDS = `@@read_only AS read_only, @@log_bin AS log_bin, @@innodb_read_onl
   /*M! , CONCAT(@@global.gtid_domain_id, '-', @@global.server_id) AS own, @@log_slave_updates AS relays,
     @@gtid_slave_pos AS replicated, @@gtid_binlog_state AS logged */`
 
-/** What a reset of the connection does not restore. */
-const ACCOUNT = "HEX(CONCAT_WS('/', DATABASE(), CURRENT_USER() /*!80000 , CURRENT_ROLE() */ /*M! , CURRENT_ROLE() */))"
-
-const CONNECTION = `DATABASE() AS db, ${ACCOUNT} AS account, @@autocommit AS autocommit, @@version AS version,
-  @@character_set_client AS charset, @@collation_connection AS collation, @@sql_mode AS sql_mode,
-  @@time_zone AS time_zone, @@init_connect AS init_connect`
+const CONNECTION = 'DATABASE() AS db, @@autocommit AS autocommit, @@version AS version'
 
 /** `LIMIT` overrides an application's `sql_select_limit`. */
 export const POSITION = `SELECT ${LIFE}, ${GTIDS} LIMIT 1`
@@ -42,6 +37,7 @@ export const GROUP = `SHOW GLOBAL VARIABLES WHERE Variable_name IN
 
 /** Needs REPLICATION CLIENT, on MariaDB REPLICA MONITOR. */
 export const REPLICA_STATUS = 'SHOW REPLICA STATUS'
+export const MARIADB_REPLICA_STATUS = 'SHOW ALL REPLICAS STATUS'
 export const MARIADB_FOLLOWS = "SHOW GLOBAL STATUS LIKE 'Slaves_running'"
 
 /** The rows of `SHOW VARIABLES` or `SHOW STATUS`, by name. */
@@ -52,39 +48,34 @@ export function variablesIn(rows: readonly Row[]): Row {
 export const isOn = (value: string | null | undefined): boolean => value != null && value !== '0' && value !== 'OFF'
 export const isMariadb = ({ version, replicated }: Row): boolean => replicated !== undefined || /mariadb/i.test(version ?? '')
 
-/** A read that waits this long for a replica's applier moves on to another server. In seconds, the least that MySQL takes. */
-const REPLICA_LOCK_WAIT = 1
+/** The variable that MariaDB calls `tx_…` before 11.1. `server`: the answer to `CHECK`. */
+export const transactionVariable = (server: Row, name: 'isolation' | 'read_only'): string =>
+  `${isMariadb(server) && /^(10|11\.0)\./.test(server.version!) ? 'tx' : 'transaction'}_${name}`
 
 /** Makes the server refuse writes on this connection, whatever the user's rights. */
 export const READ_ONLY = 'SET SESSION TRANSACTION READ ONLY'
+export const READ_WRITE = 'SET SESSION TRANSACTION READ WRITE'
+/** The same under every `completion_type`. */
+export const ROLLBACK = 'ROLLBACK AND NO CHAIN NO RELEASE'
 
-/**
- * Sets up a connection whose check has given `row`. On a primary, each answer then carries its GTID. On a replica the
- * connection is read-only. The statement fails if the connection has another database, user or role by now.
- */
-export function setUp(row: Row, onReplica: boolean): string {
-  const mariadb = isMariadb(row)
-  const tracked = `IF(@@session_track_system_variables = '*' OR FIND_IN_SET('last_gtid', @@session_track_system_variables),
-    @@session_track_system_variables, CONCAT_WS(',', NULLIF(@@session_track_system_variables, ''), 'last_gtid'))`
-  const ofPrimary = mariadb ? `session_track_system_variables = ${tracked}` : 'session_track_gtids = OWN_GTID'
-  const ofReplica = `${/^(10|11\.0)\./.test(row.version!) && mariadb ? 'tx' : 'transaction'}_read_only = ON, lock_wait_timeout = ${REPLICA_LOCK_WAIT}`
-  const unchanged = `IF(${ACCOUNT} = '${row.account}', 'ON', 'another account')`
-  return `SET SESSION ${onReplica ? ofReplica : ofPrimary}, session_track_state_change = ${unchanged}`
-}
+const OF_APPLICATION = "NOT IN ('sys', 'mysql', 'information_schema', 'performance_schema')"
 
-/**
- * Restores after a reset what the login had set. The server does not run its `init_connect` again, forgets the mode that
- * the driver has asked for, and on MySQL also the character set.
- */
-export function restore({ init_connect, charset, collation, sql_mode, time_zone }: Row): string[] {
-  const settings = (init_connect ?? '').split(';').filter(statement => /^\s*SET\s/i.test(statement))
-  return [...settings, `SET NAMES ${charset} COLLATE ${collation}, sql_mode = '${sql_mode}', time_zone = '${time_zone}'`]
-}
+/** Views, tables with triggers, stored functions and sequences. Their code may leave state that a statement's text does not show. */
+export const NAMES_WITH_CODE = `SELECT LOWER(table_name) AS name, table_type AS kind FROM information_schema.TABLES
+    WHERE table_schema ${OF_APPLICATION} AND table_type IN ('VIEW', 'SEQUENCE')
+  UNION SELECT LOWER(event_object_table), 'TRIGGER' FROM information_schema.TRIGGERS WHERE trigger_schema <> 'sys'
+  UNION SELECT LOWER(routine_name), 'FUNCTION' FROM information_schema.ROUTINES
+    WHERE routine_schema <> 'sys' AND routine_type = 'FUNCTION' LIMIT 1000000`
 
-/** The views, and the tables with triggers. Their code may leave state that the text of a statement does not show. */
-export const NAMES_WITH_CODE = `SELECT LOWER(table_name) AS name FROM information_schema.VIEWS
-    WHERE table_schema NOT IN ('sys', 'mysql', 'information_schema')
-  UNION SELECT LOWER(event_object_table) FROM information_schema.TRIGGERS WHERE trigger_schema <> 'sys' LIMIT 1000000`
+/** On MariaDB, an INSERT into such a table sets `LASTVAL()`. */
+export const NAMES_WITH_SEQUENCE = `SELECT LOWER(table_name) AS name FROM information_schema.COLUMNS
+  WHERE table_schema ${OF_APPLICATION} AND column_default LIKE '%nextval(%' LIMIT 1000000`
+
+/** The views, and the tables whose rows a restart erases. `all`: every table. */
+export const tablesQuestion = (all: boolean): string =>
+  `SELECT table_schema AS db, table_name AS name, table_type = 'VIEW' AS is_view, engine = 'MEMORY' AS in_memory
+    FROM information_schema.TABLES WHERE table_schema ${OF_APPLICATION}
+    ${all ? '' : "AND (table_type = 'VIEW' OR engine = 'MEMORY')"} LIMIT 1000000`
 
 /** Whether the user sees the triggers of all tables that he may change. MySQL shows them only with the right TRIGGER. */
 export function seesTriggers(grants: readonly Row[]): boolean {

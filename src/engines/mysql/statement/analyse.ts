@@ -43,14 +43,18 @@ const ESCAPED_QUOTE = /\\['"]/
 
 /**
  * Never throws. Where a string ends may depend on the connection's `sql_mode`, which is not known here. Then the text
- * is read in each mode, and counts as the worst of the readings that a server would accept.
+ * is read in each mode, and counts as the worst of the readings that a server would accept. `lacking`: built-in
+ * functions that the server may lack.
  */
-export function analyse(text: string): Statement {
+export function analyse(text: string, lacking: ReadonlySet<string>): Statement {
   const readings = (ESCAPED_QUOTE.test(text) ? MODES : MODES.slice(0, 1)).map(mode => tokenize(text, mode))
   if (readings.some(({ hasExecutableComment }) => hasExecutableComment)) return unknownStatement('it has an executable comment')
   const accepted = readings.filter(({ statements }) => statements.length > 0)
   if (accepted.length === 0) return unknownStatement('it holds no complete statement')
-  const statement = accepted.map(({ statements }) => statements.map(analyseOne).reduce(inSequence)).reduce(eitherOf)
+  const asName = (token: Token, at: number, all: readonly Token[]) =>
+    all[at + 1] === '(' && lacking.has(token) ? `\`${token}` : token
+  const judged = (tokens: readonly Token[]) => analyseOne(tokens.map(asName))
+  const statement = accepted.map(({ statements }) => statements.map(judged).reduce(inSequence)).reduce(eitherOf)
   const hints = accepted.map(({ comments }) => hintIn(text, comments))
   const words = wordsOf(accepted.map(({ statements }) => statements))
   return { ...statement, words, hint: hints.includes('primary') ? 'primary' : hints[0] }
@@ -163,8 +167,10 @@ function accessOf(text: string): Pick<Statement, 'readOnly' | 'needsPrimary'> {
   return { readOnly: text.includes('read only'), needsPrimary: /read write|serializable/.test(text) }
 }
 
-const MODE = '(?:read only|read write|isolation level (?:read committed|read uncommitted|repeatable read|serializable))'
-const SET_TRANSACTION = new RegExp(`^set transaction ${MODE}(?: , ${MODE})?$`)
+const ACCESS = 'read (?:only|write)'
+const LEVEL = 'isolation level (?:read committed|read uncommitted|repeatable read|serializable)'
+/** Only what the server accepts, since such a statement is answered before it is sent. */
+const SET_TRANSACTION = new RegExp(`^set transaction (?:${ACCESS}(?: , ${LEVEL})?|${LEVEL}(?: , ${ACCESS})?)$`)
 
 function analyseSet(tokens: readonly Token[]): Statement {
   const text = tokens.slice(0, 16).join(' ')

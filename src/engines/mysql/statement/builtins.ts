@@ -48,6 +48,15 @@ export const HARMLESS = words(`
   st_makeenvelope st_overlaps st_pointfromtext st_srid st_touches st_transform st_union st_within st_x st_y
 `)
 
+/** Functions that only one kind of server has. On the other, such a name means a stored function. */
+export const ONLY_ON = {
+  mysql: words(`
+    any_value bin_to_uuid grouping is_uuid json_schema_valid json_storage_size regexp_like st_geohash st_isvalid st_latitude
+    st_longitude st_makeenvelope st_transform uuid_to_bin
+  `),
+  mariadb: words('json_compact json_exists json_query lastval median percentile_cont percentile_disc'),
+}
+
 /** Built-in functions whose result depends on their connection or their server. They leave nothing behind. */
 export const READS_STATE = words(`
   connection_id current_role found_rows is_free_lock is_used_lock last_insert_id lastval load_file release_all_locks

@@ -1,6 +1,7 @@
 /** Decides where statements run, and keeps its decisions. */
 import { LRUCache } from 'lru-cache'
 import { analyse, unknownStatement } from './analyse.js'
+import { ONLY_ON } from './builtins.js'
 import type { Statement, StateUse } from './statement.js'
 
 /** Everything that routing needs to know about a statement. */
@@ -13,6 +14,10 @@ export interface Classified {
   readonly onlyReads: boolean
   /** Whether it counts as a read only because the application says so. On the primary, it could write. */
   readonly forced: boolean
+  /** Whether it may read a table that replicas lack rows of. Default false. */
+  readonly isUnreplicated?: boolean
+  /** Why such a statement needs the primary. */
+  readonly reason?: string
 }
 
 const MAX_STATEMENTS = 5_000
@@ -34,6 +39,9 @@ export class Classifier {
     sizeCalculation: (_, text) => Math.max(Math.ceil(MAX_TOTAL_CHARACTERS / MAX_STATEMENTS), text.length),
   })
 
+  readonly #kinds = new Set<keyof typeof ONLY_ON>()
+  #lacking: ReadonlySet<string> = new Set([...ONLY_ON.mysql, ...ONLY_ON.mariadb])
+
   /** How many texts are kept. */
   get size(): number {
     return this.#known.size
@@ -42,7 +50,15 @@ export class Classifier {
   /** Never throws. */
   classify(text: string | undefined): Classified {
     if (typeof text !== 'string' || text.length > MAX_CHARACTERS) return NOT_READ
-    return this.#known.get(text) ?? this.#keep(text, classified(analyse(text)))
+    return this.#known.get(text) ?? this.#keep(text, classified(analyse(text, this.#lacking)))
+  }
+
+  /** Tells the kind of one of the servers. A function counts as built in only if each kind that was told has it. */
+  noteServer(kind: keyof typeof ONLY_ON): void {
+    if (this.#kinds.has(kind)) return
+    this.#kinds.add(kind)
+    this.#lacking = new Set([...this.#kinds].flatMap(each => [...ONLY_ON[each === 'mysql' ? 'mariadb' : 'mysql']]))
+    this.invalidate()
   }
 
   /** A replica has refused the text, and the primary has run it. From now on it counts as a write. */

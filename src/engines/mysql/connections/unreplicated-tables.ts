@@ -1,0 +1,171 @@
+/**
+ * Knows the tables that a replica may lack rows of, although it has every GTID. Their reads stay on the primary.
+ *
+ * - A filter of a replica, or of the primary's binary log, drops their changes.
+ * - This process has written them with `sql_log_bin` off.
+ * - They are MEMORY tables, which a restart of a replica empties.
+ *
+ * A view counts as soon as any table does, since its definition may be hidden. A name never leaves the list: when a
+ * filter is removed, the rows that it has dropped stay away.
+ */
+import type { Clock } from '../../../core/support/clock.js'
+import { describeError } from '../../../core/support/describe-error.js'
+import { inBackground } from '../../../core/support/in-background.js'
+import { settleWithin } from '../../../core/support/settle-within.js'
+import { describeFilter, type Filter, mayDrop, privilegesForFilters } from '../server/filters.js'
+import { isOn, type Row, tablesQuestion } from '../server/questions.js'
+import type { Statement } from '../statement/statement.js'
+import type { CodeWatchContext } from './code-watch.js'
+import type { MysqlNode } from './mysql-node.js'
+
+/** How long a list lasts. A new MEMORY table lacks nothing before a restart, so that list may be older. */
+const FILTERED_MS = 1_000
+const UNFILTERED_MS = 10_000
+/** A list that is slow to read lasts longer. */
+const LASTS_PER_MS = 20
+/** How long after its question reads wait for a list that they need. */
+const AWAITED_MS = 1_000
+/** With more words of unlogged writes, every table counts. */
+const MAX_WORDS = 10_000
+
+type Context = Pick<CodeWatchContext, 'onPrimary' | 'warn'> & { readonly clock: Clock }
+
+export class UnreplicatedTables {
+  readonly #context: Context
+  readonly #filters = new Map<string, Filter>()
+  readonly #unlogged = new Set<string>()
+  readonly #names = new Set<string>()
+  readonly #told = new Set<string>()
+  /** The nodes and roles for which some user was shown the filters. */
+  readonly #shown = new Set<string>()
+  #isAllUnlogged = false
+  /** Counts new filters and unlogged writes. Until a list includes the newest, no replica serves. */
+  #reasons = 0
+  #listedReasons = 0
+  #hasListed = false
+  #dueAt = Number.NEGATIVE_INFINITY
+  #changedAt = Number.NEGATIVE_INFINITY
+  #reading: Promise<void> | undefined
+  #isAwaited = false
+
+  constructor(context: Context) {
+    this.#context = context
+  }
+
+  /** Whether a replica may lack rows of any table. */
+  get exist(): boolean {
+    return this.#names.size > 0 || this.#isAllUnlogged || this.#listedReasons < this.#reasons
+  }
+
+  get isDue(): boolean {
+    return this.#context.clock.now() >= this.#dueAt
+  }
+
+  /** Whether the statement may read such a table. */
+  areReadBy({ words }: Statement): boolean {
+    if (!this.exist) return false
+    return this.#isAllUnlogged || this.#listedReasons < this.#reasons || (words?.some(word => this.#names.has(word)) ?? true)
+  }
+
+  /** Reads the list. Returns a promise if a read should wait for it. It never rejects. */
+  refresh(): Promise<void> | undefined {
+    if (this.#reading === undefined) inBackground(() => this.#begin())
+    return this.#isAwaited && (!this.#hasListed || this.#reasons > 0) ? this.#reading : undefined
+  }
+
+  /** This process has changed the schema. */
+  invalidate(): void {
+    this.#changedAt = this.#context.clock.now()
+    this.#dueAt = Number.NEGATIVE_INFINITY
+  }
+
+  /** To be called after each answer of a node. */
+  noteFilters({ node, server, filters: { filters, logFilters } }: MysqlNode): void {
+    if (server === undefined || !node.usable || node.refusal !== undefined) return
+    const own = node.role === 'primary' ? logFilters : filters
+    if (own !== undefined) this.#shown.add(`${node.role} ${node.id}`)
+    else if (!this.#shown.has(`${node.role} ${node.id}`)) this.#tell(hiddenFilters(server))
+    for (const filter of own ?? []) {
+      const name = `${node.id} has ${describeFilter(filter)}`
+      if (this.#filters.has(name)) continue
+      this.#filters.set(name, filter)
+      this.#addReason()
+    }
+  }
+
+  /** The statement may have written, and no replica will get that. */
+  noteUnlogged({ words }: Statement): void {
+    this.#tell(UNLOGGED)
+    this.#isAllUnlogged ||= words === undefined || this.#unlogged.size > MAX_WORDS
+    if (this.#isAllUnlogged) return
+    const known = this.#unlogged.size
+    for (const word of words!) if (!/^\d+$/.test(word)) this.#unlogged.add(word)
+    if (this.#unlogged.size > known) this.#addReason()
+  }
+
+  #addReason(): void {
+    this.#reasons++
+    this.invalidate()
+  }
+
+  #begin(): void {
+    this.#isAwaited = true
+    const done = this.#read().then(() => {
+      this.#reading = undefined
+    })
+    this.#reading = settleWithin(this.#context.clock, AWAITED_MS, () => done).then(settled => {
+      if ('cause' in settled) this.#isAwaited = false
+    })
+  }
+
+  async #read(): Promise<void> {
+    const { clock, onPrimary } = this.#context
+    try {
+      await onPrimary(async (ask, { db }) => {
+        const [askedAt, reasons] = [clock.now(), this.#reasons]
+        this.#add(await ask(tablesQuestion(reasons > 0)), db ?? '')
+        this.#listedReasons = reasons
+        this.#hasListed = true
+        if (askedAt <= this.#changedAt) return
+        this.#dueAt = clock.now() + Math.max(reasons > 0 ? FILTERED_MS : UNFILTERED_MS, (clock.now() - askedAt) * LASTS_PER_MS)
+      })
+    } catch (error) {
+      this.#dueAt = clock.now() + FILTERED_MS
+      if (this.#listedReasons < this.#reasons) this.#tell(`${NO_LIST}: ${describeError(error)}`, NO_LIST)
+    }
+  }
+
+  #add(tables: readonly Row[], database: string): void {
+    const filterOf = (schema: string, table?: string) =>
+      [...this.#filters].find(([, filter]) => mayDrop(filter, database, schema, table))?.[0]
+    const lacking = new Map<string, string[]>()
+    for (const { db, name, in_memory } of tables.filter(({ is_view }) => !isOn(is_view))) {
+      const reason = isOn(in_memory) ? IN_MEMORY : filterOf(db!, name!)
+      if (reason !== undefined || this.#unlogged.has(name!.toLowerCase())) this.#names.add(name!.toLowerCase())
+      if (reason !== undefined) lacking.set(reason, [...(lacking.get(reason) ?? []).slice(0, 5), `${db}.${name}`])
+    }
+    const hasTables = this.#names.size > 0
+    for (const { db, name } of tables.filter(({ is_view }) => isOn(is_view))) {
+      // The view may read a table that the user does not see.
+      if (hasTables || filterOf(db!) !== undefined) this.#names.add(name!.toLowerCase())
+    }
+    for (const [reason, names] of lacking) {
+      const shown = names.length > 5 ? `${names.slice(0, 5).join(', ')} and others` : names.join(', ')
+      this.#tell(`the primary serves all reads of ${shown}, all views and all read-only transactions, because ${reason}`, reason)
+    }
+  }
+
+  #tell(message: string, subject = message): void {
+    if (this.#told.has(subject)) return
+    this.#told.add(subject)
+    this.#context.warn(message)
+  }
+}
+
+const IN_MEMORY = 'a restart of a replica empties MEMORY tables'
+const NO_LIST = 'the primary serves all reads, because it does not list the tables that replicas may lack'
+const UNLOGGED =
+  'a statement has written with sql_log_bin off, so no replica gets its changes. This process reads the tables that it names from the primary. Other processes, and this one after a restart, miss those rows on replicas'
+
+const hiddenFilters = (server: Row) =>
+  `the servers hide their replication filters from this user. If they have any, reads of the filtered tables miss writes. Grant ${privilegesForFilters(server)}`
