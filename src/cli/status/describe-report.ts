@@ -68,5 +68,6 @@ function describeFinding({ severity, region, node, found, why, advice }: Finding
 
 function verdict(ok: boolean, findings: readonly Finding[], paint: Paint): string {
   if (!ok) return paint('red', 'The guarantee cannot be given.')
+  if (findings.some(({ mayMissWrites }) => mayMissWrites)) return paint('yellow', 'Reads may miss writes: see above.')
   return findings.length === 0 ? paint('green', 'Fine: nothing endangers the guarantee.') : 'The guarantee can be given.'
 }

@@ -8,7 +8,8 @@ import { tidemark } from '../database.js'
 import { type Driver, requireDriver } from '../driver/driver.js'
 import { isServerError } from '../driver/driver-errors.js'
 import { onOwnWire } from '../driver/wire.js'
-import { type Ask, CHECK, GROUP, PLAIN_CHECK, variablesIn } from '../server/questions.js'
+import { askLogFilters } from '../server/filters.js'
+import { type Ask, CHECK, GROUP, isOn, PLAIN_CHECK, tablesQuestion, variablesIn } from '../server/questions.js'
 import { askReplication } from '../server/replication.js'
 import { ADVICE, examined, type Inspection, SETTINGS, type ServerFacts } from './server-problems.js'
 
@@ -39,5 +40,12 @@ function inspect({ options, connectTimeoutMs }: MysqlNodeSpec, driver: Driver): 
 async function factsOf(ask: Ask): Promise<ServerFacts> {
   const [row] = await ask(CHECK).catch(error => (isServerError(error) ? ask(PLAIN_CHECK) : Promise.reject(error)))
   const settings = variablesIn([...(await ask(GROUP)), ...(await ask(SETTINGS))])
-  return { row: row!, settings, replication: await askReplication(ask, row!, isServerError) }
+  const tables = await ask(tablesQuestion(false)).catch(error => (isServerError(error) ? [] : Promise.reject(error)))
+  return {
+    row: row!,
+    settings,
+    replication: await askReplication(ask, row!, isServerError),
+    logFilters: await askLogFilters(ask, row!, isServerError),
+    memoryTables: tables.filter(({ in_memory }) => isOn(in_memory)).map(({ db, name }) => `${db}.${name}`),
+  }
 }

@@ -5,9 +5,18 @@ import { examined, type Inspection, type ServerFacts } from './server-problems.j
 
 function primary(row: Row = {}, settings: Row = {}): ServerFacts {
   const sound = { own: 'a', executed: 'a:1-9', mode: 'ON', log_bin: '1', read_only: '0', version: '8.4.0' }
-  return { row: { ...sound, ...row }, settings: { sync_binlog: '1', ...settings }, replication: { follows: false } }
+  return {
+    row: { ...sound, ...row },
+    settings: { sync_binlog: '1', ...settings },
+    replication: { follows: false },
+    logFilters: [],
+    memoryTables: [],
+  }
 }
-const replica = (row: Row = {}) => ({ ...primary({ own: 'b', read_only: '1', ...row }), replication: { follows: true } })
+const replica = (row: Row = {}) => ({
+  ...primary({ own: 'b', read_only: '1', ...row }),
+  replication: { follows: true, filters: [] },
+})
 
 /** The findings about the first server, each with its advice. */
 function found(servers: Inspection[], status: Partial<ServerStatus> = {}): string[] {
@@ -26,6 +35,24 @@ test.each<[RegExp, Inspection, Partial<ServerStatus>?]>([
   [/: use TLS/, { failure: 'the public key is not available' }],
 ])('status finds %s', (finding, server, status) => {
   expect(found([server], status)).toEqual([expect.stringMatching(finding)])
+})
+
+test.each<[RegExp, boolean, ServerFacts]>([
+  [/^has the filter binlog_do_db = app/, false, { ...primary(), logFilters: [{ binlog_do_db: 'app' }] }],
+  [
+    /^has the filter replicate_do_db/,
+    false,
+    { ...replica(), replication: { follows: true, filters: [{ replicate_do_db: 'a' }] } },
+  ],
+  [/^has MEMORY tables.*app\.hits/, false, { ...primary(), memoryTables: ['app.hits'] }],
+  [/^hides its replication filters/, true, { ...primary(), logFilters: undefined }],
+  [/^hides its replication filters/, true, { ...replica(), replication: { follows: true } }],
+  [/sql_log_bin = OFF/, true, primary({}, { sql_log_bin: 'OFF' })],
+])('status finds %s, and says whether reads may miss writes', (finding, mayMiss, server) => {
+  const problems = examined('db', server, [server, replica()]).problems({ usable: true } as ServerStatus, true)
+  expect(problems.map(({ found, mayMissWrites = false }) => [found, mayMissWrites])).toEqual([
+    [expect.stringMatching(finding), mayMiss],
+  ])
 })
 
 test('only transactions of the replica itself that the one primary lacks are errant', () => {

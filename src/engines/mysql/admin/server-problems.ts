@@ -1,6 +1,7 @@
 /** Finds what endangers the guarantee on a MySQL or MariaDB server. Pure functions of the servers' answers. */
 import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/admin/admin.js'
 import { longLag, secondWriter, silent, unusable } from '../../sql/admin/findings.js'
+import { describeFilter, type Filter, privilegesForFilters } from '../server/filters.js'
 import { parseGtids } from '../server/gtid-set.js'
 import { executedOf, refusalOf } from '../server/positions.js'
 import { isMariadb, isOn, type Row } from '../server/questions.js'
@@ -12,11 +13,14 @@ export interface ServerFacts {
   /** The answers to `GROUP` and {@link SETTINGS}. */
   readonly settings: Row
   readonly replication: Replication
+  /** `undefined`: the user may not ask. */
+  readonly logFilters: readonly Filter[] | undefined
+  readonly memoryTables: readonly string[]
 }
 
 export type Inspection = ServerFacts | { readonly failure: string }
 
-export const SETTINGS = `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('innodb_flush_log_at_trx_commit', 'sync_binlog')`
+export const SETTINGS = `SHOW VARIABLES WHERE Variable_name IN ('innodb_flush_log_at_trx_commit', 'sync_binlog', 'sql_log_bin')`
 
 export const ADVICE: Advice = {
   asReplica: 'as a replica, from a new copy of the primary',
@@ -39,7 +43,10 @@ export function examined(name: string, inspection: Inspection, all: readonly Ins
   return {
     name,
     facts: { version: /^[\d.]+(-MariaDB)?/.exec(inspection.row.version ?? '')?.[0] ?? '?', takesWrites: takesWrites(inspection) },
-    problems: (status, hasPrimary) => problemsOf(inspection, status, hasPrimary, writers),
+    problems: (status, hasPrimary) => [
+      ...problemsOf(inspection, status, hasPrimary, writers),
+      ...(status.usable && all.length > 1 ? unreplicated(inspection) : []),
+    ],
   }
 }
 
@@ -56,6 +63,31 @@ function problemsOf(facts: ServerFacts, status: ServerStatus, hasPrimary: boolea
     ...gaps(facts.row),
     ...(isPrimary ? relaxedFlushing(facts.settings) : [...replicaProblems(facts), ...errant(facts, writers), ...longLag(status)]),
   ]
+}
+
+/** What replicas may lack although they have every GTID. */
+function unreplicated(facts: ServerFacts): Problem[] {
+  const { row, settings, replication, logFilters, memoryTables } = facts
+  const isPrimary = takesWrites(facts)
+  if (refusalOf(row, { isPrimary, group: settings }) !== undefined) return []
+  const filters = isPrimary ? logFilters : replication.filters
+  const why = 'the primary serves all reads of those tables, all views and all read-only transactions'
+  const note = (found: string, advice: string): Problem => ({ severity: 'note', found, why, advice })
+  const misses = (...parts: [string, string, string]): Problem => ({ ...warning(...parts), mayMissWrites: true })
+  const problems = (filters ?? []).map(filter =>
+    note(`has the filter ${describeFilter(filter)}`, 'if it drops tables of the application, remove it and rebuild the replicas'),
+  )
+  if (filters === undefined) {
+    const hidden = 'if it has any, reads of the filtered tables miss writes'
+    problems.push(misses('hides its replication filters from this user', hidden, `grant ${privilegesForFilters(row)}`))
+  }
+  if (isPrimary && settings.sql_log_bin === 'OFF') {
+    problems.push(misses('gives this user sql_log_bin = OFF', 'no replica gets his writes', 'remove that from init_connect'))
+  }
+  if (isPrimary && memoryTables.length > 0) {
+    problems.push(note(`has MEMORY tables, which a restart of a replica empties: ${memoryTables.join(', ')}`, 'use InnoDB'))
+  }
+  return problems
 }
 
 function relaxedFlushing({ innodb_flush_log_at_trx_commit: rows, sync_binlog: log }: Row): Problem[] {
@@ -110,11 +142,12 @@ function errant(replica: ServerFacts, [primary, ...others]: readonly ServerFacts
   const origins = own.filter(origin => !ofPrimary.own.includes(origin))
   return origins
     .filter(origin => (highest.get(origin) ?? 0n) > (ofPrimary.highest.get(origin) ?? 0n))
-    .map(origin =>
-      warning(
+    .map(origin => ({
+      ...warning(
         `has errant transactions of ${origin}, up to number ${highest.get(origin)}`,
         'they never reached the primary, so its rows may differ from the primary’s',
         'if they changed rows, rebuild it from a new copy of the primary',
       ),
-    )
+      mayMissWrites: true,
+    }))
 }

@@ -12,6 +12,8 @@ export interface Problem {
   readonly found: string
   readonly why: string
   readonly advice: string
+  /** Whether reads may miss writes while all servers are well, and Tidemark cannot prevent it. Default false. */
+  readonly mayMissWrites?: boolean
 }
 
 /** What Tidemark knows of one node, with the position in the engine's own notation. Engines may add members. */
