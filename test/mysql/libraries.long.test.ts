@@ -1,4 +1,5 @@
 /** ORMs and query builders work on `db.pool` as they are. */
+import { Sequelize } from 'sequelize'
 import { DataSource } from 'typeorm'
 import { expect, test } from 'vitest'
 import { asDriver } from '../../src/engines/mysql/index.js'
@@ -7,7 +8,11 @@ import { REPLICA, useLabelledCluster } from './labelled-cluster.js'
 import { LIBRARIES } from './libraries.js'
 
 describeEachFlavor('libraries', flavor => {
-  const kit = useLabelledCluster(flavor, ['CREATE TABLE photos (id int PRIMARY KEY AUTO_INCREMENT, title varchar(80))'])
+  const kit = useLabelledCluster(flavor, [
+    'CREATE TABLE photos (id int PRIMARY KEY AUTO_INCREMENT, title varchar(80))',
+    'CREATE TABLE parent (id int PRIMARY KEY)',
+    'CREATE TABLE child (id int, FOREIGN KEY (id) REFERENCES parent (id) ON DELETE CASCADE)',
+  ])
 
   test.each(Object.entries(LIBRARIES))('%s reads its own writes, and everything else from the replica', async (name, open) => {
     const db = await kit.open({ pool: { flags: name === 'Sequelize' ? ['-FOUND_ROWS'] : [] } })
@@ -28,6 +33,40 @@ describeEachFlavor('libraries', flavor => {
       expect(await db.session().run(place), form).toEqual([{ node: 'replica' }])
     }
     await library.close()
+  })
+
+  test.each(Object.entries(LIBRARIES))(
+    '%s migrates and inspects a schema, while the replica has the old one',
+    async (name, open) => {
+      const log: string[] = []
+      const db = await kit.open({
+        pool: { flags: name === 'Sequelize' ? ['-FOUND_ROWS'] : [] },
+        logger: { warn: line => log.push(line) },
+      })
+      const [library, table] = [await open(db.pool, flavor), `of_${name.toLowerCase()}`]
+      await kit.cluster.query('primary', `CREATE TABLE ${table} (id int PRIMARY KEY)`)
+      await kit.cluster.caughtUp()
+      await kit.cluster.pause(REPLICA)
+      expect((await db.session().run(() => library.migrate(table))).sort()).toEqual(['id', 'note'])
+      expect(log.filter(line => line.includes('Tidemark has'))).toEqual([])
+      await library.close()
+    },
+  )
+
+  test.each([
+    ['is told that it is dropped, with a checkout for each statement', { maxUses: 1 }, 0, 1],
+    ['lasts on a pool of one connection, as for migrations', { max: 1 }, 1, 0],
+  ])('a SET of Sequelize %s', async (_, pool, children, warnings) => {
+    const log: string[] = []
+    const db = await kit.open({ pool: { flags: ['-FOUND_ROWS'] }, logger: { warn: line => log.push(line) } })
+    const options = { dialect: 'mysql', database: 'app', dialectModule: asDriver(db.pool), keepDefaultTimezone: true } as const
+    const orm = new Sequelize({ ...options, pool, logging: false })
+    const filled = ['REPLACE INTO parent VALUES (1)', 'INSERT INTO child VALUES (1)']
+    for (const sql of [...filled, 'SET foreign_key_checks = 0', 'DELETE FROM parent', 'SET foreign_key_checks = 1'])
+      await orm.query(sql)
+    await orm.close()
+    expect(await kit.cluster.query('primary', 'SELECT * FROM child')).toHaveLength(children)
+    expect(log.filter(line => line.includes('SET FOREIGN_KEY_CHECKS'))).toHaveLength(warnings)
   })
 
   test("a library's options for rows count for its statements alone, and those for the login are checked", async () => {

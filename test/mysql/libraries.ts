@@ -1,9 +1,13 @@
 /** Five libraries on `db.pool`, each set up as docs/mysql.md shows. */
-import { eq } from 'drizzle-orm'
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { eq, sql } from 'drizzle-orm'
 import { int, mysqlTable, varchar } from 'drizzle-orm/mysql-core'
 import { drizzle } from 'drizzle-orm/mysql2'
+import { migrate } from 'drizzle-orm/mysql2/migrator'
 import knex from 'knex'
-import { type Generated, Kysely, MysqlDialect } from 'kysely'
+import { type Generated, Kysely, Migrator, MysqlDialect } from 'kysely'
 import type { Pool } from 'mysql2'
 import { DataTypes, QueryTypes, Sequelize } from 'sequelize'
 import { DataSource, EntitySchema } from 'typeorm'
@@ -17,6 +21,8 @@ export interface Library {
   find(title: string): Promise<readonly unknown[]>
   /** Each of these resolves to the rows of the table `here`. */
   readonly places: Record<string, () => Promise<unknown>>
+  /** Adds the column `note` to a table that has only `id`, and resolves to the columns that the library then finds. */
+  migrate(table: string): Promise<string[]>
   close(): Promise<unknown>
 }
 
@@ -47,6 +53,15 @@ export const LIBRARIES: Record<string, (pool: Pool, flavor: 'mysql' | 'mariadb')
         readOnly: () =>
           orm.transaction(async tx => tx.select().from(here), { accessMode: 'read only', isolationLevel: 'read committed' }),
       },
+      async migrate(table) {
+        const migrationsFolder = await mkdtemp(join(tmpdir(), 'drizzle-'))
+        await mkdir(join(migrationsFolder, 'meta'))
+        await writeFile(join(migrationsFolder, 'meta/_journal.json'), JSON.stringify({ entries: [{ tag: 'note', when: 1 }] }))
+        await writeFile(join(migrationsFolder, 'note.sql'), `ALTER TABLE ${table} ADD note text`)
+        await migrate(orm, { migrationsFolder }).finally(() => rm(migrationsFolder, { recursive: true }))
+        const [columns] = await orm.execute(sql`SHOW COLUMNS FROM ${sql.identifier(table)}`)
+        return (columns as unknown as { Field: string }[]).map(({ Field }) => Field)
+      },
       close: async () => {},
     }
   },
@@ -72,6 +87,15 @@ export const LIBRARIES: Record<string, (pool: Pool, flavor: 'mysql' | 'mariadb')
             .setAccessMode('read only')
             .execute(tx => here(tx).execute()),
       },
+      async migrate(table) {
+        const up = (on: Kysely<unknown>) => on.schema.alterTable(table).addColumn('note', 'text').execute()
+        const { error } = await new Migrator({
+          db: orm,
+          provider: { getMigrations: async () => ({ note: { up } }) },
+        }).migrateToLatest()
+        if (error !== undefined) throw error
+        return (await orm.introspection.getTables()).find(({ name }) => name === table)!.columns.map(({ name }) => name)
+      },
       close: () => orm.destroy(),
     }
   },
@@ -79,6 +103,7 @@ export const LIBRARIES: Record<string, (pool: Pool, flavor: 'mysql' | 'mariadb')
   Knex(pool) {
     // Knex's types take no pool of mysql2, whoever has made it.
     const orm = knex({ client: 'mysql2', connectionPool: pool as never })
+    orm.client.connectionSettings.database = 'app'
     return {
       add: async title => orm('photos').insert({ title }),
       addInTransaction: (title, fails) =>
@@ -91,6 +116,14 @@ export const LIBRARIES: Record<string, (pool: Pool, flavor: 'mysql' | 'mariadb')
         read: async () => orm('here'),
         stream: () => all(orm('here').stream()),
         readOnly: () => orm.transaction(async tx => tx('here'), { readOnly: true }),
+      },
+      async migrate(table) {
+        const up = (on: typeof orm) => on.schema.alterTable(table, changed => changed.text('note'))
+        const getMigration = async () => ({ up, down: async () => {} })
+        await orm.migrate.latest({
+          migrationSource: { getMigrations: async () => ['note'], getMigrationName: String, getMigration },
+        })
+        return Object.keys(await orm(table).columnInfo())
       },
       close: () => orm.destroy(),
     }
@@ -114,6 +147,21 @@ export const LIBRARIES: Record<string, (pool: Pool, flavor: 'mysql' | 'mariadb')
         read: () => orm.query(WHERE),
         stream: async () => all(await orm.createQueryBuilder().select('node').from('here', 'here').stream()),
       },
+      async migrate(name) {
+        const entities = [
+          new EntitySchema({ name, columns: { id: { type: 'int', primary: true }, note: { type: 'text', nullable: true } } }),
+        ]
+        const changed = await new DataSource({
+          type,
+          database: 'app',
+          driver: asDriver(pool),
+          entities,
+          synchronize: true,
+        }).initialize()
+        const runner = changed.createQueryRunner()
+        const table = await runner.getTable(name).finally(() => runner.release().then(() => changed.destroy()))
+        return table!.columns.map(column => column.name)
+      },
       close: () => orm.destroy(),
     }
   },
@@ -121,6 +169,7 @@ export const LIBRARIES: Record<string, (pool: Pool, flavor: 'mysql' | 'mariadb')
   Sequelize(pool) {
     const orm = new Sequelize({
       dialect: 'mysql',
+      database: 'app',
       dialectModule: asDriver(pool),
       pool: { maxUses: 1 },
       ...{ keepDefaultTimezone: true },
@@ -136,6 +185,10 @@ export const LIBRARIES: Record<string, (pool: Pool, flavor: 'mysql' | 'mariadb')
         }),
       find: title => Photo.findAll({ where: { title } }),
       places: { read: () => orm.query(WHERE, { type: QueryTypes.SELECT }) },
+      async migrate(tableName) {
+        await orm.define(tableName, { note: DataTypes.TEXT }, { tableName, timestamps: false }).sync({ alter: true })
+        return Object.keys(await orm.getQueryInterface().describeTable(tableName))
+      },
       close: () => orm.close(),
     }
   },
