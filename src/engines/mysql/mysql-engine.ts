@@ -12,6 +12,7 @@ import { rerouteReasonOf } from './driver/driver-errors.js'
 import { onOwnWire } from './driver/wire.js'
 import { incarnationOf } from './server/positions.js'
 import { POSITION } from './server/questions.js'
+import { shareSetting } from './server/wait-settings.js'
 
 /** `onNode` gets each node before it opens a connection. */
 export function mysqlEngine(
@@ -32,6 +33,8 @@ export function mysqlEngine(
       return target
     },
     rerouteReasonOf,
+    shareSetting: (node, own, timeoutMs) =>
+      node.own.run('latest', timeoutMs, ({ wire }) => shareSetting(sql => wire.ask(sql), own)),
   }
 }
 

@@ -11,6 +11,7 @@ import { onOwnWire } from '../driver/wire.js'
 import { askLogFilters } from '../server/filters.js'
 import { type Ask, CHECK, GROUP, isOn, PLAIN_CHECK, tablesQuestion, variablesIn } from '../server/questions.js'
 import { askReplication } from '../server/replication.js'
+import { shownSettings } from '../server/wait-settings.js'
 import { ADVICE, examined, type Inspection, SETTINGS, type ServerFacts } from './server-problems.js'
 
 /** Throws `ConfigurationError` for URLs that cannot be used. */
@@ -46,6 +47,7 @@ async function factsOf(ask: Ask): Promise<ServerFacts> {
     settings,
     replication: await askReplication(ask, row!, isServerError),
     logFilters: await askLogFilters(ask, row!, isServerError),
+    waitSettings: await shownSettings(ask).catch(() => []),
     memoryTables: tables.filter(({ in_memory }) => isOn(in_memory)).map(({ db, name }) => `${db}.${name}`),
   }
 }
