@@ -141,11 +141,9 @@ describe('a replica on which a statement means something else serves nothing', (
 describe('a replica that may give other answers serves, with one line', () => {
   const withOptions = (node: string, options: string) => `${urlOf(node)}?options=${encodeURIComponent(options)}`
 
-  test.each([
-    ['reader', '', /the user "reader", and the primary's "app"/],
-    ['app', '-c timezone=Asia/Tokyo', /TimeZone "Asia\/Tokyo", and the primary's "UTC"/],
-  ])('as %s, with the options "%s"', async (user, options, difference) => {
-    const replicas = withOptions('replica-1', `-c timezone=UTC ${options}`).replace('app:', `${user}:`)
+  test('with another user', async () => {
+    const difference = /the user "reader", and the primary's "app"/
+    const replicas = withOptions('replica-1', '-c timezone=UTC').replace('app:', 'reader:')
     const { db, lines } = await open({ primary: withOptions('primary', '-c timezone=UTC'), replicas })
     expect(lines).toEqual([expect.stringMatching(difference)])
     await replicaServes(db)

@@ -6,6 +6,7 @@ import { type SqlBackground, SqlDatabase, whenStarted } from '../sql/database.js
 import type { SqlDialect } from '../sql/dialect.js'
 import type { QueryOptions } from '../sql/session-options.js'
 import type { NodeAddress, TidemarkConfig } from './config.js'
+import { NamedSettings } from './connections/named-settings.js'
 import type { PostgresNode } from './connections/postgres-node.js'
 import { type Driver, loadDriver, type QueryInput, requireDriver } from './driver/driver.js'
 import { configOfRegion, joiningSpec, nodeSpecs } from './node-specs.js'
@@ -140,10 +141,12 @@ function dialectOf(
 ): Omit<SqlDialect<Types>, 'specs'> {
   const clock = config.clock ?? systemClock
   let classifier: CatalogClassifier
+  const settingNames = new Set<string>()
   return {
     engine(pools) {
       const onNode = (node: PostgresNode) => {
         for (const pool of pools) forwardEvents(node, pool)
+        node.settings.names = settingNames
       }
       return postgresEngine(driver, clock, own, onNode, () => classifier.invalidate())
     },
@@ -155,6 +158,11 @@ function dialectOf(
         tableScopes: options.tableScopes || config.latestByTable === true,
         warn: (message, cause) => core.warn(message, cause),
         wake: () => core.wake(),
+        settings: new NamedSettings(settingNames, {
+          cluster: core.cluster,
+          nodes: () => core.nodes,
+          warn: line => core.warn(line),
+        }),
       })
       moveBlockedReads(core.executor)
       return new Statements({ ...options, classifier, waitForCatalog: config.waitForCatalog ?? CATALOG_DEFAULTS.waitForCatalog })

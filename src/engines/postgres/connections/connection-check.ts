@@ -58,7 +58,12 @@ export class ConnectionCheck {
       if (isPooled) this.pooler ??= new Pooler(this.#clock)
       const pooler = isPooled ? this.pooler : undefined
       const found = { identity, role: seen.role, writes, questions, pooler, broken: false }
-      const known = this.#tags.get(connection) ?? { leftState: 'none' as StateUse, hasOldSequences: false, cleanAt: sentAt }
+      const known = this.#tags.get(connection) ?? {
+        leftState: 'none' as StateUse,
+        hasOldSequences: false,
+        openedAt: sentAt,
+        cleanAt: sentAt,
+      }
       const tag = Object.assign(known, found)
       this.#tags.set(connection, tag)
       if (pooler === undefined) rememberColumns(connection)

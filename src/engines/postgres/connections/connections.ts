@@ -65,6 +65,7 @@ export class Connections {
   readonly #resets: Resets
   /** Connections that were last clean before this time may have state: see {@link resetAll}. */
   #resetAllAt = Number.NEGATIVE_INFINITY
+  #replaceAllAt = Number.NEGATIVE_INFINITY
   #closing = false
 
   constructor(
@@ -136,6 +137,11 @@ export class Connections {
     this.#resetAllAt = this.#clock.now()
   }
 
+  /** Closes each open connection instead of giving it to its next user. For settings that only a login gives. */
+  replaceAll(): void {
+    this.#replaceAllAt = this.#clock.now()
+  }
+
   #needsReset({ cleanAt }: Tag): boolean {
     return cleanAt < this.#resetAllAt
   }
@@ -143,7 +149,7 @@ export class Connections {
   /** Whether a connection works, and its last check is still true: the same server is at this address, in the same role. */
   #isCurrent(tag: Tag): boolean {
     const { incarnation, role, lineage } = this.#node
-    if (this.#needsReset(tag)) return false
+    if (this.#needsReset(tag) || tag.openedAt < this.#replaceAllAt) return false
     if (tag.broken || tag.pooler?.isMoved || tag.identity.incarnation !== incarnation || tag.role !== role) return false
     // Since the connection was checked, Tidemark may have given this server's timeline a new number (2.001 for 2).
     return tag.writes === undefined || lineage === undefined || tag.writes === lineage
@@ -181,7 +187,7 @@ export class Connections {
       if (connection === undefined) return callback(error, undefined)
       const tag = this.#check.tagOf(connection)
       if (tag !== undefined && this.#isCurrent(tag)) return callback(undefined, this.#lease(connection, tag))
-      if (tag !== undefined && this.#leadsToEarlierPrimary(tag)) {
+      if (tag !== undefined && (this.#leadsToEarlierPrimary(tag) || tag.openedAt < this.#replaceAllAt)) {
         connection.release(true)
         return this.#acquire(callback)
       }

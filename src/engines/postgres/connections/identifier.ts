@@ -15,9 +15,11 @@ import type { NodeViews } from '../../../core/cluster/node-view.js'
 import { codeOf } from '../driver/driver-errors.js'
 import { ServerReplacedError } from '../server/answerer.js'
 import { ConnectionView } from '../server/connection-view.js'
+import { OWN_TYPES } from '../server/own-types.js'
 import { identifyPlainly } from '../server/plain-questions.js'
 import { type CheckRow, isSameStart, startOf } from '../server/position-query.js'
 import { type Ask, type IdentifiedServer, identifyServer } from '../server/questions.js'
+import type { SettingsWatch } from './settings-watch.js'
 
 /** Identifies the server behind a pool's connection. `isNew`: nobody has used the connection yet. */
 export type Identify = (processID: number | undefined, ask: Ask, isNew: boolean) => Promise<IdentifiedServer>
@@ -36,9 +38,11 @@ export class Identifier {
   readonly #node: Node
   readonly #cluster: Cluster
   readonly #asMonitor: AsMonitor | undefined
+  readonly #settings: SettingsWatch
   #refusal: string | undefined
 
-  constructor(node: Node, cluster: Cluster, asMonitor: AsMonitor | undefined) {
+  constructor(node: Node, cluster: Cluster, asMonitor: AsMonitor | undefined, settings: SettingsWatch) {
+    this.#settings = settings
     this.#node = node
     this.#cluster = cluster
     this.#asMonitor = asMonitor
@@ -47,14 +51,14 @@ export class Identifier {
   /** For the monitor's connection. */
   async ofMonitor(processID: number | undefined, ask: Ask): Promise<IdentifiedServer> {
     const server = await this.#identify(processID, ask)
-    this.noteView('monitor', server.row)
+    await this.#noteNew('monitor', server.row, ask)
     return server
   }
 
   /** For the application's connections. A used connection may have its user's search path, which says nothing of the node. */
   readonly ofApplication: Identify = async (processID, ask, isNew) => {
     const server = await this.#identify(processID, ask)
-    if (isNew) this.noteView('application', server.row)
+    if (isNew) await this.#noteNew('application', server.row, ask)
     return this.#completed(server)
   }
 
@@ -62,7 +66,12 @@ export class Identifier {
   readonly ofOwnPool: Identify = async (processID, ask) => this.#completed(await this.#identify(processID, ask))
 
   noteView(kind: keyof NodeViews, row: CheckRow): void {
-    this.#cluster.noteView(this.#node, kind, new ConnectionView(row))
+    this.#cluster.noteView(this.#node, kind, new ConnectionView(row, this.#settings.samples[kind]))
+  }
+
+  async #noteNew(kind: keyof NodeViews, row: CheckRow, ask: Ask): Promise<void> {
+    await this.#settings.connected(kind, <Row>(text: string) => ask({ text, types: OWN_TYPES }) as Promise<Row | undefined>)
+    this.noteView(kind, row)
   }
 
   async #identify(processID: number | undefined, ask: Ask): Promise<IdentifiedServer> {

@@ -54,6 +54,7 @@ export interface Tag {
    * before a statement that may read them.
    */
   hasOldSequences: boolean
+  readonly openedAt: number
   /** When the connection was opened, or when its last reset began. */
   cleanAt: number
 }

@@ -44,21 +44,29 @@ export class PoolProbe {
     return byDeadline(answer, deadline, this.#clock)
   }
 
-  async #ask(discard: boolean): Promise<PoolAnswer> {
+  #ask(discard: boolean): Promise<PoolAnswer> {
+    return this.onLease(async lease => {
+      const sentAt = this.#clock.now()
+      const row = (await sendAndWait(lease.connection, { ...lease.questions.check })).rows[0] as CheckRow
+      learnEpochs(lease.incarnation, row.stored)
+      return { row, seen: observationOf(row, lease.identity, sentAt, this.#clock.now()) }
+    }, discard)
+  }
+
+  /** Runs `work` on a connection of the pool. Closes the connection if `work` fails or is late, and with `discard`. */
+  async onLease<T>(work: (lease: Lease) => Promise<T>, discard = false): Promise<T> {
     const lease = await new Promise<Lease>((resolve, reject) => {
       this.#connections.acquire((error, given) => (given === undefined ? reject(error) : resolve(given)))
     })
     const limit = this.#clock.setTimer(() => destroy(lease.connection), this.#timeoutMs)
-    let answer: PoolAnswer | undefined
+    let isDone = false
     try {
-      const sentAt = this.#clock.now()
-      const row = (await sendAndWait(lease.connection, { ...lease.questions.check })).rows[0] as CheckRow
-      learnEpochs(lease.incarnation, row.stored)
-      answer = { row, seen: observationOf(row, lease.identity, sentAt, this.#clock.now()) }
+      const answer = await work(lease)
+      isDone = true
       return answer
     } finally {
       limit.cancel()
-      lease.release(discard || answer === undefined)
+      lease.release(discard || !isDone)
     }
   }
 }

@@ -8,7 +8,7 @@ import { PoolTurns } from '../../../core/fairness/pool-turns.js'
 import type { Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import type { PostgresNodeSpec } from '../config.js'
-import { type Driver, destroy, OWN_TYPES, processIdOf, send } from '../driver/driver.js'
+import { type Driver, destroy, OWN_TYPES, processIdOf, send, sendAndWait } from '../driver/driver.js'
 import { connectTimedOut } from '../driver/driver-errors.js'
 import { type OwnQueryOptions, onOwnConnection } from '../driver/own-connection.js'
 import { requestCancel } from '../driver/request-cancel.js'
@@ -20,7 +20,9 @@ import { type AsMonitor, Identifier } from './identifier.js'
 import { askLatest, withinOn } from './latest-question.js'
 import type { Lease, LeaseCallback } from './lease.js'
 import { MonitorConnection } from './monitor-connection.js'
+import { PoolProbe } from './pool-probe.js'
 import { Prober } from './prober.js'
+import { SettingsWatch } from './settings-watch.js'
 
 const SYNC_WAIT_TIMEOUT_MS = 1_000
 const END_SYNC_WAIT = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = $1 AND wait_event = 'SyncRep'"
@@ -33,6 +35,7 @@ const STORE_CONNECTIONS = 4
 export class PostgresNode implements EngineNode<Lease> {
   readonly spec: PostgresNodeSpec
   readonly node: Node
+  readonly settings: SettingsWatch
   readonly #driver: Driver
   readonly #clock: Clock
   readonly #cluster: Cluster
@@ -43,6 +46,7 @@ export class PostgresNode implements EngineNode<Lease> {
   readonly #connectTimeoutMs: number
   readonly #identifier: Identifier
   #closed: Promise<void> | undefined
+  #lastBehindMonitor: Promise<unknown> = Promise.resolve()
   readonly #monitor: MonitorConnection
   readonly #decisions: DecisionKeeper
   readonly #prober: Prober
@@ -57,7 +61,9 @@ export class PostgresNode implements EngineNode<Lease> {
     const { node } = this
     const { hasMonitorUser } = spec
     const asMonitor: AsMonitor = async work => onOwnConnection(driver, spec.monitorConfig!, connectTimeoutMs, clock, work)
-    const identifier = new Identifier(node, cluster, hasMonitorUser ? asMonitor : undefined)
+    const settings = this.#watchSettings()
+    this.settings = settings
+    const identifier = new Identifier(node, cluster, hasMonitorUser ? asMonitor : undefined, settings)
     this.#identifier = identifier
     this.#connections = new Connections(spec, node, cluster, driver, clock, connectTimeoutMs, identifier.ofApplication)
     this.#turns = new PoolTurns<Lease>(clock, {
@@ -70,8 +76,26 @@ export class PostgresNode implements EngineNode<Lease> {
     const context = { node, cluster, clock, connections: this.#connections, identifier, connectTimeoutMs: this.connectTimeoutMs }
     this.#decisions = new DecisionKeeper(this.node, cluster, driver, spec.clientConfig, clock)
     this.#monitor = new MonitorConnection(spec, driver, context)
-    this.#prober = new Prober({ ...context, monitor: this.#monitor, hasMonitorUser })
+    this.#prober = new Prober({ ...context, monitor: this.#monitor, hasMonitorUser, settings })
     this.node.connectionsFor = () => this.pool.options.max
+  }
+
+  #watchSettings(): SettingsWatch {
+    return new SettingsWatch({
+      node: this.node,
+      cluster: this.#cluster,
+      clock: this.#clock,
+      user: () => new this.#driver.Client({ ...this.spec.clientConfig, stream: undefined }).user ?? '',
+      askMonitor: async <Row>(text: string) => (await this.askBehindMonitor<Row>(text))[0],
+      onPool: work =>
+        new PoolProbe(this.#connections, this.#clock, this.connectTimeoutMs).onLease(({ connection }) =>
+          work(async text => (await sendAndWait(connection, { text, types: OWN_TYPES })).rows[0]),
+        ),
+      replaceConnections: () => {
+        this.#monitor.renew()
+        this.#connections.replaceAll()
+      },
+    })
   }
 
   get owned(): boolean {
@@ -148,6 +172,7 @@ export class PostgresNode implements EngineNode<Lease> {
   async probe(timeoutMs: number): Promise<Observation> {
     const seen = await this.#prober.probe(timeoutMs)
     this.#decisions.notice(seen)
+    this.settings.polled()
     return seen
   }
 
@@ -181,7 +206,14 @@ export class PostgresNode implements EngineNode<Lease> {
    * Runs a quick query of Tidemark's own on the monitor's connection. While the monitor has none, a free connection of
    * the pool serves. Rejects if there is neither.
    */
-  async askBehindMonitor<R>(text: string): Promise<readonly R[]> {
+  askBehindMonitor<R>(text: string): Promise<readonly R[]> {
+    // One at a time, so that the monitor never waits behind more than one.
+    const rows = this.#lastBehindMonitor.then(() => this.#askBehindMonitor<R>(text))
+    this.#lastBehindMonitor = rows.catch(() => {})
+    return rows
+  }
+
+  async #askBehindMonitor<R>(text: string): Promise<readonly R[]> {
     const monitor = this.#monitor.current
     if (monitor !== undefined) return lastRows(monitor.client, text)
     if (this.node.limitation === undefined || this.idleCount === 0) throw new Error('the monitor has no connection')

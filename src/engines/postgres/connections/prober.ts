@@ -18,10 +18,11 @@ import type { Connections } from './connections.js'
 import type { Identifier } from './identifier.js'
 import { type MonitorConnection, MonitorPasswordError } from './monitor-connection.js'
 import { PoolProbe } from './pool-probe.js'
+import type { SettingsWatch } from './settings-watch.js'
 
 /** A running server refuses a connection with these: it is full, or does not accept the user. */
 const TURNED_AWAY = new Set(['53300', '28000', '28P01', '42501'])
-/** While a replica's database or search path differs from the primary's, both are looked at again this often. */
+/** While a replica's database, search path or settings differ from the primary's, both are looked at again this often. */
 const REVIEW_MS = 5_000
 
 export interface ProberContext {
@@ -31,6 +32,7 @@ export interface ProberContext {
   readonly monitor: MonitorConnection
   readonly connections: Connections
   readonly identifier: Identifier
+  readonly settings: SettingsWatch
   /** How long the pool may take to connect. */
   readonly connectTimeoutMs: number
   /** Whether the pool may get a connection although the monitor gets none: they have different users. */
@@ -130,18 +132,19 @@ export class Prober {
 
   /**
    * A replica that differs from the primary gets no statements, so no new connection would show that the difference
-   * has ended. Or that it never was one: the application may set the search path when it connects. The replica's
-   * connection is closed afterwards, because `ALTER ROLE … SET` shows only on a new one.
+   * has ended. Or that it never was one: the application may set the search path when it connects. `ALTER ROLE
+   * … SET` shows only on a new connection. So the replica's is closed afterwards, unless `SettingsWatch` sees to that.
    */
   #review(): void {
-    const { clock, cluster, identifier, node, connectTimeoutMs } = this.#context
+    const { clock, cluster, identifier, node, connectTimeoutMs, settings } = this.#context
     const isPrimary = node === cluster.primary
     const compared = isPrimary ? cluster.nodes : [node]
     const now = clock.now()
     if (now - this.#reviewedAt < REVIEW_MS || !node.reachable) return
     if (!compared.some(each => each.reachable && cluster.differenceOf(each) !== undefined)) return
     this.#reviewedAt = now
-    this.#pool.ask(now + connectTimeoutMs, !isPrimary).then(
+    settings.doubt()
+    this.#pool.ask(now + connectTimeoutMs, !isPrimary && !settings.isOn).then(
       ({ row }) => identifier.noteView('application', row),
       () => {},
     )

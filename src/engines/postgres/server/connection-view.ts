@@ -1,7 +1,8 @@
-/** The database and the search path of a connection. `core/cluster/node-view.ts` says why they are compared. */
+/** The database, the search path and the settings of a connection. `core/cluster/node-view.ts` says why they are compared. */
 import type { NodeView } from '../../../core/cluster/node-view.js'
+import { differencesOf, type SettingsSample } from './settings-sample.js'
 
-/** Settings that change what a read returns. Others, such as `work_mem`, may well differ on a replica. */
+/** The settings to warn of where no `SettingsSample` is taken. */
 const SETTINGS = [
   'TimeZone',
   'DateStyle',
@@ -39,13 +40,28 @@ const SCHEMA = /"((?:[^"]|"")*)"|[^\s,"]+/g
 export class ConnectionView implements NodeView {
   readonly database: string
   readonly #row: ViewRow
+  readonly #settings: SettingsSample | undefined
 
-  constructor(row: ViewRow) {
+  constructor(row: ViewRow, settings?: SettingsSample) {
     this.database = row.database
     this.#row = row
+    this.#settings = settings
+  }
+
+  withSettings(settings: SettingsSample): ConnectionView {
+    return new ConnectionView(this.#row, settings)
   }
 
   differenceFrom(primary: ConnectionView): string | undefined {
+    return this.#pathDifferenceFrom(primary) ?? this.#settingsDifferenceFrom(primary)
+  }
+
+  #settingsDifferenceFrom(primary: ConnectionView): string | undefined {
+    const grave = this.#settings && primary.#settings ? differencesOf(this.#settings, primary.#settings).grave : []
+    return grave.length === 0 ? undefined : `its connections have ${grave.join('; ')}. Give both the same settings`
+  }
+
+  #pathDifferenceFrom(primary: ConnectionView): string | undefined {
     const [own, other] = [this.#row, primary.#row]
     // A schema with the user's name may have been created between the two answers.
     if (own.path_setting === other.path_setting && own.user_name === other.user_name) return undefined
@@ -57,9 +73,11 @@ export class ConnectionView implements NodeView {
   /** What else may give a read another answer than on the primary. It may be meant, so the node still serves. */
   otherDifferencesFrom(primary: ConnectionView): string[] {
     const [own, other] = [valuesOf(this.#row), valuesOf(primary.#row)]
-    return ['user', ...SETTINGS].flatMap((name, at) =>
+    const sampled = this.#settings && primary.#settings && differencesOf(this.#settings, primary.#settings).tolerated
+    const inRow = ['user', ...(sampled ? [] : SETTINGS)].flatMap((name, at) =>
       own[at] === other[at] ? [] : [`the ${name} "${own[at]}", and the primary's "${other[at]}"`],
     )
+    return [...inRow, ...(sampled ?? [])]
   }
 }
 

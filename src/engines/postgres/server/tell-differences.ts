@@ -5,23 +5,23 @@ import type { NodeView } from '../../../core/cluster/node-view.js'
 import { ConnectionView } from './connection-view.js'
 
 /**
- * Warns once for each replica that differs, now or later. As in `node-view.ts`, only views of one kind are compared.
+ * Warns once for each difference of a replica, now or later. As in `node-view.ts`, only views of one kind are compared.
  * Nodes change with every write, so two views are compared only once.
  */
 export function tellDifferences(cluster: Cluster, warn: (message: string) => void): void {
-  const told = new WeakSet<Node>()
+  const told = new WeakMap<Node, ReadonlySet<string>>()
   const compared = new WeakMap<NodeView, NodeView>()
   const compare = (node: Node) => {
     const { primary } = cluster
-    if (primary === undefined || node.role !== 'replica' || !node.usable || told.has(node)) return
+    if (primary === undefined || node.role !== 'replica' || !node.usable) return
     const kind = node.views.application && primary.views.application ? 'application' : 'monitor'
     const own = node.views[kind]
     const other = primary.views[kind]
     if (!(own instanceof ConnectionView && other instanceof ConnectionView) || compared.get(own) === other) return
     compared.set(own, other)
-    const differences = own.otherDifferencesFrom(other)
+    const differences = own.otherDifferencesFrom(other).filter(each => !told.get(node)?.has(each))
     if (differences.length === 0) return
-    told.add(node)
+    told.set(node, new Set([...(told.get(node) ?? []), ...differences]))
     warn(
       `${node.id} may give other answers than the primary: its connections have ${differences.join('; ')}. It serves reads all the same. Give both the same settings, rights and row-level policies`,
     )

@@ -31,18 +31,35 @@ const NOTHING = unknown('it has no text')
 const AMBIGUOUS = unknown('it has a backslash, and the meaning of backslashes on its connection is not known')
 const NOT_YET = unknown('the parser is not loaded yet')
 
+export interface SettingsObstacle {
+  readonly reason: string
+  readonly isPending?: boolean
+}
+
+/** Tells whether replicas have the primary's values of the settings that a read names. */
+export interface SettingsCheck {
+  obstacleTo(names: readonly string[] | 'any'): SettingsObstacle | undefined
+  /** Resolves when the servers have been asked for these settings, or are late. `undefined`: they have been asked. */
+  ready(names: readonly string[]): Promise<unknown> | undefined
+}
+
+export interface CatalogClassifierOptions extends CatalogWatchOptions {
+  /** Default: the caller sees to the settings. */
+  readonly settings?: SettingsCheck
+}
+
 /**
  * Until the names of a statement have been looked up, it counts as a read only if it names no table and no function
  * of the application. All others go to the primary.
  */
 export class CatalogClassifier {
-  readonly #options: CatalogWatchOptions
+  readonly #options: CatalogClassifierOptions
   readonly #watch: CatalogWatch
   #warnedOfCrashAt = Number.NEGATIVE_INFINITY
   /** What the parser found out about each recent SQL text. `undefined` until the parser has been loaded. */
   #cache: StatementCache | undefined
 
-  constructor(options: CatalogWatchOptions) {
+  constructor(options: CatalogClassifierOptions) {
     this.#options = options
     this.#watch = new CatalogWatch(options)
   }
@@ -87,7 +104,10 @@ export class CatalogClassifier {
     const { verdict, state } = isDoubtful ? known.judgedBy(catalog.onPath(expected)) : anywhere
     const standby = verdict.allowed && !anywhere.isRefused
     const onPath = isDoubtful || statement.hasBackslash ? expected : undefined
-    return { statement, standby, reason: verdict.reason, onlyReads, reachesCode, state, scopes, path: onPath, ...use }
+    const judged = { statement, standby, reason: verdict.reason, onlyReads, reachesCode, state, scopes, path: onPath, ...use }
+    const { readsSettings } = anywhere.use
+    const obstacle = standby && readsSettings.length > 0 ? this.#options.settings?.obstacleTo(readsSettings) : undefined
+    return obstacle === undefined ? judged : { ...judged, standby: false, ...obstacle }
   }
 
   /**
@@ -101,8 +121,12 @@ export class CatalogClassifier {
     const known = text === undefined ? undefined : this.#parsed(text)
     if (known === undefined || !known.statement.hasNames) return undefined
     const isCovered = known.isCoveredBy(this.#watch.catalog)
-    if (isCovered ? this.#watch.isCertain() : !known.judgedBy(emptyCatalog).reachesCode) return undefined
-    if (forAll(known)) return keepAliveFor(this.#options.clock, this.#learn(known))
+    if (isCovered && this.#watch.isCertain()) return this.#compared(known, forAll)
+    if (!isCovered && !known.judgedBy(emptyCatalog).reachesCode) return undefined
+    if (forAll(known)) {
+      const learnt = this.#learn(known).then(() => this.#compared(known, forAll))
+      return keepAliveFor(this.#options.clock, learnt)
+    }
     const judged = isCovered ? known.judgedBy(this.#watch.catalog) : undefined
     if (judged?.reachesCode !== true || !judged.verdict.allowed) return undefined
     const checked = Promise.resolve(this.#options.wake?.()).then(() => this.#watch.check())
@@ -152,6 +176,18 @@ export class CatalogClassifier {
       else if (this.#watch.isCertain()) return
       await this.#watch.hurry()
     }
+  }
+
+  /** Resolves when the settings that a read names have been compared. `undefined`: there is nothing to wait for. */
+  #compared(known: ClassifiedStatement, forAll: (known: ClassifiedStatement) => boolean): Promise<void> | undefined {
+    const { catalog } = this.#watch
+    const { settings, clock } = this.#options
+    if (settings === undefined || known.statement.kind !== 'read' || !known.isCoveredBy(catalog)) return undefined
+    const { use, onlyReads } = known.judgedBy(catalog)
+    const names = use.readsSettings
+    if (names === 'any' || names.length === 0 || !onlyReads || !forAll(known)) return undefined
+    const asked = settings.ready(names)?.then(() => {})
+    return asked && keepAliveFor(clock, asked)
   }
 
   #warnOfCrash(text: string): void {

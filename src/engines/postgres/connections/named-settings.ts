@@ -1,0 +1,72 @@
+/**
+ * Keeps a read on the primary unless replicas have the primary's values of the settings that it names, in its text or
+ * in the views, policies and functions that it reaches. No view lists a setting such as `app.tenant`, so the servers are
+ * asked for each name when a read first uses it. `settings-watch.ts` keeps their answers up to date.
+ */
+import type { Cluster } from '../../../core/cluster/cluster.js'
+import type { Node } from '../../../core/cluster/node.js'
+import { isSameValue } from '../server/settings-sample.js'
+import type { SettingsCheck, SettingsObstacle } from '../statement/catalog-classifier.js'
+import type { SettingsWatch } from './settings-watch.js'
+
+/** A read that names a setting beyond these runs on the primary. */
+const MAX_NAMES = 1_000
+
+const COMPUTED: SettingsObstacle = { reason: 'it may read a setting whose name is not known' }
+const TOO_MANY: SettingsObstacle = { reason: `reads have named more than ${MAX_NAMES} settings` }
+const NOT_COMPARED: SettingsObstacle = { reason: 'its settings have not been compared yet', isPending: true }
+
+export interface NamedSettingsContext {
+  readonly cluster: Cluster
+  readonly nodes: () => readonly { readonly node: Node; readonly settings: SettingsWatch }[]
+  readonly warn: (message: string) => void
+}
+
+export class NamedSettings implements SettingsCheck {
+  readonly #names: Set<string>
+  readonly #context: NamedSettingsContext
+  readonly #told = new Set<string>()
+
+  /** `names`: the set that each node's `SettingsWatch` asks for. */
+  constructor(names: Set<string>, context: NamedSettingsContext) {
+    this.#names = names
+    this.#context = context
+  }
+
+  obstacleTo(names: readonly string[] | 'any'): SettingsObstacle | undefined {
+    if (names === 'any') return COMPUTED
+    if (this.ready(names) !== undefined) return NOT_COMPARED
+    const { cluster, nodes } = this.#context
+    const ofPrimary = nodes().find(({ node }) => node === cluster.primary)?.settings.samples.application?.named
+    for (const name of names) {
+      if (!this.#names.has(name) && this.#names.size >= MAX_NAMES) return TOO_MANY
+      const value = ofPrimary?.get(name)
+      // The primary is down, and was never asked.
+      if (value === undefined) continue
+      for (const { node, settings } of nodes()) {
+        if (node === cluster.primary || !node.usable) continue
+        const own = settings.samples.application?.named.get(name)
+        if (own == null || value === null || !isSameValue(name, own, value)) return this.#differing(node, name)
+      }
+    }
+    return undefined
+  }
+
+  ready(names: readonly string[]): Promise<unknown> | undefined {
+    for (const name of names) if (this.#names.size < MAX_NAMES) this.#names.add(name)
+    const unasked = this.#context.nodes().filter(({ node, settings }) => {
+      const named = settings.samples.application?.named
+      return node.usable && settings.isOn && names.some(name => !named?.has(name) && this.#names.has(name))
+    })
+    return unasked.length === 0 ? undefined : Promise.all(unasked.map(({ settings }) => settings.refresh()))
+  }
+
+  /** The line shows no value, since a setting may hold a secret. */
+  #differing(node: Node, name: string): SettingsObstacle {
+    const reason = `the setting ${name} may differ between ${node.id} and the primary`
+    if (!this.#told.has(reason))
+      this.#context.warn(`reads that use a setting run on the primary: ${reason}. Give both the same value`)
+    this.#told.add(reason)
+    return { reason }
+  }
+}
