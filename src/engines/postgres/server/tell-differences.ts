@@ -28,4 +28,17 @@ export function tellDifferences(cluster: Cluster, warn: (message: string) => voi
   }
   for (const node of cluster.nodes) compare(node)
   cluster.onChange(compare)
+  tellRefusals(cluster, warn)
+}
+
+/** Warns at once when a replica that has served begins to differ. An outage is otherwise told after half a minute. */
+function tellRefusals(cluster: Cluster, warn: (message: string) => void): void {
+  const serving = new WeakSet(cluster.nodes.filter(node => node.usable))
+  cluster.onChange(node => {
+    if (node.usable) serving.add(node)
+    else if (serving.delete(node) && node.role === 'replica') {
+      const difference = cluster.differenceOf(node)
+      if (difference !== undefined) warn(`${node.id} serves no reads while ${difference.reason}`)
+    }
+  })
 }
