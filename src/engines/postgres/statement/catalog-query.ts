@@ -46,8 +46,8 @@ export interface CatalogRow {
   readonly results?: string | null
   /** For a function or an operator in C: its library. Not for comparisons, which read no settings. */
   readonly library?: string | null
-  /** Whether a function or an operator may do anything: it is volatile and in C, or in a language that is not read here. */
-  readonly isOpaque?: boolean | null
+  /** For a function or an operator whose source is not read: it is in another `language`, or `volatile` and in C. */
+  readonly unread?: 'language' | 'volatile' | null
 }
 
 /**
@@ -151,7 +151,7 @@ unreadable(oid, obstacle) as (
   where relkind in ('f', 'S') or relpersistence = 'u'
 ),
 -- The type CatalogRow describes the columns.
-callable(kind, namespace, name, procedure, obstacle, body, least, most, hidden, operands, results, library, opaque) as (
+callable(kind, namespace, name, procedure, obstacle, body, least, most, hidden, operands, results, library, unread) as (
   select 'function', p.pronamespace, p.proname, p.oid,
     case when p.oid >= 16384 and p.proname ~ '^dblink' then '${REMOTE}'
       when p.provolatile = 'v' or p.prorettype = 2278 and ${isOwn('p')} or ${isVolatile(AGGREGATE_PARTS)} then 'is volatile' end,
@@ -166,8 +166,8 @@ callable(kind, namespace, name, procedure, obstacle, body, least, most, hidden, 
       where own.pronamespace = 11 and own.proname = p.proname and own.proargtypes = p.proargtypes and own.provariadic = 0),
     null, case when p.oid >= 16384 then ${namesOf('array_append(p.proallargtypes, p.prorettype)')} end,
     case when p.oid >= 16384 then ${libraryOf(`p.oid, ${AGGREGATE_PARTS}`)} end,
-    case when ${isOwn('p')} then l.lanname not in ('sql', 'plpgsql')
-      when p.oid >= 16384 then ${isVolatileInC(`p.oid, ${AGGREGATE_PARTS}`)} end
+    case when ${isOwn('p')} and l.lanname not in ('sql', 'plpgsql') then 'language'
+      when p.oid >= 16384 and ${isVolatileInC(`p.oid, ${AGGREGATE_PARTS}`)} then 'volatile' end
   from procs p join pg_language l on l.oid = p.prolang left join pg_aggregate a on a.aggfnoid = p.oid
   union all
   select 'operator', o.oprnamespace, o.oprname, o.oprcode,
@@ -179,7 +179,7 @@ callable(kind, namespace, name, procedure, obstacle, body, least, most, hidden, 
     case when ${comparesItsOwn} then ${namesOf('array[o.oprleft, o.oprright]')} end,
     case when o.oid >= 16384 then ${namesOf('array[o.oprresult]')} end,
     case when o.oid >= 16384 and o.oprname not in (${COMPARISONS}) then ${libraryOf('o.oprcode')} end,
-    o.oid >= 16384 and ${isVolatileInC('o.oprcode')}
+    case when o.oid >= 16384 and ${isVolatileInC('o.oprcode')} then 'volatile' end
   from ops o
 ),
 argument_use(procedure, uses) as (
@@ -189,8 +189,8 @@ argument_use(procedure, uses) as (
   select p.oid, 'select null::' || format_type(argument.type, null) from procs p, unnest(p.proargtypes) argument(type)
   where ${isCustom('argument.type')} and p.oid >= 16384
 ),
-called(kind, namespace, name, obstacle, uses, body, least, most, hidden, operands, results, library, opaque) as (
-  select kind, namespace, name, obstacle, null, body, c.least, most, hidden, operands, results, library, opaque from callable c
+called(kind, namespace, name, obstacle, uses, body, least, most, hidden, operands, results, library, unread) as (
+  select kind, namespace, name, obstacle, null, body, c.least, most, hidden, operands, results, library, unread from callable c
   union
   select kind, namespace, name, null, u.uses, null, c.least, most, hidden, operands, results, null, null
   from callable c join argument_use u on u.procedure = c.procedure where c.kind = 'function'
@@ -234,7 +234,7 @@ fact(kind, namespace, name, obstacle, uses, body) as (
   union all ${familyFacts(withFamilies ? '(select oid from rels union select oid from targets)' : '(select oid from targets)')}
 )
 select f.kind, n.nspname::text as schema, f.name::text as name, f.obstacle, f.uses, f.body, f.least, f.most, f.hidden, f.operands, f.results,
-  f.library, f.opaque as "isOpaque"
+  f.library, f.unread
 from (
   table called union all select *, null, null, null, null, null, null, null from fact
   union all select 'path', 11, 'search_path', null, ${searchPath("(select reset_val from pg_settings where name = 'search_path')")}, null, null, null, null, null, null, null, null

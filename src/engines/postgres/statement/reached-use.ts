@@ -3,9 +3,9 @@
  * functions, operators, casts, domains, defaults, checks and triggers, and whatever those reach.
  *
  * A name stands for all objects that have it, in every schema. So the answer holds for every `search_path`. Code that
- * is not followed counts as everything: dynamic SQL, DDL, procedures, rules, a write to a view, other languages than
- * SQL and PL/pgSQL, and a volatile function in C. Other functions in C are trusted to leave nothing, and to read only
- * their extension's settings.
+ * is not followed counts as everything: dynamic SQL, DDL, procedures, rules, a write to a view, and other languages
+ * than SQL and PL/pgSQL. A function in C is trusted to read only its extension's settings, and to leave nothing unless it
+ * is volatile.
  */
 import type { Catalog } from './catalog.js'
 import type { CatalogRow } from './catalog-query.js'
@@ -81,11 +81,12 @@ class Walk {
     return effects.rowsOf(`call ${name}`).filter(({ least, most }) => (least ?? 0) <= 1 && (most ?? 1) >= 1)
   }
 
-  #addRow({ kind, obstacle, uses, body, library, isOpaque }: CatalogRow): void {
+  #addRow({ kind, obstacle, uses, body, library, unread }: CatalogRow): void {
     const { effects } = this.#catalog
     const isPlain = library != null && isPlainLibrary(library)
     const isUnfollowedWrite = (kind === 'scope-target' || kind === 'scope-view') && obstacle !== null && body == null
-    if ((isOpaque === true && !isPlain) || isUnfollowedWrite) this.#add(ANY_USE)
+    if (unread === 'language' || isUnfollowedWrite) this.#add(ANY_USE)
+    if (unread === 'volatile' && !isPlain) this.#add({ ...ANY_USE, readsSettings: [] })
     if (library != null && !isPlain) this.#add({ ...NO_USE, readsSettings: effects.libraries.get(library) ?? 'any' })
     if (uses !== null) {
       const used = this.#catalog.analysed(uses)
