@@ -81,11 +81,13 @@ export class PostgresNode implements EngineNode<Lease> {
   }
 
   #watchSettings(): SettingsWatch {
+    // The application's `stream` function may open a socket.
+    const { stream: _, ...config } = this.spec.clientConfig
     return new SettingsWatch({
       node: this.node,
       cluster: this.#cluster,
       clock: this.#clock,
-      user: () => new this.#driver.Client({ ...this.spec.clientConfig, stream: undefined }).user ?? '',
+      user: () => new this.#driver.Client(config).user ?? '',
       askMonitor: async <Row>(text: string) => (await this.askBehindMonitor<Row>(text))[0],
       onPool: work =>
         new PoolProbe(this.#connections, this.#clock, this.connectTimeoutMs).onLease(({ connection }) =>
