@@ -28,8 +28,6 @@ export interface PrimaryRead {
   readonly reason?: PrimaryReason | undefined
   /** See `WriteOptions.reroutes`. */
   readonly reroutes?: number | undefined
-  /** Whether the read has asked for the guarantee `latest`. Default false. */
-  readonly isLatest?: boolean
   /** The guarantee that the read has asked for, if it needs no token. Default: the session's. */
   readonly guarantee?: TokenlessGuarantee | 'eventual' | undefined
 }
@@ -51,7 +49,7 @@ export function noteRead(read: PrimaryRead, position: Position | undefined, clus
   const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
   if ((possiblyLost || fence.kind === 'primary') && position !== undefined)
     session?.settle(position, doubts, fence.kind === 'possibly-lost' ? fence.position : undefined)
-  const asked = read.isLatest ? 'latest' : (read.guarantee ?? session?.guarantee ?? 'eventual')
+  const asked = read.guarantee ?? session?.guarantee ?? 'eventual'
   const outcome: Outcome = {
     node: node.id,
     rung: 'primary',

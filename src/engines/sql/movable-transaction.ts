@@ -68,11 +68,12 @@ export class MovableTransaction<T extends SqlTypes> {
     this.#hasRead = hasRead
   }
 
-  /** To be called when the application gets a statement's error. Of several statements in one text, some may have run. */
+  /** To be called when the application gets a statement's error. The statement may have left something all the same. */
   failed(statement: ClientStatement<T>, effect: Effect): void {
     this.#hasRead ||= readsData(statement)
     this.#isBroken ||= this.#replica.transaction.isLost
-    this.#isPinned ||= this.#isBroken || (effect !== 'none' && statement.classified.statement.isMulti)
+    const isUndone = this.#replica.transaction.hasFailed && !statement.classified.statement.isMulti
+    this.#isPinned ||= this.#isBroken || (effect !== 'none' && !isUndone)
   }
 
   /** Builds the transaction on `primary`, for the statement `next`. `reason`: why its later reads run there. */

@@ -226,6 +226,11 @@ export function pipelined(connection: Connection, input: QueryInput, sendAll: (r
   }
 }
 
+/** Whether statements are sent before earlier ones have been answered. */
+export function isPipelined(connection: Connection): boolean {
+  return connection.pipeline === true
+}
+
 /** Sets whether statements are sent before earlier ones have been answered. Returns the earlier setting. */
 export function setPipelined(client: pg.ClientBase, isOn: boolean): boolean {
   const connection = client as Connection

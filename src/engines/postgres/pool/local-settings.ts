@@ -19,6 +19,7 @@ export function effectOf(sent: Statement): Effect {
   if (kind === 'end' || targets.length > 0) return 'none'
   if (kind === 'begin' || (onlySetsLocally && valuesOf(sent).every(isPrimitive))) return 'repeatable'
   if (kind === 'session') return declaresCursor ? 'pins' : classified.state === 'none' ? 'repeatable' : 'needs-primary'
+  if (classified.isPending) return 'needs-primary'
   if (pinsTransaction(classified)) return classified.forced || hint === 'replica' ? 'pins' : 'needs-primary'
   if (sets.length === 0) return 'none'
   return namesOf(sent).every(name => typeof name === 'string') ? 'sets' : 'needs-primary'

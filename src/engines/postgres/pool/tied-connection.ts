@@ -5,7 +5,7 @@ import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../.
 import { type ClientStatement, type Effect, SqlTiedConnection } from '../../sql/tied-connection.js'
 import type { Lease } from '../connections/lease.js'
 import { settleOnFailure } from '../driver/cursor-failure.js'
-import { type QueryInput, send } from '../driver/driver.js'
+import { isPipelined, type QueryInput, send } from '../driver/driver.js'
 import { breaksConnection, isDriverTimeout, isServerError } from '../driver/driver-errors.js'
 import { type Submittable, sendSubmittable } from '../driver/submittable.js'
 import type { PostgresTypes } from '../postgres-types.js'
@@ -132,7 +132,7 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
   protected send(statement: ClientStatement<PostgresTypes>, plan: StepPlan): Promise<StepAnswer<pg.QueryResult>> {
     if (!this.inTransaction) this.#hasToldError = false
     const before = plan.policy?.remoteApply ? this.#sendOwn(REMOTE_APPLY_LOCAL) : this.askIsolation(statement.classified)
-    const waits = before !== undefined && this.lease.connection.pipeline !== true
+    const waits = before !== undefined && !isPipelined(this.lease.connection)
     return waits ? before.then(() => this.#send(statement, plan)) : this.#send(statement, plan)
   }
 
