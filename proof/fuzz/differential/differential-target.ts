@@ -58,12 +58,12 @@ function oneByOne(step: Step): Step[] {
   )
 }
 
-export function findingOf({ steps, waitForCatalog }: Scenario, difference: Difference): Finding {
+export function findingOf({ steps, options }: Scenario, difference: Difference): Finding {
   const sent = difference.sent.map(({ node, text, isRun, isFailed }) => {
     return `  ${node} ${isFailed ? 'refuses' : isRun ? 'runs' : 'prepares'}: ${text.replace(/\s+/g, ' ').slice(0, 110)}`
   })
   const lines = [
-    `${difference.message} differs${waitForCatalog ? ', with waitForCatalog' : ''}, after:`,
+    `${difference.message} differs with ${JSON.stringify(options)}, after:`,
     ...steps.slice(0, difference.steps).map((step, at) => `${String(at + 1).padStart(3)}. ${describeStep(step)}`),
     `direct: ${difference.direct.join(', ')}`,
     `proxy:  ${difference.proxied.join(', ')}`,

@@ -29,10 +29,23 @@ const FEATURES = {
   lag: 0.4,
 }
 type Feature = keyof typeof FEATURES
+/** Features that meet too seldom by chance. A scenario with a theme is short, and has its features three times as often. */
+const THEMES: readonly (readonly Feature[])[] = [
+  ['logins', 'restarts'],
+  ['roles', 'restarts', 'resets'],
+  ['reloads', 'restarts', 'sets'],
+  ['columns', 'restarts', 'writes'],
+  ['columns', 'lag'],
+  ['transactions', 'sets', 'writes'],
+  ['transactions', 'sets', 'failures'],
+  ['transactions', 'code'],
+]
 
 export function drawScenario(seed: number): Scenario {
   const random = new Random(seed)
-  return { waitForCatalog: random.chance(0.7), steps: new Author(random).steps() }
+  const waitForCatalog = random.chance(0.7)
+  const steps = new Author(random).steps()
+  return { options: { waitForCatalog, guarantee: random.chance(0.2) ? 'commit-wait' : 'latest' }, steps }
 }
 
 class Author {
@@ -41,13 +54,16 @@ class Author {
   readonly #forms: readonly Form[]
   readonly #reads: readonly sql.Statement[]
   readonly #settings: readonly sql.Setting[]
+  readonly #pace: number
   #lastId = 100
 
   constructor(random: Random) {
     const some = <T>(items: readonly T[], least: number, most: number) =>
       random.shuffled(items).slice(0, random.whole(least, most))
     this.#random = random
-    this.#features = new Set(Object.entries(FEATURES).flatMap(([name, share]) => (random.chance(share) ? [name] : [])))
+    const theme = random.chance(0.5) ? random.pick(THEMES) : undefined
+    this.#features = new Set(theme ?? Object.entries(FEATURES).flatMap(([name, share]) => (random.chance(share) ? [name] : [])))
+    this.#pace = theme === undefined ? 1 : 3
     this.#forms = some(random.chance(this.#has('columns') ? 0.7 : 0.3) ? PREPARED_FORMS : FORMS, 1, 3)
     this.#settings = [...some(sql.TENANT_SETTINGS, 1, 1), ...some(sql.OTHER_SETTINGS, 0, 3)]
     this.#reads = [
@@ -63,7 +79,7 @@ class Author {
     const random = this.#random
     const steps: Step[] = this.#has('logins') ? [this.#loginTrigger()] : []
     const planned: Step[][] = [0, 1].map(client => [this.#connect(client)])
-    while (steps.length < STEPS) {
+    while (steps.length < STEPS / Math.sqrt(this.#pace)) {
       const client = Number(random.chance(0.3))
       if (planned[client]!.length === 0) planned[client] = this.#episode(client)
       steps.push(planned[client]!.shift()!, ...this.#operate())
@@ -76,7 +92,7 @@ class Author {
   }
 
   #now(feature: Feature, probability: number): boolean {
-    return this.#has(feature) && this.#random.chance(probability)
+    return this.#has(feature) && this.#random.chance(Math.min(probability * this.#pace, 0.55))
   }
 
   #setting(): [name: string, value: string] {

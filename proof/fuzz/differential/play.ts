@@ -1,6 +1,6 @@
 /** Plays a scenario: each client does the same through the proxy and on a direct connection, and the answers are compared. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type ProxyOptions, startProxy } from '../../../src/proxy/index.js'
+import { startProxy } from '../../../src/proxy/index.js'
 import * as wire from '../../../src/proxy/wire/index.js'
 import type { Tally } from '../target.js'
 import { CLOSED, Connection, isError, PATIENCE_MS } from './connection.js'
@@ -13,6 +13,7 @@ import { FAILING, type Sent } from './tap.js'
 
 /** Drivers decode rows and quote values by these. */
 const REPORTED = ['TimeZone', 'DateStyle', 'IntervalStyle', 'standard_conforming_strings', 'client_encoding']
+const COMMIT_WAIT_MS = 50
 const ENDLESS = { text: 'select pg_sleep(600) from one' }
 
 export class Difference extends Error {
@@ -40,23 +41,26 @@ interface Twin {
   readonly driver: Driver
   /** Whether the primary has restarted since the login. */
   isSurvivor: boolean
+  /** Whether its last answer was that to BEGIN. */
+  hasOnlyBegun?: boolean
 }
 
 const isSame = (one: readonly string[], other: readonly string[]) => one.join('\n') === other.join('\n')
 
-export async function play(stage: Stage, scenario: Scenario, seen: Tally, options: Partial<ProxyOptions> = {}) {
+export async function play(stage: Stage, scenario: Scenario, seen: Tally): Promise<Difference | undefined> {
   await stage.reset()
+  const waits = scenario.options.guarantee === 'commit-wait'
   const proxy = await startProxy({
     nodes: stage.urls,
     port: 0,
     users: new Map([['app', 'app']]),
     logger: { warn() {} },
     waitMs: 100,
-    waitForCatalog: scenario.waitForCatalog,
     pollTimeoutMs: PATIENCE_MS,
     connectTimeoutMs: PATIENCE_MS,
     loginTimeoutMs: PATIENCE_MS,
-    ...options,
+    ...scenario.options,
+    ...(waits && { commitWaitMs: COMMIT_WAIT_MS }),
   })
   const player = new Player(stage, proxy.url, seen)
   let steps = 0
@@ -64,6 +68,8 @@ export async function play(stage: Stage, scenario: Scenario, seen: Tally, option
     for (const step of scenario.steps) {
       steps++
       await ('client' in step ? player.act(step) : player.operate(step))
+      // The operator's commits do not wait.
+      if (waits && 'sql' in step) await sleep(2 * COMMIT_WAIT_MS)
     }
     await player.compareStored(await stage.stored('oracle'))
     return undefined
@@ -94,6 +100,13 @@ class Player {
     const twins = [...this.#twins.values()]
     // A running transaction takes notice of new code only when it takes its next lock.
     if (step.kind === 'migrate-code' && twins.some(({ direct }) => direct.status !== 'I')) return
+    if (
+      step.kind === 'reload' &&
+      step.name === 'default_transaction_isolation' &&
+      twins.some(({ hasOnlyBegun }) => hasOnlyBegun)
+    ) {
+      return this.#seen.count(LIMITS.lateBegin)
+    }
     if (!(await this.#stage.operate(step))) return
     this.#seen.count(step.kind)
     if (step.kind === 'reload' || step.kind === 'migrate-code') {
@@ -189,6 +202,7 @@ class Player {
     if (before !== undefined && !isSame(direct, proxied)) return this.#part(before, texts)
     this.#compare(twin, direct, proxied, texts)
     twin.driver.learn(requests, direct)
+    if (texts.length > 0) twin.hasOnlyBegun = /^C (BEGIN|START)/.test(direct.at(-2) ?? '')
     if (!direct.some(isError)) this.#count(pipeline, sent, wasInTransaction, twin.isSurvivor)
     return direct
   }

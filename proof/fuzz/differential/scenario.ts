@@ -36,7 +36,7 @@ export type OperatorStep =
 export type Step = ClientStep | OperatorStep
 
 export interface Scenario {
-  readonly waitForCatalog: boolean
+  readonly options: { readonly waitForCatalog: boolean; readonly guarantee: 'latest' | 'commit-wait' }
   readonly steps: readonly Step[]
 }
 

@@ -92,6 +92,10 @@ export function drawSet(random: Random, [name, values]: Setting, isLocal: boolea
     random.pick<Statement>([
       { text: `${set} to default` },
       { text: `reset ${name}` },
+      {
+        text: `select set_config(el->>0, el->>1, ${isLocal}) from json_array_elements($1::json) el`,
+        values: [JSON.stringify([[name, value]])],
+      },
       { text: 'select set_config($1, $2, $3)', values: [name, value, String(isLocal)] },
       { text: `select set_config('app.tenant', (select tenant from files order by id desc limit 1), ${isLocal})` },
     ]),
