@@ -21,7 +21,7 @@ else
   fi
 fi
 
-packages=(ruby ruby-activerecord ruby-pg php-cli php-pgsql libpostgresql-jdbc-java libhikaricp-java libspring-jdbc-java libspring-transaction-java)
+packages=(ruby ruby-activerecord ruby-railties ruby-webrick ruby-pg php-cli php-pgsql libpostgresql-jdbc-java libhikaricp-java libspring-jdbc-java libspring-transaction-java)
 command -v javac >/dev/null || packages+=(default-jdk-headless)
 [[ -z ${ALL_CLIENTS:-} ]] || packages+=(golang-go golang-github-jackc-pgx-v4-dev)
 

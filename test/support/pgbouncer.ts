@@ -1,5 +1,5 @@
 /** A real PgBouncer in transaction mode, as from Debian's package, in front of one server. `PGBOUNCER` may name another program. */
-import { type ChildProcess, spawn } from 'node:child_process'
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { chmodSync, existsSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { delimiter, join } from 'node:path'
@@ -18,6 +18,10 @@ export const pgBouncerMissing =
   program === undefined
     ? 'SKIPPED: missing: pgbouncer (of Debian’s packages); run: npm run setup:servers (as root, on Debian)'
     : undefined
+
+/** Whether it has `track_extra_parameters`, which came with 1.20. */
+export const pgBouncerTracksParameters = (): boolean =>
+  program !== undefined && !/^PgBouncer 1\.1?\d\./.test(execFileSync(program, ['--version']).toString())
 
 export interface PgBouncer {
   /** Leads to the server through the pooler, as the same user. */

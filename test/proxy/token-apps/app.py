@@ -1,0 +1,64 @@
+# A Django application around the manual's middleware, which is in MIDDLEWARE. It prints its port.
+import os
+from concurrent.futures import ThreadPoolExecutor
+from socketserver import ThreadingMixIn
+from urllib.parse import urlparse
+from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
+
+from django.conf import settings
+from django.core.wsgi import get_wsgi_application
+from django.db import connection, models
+from django.http import HttpResponse
+from django.urls import path
+
+exec(os.environ["MIDDLEWARE"])
+
+url = urlparse(os.environ["DATABASE_URL"])
+database = {"HOST": url.hostname, "PORT": url.port, "NAME": url.path[1:], "USER": url.username, "PASSWORD": url.password}
+settings.configure(
+    ALLOWED_HOSTS=["127.0.0.1"],
+    ROOT_URLCONF=__name__,
+    MIDDLEWARE=[f"{__name__}.tidemark_tokens"],
+    DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", "CONN_MAX_AGE": None, **database}},
+)
+application = get_wsgi_application()
+
+
+class Note(models.Model):
+    class Meta:
+        app_label = "notes"
+        db_table = "notes"
+
+
+def note(request, id):
+    if request.method == "POST":
+        Note.objects.create(id=id)
+        if "fail" in request.GET:
+            raise RuntimeError("after the write")
+    found = Note.objects.filter(id=id).exists()
+    with connection.cursor() as cursor:
+        cursor.execute("SHOW tidemark.last")
+        return HttpResponse(cursor.fetchone()[0], status=200 if found else 404)
+
+
+urlpatterns = [path("notes/<int:id>", note)]
+
+
+class Server(ThreadingMixIn, WSGIServer):
+    """Few threads, so that users share their connections."""
+
+    request_queue_size = 128
+    threads = ThreadPoolExecutor(4)
+
+    def process_request(self, request, address):
+        self.threads.submit(self.process_request_thread, request, address)
+
+
+class Handler(WSGIRequestHandler):
+    def log_message(self, *_):
+        pass
+
+
+server = make_server("127.0.0.1", 0, application, Server, Handler)
+print(server.server_port, flush=True)
+server.serve_forever()

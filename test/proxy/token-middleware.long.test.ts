@@ -1,0 +1,242 @@
+/** The manual's middleware for Django and Rails. Each framework runs twice, each time before a proxy of its own. */
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
+import { existsSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { tidemark } from '../../src/engines/postgres/index.js'
+import { tokenExchange } from '../../src/http/index.js'
+import { type RunningProxy, startProxy } from '../../src/proxy/index.js'
+import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { pgBouncerMissing, pgBouncerTracksParameters, type Settings, startPgBouncer } from '../support/pgbouncer.js'
+import { keepFlushing } from './flushing.js'
+import { RawClient } from './raw-client.js'
+
+const REPLICA = 'replica-1'
+const SECRET = 'a secret that two proxies and a Node service share'
+const PROJECT = join(import.meta.dirname, '..', '..')
+const PYTHON = join(PROJECT, '.tmp', 'python', 'bin', 'python')
+const PAGE = readFileSync(join(PROJECT, 'docs', 'proxy-tokens.md'), 'utf8')
+const FRAMEWORKS = [
+  { name: 'Django', program: PYTHON, file: 'app.py', language: 'python', isThere: existsSync(PYTHON) },
+  {
+    name: 'Rails',
+    program: 'ruby',
+    file: 'app.rb',
+    language: 'ruby',
+    isThere: spawnSync('ruby', ['-e', '%w[railties activerecord pg webrick].each { gem _1 }']).status === 0,
+  },
+]
+
+let cluster: Cluster
+let proxies: RunningProxy[]
+let stopFlushing: () => Promise<void>
+let lastId = 0
+const children: ChildProcess[] = []
+
+beforeAll(async () => {
+  cluster = await startCluster({ replicas: 1, settings: { autovacuum: 'off' } })
+  await cluster.query('primary', 'create table notes (id int primary key); insert into notes values (0)')
+  await cluster.caughtUp()
+  stopFlushing = await keepFlushing(cluster.url('primary'))
+  const limits = { pollTimeoutMs: 60_000, connectTimeoutMs: 60_000, loginTimeoutMs: 60_000 }
+  const options = { nodes: cluster.urls, port: 0, secret: SECRET, waitForCatalog: true, logger: { warn() {} }, ...limits }
+  proxies = await Promise.all([startProxy(options), startProxy(options)])
+})
+
+afterAll(async () => {
+  for (const child of children) child.kill('SIGKILL')
+  await Promise.all([...proxies.map(proxy => proxy.close()), stopFlushing()])
+  await cluster.close()
+})
+
+/** Resolves to the application's address. */
+function startApp({ program, file, language }: (typeof FRAMEWORKS)[number], url: string): Promise<string> {
+  const [, MIDDLEWARE] = new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\`$`, 'ms').exec(PAGE)!
+  const env = { PATH: process.env.PATH, RAILS_ENV: 'production', DATABASE_URL: `${url}?checkout_timeout=100`, MIDDLEWARE }
+  const child = spawn(program, [file], { env, cwd: join(import.meta.dirname, 'token-apps') })
+  children.push(child)
+  let log = ''
+  child.stderr.on('data', chunk => (log += chunk))
+  return new Promise((resolve, reject) => {
+    child.stdout.once('data', port => resolve(`http://127.0.0.1:${Number(port)}`))
+    child.on('close', () => reject(new Error(`the application has ended:\n${log}`)))
+  })
+}
+
+class Browser {
+  readonly cookies = new Map<string, string>()
+  readonly counts = { reads: 0, missed: 0, onReplica: 0 }
+
+  get headers(): Headers {
+    return new Headers({ cookie: [...this.cookies].map(pair => pair.join('=')).join('; ') })
+  }
+
+  keep(headers: Headers): void {
+    for (const line of headers.getSetCookie()) {
+      const [, name, value] = /^([^=]+)=([^;]*)/.exec(line)!
+      if (/max-age=0/i.test(line)) this.cookies.delete(name!)
+      else this.cookies.set(name!, value!)
+    }
+  }
+
+  /** Leaves the response's cookies to the caller. */
+  async post(app: string, query = ''): Promise<{ id: number; response: Response }> {
+    const id = ++lastId
+    return { id, response: await fetch(`${app}/notes/${id}${query}`, { method: 'POST', headers: this.headers }) }
+  }
+
+  async write(app: string): Promise<number> {
+    const { id, response } = await this.post(app)
+    expect(response.status, await response.text()).toBe(200)
+    this.keep(response.headers)
+    return id
+  }
+
+  async read(app: string, id: number): Promise<string> {
+    const response = await fetch(`${app}/notes/${id}`, { headers: this.headers })
+    const [server] = (await response.text()).split(' ')
+    expect([200, 404]).toContain(response.status)
+    this.keep(response.headers)
+    this.counts.reads++
+    this.counts.missed += Number(!response.ok)
+    this.counts.onReplica += Number(server === 'replica')
+    return `${response.ok ? 'found' : 'missed'} on the ${server}`
+  }
+}
+
+async function pauseReplica(): Promise<void> {
+  await cluster.caughtUp()
+  await cluster.pause(REPLICA)
+  onTestFinished(() => cluster.resume(REPLICA))
+}
+
+/** An author writes to both applications at once, and then reads each row from the other one. Visitors only read. */
+async function visit(apps: readonly string[], { visitors = 4, losesCookies = false } = {}) {
+  const browsers = Array.from({ length: 1 + visitors }, () => new Browser())
+  const rounds = async (browser: Browser, isAuthor: boolean) => {
+    for (let round = 0; round < 10; round++) {
+      const ids = isAuthor ? await Promise.all(apps.map(app => browser.write(app))) : [0, 0]
+      if (losesCookies) browser.cookies.clear()
+      await Promise.all(ids.map((id, at) => browser.read(apps[1 - at]!, id)))
+    }
+  }
+  await Promise.all(browsers.map((browser, at) => rounds(browser, at === 0)))
+  const sum = (name: keyof Browser['counts']) => browsers.reduce((all, { counts }) => all + counts[name], 0)
+  return { reads: sum('reads'), missed: sum('missed'), replicaShare: sum('onReplica') / sum('reads') }
+}
+
+for (const framework of FRAMEWORKS) {
+  describe(framework.name, () => {
+    let started: Promise<[string, string]> | undefined
+    const appsOr = (skip: (condition: boolean, note: string) => void) => {
+      skip(!framework.isThere, `SKIPPED: missing: ${framework.name}; run: npm run setup:servers (as root, on Debian)`)
+      started ??= Promise.all([startApp(framework, proxies[0]!.url), startApp(framework, proxies[1]!.url)])
+      return started
+    }
+
+    test('at 300 ms lag no write is missed, replicas serve most reads, and a control without cookies misses', async ({
+      skip,
+    }) => {
+      const apps = await appsOr(skip)
+      await cluster.lag(REPLICA, 300)
+      onTestFinished(() => cluster.lag(REPLICA, 0))
+      const result = await visit(apps)
+      expect(result.missed).toBe(0)
+      expect(result.replicaShare).toBeGreaterThanOrEqual(0.7)
+      // A busy machine may take longer than the lag for every request of one visit.
+      let control: typeof result
+      do control = await visit(apps, { visitors: 0, losesCookies: true })
+      while (control.missed === 0)
+      console.log(`${framework.name}: ${JSON.stringify(result)}; without cookies: ${JSON.stringify(control)}`)
+    })
+
+    test('the response that arrives last does not erase a later write, and the cookies become one again', async ({ skip }) => {
+      const [one, other] = await appsOr(skip)
+      const browser = new Browser()
+      const early = await browser.post(one)
+      await pauseReplica()
+      const late = await browser.post(other)
+      for (const { response } of [late, early]) browser.keep(response.headers)
+      expect(browser.cookies.size).toBe(2)
+      expect(late.response.headers.get('cache-control')).toContain('private')
+      expect(await browser.read(one, late.id)).toBe('found on the primary')
+      expect(browser.cookies.size).toBe(1)
+      expect(await browser.read(other, late.id)).toBe('found on the primary')
+      expect(await new Browser().read(one, late.id)).toBe('missed on the replica')
+    })
+
+    test('a page that fails after its write still hands over the token', async ({ skip }) => {
+      const [one, other] = await appsOr(skip)
+      await pauseReplica()
+      const browser = new Browser()
+      const { id, response } = await browser.post(one, '?fail')
+      expect(response.status).toBe(500)
+      browser.keep(response.headers)
+      expect(await browser.read(other, id)).toBe('found on the primary')
+    })
+
+    test('a cookie with quotes or a forged token is as none, and does not spoil a good one', async ({ skip }) => {
+      const [app] = await appsOr(skip)
+      await pauseReplica()
+      const [author, stranger] = [new Browser(), new Browser()]
+      const id = await author.write(app)
+      for (const text of ["it's-not-a-token", "x'%3B select 1/0 --abcdefgh", '%ff%00-abcdefgi', 'a\\', 'A'.repeat(60), '']) {
+        for (const { cookies } of [author, stranger]) cookies.set(`tidemark.${text.slice(-8)}`, text)
+      }
+      expect(await stranger.read(app, id)).toBe('missed on the replica')
+      expect(await author.read(app, id)).toBe('found on the primary')
+    })
+
+    test('a Node service shares the cookies', async ({ skip }) => {
+      const [app] = await appsOr(skip)
+      const db = await tidemark({ nodes: cluster.urls, secret: SECRET })
+      onTestFinished(() => db.close())
+      const browser = new Browser()
+      const inNode = async (sql: string) => {
+        const { session, respond } = tokenExchange(db)(browser.headers, { user: 'ann' })
+        const { rowCount } = await session.run(() => db.pool.query(sql))
+        browser.keep(respond(new Response()).headers)
+        return rowCount
+      }
+      await pauseReplica()
+      await inNode(`insert into notes values (${++lastId})`)
+      expect(await browser.read(app, lastId)).toBe('found on the primary')
+      await cluster.resume(REPLICA)
+      await pauseReplica()
+      expect(await inNode(`select from notes where id = ${await browser.write(app)}`)).toBe(1)
+    })
+  })
+}
+
+describe('behind PgBouncer', () => {
+  /** The author writes and takes the token. Then a visitor's request comes between the author's SET and the author's read. */
+  async function authorReads(settings: Settings): Promise<string | undefined> {
+    const bouncer = await startPgBouncer(proxies[0]!.url, { settings })
+    onTestFinished(() => bouncer.close())
+    await pauseReplica()
+    const [author, visitor] = [await RawClient.open(bouncer.url), await RawClient.open(bouncer.url)]
+    const read = `select count(*) from notes where id = ${++lastId}`
+    await author.value("set tidemark.token = 'none'")
+    await author.value(`insert into notes values (${lastId})`)
+    await author.value(`set tidemark.token = '${await author.value('show tidemark.token')}'`)
+    await visitor.value("set tidemark.token = 'none'")
+    expect(await visitor.value(read)).toBe('0')
+    return author.value(read)
+  }
+
+  test('session mode is safe', async ({ skip }) => {
+    skip(pgBouncerMissing !== undefined, pgBouncerMissing)
+    expect(await authorReads({ pool_mode: 'session' })).toBe('1')
+  })
+
+  test("transaction mode without tracking gives a user another's token", async ({ skip }) => {
+    skip(pgBouncerMissing !== undefined, pgBouncerMissing)
+    expect(await authorReads({ default_pool_size: 1 })).toBe('0')
+  })
+
+  if (pgBouncerTracksParameters()) {
+    test('transaction mode with tracking is safe', async () => {
+      expect(await authorReads({ default_pool_size: 1, track_extra_parameters: 'IntervalStyle, tidemark.token' })).toBe('1')
+    })
+  }
+})
