@@ -7,6 +7,7 @@
  * than SQL and PL/pgSQL. A function in C is trusted to read only its extension's settings, and to leave nothing unless it
  * is volatile.
  */
+import { isDeepStrictEqual } from 'node:util'
 import type { Catalog } from './catalog.js'
 import type { CatalogRow } from './catalog-query.js'
 import { RUNS_UNSEEN_SQL } from './effects.js'
@@ -29,11 +30,14 @@ export function reachedUse(statement: Statement, catalog: Catalog, mayLock: bool
   return joined(joined(ownUse, targets.length > 0 ? USES_TIME : NO_USE), walk.finish())
 }
 
-/** Whether some object leaves more in a session by `catalog` than it did by the `earlier` one. */
+/**
+ * Whether some code leaves more in a session by `catalog` than it did by the `earlier` one. Then that is also true of an
+ * object that has changed itself, so only those are followed.
+ */
 export function leavesMoreThan(catalog: Catalog, earlier: Catalog): boolean {
-  return [...earlier.effects.keysOfCode].some(key =>
-    leavesMore(new Walk(catalog, true, key).finish(), new Walk(earlier, true, key).finish()),
-  )
+  const hasChanged = (key: string) => !isDeepStrictEqual(catalog.effects.rowsOf(key), earlier.effects.rowsOf(key))
+  const useBy = (each: Catalog, key: string) => new Walk(each, true, key).finish()
+  return [...earlier.effects.keysOfCode].some(key => hasChanged(key) && leavesMore(useBy(catalog, key), useBy(earlier, key)))
 }
 
 class Walk {

@@ -45,12 +45,16 @@ const LEAVES = ['nothing', 'settings', 'anything'] as const
 export const leavesMore = (one: SessionUse, other: SessionUse): boolean =>
   LEAVES.indexOf(one.leaves) > LEAVES.indexOf(other.leaves)
 
+/** More names count as `any`. So one text cannot take much time, or fill the lists of settings that servers are asked for. */
+const MAX_NAMES = 100
+
 export function joined(one: SessionUse, other: SessionUse): SessionUse {
   if (one === NO_USE || one === other) return other
   if (other === NO_USE) return one
   const [a, b] = [one.readsSettings, other.readsSettings]
+  const names = a === 'any' || b === 'any' ? undefined : new Set([...a, ...b])
   return {
-    readsSettings: a === 'any' || b === 'any' ? 'any' : [...new Set([...a, ...b])].sort(),
+    readsSettings: names === undefined || names.size > MAX_NAMES ? 'any' : [...names].sort(),
     leaves: leavesMore(one, other) ? one.leaves : other.leaves,
     dependsOnTransaction: one.dependsOnTransaction || other.dependsOnTransaction,
   }
