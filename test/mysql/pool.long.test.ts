@@ -277,6 +277,20 @@ describeEachFlavor('the pool', flavor => {
       })
     })
 
+    test('under READ COMMITTED, one that has read moves to the primary with its savepoints', async () => {
+      const db = await kit.open()
+      await withConnection(db, async connection => {
+        for (const text of ['SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY', 'BEGIN', 'SAVEPOINT s'])
+          await connection.query(text)
+        expect(await one(connection, WHERE)).toBe('replica')
+        await connection.query("SELECT connection_id(), 'secret'")
+        expect(await one(connection, WHERE)).toBe('primary')
+        await connection.query('ROLLBACK TO s')
+        await expect(connection.query(ADD, ['refused'])).rejects.toMatchObject({ errno: 1792 })
+      })
+      expect(db.reasons()).toContainEqual({ text: 'SELECT connection_id(), ?', reason: 'primary-only', count: 1 })
+    })
+
     test('a session sets the isolation level, commits and rolls back', async () => {
       const db = await kit.open()
       const [session, title] = [db.session(), newTitle()]

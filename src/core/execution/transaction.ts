@@ -11,6 +11,7 @@
  *    a ROLLBACK after writes, and an error outside a transaction: they may tell of other users' rows.
  */
 import type { Node } from '../cluster/node.js'
+import type { Outcome } from '../events/outcome.js'
 import type { Position } from '../position/position.js'
 import { NotServedError } from '../routing/not-served-error.js'
 import type { LastWrite } from '../session/last-write.js'
@@ -48,6 +49,8 @@ interface Turn {
   readonly step: Step
   readonly expectsEnd: boolean
   readonly sentAt: number
+  /** The outcome of a stream. It is counted when it begins, since its rows reach the application from then on. */
+  readonly served?: Outcome | undefined
 }
 
 /**
@@ -180,7 +183,7 @@ export class Transaction<L extends Lease, K extends L = L> {
   async stream<R>(step: Step, send: (onEnd: () => void) => Promise<StepAnswer<R>>): Promise<StepOutcome<R>> {
     const replaced = this.#replaced()
     if (replaced !== undefined) throw replaced
-    const turn = this.#begin(step)
+    const turn = { ...this.#begin(step), served: this.reads.count(step) }
     const answer = await send(() => {
       if (!this.isOpen && this.#needsEndPosition) this.#record.doubt(this.lease)
     })
@@ -242,7 +245,8 @@ export class Transaction<L extends Lease, K extends L = L> {
   }
 
   /** Tells the sessions which position the statement has committed, and how new the data is that it has shown. */
-  async #end<R>({ step, expectsEnd, sentAt }: Turn, answer: StepAnswer<R>, hasRows: boolean): Promise<StepOutcome<R>> {
+  async #end<R>(turn: Turn, answer: StepAnswer<R>, hasRows: boolean): Promise<StepOutcome<R>> {
+    const { step, expectsEnd, sentAt } = turn
     const { statement, session } = step
     const { result, error, isLost = false } = answer
     const record = this.#record
@@ -271,7 +275,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     if (isOpen && !isLost && answer.isRefused && this.onPrimary && record.mayHaveWritten) session?.sawUnbounded(undefined)
     if (bounds && position !== undefined) session!.saw(position)
     else if (bounds) session!.sawUnbounded(this.node.lineage)
-    const served = error === undefined ? this.reads.count(step) : undefined
+    const served = turn.served ?? (error === undefined ? this.reads.count(step) : undefined)
     if (!isOpen) this.#clear()
     if (held !== undefined && error !== undefined) await held
     const acknowledge =
