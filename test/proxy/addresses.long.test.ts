@@ -32,8 +32,14 @@ describe.skipIf(haproxyMissing)('behind HAProxy', () => {
   })
   afterAll(() => balancer?.close())
 
-  async function readersOf(count: number) {
-    const proxy = await proxyOf({ nodes: [urlAt(port('primary'))], balanced: [urlAt(balancer.port)], users, waitMs: 500 })
+  async function readersOf(count: number, pollTimeoutMs = 20_000) {
+    const proxy = await proxyOf({
+      nodes: [urlAt(port('primary'))],
+      balanced: [urlAt(balancer.port)],
+      users,
+      pollTimeoutMs,
+      waitMs: 500,
+    })
     const clients = await Promise.all(Array.from({ length: count }, () => clientOf(urlAt(proxy.port, 'ann'))))
     for (const client of clients) await untilOnReplica(client)
     return { proxy, clients }
@@ -83,6 +89,46 @@ describe.skipIf(haproxyMissing)('behind HAProxy', () => {
     await cluster.start('replica-2')
     for (let rounds = 0; rounds < 30; rounds++) expect(await read()).toEqual([1, 1, 1, 1])
     for (const client of clients) await untilOnReplica(client)
+  })
+
+  test('a reload or a lock on either replica is noticed', async () => {
+    const { clients } = await readersOf(4)
+    const read = async (column: string) => {
+      const answers = await Promise.all(clients.map(client => client.query(`select ${column} as value from notes limit 1`)))
+      return new Set(answers.map(({ rows }) => rows[0].value))
+    }
+    await cluster.query('primary', 'insert into notes default values')
+    const untilOnBoth = () =>
+      expect.poll(() => read('inet_server_port()')).toEqual(new Set([port('replica-1'), port('replica-2')]))
+    for (const node of ['replica-1', 'replica-2']) {
+      await untilOnBoth()
+      await cluster.query(node, "alter system set bytea_output = 'escape'")
+      await cluster.query(node, 'select pg_reload_conf()')
+      // A reload must reach the clients within a second.
+      await cluster.query(node, 'select pg_sleep(1.5)')
+      expect(await read("'a'::bytea::text")).toEqual(new Set(['\\x61']))
+    }
+
+    await untilOnBoth()
+    const migration = await clientOf(cluster.url('primary'))
+    await migration.query('begin; lock table notes; select pg_switch_wal()')
+    await cluster.caughtUp()
+    const waiting = read('inet_server_port()')
+    await expect.poll(() => cluster.query('primary', 'select from pg_locks where not granted')).toHaveLength(clients.length)
+    await migration.query('commit')
+    expect(await waiting).toEqual(new Set([port('primary')]))
+  })
+
+  test('a read on a silent replica moves on, whichever one the monitor sees', async () => {
+    const { clients } = await readersOf(4, 2_000)
+    const read = () => Promise.all(clients.map(client => client.query('select inet_server_port() as port from notes limit 1')))
+    const ports = async () => (await read()).map(({ rows }) => rows[0].port)
+    await expect.poll(ports).toEqual(expect.arrayContaining([port('replica-1'), port('replica-2')]))
+    const isMonitored = await cluster.query('replica-1', "select from pg_stat_activity where usename = 'app' offset 1")
+    const silent = isMonitored.length > 0 ? 'replica-2' : 'replica-1'
+    await cluster.freeze(silent)
+    onTestFinished(() => cluster.thaw(silent))
+    expect(await ports()).not.toContain(port(silent))
   })
 
   test('without --balanced, the log names the option', async () => {

@@ -97,6 +97,17 @@ export class Balanced {
     for (const [startedAt, server] of this.#servers) void this.#ask(startedAt, server, true)
   }
 
+  /** Runs a quick query on each server that has been found, and resolves to all their rows. */
+  async askEach<R>(text: string): Promise<R[]> {
+    const answers = [...this.#servers].map(([startedAt, { connection }]) =>
+      connection.ask<R>({ text }, this.#parts.pollTimeoutMs).catch(error => {
+        this.#cutIfSilent(startedAt, error)
+        throw error
+      }),
+    )
+    return (await Promise.all(answers)).flat()
+  }
+
   /** Closes the proxy's own connections until a read needs them. */
   rest(): void {
     this.#search?.abort()
@@ -109,7 +120,6 @@ export class Balanced {
     return this.#servers.get(startedAt)
   }
 
-  /** The monitor may see another server. So the reads on a silent one are cut here. */
   async #ask(startedAt: number, server: BalancedServer, isPoll = false): Promise<void> {
     try {
       await server.ask(this.#parts.pollTimeoutMs, isPoll)
@@ -117,8 +127,13 @@ export class Balanced {
       this.#failure = describeError(error)
       void server.connection.close()
       if (this.#servers.get(startedAt) === server) this.#servers.delete(startedAt)
-      if (error instanceof LateError) for (const [socket, at] of this.#sockets) if (at.startedAt === startedAt) socket.cut()
+      this.#cutIfSilent(startedAt, error)
     }
+  }
+
+  /** The monitor may see another server. So the reads on a silent one are cut here. */
+  #cutIfSilent(startedAt: number, error: unknown): void {
+    if (error instanceof LateError) for (const [socket, at] of this.#sockets) if (at.startedAt === startedAt) socket.cut()
   }
 
   #leaving(socket: BalancedSocket, openedAt: number, reason: Reroute): Reroute {

@@ -83,6 +83,11 @@ export class ProxyNode implements EngineNode<SocketLease> {
     return this.own.spec !== this.spec
   }
 
+  /** Runs a quick query behind the monitor's. Behind a balanced address, it resolves to the rows of all servers. */
+  askQuickly<R>(text: string): Promise<readonly R[]> {
+    return this.balanced?.askEach<R>(text) ?? this.own.askBehindMonitor<R>(text)
+  }
+
   /** Opens a further connection like the monitor's. */
   dial(): KeptConnection {
     const { monitorConfig, clientConfig } = this.own.spec

@@ -26,7 +26,7 @@ export class LockWaits {
 
   /** Call it when a read is sent to the replica. Only reads that last from one look to the next cost a query. */
   watch(node: Node, earlier: readonly unknown[] = []): void {
-    if (this.#watched.has(node) || node.balanced) return
+    if (this.#watched.has(node)) return
     this.#watched.add(node)
     this.#database.clock.setTimer(() => void this.#look(node, new Set(earlier)), ASK_EVERY_MS)
   }
@@ -34,8 +34,9 @@ export class LockWaits {
   async #look(node: Node, earlier: ReadonlySet<unknown>): Promise<void> {
     const { inFlight, context } = this.#database.executor
     const slowReads = () => inFlight.readsOn(node).filter(use => earlier.has(use))
-    const own = slowReads().length > 0 ? context.nodes.get(node)?.own : undefined
-    const waiting = (await own?.askBehindMonitor<{ readonly pid: number }>(WAITING_FOR_LOCKS).catch(() => [])) ?? []
+    // Behind a balanced address, an id may be another server's. That costs only a read on the primary.
+    const target = slowReads().length > 0 ? context.nodes.get(node) : undefined
+    const waiting = (await target?.askQuickly<{ readonly pid: number }>(WAITING_FOR_LOCKS).catch(() => [])) ?? []
     const processIds = waiting.map(({ pid }) => pid)
     for (const { lease } of slowReads()) (lease as Movable).holder?.leaveIfAmong?.(processIds)
     this.#watched.delete(node)

@@ -75,7 +75,7 @@ export class ServerSettings {
   async #check(node: Node, known: Reloads): Promise<void> {
     const askedAt = this.#database.clock.now()
     const loadedAt = await this.#ask<{ at: string }>(node, LOADED_AT).then(
-      rows => rows[0]?.at,
+      rows => rows.map(row => row.at).join(),
       () => undefined,
     )
     const isNew = loadedAt === undefined || loadedAt !== known.loadedAt
@@ -85,6 +85,6 @@ export class ServerSettings {
 
   async #ask<R>(node: Node, text: string): Promise<readonly R[]> {
     await this.#database.wake()
-    return this.#database.executor.targetOf(node).own.askBehindMonitor<R>(text)
+    return this.#database.executor.targetOf(node).askQuickly<R>(text)
   }
 }
