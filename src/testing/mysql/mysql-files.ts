@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path'
 import { copyTree } from '../copy-tree.js'
 import { createFirstDirectory } from '../first-directory.js'
 import type { Deadline } from '../test-server.js'
-import { asArguments, type MysqlEnvironment, type MysqlServer } from './mysql-server.js'
+import { asArguments, type MysqlEnvironment, type MysqlServer, ownTmpdir } from './mysql-server.js'
 
 /** MySQL keeps its server UUID in this file. Without the file, it chooses a new one. */
 const UUID_FILE = 'auto.cnf'
@@ -24,8 +24,9 @@ export async function initialize(dataDirectory: string, environment: MysqlEnviro
   const base = dirname(dirname(program))
   const mysql = ['--initialize-insecure', '--innodb-redo-log-capacity=16M', '--innodb-log-writer-threads=OFF']
   const mariadb = [`--basedir=${base}`, '--skip-test-db', '--skip-name-resolve', '--innodb-log-file-size=16M']
+  const install = [...common, ...mariadb, ...asArguments(Object.entries(ownTmpdir(dataDirectory, environment)))]
   const command: [string, ...string[]] =
-    flavor === 'mysql' ? [program, ...common, ...mysql] : [join(base, 'bin', 'mariadb-install-db'), ...common, ...mariadb]
+    flavor === 'mysql' ? [program, ...common, ...mysql] : [join(base, 'bin', 'mariadb-install-db'), ...install]
   await createFirstDirectory(dataDirectory, command, environment, signal)
   await rm(join(dataDirectory, UUID_FILE), { force: true })
 }

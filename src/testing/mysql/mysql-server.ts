@@ -54,7 +54,11 @@ export class MysqlServer extends TestServer {
     const statements = ['SET sql_log_bin = 0', ...(this.empty ? this.#createUsers() : []), ...role]
     writeAs(user, file, statements.map(statement => `${statement};\n`).join(''))
     const own = { datadir: this.dataDirectory, port: this.port, server_id: this.id, init_file: file, report_port: this.port }
-    return [program, '--no-defaults', ...asArguments(Object.entries({ ...settings, ...own }))] as const
+    return [
+      program,
+      '--no-defaults',
+      ...asArguments(Object.entries({ ...ownTmpdir(this.dataDirectory, this.#environment), ...settings, ...own })),
+    ] as const
   }
 
   protected isReady(): boolean {
@@ -91,4 +95,9 @@ export function checkSettings(settings: Readonly<Record<string, string>>): void 
       throw new ConfigurationError(`settings: ${name} is set by startMysqlCluster() itself. Leave it out.`)
     }
   }
+}
+
+/** A server that starts deletes all temporary tables in its `tmpdir`. In a shared one, it would delete a running MariaDB's. */
+export function ownTmpdir(dataDirectory: string, { flavor }: MysqlEnvironment): { readonly tmpdir?: string } {
+  return flavor === 'mariadb' ? { tmpdir: dataDirectory } : {}
 }
