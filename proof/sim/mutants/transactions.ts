@@ -16,8 +16,8 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: TRANSACTION,
-        find: 'acknowledged(authors, position, policy, signal)',
-        replace: 'acknowledged(authors, position, undefined, signal)',
+        find: 'acknowledged(authors, position, policy, signal,',
+        replace: 'acknowledged(authors, position, undefined, signal,',
       },
     ],
     focus: { world: { quorums: true } },
