@@ -4,6 +4,7 @@
  */
 import { CLOCK_MARGIN } from '../../src/core/execution/commit-wait.js'
 import { drawSchedule } from './draw-schedule.js'
+import { REPLICA_FIRST } from './final-reads.js'
 import { Random } from './random.js'
 import type { Fault, HeldWriteStep, Schedule, Step, World } from './schedule.js'
 import { drawLadder } from './strategies.js'
@@ -13,6 +14,12 @@ const FASTEST = Math.sqrt(1 + 0.95 * CLOCK_MARGIN)
 const RATES = [1 / FASTEST, 1, FASTEST]
 /** After this time a router has given up a server that does not answer. */
 const GIVEN_UP_MS = 1_700
+
+/** By then most faults of the world are repaired. */
+const QUIET_AFTER_MS = 2_500
+
+type Kind = 'plain' | 'lag' | 'stopped' | 'rebuilt' | 'unreached' | 'slow' | 'givesUp'
+const ALONE: readonly Kind[] = ['lag', 'rebuilt', 'stopped', 'lag', 'slow', 'rebuilt', 'givesUp', 'lag', 'unreached']
 
 export function drawCommitWait(seed: number, ops: number): Schedule {
   const random = new Random(Math.imul(seed, 0x165667b1))
@@ -26,21 +33,24 @@ export function drawCommitWait(seed: number, ops: number): Schedule {
     return left.includes(step.fault.name) ? [] : [step]
   })
   const episodes = new Episodes(random, world)
-  for (let at = random.around(100); at < ordinary.endMs; at += random.around(120)) episodes.draw(at)
+  for (let at = random.around(100); at < ordinary.endMs; at += random.around(200)) episodes.draw(at)
   for (const step of steps) if (step.kind === 'fault') episodes.during(step.at, step.fault)
+  episodes.drawAlone(ordinary.endMs + QUIET_AFTER_MS)
   const all = [...steps, ...episodes.steps].sort((a, b) => a.at - b.at)
   return { seed, world, steps: all, endMs: Math.max(ordinary.endMs, all.at(-1)?.at ?? 0) + 1 }
 }
 
 function withCommitWait(random: Random, world: World): World {
   const boundMs = random.pick([30, 100, 300])
+  const hasExtremes = random.chance(0.6)
+  const rateOf = (index: number) => (hasExtremes ? [FASTEST, 1 / FASTEST][index % 2]! : random.pick(RATES))
   const balanced = world.routers.every(router => router.balanced)
   return {
     ...world,
     summary: `${world.summary}; commit wait of ${boundMs} ms`,
     latest: world.latest ?? { byTable: false },
     commitWait: { boundMs, seenAfterMs: boundMs * FASTEST },
-    routers: world.routers.map(router => ({ ...router, balanced, commitWaitMs: boundMs, rate: random.pick(RATES) })),
+    routers: world.routers.map((router, i) => ({ ...router, balanced, commitWaitMs: boundMs, rate: rateOf(i) })),
     devices: world.devices.map(device => (random.chance(0.6) ? { ...device, guarantee: 'commit-wait' } : device)),
   }
 }
@@ -57,14 +67,31 @@ class Episodes {
     this.#boundMs = world.commitWait!.boundMs
   }
 
+  /** An episode among others, and among the faults of the world. */
   draw(at: number): void {
-    const random = this.#random
+    const weights = { plain: 6, lag: 8, stopped: 3, rebuilt: 3, unreached: 1, slow: 2, givesUp: 3 }
+    this.#episode(at, this.#random.weighted(weights), this.#write(), [this.#random.int(0, 3)])
+  }
+
+  /** One episode after the other, in which nothing else happens, and all replicas fall behind. */
+  drawAlone(from: number): void {
+    let at = from
+    for (const kind of ALONE) {
+      const write = { ...this.#write(), abortMs: undefined, asyncCommit: false, ladder: REPLICA_FIRST }
+      const reader = (write.router + 1) % this.#world.routers.length
+      this.#episode(at, kind, { ...write, reader }, kind === 'unreached' ? [0] : [0, 1, 2])
+      at += 4 * this.#boundMs + 300 + (kind === 'unreached' ? GIVEN_UP_MS : 0)
+    }
+  }
+
+  #episode(at: number, kind: Kind, write: HeldWriteStep, targets: readonly number[]): void {
     const boundMs = this.#boundMs
-    const write = this.#write()
     const { router, reader } = write
-    const target = random.int(0, 3)
-    const falls = (from: number, ms: number) => this.#fault(from, { name: 'pause-replay', target, ms })
-    switch (random.weighted({ plain: 6, lag: 8, stopped: 3, rebuilt: this.#world.quorums ? 0 : 3, unreached: 1, slow: 2 })) {
+    const target = targets[0]!
+    const falls = (from: number, ms: number) => {
+      for (const target of targets) this.#fault(from, { name: 'pause-replay', target, ms })
+    }
+    switch (kind === 'rebuilt' && this.#world.quorums ? 'plain' : kind) {
       case 'plain':
         this.#readThenWrite(at, write)
         break
@@ -86,6 +113,13 @@ class Episodes {
         this.#fault(at, { name: 'cut', router, target, oneWay: false, ms: GIVEN_UP_MS + 2 * boundMs })
         falls(at + GIVEN_UP_MS + 3, 2 * boundMs)
         this.#readThenWrite(at + GIVEN_UP_MS, write)
+        break
+      // The caller gives up when the write is committed, and its answer is still under way.
+      case 'givesUp':
+        this.#fault(at + 4, { name: 'slow-link', router, target: 'primary', delayMs: 10, ms: 30 })
+        falls(at + 5, 2 * boundMs)
+        this.#read(at, reader)
+        this.steps.push({ ...write, at: at + 5, how: 'single', abortMs: 19 })
         break
       // The primary has answered the reader before the commit, and that answer arrives after it.
       case 'slow':

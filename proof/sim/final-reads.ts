@@ -10,7 +10,7 @@ import type { SimWorld } from './sim-world.js'
 /** After this time, every router has asked every node, even at the slowest pace and on the slowest clock. */
 const REST_MS = 2_500
 
-const REPLICA_FIRST: readonly RungPlan[] = [
+export const REPLICA_FIRST: readonly RungPlan[] = [
   { rung: 'replica', maxLagMs: 10_000 },
   { rung: 'primary', maxInFlight: 64, turnMs: 10_000 },
 ]

@@ -10,6 +10,8 @@ import type { HeldWriteStep } from './schedule.js'
 import type { SimWorld } from './sim-world.js'
 import type { Truth } from './truth.js'
 
+/** After this time a router has heard that its connections are broken. */
+const RESET_MS = 3
 const GIVES_UP = new Error('the application gives up')
 
 /** Settles when the read has ended, and a fault of the step is repaired. Never rejects. */
@@ -36,7 +38,9 @@ export async function writeAndLook(step: HeldWriteStep, world: SimWorld): Promis
   noted.end = simulation.now()
   tally.add(`commit wait: ${step.how} write, ${noted.status}`)
   const { reader: router, keys, ladder, rebuilds: target } = step
-  const ageMs = noted.end - noted.start
+  // Without its old connections, the reader opens a new one for its read.
+  if (target !== undefined) await applyFault({ name: 'reset', router, target }, world).then(() => simulation.sleep(RESET_MS))
+  const ageMs = simulation.now() - noted.start
   const fault = target !== undefined && applyFault({ name: 'rebuild', target, ageMs, detached: false, ms: 100 }, world)
   // A server that has just started is seen by the next poll, or by the read's own connection.
   if (fault) await simulation.sleep(noted.id % 2 === 0 ? 20 : 0)

@@ -62,6 +62,17 @@ test('with more lag than the bound, a write waits for the bound and its margin, 
   expect(await read()).toMatchObject({ value: '1', node: 'a', guarantee: 'commit-wait' })
 })
 
+test("a replica that is rebuilt without an acknowledged write does not serve, though only the read's connection tells", async () => {
+  const { cluster, simulation, during, reader, read, write } = await opened({ nodes: [{ id: 'a' }, { id: 'b' }] })
+  await during(() => reader.core.executor.latestPosition())
+  const copiedAt = simulation.now()
+  expect(await write('1')).toMatchObject({ acknowledged: true })
+  cluster.pauseReplay('b')
+  cluster.rebuild('b', { ageMs: simulation.now() - copiedAt })
+  expect(await read()).toMatchObject({ value: '1', node: 'a', reroutes: 1 })
+  expect(reader.status()[1]).toMatchObject({ usable: true })
+})
+
 test('a balanced address costs each write the bound', async () => {
   const { write, lines } = await opened({ nodes: [{ id: 'a' }, { id: 'readers', balanced: true }] })
   expect(await write('1')).toMatchObject({ acknowledged: false, waitedMs: expect.closeTo(105, 0) })
