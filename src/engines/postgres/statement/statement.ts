@@ -22,6 +22,8 @@ export interface SettingChange {
   readonly isLocal: boolean
   /** If the name is a parameter: its number, 1 for `$1`. */
   readonly parameter?: number
+  /** True for RESET of one setting, and for SET … TO DEFAULT. */
+  readonly isReset?: boolean
   /** True for RESET ALL. */
   readonly isAll?: boolean
 }

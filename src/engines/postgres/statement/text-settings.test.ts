@@ -8,7 +8,8 @@ const session = (name: string | undefined) => ({ name, isLocal: false })
 const local = (name: string | undefined) => ({ name, isLocal: true })
 
 test.each([
-  ['set "App".Tenant = 1; reset work_mem', [session('app.tenant'), session('work_mem')]],
+  ['set "App".Tenant = 1; reset work_mem', [session('app.tenant'), { ...session('work_mem'), isReset: true }]],
+  ['set local a.b to default', [{ ...local('a.b'), isReset: true }]],
   ["set local role a; set time zone 'UTC'; set schema 'a'", [local('role'), session('timezone'), session('search_path')]],
   ['reset all', [{ ...session(undefined), isAll: true }]],
   ['set session characteristics as transaction read only', [session('default_transaction_read_only')]],

@@ -78,6 +78,7 @@ export class TextSettings {
 function changesBy({ kind, name, args, is_local }: Fields): SettingChange[] {
   if (kind === 'VAR_RESET_ALL') return [{ name: undefined, isLocal: false, isAll: true }]
   const isLocal = is_local === true
+  if (kind === 'VAR_RESET' || kind === 'VAR_SET_DEFAULT') return [{ name: settingName(text(name)), isLocal, isReset: true }]
   if (kind !== 'VAR_SET_MULTI') return [{ name: settingName(text(name)), isLocal }]
   if (name !== 'SESSION CHARACTERISTICS') return []
   return list(args).map(each => ({ name: `default_${text(nodeOf(each, 'DefElem')?.defname)}`, isLocal }))
