@@ -43,7 +43,10 @@ export class TransactionReads<L extends Lease> {
     const { statement, isOwn } = step
     if (statement.kind === 'begin') this.#reason ??= step.reason
     if (statement.kind !== 'read' || isOwn) return undefined
-    return this.#routed === undefined ? this.#countOnPrimary(step) : this.#countRouted(step, this.#routed)
+    const routed = this.#routed
+    // The session may have learned of a write in another region since the transaction began.
+    const isOutdated = routed?.reason !== undefined && routed.guarantee !== 'eventual' && step.session?.lacksAbroad === true
+    return routed === undefined || isOutdated ? this.#countOnPrimary(step) : this.#countRouted(step, routed)
   }
 
   /** No transaction is open any more. */
