@@ -10,5 +10,6 @@ export { NoSessionError, type WritesWithoutSession } from '../sql/writes-without
 export type { NodeAddress, NodeOptions, TidemarkConfig } from './config.js'
 export { type Background, type Eventual, type NodeStatus, Tidemark, tidemark } from './database.js'
 export { asDriver, type PoolAsDriver } from './pool/as-driver.js'
+export { asPrismaPool } from './pool/as-prisma-pool.js'
 export { MysqlSession, type Transaction } from './session.js'
 export { type MysqlTokenStoreFactory, type MysqlTokenStoreOptions, mysqlTokenStore } from './tables/mysql-token-store.js'

@@ -7,6 +7,7 @@ import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { Browser } from '../browser.js'
 import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from '../install-example.js'
 import { answerOf, type Connect, overHttp, overSocketIo, overTrpc, overWs } from './clients.js'
+import { testMysqlOrms } from './mysql-orms.js'
 import { build, glueOf, PROGRAMS, type Program, type Reads, Running, type Variant } from './programs.js'
 import { testSocketSessions } from './socket-sessions.js'
 
@@ -83,6 +84,8 @@ describe('tidemark/websocket', () => {
 
   testSocketSessions(() => ({ example, primary: cluster.url('primary') }))
 })
+
+testMysqlOrms(() => example)
 
 async function start({ program, env }: Pick<Stack, 'program' | 'env'>, variant: Variant): Promise<Pair> {
   const urls = { PRIMARY_URL: cluster.url('primary'), REPLICA_URL: REPLICAS.map(name => cluster.url(name)).join(' ') }

@@ -13,7 +13,7 @@ export interface PoolAsDriver {
 }
 
 /** Bits of the driver's `clientFlags`. A connection gets them at its login. */
-const FOUND_ROWS = 2
+export const FOUND_ROWS = 2
 const MULTI_STATEMENTS = 0x1_0000
 
 /**

@@ -3,11 +3,15 @@ import { EventEmitter } from 'node:events'
 import { Readable, type ReadableOptions } from 'node:stream'
 import type { Connection, QueryOptions } from 'mysql2'
 import { inThisContext } from '../../sql/callers-context.js'
+import { breaksConnection } from '../driver/driver-errors.js'
 import type { Done, Request, Result } from '../driver/request.js'
 import { withRawValues } from '../statement/raw-values.js'
 import { applySettings, type Settings } from './settings.js'
 
 export type Method = 'query' | 'execute'
+
+/** An option of `execute`: the prepared statement is closed after its answer. */
+export const UNCACHED = Symbol('uncached')
 
 /** Pauses the connection that delivers a caller's rows, as long as it does so. */
 export class Flow {
@@ -81,11 +85,13 @@ export class RoutedQuery extends EventEmitter implements Request {
   /** A spent query is sent again only for its effect on the connection, and emits nothing then. */
   send(connection: Connection, done: Done): void {
     const restore = this.#settings && applySettings(connection, this.#settings)
+    const closes = (this.#input as { readonly [UNCACHED]?: boolean } | undefined)?.[UNCACHED] === true
     const end: Done =
-      restore === undefined
+      restore === undefined && !closes
         ? done
         : (error, rows, fields) => {
-            restore()
+            restore?.()
+            if (closes && !breaksConnection(error)) connection.unprepare(this.#input as string)
             done(error, rows, fields)
           }
     try {
