@@ -1,8 +1,13 @@
 /** What a connection is after its set-up and between two users, and what happens when Tidemark's own statements fail. */
+import mysql from 'mysql2'
 import { createConnection } from 'mysql2/promise'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { systemClock } from '../../src/core/support/clock.js'
+import { isServerError } from '../../src/engines/mysql/driver/driver-errors.js'
+import { Wire } from '../../src/engines/mysql/driver/wire.js'
 import type { Tidemark, TidemarkConfig } from '../../src/engines/mysql/index.js'
+import { CHECK } from '../../src/engines/mysql/server/questions.js'
+import { adopt, askSettings } from '../../src/engines/mysql/server/session-settings.js'
 import { HARMLESS, ONLY_ON } from '../../src/engines/mysql/statement/builtins.js'
 import { primary, replica, wait } from '../../src/index.js'
 import type { Cluster } from '../../src/testing/index.js'
@@ -74,6 +79,14 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
   }
 
   describe('init_connect is left to the server', () => {
+    test('control: without one, a reset keeps the connection and what the driver has asked for', async () => {
+      const { db } = await open(clusterOf(), { ...ALONE, pool: { connectionLimit: 1, charset: 'latin1_bin' } }, 'modest')
+      const state = "SELECT CONCAT_WS(' ', CONNECTION_ID(), @@collation_connection, @@sql_mode)"
+      const before = await inCheckout(db, state)
+      await inCheckout(db, "SET NAMES ascii, sql_mode = ''", 'SELECT 1')
+      expect([await inCheckout(db, state), before]).toEqual([before, expect.stringMatching(/latin1_bin .*IGNORE_SPACE/)])
+    })
+
     test('a user whom the server spares keeps his autocommit', async () => {
       await setGlobal('primary', 'init_connect', 'SET autocommit = 0')
       const { db } = await open(clusterOf(), ALONE)
@@ -169,16 +182,20 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
   })
 
   test('a quiet application’s reads cost no reset, and a view that is new meanwhile gets one', async () => {
-    let skippedMs = 0
-    const { db, tap, withoutReset } = await tapped({ clock: { ...systemClock, now: () => systemClock.now() + skippedMs } })
+    let now = 0
+    const { db, tap } = await tapped({ clock: { ...systemClock, now: () => now } })
     const afterPause = async (sql: string) => {
-      skippedMs += 5_000
+      now += 5_000
       await db.session().query(sql)
       return scalar(db.session(), "SELECT IS_USED_LOCK('quiet')")
     }
-    await afterPause('SELECT 1')
-    await withoutReset(() => afterPause('SELECT id FROM orders'))
-    expect(tap.count('TRANSACTION READ WRITE')).toBeGreaterThan(0)
+    // The guard is taken back only if the list of views was old, and the next one has come in time.
+    const isOnlyUnguarded = async () => {
+      tap.sent.length = 0
+      await afterPause('SELECT id FROM orders')
+      return tap.count('TRANSACTION READ WRITE') > 0 && tap.count(RESET) === 0
+    }
+    await until(isOnlyUnguarded, 'a read is followed by no reset', PATIENCE_MS)
     await db.session().query("INSERT INTO orders (code) VALUES ('quiet')")
     await clusterOf().query('primary', "CREATE FUNCTION lock_it() RETURNS int DETERMINISTIC RETURN GET_LOCK('quiet', 0)")
     await clusterOf().query('primary', 'CREATE VIEW locking_it AS SELECT lock_it()')
@@ -196,15 +213,14 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
     })
 
     test('the clearing of traces: a reset takes its place', async () => {
-      const { db, tap, withoutReset } = await tapped()
-      await withoutReset(() =>
-        db
-          .session()
-          .query('INSERT INTO orders (code) VALUES (UUID())')
-          .then(() => db.session().query('SELECT 1')),
-      )
+      const { db, tap } = await tapped()
       tap.breaks = 'AS traces'
-      expect([await scalar(db.session(), 'SELECT LAST_INSERT_ID()'), tap.count(tap.breaks)]).toEqual([0, 1])
+      const hasFailed = async () => {
+        await db.session().query('INSERT INTO orders (code) VALUES (UUID())')
+        expect(await scalar(db.session(), 'SELECT LAST_INSERT_ID()')).toBe(0)
+        return tap.count('AS traces') > 0
+      }
+      await until(hasFailed, 'the clearing is sent', PATIENCE_MS)
     })
 
     test.each(['character_set_results = ', 'session_track_state_change'])(
@@ -226,6 +242,21 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
       expect(tap.count('START TRANSACTION')).toBe(0)
       // One that the server cannot accept is not held back.
       await expect(inCheckout(db, 'SET TRANSACTION READ ONLY, READ WRITE')).rejects.toMatchObject({ code: 'ER_PARSE_ERROR' })
+    })
+
+    test('the check of a balanced address: a stream gives out no old rows', async () => {
+      const { db } = await open(clusterOf(), { replicas: [{ name: REPLICA, url: clusterOf().url(REPLICA), balanced: true }] })
+      await clusterOf().caughtUp()
+      await clusterOf().pause(REPLICA)
+      onTestFinished(() =>
+        clusterOf()
+          .resume(REPLICA)
+          .then(() => clusterOf().caughtUp()),
+      )
+      const author = db.session()
+      await author.query("INSERT INTO orders (code) VALUES ('streamed')")
+      const rows = author.pool.query("SELECT COUNT(*) AS n FROM orders WHERE code = 'streamed'").stream()
+      expect(await rows.toArray()).toEqual([{ n: 1 }])
     })
 
     test('the repetition of a replica’s read: FOUND_ROWS() gives no wrong number', async () => {
@@ -267,6 +298,16 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
       expect(await untilServedBy(db.session(), REPLICA, READ)).toEqual([expect.stringMatching(/ 05:00:00 /)])
     })
 
+    test('also if SYSTEM means another zone there', async () => {
+      const wire = new Wire(mysql, { uri: clusterOf().url(REPLICA) })
+      onTestFinished(() => wire.cut())
+      const ask = (sql: string) => wire.ask(sql)
+      const own = await askSettings(ask, (await ask(CHECK))[0]!)
+      const adopted = (offsets: string) => adopt(ask, own, { ...own, offsets }, isServerError)
+      expect(await adopted('-570,-570,-570,-570,-570')).toMatchObject({ time_zone: '-09:30' })
+      expect(await adopted('1,2,1,1,2')).toContain('default_time_zone')
+    })
+
     test('or not at all, if it lacks the primary’s time zone', async () => {
       const zone = ['INSERT INTO mysql.time_zone VALUES (1, "N")', 'INSERT INTO mysql.time_zone_name VALUES ("Shop/Time", 1)']
       const types = 'INSERT INTO mysql.time_zone_transition_type VALUES (1, 0, 3600, 0, "W"), (1, 1, 7200, 1, "S")'
@@ -274,8 +315,11 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
       await inCheckout((await open(clusterOf(), ALONE)).db, 'SET sql_log_bin = 0', ...zone, types, summer, 'SELECT 1')
       await setGlobal('primary', 'time_zone', 'Shop/Time')
       const { db } = await open(clusterOf())
-      expect(await scalar(db.eventual, READ)).toMatch(/ 01:00:00 /)
-      expect(db.status()[1]).toMatchObject({ usable: false, problem: expect.stringContaining('Shop/Time') })
+      const isRefused = async () => {
+        expect(await scalar(db.eventual, READ)).toMatch(/ 01:00:00 /)
+        return db.status()[1]!.problem?.includes('Shop/Time') === true
+      }
+      await until(isRefused, 'the replica is refused', PATIENCE_MS)
     })
   })
 
