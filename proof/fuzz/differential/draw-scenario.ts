@@ -79,6 +79,12 @@ class Author {
     const random = this.#random
     const steps: Step[] = this.#has('logins') ? [this.#loginTrigger()] : []
     const planned: Step[][] = [0, 1].map(client => [this.#connect(client)])
+    if (this.#has('columns') && this.#pace > 1) {
+      // Otherwise the replica would nearly always get a statement before the migration does.
+      steps.push(...planned[0]!.splice(0))
+      for (const form of this.#forms) steps.push({ kind: 'prepare', client: 0, request: { form, statements: this.#reads } })
+      steps.push({ kind: 'migrate', sql: random.pick(COLUMN_MIGRATIONS.filter(text => text.includes('price'))) })
+    }
     while (steps.length < STEPS / Math.sqrt(this.#pace)) {
       const client = Number(random.chance(0.3))
       if (planned[client]!.length === 0) planned[client] = this.#episode(client)

@@ -127,6 +127,7 @@ class Player {
     if (step.kind !== 'send') this.#seen.count(step.kind)
     if (step.kind === 'send') await this.#sendPipeline(twin, step.pipeline)
     else if (step.kind === 'send-failing') await this.#send(twin, [step.request], step.nth)
+    else if (step.kind === 'prepare') await this.#prepare(twin, step.request)
     else if (step.kind === 'cancel-running') await this.#send(twin, [{ form: step.form, statements: [ENDLESS] }])
     else await Promise.all([twin.direct.server.cancel(), twin.proxied.server.cancel()])
     if (twin.direct.server.socket.destroyed) this.#twins.delete(step.client)
@@ -165,12 +166,13 @@ class Player {
     for (const part of twin.isSurvivor ? pipeline.map(request => [request]) : [pipeline]) await this.#send(twin, part)
   }
 
+  async #prepare(twin: Twin, request: Request): Promise<void> {
+    for (const each of twin.driver.preparations(request)) await this.#exchange(twin, [each], [])
+  }
+
   async #send(twin: Twin, pipeline: readonly Request[], nth?: number): Promise<void> {
     const { driver, direct } = twin
-    for (const request of pipeline) {
-      if (request.form !== 'described' && nth === undefined) continue
-      for (const each of driver.preparations(request)) await this.#exchange(twin, [each], [])
-    }
+    for (const request of pipeline) if (request.form === 'described' || nth !== undefined) await this.#prepare(twin, request)
     const [{ form, statements }] = pipeline as [Request]
     if (nth !== undefined) this.#stage.tap.fail(nth, textOf(form, statements[0]!))
     const encoded = pipeline.map(request => driver.encode(request))

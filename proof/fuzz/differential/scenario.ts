@@ -23,6 +23,8 @@ export type ClientStep = { readonly client: number } & (
   /** The server refuses the `nth` statement that the proxy adds to the request or to the login. */
   | { readonly kind: 'send-failing'; readonly request: Request; readonly nth: number }
   | { readonly kind: 'connect'; readonly options: string; readonly nth?: number }
+  /** Prepares the statements for later, as a pool's hook for new connections does. */
+  | { readonly kind: 'prepare'; readonly request: Request }
   | { readonly kind: 'cancel-idle' }
   | { readonly kind: 'cancel-running'; readonly form: Form }
 )
@@ -51,6 +53,8 @@ export function describeStep(step: Step): string {
       return `client ${step.client}: ${step.pipeline.map(describeRequest).join(' | ')}`
     case 'send-failing':
       return `client ${step.client}: ${describeRequest(step.request)}${failing}`
+    case 'prepare':
+      return `client ${step.client} only prepares: ${describeRequest(step.request)}`
     case 'connect':
       return `client ${step.client} connects${step.options && ` with ${step.options}`}${failing}`
     case 'cancel-idle':
