@@ -254,6 +254,13 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
     ...simple("set datestyle = 'ISO, DMY'", 'begin isolation level repeatable read'),
     [[...run('s'), SYNC]],
   ],
+  'literals that were read under a local setting': [
+    'primary',
+    ...simple('begin', 'set local array_nulls = off'),
+    [[parse('s', "select ('{NULL}'::text[])[1] is null from three"), SYNC]],
+    ...simple('commit'),
+    [[...run('s'), SYNC]],
+  ],
   'an error of a replica in a transaction with a savepoint': [
     'replica',
     ...simple('begin', 'savepoint s', 'set local statement_timeout = 200', 'select pg_sleep(600) from three', READ),

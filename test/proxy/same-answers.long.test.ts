@@ -10,6 +10,7 @@ import { keepFlushing } from './flushing.js'
 import { RawClient } from './raw-client.js'
 
 const USERS = ['plain', 'greeted', 'moved', 'added', 'locked']
+const ON_LOGIN = 'CREATE EVENT TRIGGER on_login ON login EXECUTE FUNCTION on_login()'
 const SCHEMA = `
   ${USERS.map(user => `CREATE ROLE ${user} LOGIN PASSWORD 'pw';`).join('')}
   ALTER ROLE moved SET app.tenant = 'a';
@@ -19,7 +20,7 @@ const SCHEMA = `
   CREATE VIEW computed AS SELECT current_setting('app.' || 'tenant', true) AS tenant;
   CREATE FUNCTION on_login() RETURNS event_trigger LANGUAGE plpgsql AS
     $$ BEGIN IF session_user = 'greeted' THEN PERFORM set_config('app.tenant', 'a', false); END IF; END $$;
-  CREATE EVENT TRIGGER on_login ON login EXECUTE FUNCTION on_login();
+  ${ON_LOGIN};
   CREATE FUNCTION touch() RETURNS int STABLE LANGUAGE sql AS 'SELECT 1';
   CREATE SCHEMA other; GRANT USAGE ON SCHEMA other TO PUBLIC;
   CREATE FUNCTION other.touch() RETURNS text LANGUAGE sql AS $$ SELECT set_config('app.tenant', 'b', false) $$;
@@ -230,6 +231,7 @@ test("the reads on the primary are counted as the servers count them, and a user
 })
 
 describe('after a restart of the primary', () => {
+  beforeAll(async () => void (await cluster.query('primary', 'drop event trigger on_login')))
   const int8 = (value: number) => Buffer.from(BigInt(value).toString(16).padStart(16, '0'), 'hex')
 
   test('a prepared statement keeps the types of its parameters, there and on a replica', async () => {
@@ -249,17 +251,25 @@ describe('after a restart of the primary', () => {
     expect(await cluster.query('primary', 'select price from items where id = 4')).toEqual([{ price: 70 }])
   })
 
-  test('a session has what its login gave it, or is told to connect again', async () => {
-    const [greeted, moved, locked] = [await connect('greeted'), await connect('moved'), await connect('locked')]
-    await expectOnReplica(locked, READ, '3')
+  test('a session goes on with its own settings, unless its login may give it others now, or is refused', async () => {
+    await cluster.query('primary', ON_LOGIN)
+    const greeted = await connect('greeted')
+    await cluster.query('primary', 'drop event trigger on_login')
+    const [plain, moved, locked] = [await connect(), await connect('moved'), await connect('locked')]
+    await plain.value(`set timezone = '${await plain.value('show timezone')}'; set app.tenant = 'b'; set xmloption to default`)
+    for (const client of [plain, locked]) await expectOnReplica(client, READ, '3')
     await cluster.query('primary', "alter role moved set app.tenant = 'c'")
     await restartPrimary()
     await cluster.query('primary', 'alter role locked nologin')
-    expect(await greeted.query('update docs set tenant = tenant')).toEqual(['C UPDATE 1', 'Z I'])
-    for (const [client, code] of [
+    expect(await plain.value('update docs set tenant = tenant returning tenant')).toBe('b')
+    const sources = "select string_agg(source, ',' order by name) from pg_settings where name in ('TimeZone', 'xmloption')"
+    expect(await plain.value(sources)).toBe('session,default')
+    const codes = new Map([
+      [greeted, '08006'],
       [moved, '08006'],
       [locked, '28000'],
-    ] as const) {
+    ])
+    for (const [client, code] of codes) {
       client.send(query(READ))
       expect(await client.until()).toEqual([`E FATAL ${code}`, 'closed'])
     }

@@ -53,6 +53,8 @@ export class SessionState {
   /** Whether the session may have state that cannot be asked for: settings of unknown names, or anything. */
   #unlisted: 'nothing' | 'settings' | 'anything' = 'nothing'
   readonly #setNames = new Set([ISOLATION, ...IDENTITY])
+  /** The names whose last statement was a SET. A reload does not change them, even if the value was the default. */
+  readonly #overrides = new Set<string>()
   readonly #readNames = new Set([GUARANTEE, COMMIT_WAIT])
   /** Statements that have run before the catalog knew their names. */
   readonly #suspects = new Set<string>()
@@ -158,6 +160,7 @@ export class SessionState {
     const keeps = this.resets === 'settings' && (this.#unlisted === 'anything' || this.#suspects.size > 0)
     this.#unlisted = keeps ? 'anything' : 'nothing'
     this.#hasWritten = false
+    this.#overrides.clear()
     this.#suspects.clear()
     this.resets = undefined
   }
@@ -198,8 +201,8 @@ export class SessionState {
   /**
    * Gives a new session of the same login the settings of the lost one. Resolves to whether it has them.
    *
-   * The login itself gives most of them again, so nothing is reset. But ALTER ROLE may have changed what it gives, by
-   * names that the proxy has never asked for. Then the client must connect again.
+   * The login itself gives most of them again, so nothing is reset. But after ALTER ROLE, or by a login trigger, it
+   * may give other values, under names that the proxy has never asked for. Then the client must connect again.
    */
   async restore(primary: ServerConnection): Promise<boolean> {
     for (const text of this.#suspects) await this.catalog.classifier.ready(text, () => true)
@@ -208,9 +211,10 @@ export class SessionState {
     this.#session = undefined
     await this.ask(primary, true)
     const fresh = (this.#session as Settings | undefined)?.values
-    if (fresh === undefined || defaults !== this.#loginDefaults) return false
+    if (fresh === undefined || defaults == null || defaults !== this.#loginDefaults) return false
     const own = [...new Set([...this.#setNames, ...this.#readNames])]
-    const names = own.filter(name => lost.has(name) && lost.get(name) !== fresh.get(name))
+    const differs = (name: string) => lost.has(name) && lost.get(name) !== fresh.get(name)
+    const names = own.filter(name => differs(name) || (this.#overrides.has(name) && lost.get(name) != null))
     if (names.some(name => lost.get(name) === null)) return false
     if (names.length > 0) await primary.ask(assignments(names, lost, fresh))
     this.#session = { ...this.#session!, values: lost }
@@ -231,15 +235,17 @@ export class SessionState {
     this.#isSessionStale = this.#isChanged = false
   }
 
-  #noteSet({ name, isLocal, isAll }: SettingChange): void {
+  #noteSet({ name, isLocal, isAll, isReset }: SettingChange): void {
     if (isLocal) this.#local = 'stale'
     else this.#change()
-    if (name !== undefined && OTHER_DIALECT.includes(name)) this.dialect++
+    // No message tells when such a value ends again, as by a rollback. NaN equals no other dialect.
+    if (name !== undefined && OTHER_DIALECT.includes(name)) this.dialect = Number.NaN
     if (isAll || (name === undefined ? isLocal : /^transaction_(isolation|read_only|deferrable)$/.test(name))) return
     if (name === undefined || name === 'seed' || !isPlainName(name) || this.#setNames.size >= MAX_NAMES) this.leave('settings')
-    else if (!this.#setNames.has(name)) {
+    else {
+      if (!this.#setNames.has(name)) this.#expire()
       this.#setNames.add(name)
-      this.#expire()
+      if (!isLocal) isReset ? this.#overrides.delete(name) : this.#overrides.add(name)
     }
   }
 

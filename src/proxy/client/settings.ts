@@ -45,11 +45,12 @@ const SESSION = [
 const HAS_TEMPORARY = `select from pg_catalog.pg_depend where refobjid ${IS} pg_catalog.pg_my_temp_schema()
   and refclassid ${IS} 'pg_catalog.pg_namespace'::pg_catalog.regclass::pg_catalog.oid limit 1`
 
-/** What ALTER ROLE and ALTER DATABASE give a login of this user, as one text. */
-export const LOGIN_DEFAULTS = `array(select s.setconfig::pg_catalog.text from pg_catalog.pg_db_role_setting s
+/** What ALTER ROLE and ALTER DATABASE give a login of this user, as one text. NULL if a login trigger may give it more. */
+export const LOGIN_DEFAULTS = `case when not exists (select from pg_catalog.pg_event_trigger where evtevent ${IS} 'login')
+  then array(select s.setconfig::pg_catalog.text from pg_catalog.pg_db_role_setting s
   where s.setrole ${IS} any (array[0, pg_catalog.to_regrole(pg_catalog.quote_ident(session_user))]::pg_catalog.oid[])
   and s.setdatabase ${IS} any (array[0, (select oid from pg_catalog.pg_database where datname ${IS} pg_catalog.current_database())]::pg_catalog.oid[])
-  order by s.setdatabase, s.setrole)::pg_catalog.text`
+  order by s.setdatabase, s.setrole)::pg_catalog.text end`
 
 type Ask = (text: string) => Promise<(string | null)[][]>
 

@@ -1,6 +1,4 @@
 /** The settings of the proxy itself, and the SQL that a server gets in their place. */
-import type { Shape } from './shape.js'
-
 export const GUARANTEE = 'tidemark.guarantee'
 export const GUARANTEES: readonly string[] = ['latest', 'commit-wait', 'eventual']
 export const COMMIT_WAIT = 'tidemark.commit_wait'
@@ -25,6 +23,12 @@ export interface OwnSettings {
   readonly guarantee: string
 }
 
+/** What a text does with these settings: see `Shape`. */
+interface OwnUse {
+  readonly shows: OwnShow | undefined
+  readonly misuses: typeof GUARANTEE | typeof TOKEN | undefined
+}
+
 export const MISUSES = Object.freeze({
   [GUARANTEE]: {
     code: '22023',
@@ -47,7 +51,7 @@ export const declaration = ({ guarantee }: OwnSettings): string =>
  * The text for a server, if it is not the client's. A server must be able to prepare and describe each SHOW. It runs one
  * only where the proxy cannot answer, such as in a request that is open there.
  */
-export function textInPlaceOf({ misuses, shows }: Shape, { guarantee }: OwnSettings): string | undefined {
+export function textInPlaceOf({ misuses, shows }: OwnUse, { guarantee }: OwnSettings): string | undefined {
   if (misuses !== undefined) {
     // The server raises the error, so that it also aborts the transaction.
     const { code, message, hint } = MISUSES[misuses]
