@@ -1,4 +1,5 @@
 /** Loads the `pg` driver, and sends statements on its connections. */
+import { createRequire } from 'node:module'
 import type pg from 'pg'
 import { requirePeer } from '../../../core/support/require-peer.js'
 import type { Connection, QueryClass, QueryInput } from './driver-query.js'
@@ -26,6 +27,15 @@ export function requireDriver(): Driver {
   } catch {
     // A bundle of ES modules may contain the driver and be unable to run it, since the driver is CommonJS. Then the
     // driver in node_modules serves.
+    return installedDriver()
+  }
+}
+
+function installedDriver(): Driver {
+  try {
+    // webpack finds the driver only by this literal call.
+    return createRequire(import.meta.url)('pg')
+  } catch {
     return requirePeer('pg', 'tidemark/postgres')
   }
 }
