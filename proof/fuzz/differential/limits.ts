@@ -13,7 +13,14 @@ export const LIMITS = Object.freeze({
 /** The time of the last two limits. */
 export const NOTICE_MS = 1_000
 
-/** `mayShow`: the request reads a custom setting. */
-export function withEndedSettingsAsNull(lines: readonly string[], mayShow: boolean): string[] {
-  return lines.map(line => (mayShow && line === "D ''" ? 'D NULL' : line))
+/**
+ * Hides what {@link LIMITS.endedSetting} allows in the answer to `texts`. A read of a custom setting may give '' for NULL. And
+ * an extension warns when it is loaded and finds its setting empty.
+ */
+export function withoutEndedSettings(lines: readonly string[], texts: readonly string[]): string[] {
+  const showsSetting = texts.some(text => text.includes(' as custom '))
+  const loadsExtension = texts.some(text => text.includes('operator(ext.%)'))
+  return lines
+    .filter(line => !(loadsExtension && line === 'N WARNING 22023'))
+    .map(line => (showsSetting && line === "D ''" ? 'D NULL' : line))
 }

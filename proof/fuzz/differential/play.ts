@@ -5,7 +5,7 @@ import * as wire from '../../../src/proxy/wire/index.js'
 import type { Tally } from '../target.js'
 import { CLOSED, Connection, isError, PATIENCE_MS } from './connection.js'
 import { Driver, type Encoded, fetchRows, textOf } from './driver.js'
-import { LIMITS, NOTICE_MS, withEndedSettingsAsNull } from './limits.js'
+import { LIMITS, NOTICE_MS, withoutEndedSettings } from './limits.js'
 import type { ClientStep, OperatorStep, Request, Scenario } from './scenario.js'
 import { asApp, type Stage, untilServing } from './stage.js'
 import { TENANT_READS } from './statements.js'
@@ -235,8 +235,7 @@ class Player {
 
   #compare(twin: Twin, direct: readonly string[], proxied: readonly string[], texts: readonly string[]): void {
     if (!isSame(direct, proxied)) {
-      const mayShow = texts.some(text => text.includes(' as custom '))
-      if (!isSame(withEndedSettingsAsNull(direct, mayShow), withEndedSettingsAsNull(proxied, mayShow))) {
+      if (!isSame(withoutEndedSettings(direct, texts), withoutEndedSettings(proxied, texts))) {
         const told = (lines: readonly string[], { lastError }: Connection) =>
           lines.some(isError) ? [...lines, `(${lastError})`] : lines
         throw new Difference('the answer', told(direct, twin.direct), told(proxied, twin.proxied))
