@@ -39,13 +39,13 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
     let writes = shape.writes || why.writes === true
     for (const text of shape.statements) {
       const classified = state.classify(text)
-      const { kind, sets, takesSnapshot, relations } = classified.statement
+      const { kind, sets, takesSnapshot, relations, declaresCursor } = classified.statement
       state.noteStatement(text, classified)
       // The transaction stays open on the primary, so it keeps what a SET has made.
       const isMore = !(kind === 'session' && sets.length > 0) && pinsTransaction(classified)
       pins ||= isMore
       writes ||= isMore && (kind !== 'session' || takesSnapshot)
-      if (kind !== 'read' || !takesSnapshot || (sets.length > 0 && relations.length === 0)) continue
+      if ((kind !== 'read' && !declaresCursor) || !takesSnapshot || (sets.length > 0 && relations.length === 0)) continue
       if (transaction.canMove) transaction.lastRead = primary
       if (isCounted) onPrimary.add(text.trim(), why.reason)
       else countPrimaryRead(context.database.cluster, primary.node, why.reason, text.trim(), onPrimary, guarantee)
