@@ -21,7 +21,8 @@ export const WAYS = {
   'proxy, tokens': proxyWithTokens,
 }
 
-const poolAt = connectionString => new pg.Pool({ ...POOL, connectionString })
+/** `end()` resolves before the connections have closed. A server that stops then sends them an error. */
+const poolAt = connectionString => new pg.Pool({ ...POOL, connectionString }).on('error', () => {})
 const accessBy = pool => ({ read: (text, values) => pool.query(text, values), write: work => onClient(pool, work) })
 
 async function onClient(pool, work) {
