@@ -333,6 +333,17 @@ describe('the guarantee', () => {
     }
   })
 
+  test.each([
+    [[query("set tidemark.garantee = 'latest'")], '42704'],
+    [[query("set tidemark.commit_wait = 'offf'")], '22023'],
+    [[...extended("select set_config('tidemark.token', $1, false)", 'none'), SYNC], '22023'],
+  ])('a wrong use of its settings is refused (%#)', async (messages, code) => {
+    const client = await connect()
+    expect(await client.query("set tidemark.commit_wait = 'off'")).toEqual(['C SET', 'Z I'])
+    client.send(...messages)
+    expect(await client.until()).toContain(`E ERROR ${code}`)
+  })
+
   test('an unknown guarantee is refused', async () => {
     expect(await (await connect()).query("set tidemark.guarantee to 'soon'")).toEqual(['E ERROR 22023', 'Z I'])
     await expect(connect({ 'tidemark.guarantee': 'soon' })).rejects.toMatchObject({ code: '22023' })

@@ -16,7 +16,7 @@ const LINE = /[^\n\r]*/y
 /** Two strings with a line break between them are one. */
 const CONTINUATION = /[ \t\f\v]*(?:--[^\n\r]*)?[\n\r](?:[ \t\f\v\n\r]|--[^\n\r]*[\n\r])*'/y
 /** Behind these words, a string names a setting or a guarantee. Routing needs those. */
-const BEFORE_NAME = /(?:(?:set_config|current_setting)"?\s*\(|guarantee"?\s*(?:=|to))\s*$/i
+const BEFORE_NAME = /(?:(?:set_config|current_setting)"?\s*\(|(?:guarantee|commit_wait)"?\s*(?:=|to))\s*$/i
 const NAME = /^'[\w.$-]{1,200}'$/
 /** As a date, such a string means the start of the transaction. */
 const TIME = /^\W*(?:now|today|tomorrow|yesterday)\b/i

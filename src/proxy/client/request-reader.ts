@@ -69,7 +69,7 @@ export class RequestReader {
         const { name, text } = wire.readParse(message)
         const shape = shapeOf(text, this.#parameters)
         const own = textInPlaceOf(shape, this.#own)
-        return parseStep(own === undefined ? message : wire.parse(name, own), name, shape)
+        return parseStep(own === undefined ? message : parseOwn(name, own, shape), name, shape)
       }
       case FRONT.bind: {
         const { statement, portal } = wire.readBind(message)
@@ -96,6 +96,13 @@ export class RequestReader {
 }
 
 const TYPES: ReadonlySet<number> = new Set(Object.values(FRONT))
+
+/** The proxy's text has no parameters, but must take those that the client will bind. */
+function parseOwn(name: string, text: string, shape: Shape): Buffer {
+  const numbers = shape.text!.match(/(?<=\$)\d{1,3}\b/g) ?? []
+  const count = numbers.reduce((most, each) => Math.max(most, Number(each)), 0)
+  return wire.message(FRONT.parse, `${name}\0${text}\0`, wire.int16(count), wire.int32(wire.TEXT_TYPE).repeat(count))
+}
 
 function parseStep(message: Buffer, name: string, shape: Shape): Step {
   const step = new Step(name === '' ? message : wire.ownCopy(message), name)

@@ -6,6 +6,8 @@ export const LAST = 'tidemark.last'
 export const REASONS = 'tidemark.reasons'
 export const TOKEN = 'tidemark.token'
 
+export const SETTABLE: readonly string[] = [GUARANTEE, COMMIT_WAIT, TOKEN]
+
 /** The columns of each SHOW. */
 export const COLUMNS = Object.freeze({
   [GUARANTEE]: [GUARANTEE],
@@ -26,7 +28,7 @@ export interface OwnSettings {
 /** What a text does with these settings: see `Shape`. */
 interface OwnUse {
   readonly shows: OwnShow | undefined
-  readonly misuses: typeof GUARANTEE | typeof TOKEN | undefined
+  readonly misuses: Misuse | undefined
 }
 
 export const MISUSES = Object.freeze({
@@ -35,12 +37,24 @@ export const MISUSES = Object.freeze({
     message: `invalid value for parameter "${GUARANTEE}"`,
     hint: `Available values: ${GUARANTEES.join(', ')}.`,
   },
+  [COMMIT_WAIT]: {
+    code: '22023',
+    message: `parameter "${COMMIT_WAIT}" requires a Boolean value`,
+    hint: 'Set it to on or off.',
+  },
+  name: {
+    code: '42704',
+    message: 'the proxy has no such setting',
+    hint: `Its settings are ${SETTABLE.join(', ')}.`,
+  },
   [TOKEN]: {
     code: '22023',
     message: `parameter "${TOKEN}" cannot be set in this way`,
     hint: `Send SET ${TOKEN} with a string, as a statement of its own, and without LOCAL.`,
   },
 })
+
+export type Misuse = keyof typeof MISUSES
 
 /** Makes the settings exist, so that the server can run a SHOW of them among other statements. */
 export const declaration = ({ guarantee }: OwnSettings): string =>

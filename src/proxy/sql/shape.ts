@@ -5,7 +5,7 @@
 import { LRUCache } from 'lru-cache'
 import { STATEMENT_CACHE_DEFAULTS } from '../../engines/postgres/statement/index.js'
 import { withoutValues } from '../../engines/postgres/without-values.js'
-import { GUARANTEE, GUARANTEES, isOwnShow, type OwnShow, TOKEN } from './own-settings.js'
+import { COMMIT_WAIT, GUARANTEE, GUARANTEES, isOwnShow, type Misuse, type OwnShow, SETTABLE, TOKEN } from './own-settings.js'
 
 /** Shared by all texts that differ only in their values. */
 export class Shape {
@@ -39,8 +39,8 @@ export class Shape {
   readonly deallocates: string[] = []
   /** What it does last with `tidemark.token`. */
   token: 'set' | 'reset' | undefined
-  /** The proxy's own setting, if the text sets it in a way that the proxy refuses. */
-  misuses: typeof GUARANTEE | typeof TOKEN | undefined
+  /** Set if the proxy refuses what the text does with one of its own settings. */
+  misuses: Misuse | undefined
 }
 
 export const UNKNOWN: Shape = Object.assign(new Shape(), { pins: true, writes: true, hasRows: true })
@@ -157,8 +157,11 @@ const SET_TOKEN = new RegExp(`^set (session )?tidemark\\.token (=|to) (none|${ST
 
 /** Returns whether the statement only concerns `tidemark.token`, which no server needs. */
 function readOwnSetting(shape: Shape, sentence: string): boolean {
-  const guarantee = /^set (?:session |local )?tidemark\.guarantee (?:=|to) '?([^']*)/.exec(sentence)?.[1]
-  if (guarantee !== undefined && ![...GUARANTEES, 'default'].includes(guarantee)) shape.misuses = GUARANTEE
+  const [, name, value = ''] = /^set (?:session |local )?(tidemark\.\S+) (?:=|to) '?([^']*)/.exec(sentence) ?? []
+  if (name !== undefined && !SETTABLE.includes(name)) shape.misuses = 'name'
+  if (name === GUARANTEE && ![...GUARANTEES, 'default'].includes(value)) shape.misuses = GUARANTEE
+  // A number has lost its value here.
+  if (name === COMMIT_WAIT && !/^(on|off|true|false|yes|no|[01]|default)$/.test(value)) shape.misuses = COMMIT_WAIT
   const isReset = /^(reset tidemark\.token|set (session )?tidemark\.token (=|to) default)$/.test(sentence)
   if (isReset || shape.resets !== undefined) shape.token = 'reset'
   if (SET_TOKEN.test(sentence)) shape.token = 'set'

@@ -1,6 +1,6 @@
 import { BACK, type ErrorFields, FRONT, HEADER_BYTES } from './types.js'
 
-const TEXT_TYPE = 25
+export const TEXT_TYPE = 25
 
 /** The UTF-8 bytes of ordinary text, one in each character. */
 export const wireText = (text: string): string => Buffer.from(text).toString('latin1')
