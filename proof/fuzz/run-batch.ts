@@ -9,6 +9,8 @@ export interface BatchOptions {
   readonly path?: string | undefined
   /** No new case starts after this time. */
   readonly timeLimitMs: number
+  /** Cases go on past the time limit until the target has counted all of these. So a slow machine reaches them, too. */
+  readonly reaches?: readonly string[]
 }
 
 export interface Failure extends Finding {
@@ -39,12 +41,13 @@ class FoundError extends Error {
 }
 
 /** Runs cases on a target until one fails, then shrinks that case. */
-export async function runBatch<Case>(target: Target<Case>, { seed, path, timeLimitMs }: BatchOptions): Promise<Batch> {
+export async function runBatch<Case>(target: Target<Case>, options: BatchOptions): Promise<Batch> {
+  const { seed, path, timeLimitMs, reaches = [] } = options
   let cases = 0
   let endsAt = performance.now() + timeLimitMs
   const property = fc.asyncProperty(target.cases as fc.Arbitrary<unknown>, async input => {
     // Do not use fast-check's time limits: they abandon the running case, and it would disturb the next one.
-    if (performance.now() >= endsAt) return
+    if (performance.now() >= endsAt && reaches.every(name => name in target.seen.counts)) return
     cases++
     const finding = await judge(target as Target, input)
     if (finding !== undefined) throw new FoundError(finding)

@@ -77,7 +77,7 @@ describe('nothing is found in', () => {
   ] as const)('%s', async (_, open, reached) => {
     const target: Target = await open()
     try {
-      expect((await runBatch(target, { seed: 4, timeLimitMs: 2 * SLICE_MS })).failure).toBeUndefined()
+      expect((await runBatch(target, { seed: 4, timeLimitMs: 2 * SLICE_MS, reaches: reached })).failure).toBeUndefined()
       expect(Object.keys(target.seen.counts)).toEqual(expect.arrayContaining([...reached]))
     } finally {
       await target.close()
@@ -262,7 +262,9 @@ describe('statements', () => {
     let broken: ((text: string) => boolean) | undefined
     const target = (await openSqlTarget({ override: (classify: Classify) => text => classify(text) || broken?.(text) === true }))!
     try {
-      expect((await runBatch(target, { seed: 1, timeLimitMs: 2 * SLICE_MS })).failure).toBeUndefined()
+      expect(
+        (await runBatch(target, { seed: 1, timeLimitMs: 2 * SLICE_MS, reaches: ['reads', 'no read'] })).failure,
+      ).toBeUndefined()
       expect(Object.keys(target.seen.counts)).toEqual(expect.arrayContaining(['reads', 'no read']))
       broken = text => /^with/i.test(text)
       expect(await failureOf(target)).toMatchObject({ kind: 'accepted' })
