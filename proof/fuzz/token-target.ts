@@ -107,10 +107,15 @@ class Routes {
   constructor(clock: VirtualClock) {
     this.#clock = clock
     this.#router = new Router(this.#cluster, new WaitingRoom(this.#cluster, clock as Clock), clock)
-    const said = { sentAt: 0, receivedAt: 1, system: '7000000000000000001', epoch: 1, incarnation: 'life 1' }
+    const said = { sentAt: 0, receivedAt: 1, system: '7000000000000000001', epoch: 1 }
     for (const node of this.#cluster.nodes) {
       const isPrimary = node.id === 'primary'
-      this.#cluster.observe(node, { ...said, role: isPrimary ? 'primary' : 'replica', applied: isPrimary ? 1_000n : 500n })
+      this.#cluster.observe(node, {
+        ...said,
+        incarnation: node.id,
+        role: isPrimary ? 'primary' : 'replica',
+        applied: isPrimary ? 1_000n : 500n,
+      })
     }
   }
 
