@@ -68,14 +68,14 @@ export class TransactionReads<L extends Lease> {
   }
 
   /**
-   * The outcome must not claim a write that a failover may have lost. It reports no loss either: the servers have not been
-   * asked what the failover has kept, since the transaction may hold locks.
+   * The servers are not asked what a failover has kept, since the transaction may hold locks. So a write whose fate is
+   * not known counts as possibly lost. The session keeps its position, and its next read outside a transaction settles it.
    */
-  #countOnPrimary({ session, guarantee: asked, reason = this.#reason ?? 'transaction' }: Step): Outcome {
+  #countOnPrimary({ session, guarantee, reason = this.#reason ?? 'transaction' }: Step): Outcome {
     const { cluster } = this.#context
-    const isInDoubt = session !== undefined && fenceOf(session.here, session.guarantee, cluster).kind === 'possibly-lost'
-    const guarantee = isInDoubt ? 'eventual' : asked
-    const fence: Fence = session?.lacksAbroad ? { kind: 'none', lacksAbroad: true } : NO_FENCE
+    const own = session && fenceOf(session.here, session.guarantee, cluster)
+    const plain: Fence = session?.lacksAbroad ? { kind: 'none', lacksAbroad: true } : NO_FENCE
+    const fence = own?.kind === 'possibly-lost' ? own : plain
     const read = { session, node: this.#node, fence, doubts: 0, fallback: FALLBACK_OF[reason], reroutes: 0, reason }
     return noteRead({ ...read, guarantee }, undefined, cluster)
   }

@@ -180,6 +180,9 @@ describe('after two promotions in a row', () => {
     using lost = collect('tidemark:possibly-lost')
     for (const offset of [1n, 1n << 40n]) {
       const session = db.session(tokenAt(`${BigInt(system) + 1n}/3`, offset))
+      // A read in a transaction that may write says so too, and settles nothing.
+      await session.transaction(transaction => transaction.query(BODIES))
+      expect(session.lastOutcome).toMatchObject({ possiblyLost: true, guarantee: 'eventual' })
       await read(session)
       expect(session.lastOutcome).toMatchObject({ node: 'replica-2', possiblyLost: true, guarantee: 'eventual' })
       await read(session)
