@@ -17,7 +17,7 @@ describe('the command line', () => {
     [['--help'], /Usage: tidemark <command>/],
     [['demo', '--help'], /Usage: tidemark demo/],
     [['status', '-h'], /Usage: tidemark status URL/],
-    [['grants', '--help'], /Usage: tidemark grants \[--tables\] ROLE/],
+    [['grants', '--help'], /Usage: tidemark grants \[--tables\] \[--auth-query\] ROLE/],
     [['use-primary', '--help'], /Usage: tidemark use-primary NAME URL/],
     [['token', '--help'], /Usage: tidemark token TOKEN/],
     [['check', '--help'], /Usage: tidemark check FILE/],

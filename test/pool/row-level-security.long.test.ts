@@ -67,10 +67,15 @@ test.each([
       const seen = await Promise.all(tenants.map(tenant => db.session().run(() => read(tenant))))
       expect(seen.map(rows => rows.map(row => row.title))).toEqual(tenants.map(tenant => [`of ${tenant}`]))
     }
+    // The primary serves until the setting that the policy names has been compared.
+    const warming = db.session()
+    await expect.poll(() => warming.query('TABLE notes').then(() => warming.lastOutcome?.node)).toBe('replica-1')
+    const { replica = 0, primary = 0 } = db.stats().reads.byRung
     await pages(readOnly)
-    expect(db.stats().reads.byRung).toEqual({ replica: 40 })
+    expect({ primary: 0, ...db.stats().reads.byRung }).toEqual({ replica: replica + 40, primary })
     await pages(byDefault)
-    expect(db.stats().reads).toMatchObject({ byRung: { replica: 40, primary: 40 }, onPrimary: { transaction: 40 } })
+    const byRung = { replica: replica + 40, primary: primary + 40 }
+    expect(db.stats().reads).toMatchObject({ byRung, onPrimary: { transaction: 40 } })
   },
   120_000,
 )

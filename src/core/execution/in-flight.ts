@@ -145,6 +145,9 @@ export class InFlight<L extends Lease> {
       lease.writes !== undefined &&
       !movesOn &&
       (dispute !== undefined || lease.incarnation !== node.incarnation)
+    const hasMoved = (use: Use<L>) => isDeposed(use) && use.lease.incarnation !== use.node.incarnation
+    // The successor of a server whose address leads elsewhere has that address, unless the authority names another one.
+    this.#end(hasMoved, appointed?.id ?? this.#primary?.id)
     this.#end(isDeposed, appointed?.id ?? 'another server')
     if (dispute !== undefined) this.#turnAway(({ toPrimary }) => toPrimary)
   }

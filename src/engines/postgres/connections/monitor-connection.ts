@@ -48,6 +48,7 @@ export class MonitorConnection {
   readonly #dialer: Dialer
   readonly #clock: Clock
   #open: Monitoring | undefined
+  #connecting: Promise<unknown> | undefined
   #mustRenew = false
   #isClosed = false
 
@@ -62,6 +63,12 @@ export class MonitorConnection {
 
   /** The open connection. `undefined` while there is none. */
   get current(): Monitoring | undefined {
+    return this.#open
+  }
+
+  /** As {@link current}, but waits for a connection that is being opened. Without a primary, it is often renewed. */
+  async whenOpen(): Promise<Monitoring | undefined> {
+    if (this.#open === undefined) await this.#connecting?.catch(() => {})
     return this.#open
   }
 
@@ -109,7 +116,13 @@ export class MonitorConnection {
     }
   }
 
-  async #connect(deadline: number, connectBy: number): Promise<Observation> {
+  #connect(deadline: number, connectBy: number): Promise<Observation> {
+    const seen = this.#openNew(deadline, connectBy)
+    this.#connecting = seen
+    return seen
+  }
+
+  async #openNew(deadline: number, connectBy: number): Promise<Observation> {
     this.#mustRenew = false
     if (this.#isClosed) throw new Error('closed')
     const client = await this.#dialer.connect(connectBy)

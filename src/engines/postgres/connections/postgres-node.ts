@@ -216,7 +216,7 @@ export class PostgresNode implements EngineNode<Lease> {
   }
 
   async #askBehindMonitor<R>(text: string): Promise<readonly R[]> {
-    const monitor = this.#monitor.current
+    const monitor = await this.#monitor.whenOpen()
     if (monitor !== undefined) return lastRows(monitor.client, text)
     if (this.node.limitation === undefined || this.idleCount === 0) throw new Error('the monitor has no connection')
     const lease = await this.acquired()
