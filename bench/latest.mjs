@@ -4,7 +4,6 @@ import { PostgresNode } from '../dist/engines/postgres/connections/postgres-node
 import { tidemark } from '../dist/engines/postgres/index.js'
 import { tableLogGrantsFor } from '../dist/engines/postgres/server/table-log-grants.js'
 import { startCluster } from '../dist/testing/index.js'
-import { POOL, poolConfig } from './compare/statements.mjs'
 import { atRate, busily, READS_PER_SECOND, Tables, WRITES_PER_SECOND } from './latest/load.mjs'
 import { tables } from './latest/tables.mjs'
 import { machine, postgresOf } from './machine.mjs'
@@ -12,6 +11,7 @@ import { median, round } from './measure.mjs'
 
 const LAGS = [1, 20, 300]
 const BUSY_CLIENTS = 48
+const POOL = { max: 10, query_timeout: 10_000, idleTimeoutMillis: 0 }
 /** Long enough to look up the tables' names, and for the longest lag to pass after Tidemark has begun to read the log. */
 const WARM_UP_MS = 1_300
 
@@ -20,8 +20,8 @@ export async function run({ quick, progress }) {
   const cluster = await startCluster({ replicas: 2, durable: true, settings: { hot_standby_feedback: 'on' } })
   const primary = cluster.url('primary')
   const replicas = cluster.replicas.map(node => cluster.url(node))
-  const writer = new pg.Pool(poolConfig(primary))
-  const control = new pg.Pool(poolConfig(replicas[0]))
+  const writer = new pg.Pool({ ...POOL, connectionString: primary })
+  const control = new pg.Pool({ ...POOL, connectionString: replicas[0] })
   const opened = []
   const open = async options => {
     opened.push(await tidemark({ primary, replicas, guarantee: 'latest', pool: POOL, ...options }))

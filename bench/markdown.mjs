@@ -10,5 +10,11 @@ export function table(titles, rows, labels = 1) {
 }
 
 export const percent = (share, digits = 0) => `${(share * 100).toFixed(digits)} %`
+export const ratio = value => value.toFixed(2)
 export const count = value => Math.round(value).toLocaleString('en-US')
 export const distinct = (rows, key) => [...new Set(rows.map(row => row[key]))]
+
+/** For example `0.42 (0.39–0.47)`. A single sample has no range. */
+export function withRange(format, median, { min, max } = {}) {
+  return min === max ? format(median) : `${format(median)} (${format(min)}–${format(max)})`
+}

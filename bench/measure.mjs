@@ -48,7 +48,7 @@ export async function rounds(variants, { inFlight, rounds, roundMs, progress }) 
 
 /**
  * The first variant is the baseline. Returns { name: { median, min, max, cpu } }: ratios of throughput, and `cpu` microseconds of
- * CPU per operation, of the baseline and of the variant, with the median of the ratios.
+ * CPU per operation, of the baseline and of the variant, with the median and the range of the ratios.
  */
 export async function ratios(variants, settings) {
   const samples = await rounds(variants, settings)
@@ -60,7 +60,12 @@ export async function ratios(variants, settings) {
 function ratioOf(baseline, samples) {
   const by = measure => samples.map((sample, i) => sample[measure] / baseline[i][measure])
   const cpuUs = of => round(median(of.map(sample => sample.cpuUs)), 1)
-  const cpu = { baselineUs: cpuUs(baseline), ownUs: cpuUs(samples), ratio: round(median(by('cpuUs')), 3) }
+  const cpu = {
+    baselineUs: cpuUs(baseline),
+    ownUs: cpuUs(samples),
+    ratio: round(median(by('cpuUs')), 3),
+    ...rangeOf(by('cpuUs')),
+  }
   return { ...spread(by('perSecond')), cpu }
 }
 
@@ -70,24 +75,6 @@ export async function addedCpu(variants, settings) {
   const [first, ...others] = Object.keys(variants)
   const added = name => samples[name].map(({ cpuUs }, i) => cpuUs - samples[first][i].cpuUs)
   return Object.fromEntries(others.map(name => [name, spread(added(name), 1)]))
-}
-
-/**
- * For work that is too slow for a throughput. `variants`: { name: work }, where `work` resolves to the milliseconds that count.
- * Returns { name: [one time for each round] }.
- */
-export async function timesInTurn(variants, { rounds, progress }) {
-  const names = Object.keys(variants)
-  const times = Object.fromEntries(names.map(name => [name, []]))
-  for (const name of names) await variants[name]()
-  for (let round = 0; round < rounds; round++) {
-    progress(`round ${round + 1} of ${rounds}`)
-    for (let i = 0; i < names.length; i++) {
-      const name = names[(i + round) % names.length]
-      times[name].push(await variants[name]())
-    }
-  }
-  return times
 }
 
 /** Nanoseconds per call, the median of several batches. */
@@ -114,22 +101,16 @@ export function cpuMicroseconds(work, { batch = 5_000, batches = 21 } = {}) {
 }
 
 export function spread(samples, digits = 3) {
-  return {
-    median: round(median(samples), digits),
-    min: round(Math.min(...samples), digits),
-    max: round(Math.max(...samples), digits),
-  }
+  return { median: round(median(samples), digits), ...rangeOf(samples, digits) }
+}
+
+export function rangeOf(samples, digits = 3) {
+  return { min: round(Math.min(...samples), digits), max: round(Math.max(...samples), digits) }
 }
 
 export function median(samples) {
   const sorted = [...samples].sort((a, b) => a - b)
   return (sorted[(sorted.length - 1) >> 1] + sorted[sorted.length >> 1]) / 2
-}
-
-/** The samples may have any order. Returns undefined without samples. */
-export function percentile(samples, percent) {
-  const sorted = [...samples].sort((a, b) => a - b)
-  return sorted[Math.min(sorted.length - 1, Math.floor((sorted.length * percent) / 100))]
 }
 
 export function round(value, digits) {

@@ -2,11 +2,11 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { startCluster } from '../dist/testing/index.js'
-import { pgpoolMissing, startPgpool } from './compare/pgpool-options.mjs'
 import { machine, postgresOf } from './machine.mjs'
-import { median, round } from './measure.mjs'
+import { median, rangeOf, round } from './measure.mjs'
 import { memoryFigures } from './proxy/memory.mjs'
 import { pgBouncerMissing, startPgBouncer } from './proxy/pgbouncer.mjs'
+import { pgpoolMissing, startPgpool } from './proxy/pgpool.mjs'
 import { cpuUsOf } from './proxy/processes.mjs'
 import { startProxyProcess } from './proxy/proxy-process.mjs'
 import { proxyTables } from './proxy/tables.mjs'
@@ -19,7 +19,7 @@ const TIDEMARK = { 'Tidemark, latest': [], 'Tidemark, commit wait': ['--guarante
 
 const pgbench = (...args) => promisify(execFile)('pgbench', args)
 
-export async function run({ quick, rounds = quick ? 1 : 5, progress }) {
+export async function run({ quick, rounds = quick ? 1 : 3, progress }) {
   const missing = pgBouncerMissing ?? pgpoolMissing
   if (missing !== undefined) throw new Error(missing)
   const speed = await speedFigures({ rounds, seconds: quick ? 2 : 4, warmUp: quick ? 8_000 : 40_000, progress })
@@ -36,7 +36,7 @@ async function speedFigures({ rounds, seconds, warmUp, progress }) {
     await cluster.caughtUp()
     // All send the reads to the replica. Only Tidemark makes sure that it has every write.
     running[PGBOUNCER] = await startPgBouncer(replica)
-    running[PGPOOL] = await startPgpool({ primary, replicas: [replica] }, 'transaction')
+    running[PGPOOL] = await startPgpool({ primary, replicas: [replica] })
     for (const [option, flags] of Object.entries(TIDEMARK)) running[option] = await startProxyProcess(cluster.urls, flags)
     const options = Object.keys(running)
     const turns = []
@@ -51,7 +51,7 @@ async function speedFigures({ rounds, seconds, warmUp, progress }) {
         }
       }
     }
-    return { machine: machine(await postgresOf(cluster)), clients: CLIENTS, seconds, rounds, ...summary(turns, options) }
+    return { machine: machine(await postgresOf(cluster)), clients: CLIENTS, seconds, rounds, rows: summary(turns, options) }
   } finally {
     await Promise.all(Object.values(running).map(each => each.stop()))
     await cluster.close()
@@ -65,23 +65,18 @@ async function turn({ url, pid }, mode, length) {
   return { perSecond: Number(/^tps = ([\d.]+)/m.exec(stdout)[1]), cpuUs: (cpuUsOf(pid) - before) / transactions }
 }
 
-/** Medians of the rounds. Each ratio is taken within a round. */
+/** Medians of the rounds. */
 function summary(turns, options) {
-  const samples = (option, mode, key) => turns.filter(each => each.option === option && each.mode === mode).map(each => each[key])
-  const middle = (...which) => round(median(samples(...which)), 1)
-  const ratio = (option, other, mode, key) =>
-    round(median(samples(option, mode, key).map((own, i) => own / samples(other, mode, key)[i])), 2)
-  return {
-    rows: options.flatMap(option =>
-      MODES.map(mode => ({ option, mode, perSecond: middle(option, mode, 'perSecond'), cpuUs: middle(option, mode, 'cpuUs') })),
-    ),
-    ratios: Object.keys(TIDEMARK).flatMap(option =>
-      MODES.map(mode => ({
-        option,
-        mode,
-        cpuToPgBouncer: ratio(option, PGBOUNCER, mode, 'cpuUs'),
-        throughputToPgpool: ratio(option, PGPOOL, mode, 'perSecond'),
-      })),
-    ),
+  const rowOf = (option, mode) => {
+    const samples = key => turns.filter(each => each.option === option && each.mode === mode).map(each => each[key])
+    const middle = key => round(median(samples(key)), 1)
+    return {
+      option,
+      mode,
+      perSecond: middle('perSecond'),
+      perSecondRange: rangeOf(samples('perSecond'), 0),
+      cpuUs: middle('cpuUs'),
+    }
   }
+  return options.flatMap(option => MODES.map(mode => rowOf(option, mode)))
 }

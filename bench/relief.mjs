@@ -3,18 +3,17 @@ import { readFileSync } from 'node:fs'
 import { startCluster } from '../dist/testing/index.js'
 import { atRate } from './latest/load.mjs'
 import { machine, postgresOf } from './machine.mjs'
-import { median, round } from './measure.mjs'
+import { median, rangeOf, round } from './measure.mjs'
 import { watchChildren } from './proxy/processes.mjs'
 import { PAGES_PER_SECOND, Pages, SCHEMA } from './relief/load.mjs'
 import { tables } from './relief/tables.mjs'
-import { PLAIN, WAYS } from './relief/ways.mjs'
+import { PIN_MS, PLAIN, WAYS } from './relief/ways.mjs'
 
-const LAGS = [0, 30, 300]
-/** Before each turn. Longer than the longest lag. */
-const SETTLE_MS = 500
+/** The last lag is longer than the pin. */
+const LAGS = [0, 30, 3_000]
 
 export async function run({ quick, rounds = quick ? 1 : 3, only, progress }) {
-  const slotMs = quick ? 500 : 2_500
+  const slotMs = quick ? 500 : 2_000
   const names = Object.keys(WAYS).filter(name => name === PLAIN || (only?.some(text => name.includes(text)) ?? true))
   const cluster = await startCluster({ replicas: 1 })
   const ways = new Map()
@@ -32,11 +31,13 @@ export async function run({ quick, rounds = quick ? 1 : 3, only, progress }) {
     const rows = []
     for (const lagMs of LAGS) {
       await cluster.lag('replica-1', lagMs)
+      // After this time, the way's own writes have filled the lag and the pin.
+      const settleMs = Math.max(lagMs, quick ? 0 : PIN_MS)
       const turns = []
       for (let number = 1; number <= rounds; number++) {
         for (const [option, way] of ways) {
           progress(`lag ${lagMs} ms, round ${number} of ${rounds}: ${option}`)
-          turns.push({ option, number, ...(await turn(way, context)) })
+          turns.push({ option, number, ...(await turn(way, { ...context, settleMs })) })
         }
       }
       rows.push(...names.map(option => ({ option, lagMs, ...summary(turns, option) })))
@@ -57,12 +58,12 @@ async function postmasterOf(cluster) {
 const load = (way, forMs) => atRate(PAGES_PER_SECOND, forMs, () => way.pages.next(way))
 
 /** Missed writes count while the way settles, too. */
-async function turn(way, { pid, port, slotMs }) {
-  const early = await load(way, SETTLE_MS)
+async function turn(way, { pid, port, slotMs, settleMs }) {
+  const early = await load(way, settleMs)
   const usedUs = watchChildren(pid)
   const pages = await load(way, slotMs)
   const ports = pages.flatMap(page => page.ports)
-  const checked = [...early, ...pages].filter(({ missed }) => missed !== undefined)
+  const checked = [...early, ...pages]
   return {
     primaryUs: usedUs() / pages.length,
     replicaShare: ports.filter(each => each !== port).length / ports.length,
@@ -78,12 +79,12 @@ function summary(turns, option) {
   const own = turns.filter(each => each.option === option)
   const plainOf = ({ number }) => turns.find(each => each.option === PLAIN && each.number === number)
   const middle = key => round(median(own.map(each => each[key])), 3)
-  const toPlain = key => round(median(own.map(each => each[key] / plainOf(each)[key])), 3)
+  const toPlain = own.map(each => each.primaryUs / plainOf(each).primaryUs)
   const sum = key => own.reduce((total, each) => total + each[key], 0)
   return {
     ...Object.fromEntries(['primaryUs', 'replicaShare', 'pageMs', 'writeMs'].map(key => [key, middle(key)])),
-    primaryToPlain: toPlain('primaryUs'),
-    pageToPlain: toPlain('pageMs'),
+    primaryToPlain: round(median(toPlain), 3),
+    primaryToPlainRange: rangeOf(toPlain),
     checked: sum('checked'),
     missed: sum('missed'),
   }

@@ -1,4 +1,5 @@
 // Starts a cluster for the examples: a primary and a lagging replica. It needs only this package's development dependencies.
+// `node examples/cluster.mjs [lag in ms]`. The default lag is two seconds.
 import { readFileSync } from 'node:fs'
 import { startCluster } from 'tidemark/testing'
 
@@ -13,7 +14,7 @@ const tables = [
 ]
 for (const sql of tables) await cluster.query('primary', sql)
 await cluster.caughtUp()
-await cluster.lag('replica-1', 2_000)
+await cluster.lag('replica-1', Number(process.argv[2] ?? 2_000))
 
 console.log(`export PRIMARY_URL=${cluster.url('primary')}`)
 console.log(`export REPLICA_URL=${cluster.url('replica-1')}`)

@@ -12,6 +12,6 @@ export function tables({ rows, busy }) {
   const questions = busy.map(row => [row.option, row.questionsPerRead.toFixed(2), row.logReadsPerRead.toFixed(2), row.missed])
   return [
     table(['Reads on replicas (median read), by lag', ...lags, 'Reads that missed a write'], shares),
-    table([`${busy[0].clients} busy clients`, 'Questions for each read', 'Reads of the log for each read', 'Missed'], questions),
+    table([`${busy[0].clients} busy clients`, 'Position queries for each read', 'WAL scans for each read', 'Missed'], questions),
   ].join('\n\n')
 }

@@ -1,5 +1,5 @@
 // Formats the results of `clients` and `proxy`.
-import { count, distinct, percent, table } from '../markdown.mjs'
+import { count, distinct, percent, table, withRange } from '../markdown.mjs'
 
 export function clientsTable({ rows, lagMs, reads }) {
   const titles = [
@@ -22,7 +22,9 @@ export function proxyTables({ rows, clients, memory }) {
   const modes = distinct(rows, 'mode')
   const lines = distinct(rows, 'option').map(option => [
     option,
-    ...rows.filter(row => row.option === option).flatMap(row => [count(row.perSecond), `${count(row.cpuUs)} µs`]),
+    ...rows
+      .filter(row => row.option === option)
+      .flatMap(row => [withRange(count, row.perSecond, row.perSecondRange), `${count(row.cpuUs)} µs`]),
   ])
   const titles = modes.flatMap(mode => [`Transactions a second, ${mode}`, 'CPU for each'])
   const { idle, slowReader } = memory

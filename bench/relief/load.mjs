@@ -24,14 +24,26 @@ export class Pages {
   #count = 0
   /** Each user's last acknowledged post. */
   #lastPost = new Map()
+  /** Users with a page in flight. A second page would be concurrent with the first one's write, and need not see it. */
+  #busy = new Set()
 
-  /** Serves the page of a random user. `missed` is `undefined` if that user has not written. */
+  /** Serves the page of a random user. `missed`: the page lacks that user's last post. */
   async next(way) {
-    const user = 1 + Math.floor(Math.random() * USERS)
+    const user = this.#idleUser()
     const writes = this.#count++ % WRITES_EVERY === 0
     const startedAt = performance.now()
+    this.#busy.add(user)
     const page = await way.serve(user, access => this.#render(user, writes, access))
+    this.#busy.delete(user)
     return { ...page, ms: performance.now() - startedAt }
+  }
+
+  #idleUser() {
+    if (this.#busy.size === USERS) throw new Error(`this machine cannot serve ${PAGES_PER_SECOND} pages a second`)
+    for (;;) {
+      const user = 1 + Math.floor(Math.random() * USERS)
+      if (!this.#busy.has(user)) return user
+    }
   }
 
   async #render(user, writes, { read, write }) {
@@ -47,7 +59,7 @@ export class Pages {
     const last = this.#lastPost.get(user)
     const list = await rowsOf(LIST)
     await rowsOf(COUNT)
-    return { ports, writeMs, missed: last && !list.some(({ id }) => id === last) }
+    return { ports, writeMs, missed: last !== undefined && !list.some(({ id }) => id === last) }
   }
 
   async #post(user, write) {

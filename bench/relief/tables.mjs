@@ -1,17 +1,40 @@
-// Formats a result of `relief`: one table for each lag.
-import { count, distinct, percent, table } from '../markdown.mjs'
+// Formats a result of `relief`.
+import { count, distinct, percent, ratio, table, withRange } from '../markdown.mjs'
 
-const TITLES = ["The primary's CPU", 'Reads on the replica', 'Page', 'Write', 'Own writes missed']
+/** The ways that are not Tidemark's, and those of the library. */
+export const OTHERS = ['always the primary', 'a replica, unchecked', 'primary for 2 s after a write']
+const LIBRARY = ['commit wait', 'sessions', 'latest']
+export const HEADLINE = [...OTHERS, ...LIBRARY]
 
+export const labelOf = option => (LIBRARY.includes(option) ? `Tidemark, ${option}` : option)
+export const lagOf = ms => (ms === 0 ? 'no added lag' : `${ms < 1_000 ? `${ms} ms` : `${ms / 1_000} s`} lag`)
+
+const ms = value => `${value.toFixed(1)} ms`
+const missed = row => `${count(row.missed)} of ${count(row.checked)}`
+
+/** One table for each lag. */
 export function tables({ rows }) {
+  const titles = ["Primary's CPU", 'Reads on the replica', 'Page', 'Write', 'Stale pages']
   const lineOf = row => [
     row.option,
-    row.primaryToPlain.toFixed(2),
+    withRange(ratio, row.primaryToPlain, row.primaryToPlainRange),
     percent(row.replicaShare),
-    `${row.pageMs.toFixed(1)} ms`,
-    `${row.writeMs.toFixed(1)} ms`,
-    `${count(row.missed)} of ${count(row.checked)}`,
+    ms(row.pageMs),
+    ms(row.writeMs),
+    missed(row),
   ]
-  const tableOf = lagMs => table([`${lagMs} ms behind`, ...TITLES], rows.filter(row => row.lagMs === lagMs).map(lineOf))
+  const tableOf = lagMs => table([`With ${lagOf(lagMs)}`, ...titles], rows.filter(row => row.lagMs === lagMs).map(lineOf))
   return distinct(rows, 'lagMs').map(tableOf).join('\n\n')
+}
+
+/** The README's table: the two longest lags. */
+export function headline({ rows }) {
+  const lags = distinct(rows, 'lagMs').slice(-2)
+  const lines = HEADLINE.map(option => {
+    const [short, long] = lags.map(lagMs => rows.find(row => row.option === option && row.lagMs === lagMs))
+    const label = OTHERS.includes(option) ? option : `**${labelOf(option)}**`
+    return [label, percent(short.primaryToPlain), short.pageMs.toFixed(1), short.writeMs.toFixed(1), missed(short), missed(long)]
+  })
+  const [short, long] = lags.map(lagOf)
+  return table([`With ${short}`, "Primary's CPU", 'Page', 'Write', 'Stale pages', `Stale at ${long}`], lines)
 }

@@ -5,20 +5,20 @@ import { tidemark } from '../../dist/engines/postgres/index.js'
 import { startProxyProcess } from '../proxy/proxy-process.mjs'
 
 export const PLAIN = 'always the primary'
-const PIN_MS = 2_000
+export const PIN_MS = 2_000
 const POOL = { max: 10, idleTimeoutMillis: 0, query_timeout: 10_000 }
 const SECRET = randomBytes(32).toString('base64url')
 
 export const WAYS = {
   [PLAIN]: urls => plain(urls, () => true),
   'a replica, unchecked': urls => plain(urls, () => false),
-  'session pinned 2 s': urls => plain(urls, wroteAt => performance.now() - wroteAt < PIN_MS),
+  'primary for 2 s after a write': urls => plain(urls, wroteAt => performance.now() - wroteAt < PIN_MS),
+  'commit wait': urls => library(urls, { guarantee: 'commit-wait' }),
   sessions,
   latest: urls => library(urls, { guarantee: 'latest' }),
-  'commit wait': urls => library(urls, { guarantee: 'commit-wait' }),
-  'proxy, latest': urls => proxy(urls, []),
   'proxy, commit wait': urls => proxy(urls, ['--guarantee', 'commit-wait']),
   'proxy, tokens': proxyWithTokens,
+  'proxy, latest': urls => proxy(urls, []),
 }
 
 /** `end()` resolves before the connections have closed. A server that stops then sends them an error. */
@@ -50,24 +50,14 @@ async function library([primary, ...replicas], options) {
   return { db, serve: (_, page) => page(access), close: () => db.close() }
 }
 
-/** A user's concurrent pages each bring back a token, as cookies with their own names do. */
-function tokenJar() {
-  const jar = new Map()
-  return {
-    of: user => jar.get(user) ?? [],
-    replace: (user, sent, token) => jar.set(user, [...(jar.get(user) ?? []).filter(each => !sent.includes(each)), token]),
-  }
-}
-
 async function sessions(urls) {
   const { db, serve, close } = await library(urls, { secret: SECRET })
-  const jar = tokenJar()
+  const tokens = new Map()
   return {
     async serve(user, page) {
-      const sent = jar.of(user)
-      const session = db.session(sent)
+      const session = db.session(tokens.get(user))
       const result = await session.run(() => serve(user, page))
-      if (session.changed) jar.replace(user, sent, session.token())
+      if (session.changed) tokens.set(user, session.token())
       return result
     },
     close,
@@ -84,14 +74,13 @@ async function proxy(urls, options) {
 /** As the middleware does: one connection for each page, with a SET before it and a SHOW after it. */
 async function proxyWithTokens(urls) {
   const { pool, close } = await proxy(urls, [])
-  const jar = tokenJar()
+  const tokens = new Map()
   const serve = (user, page) =>
     onClient(pool, async client => {
-      const sent = jar.of(user)
-      await client.query(`SET tidemark.token = ${client.escapeLiteral(sent.join() || 'none')}`)
+      await client.query(`SET tidemark.token = ${client.escapeLiteral(tokens.get(user) ?? 'none')}`)
       const result = await page({ read: (text, values) => client.query(text, values), write: work => work(client) })
       const token = (await client.query('SHOW tidemark.token')).rows[0]['tidemark.token']
-      if (token !== 'none') jar.replace(user, sent, token)
+      if (token !== 'none') tokens.set(user, token)
       return result
     })
   return { serve, close }

@@ -5,7 +5,6 @@ import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import pg from 'pg'
-import { POOL_SIZE, READ, WRITE } from './statements.mjs'
 
 const PGPOOL = ['/usr/sbin/pgpool', '/usr/bin/pgpool', 'pgpool'].find(path => {
   try {
@@ -18,34 +17,12 @@ const PGPOOL = ['/usr/sbin/pgpool', '/usr/bin/pgpool', 'pgpool'].find(path => {
 
 export const pgpoolMissing = PGPOOL === undefined ? 'pgpool-II is not installed (npm run setup:servers)' : undefined
 
-function pgpool(mode) {
-  return {
-    name: `pgpool-II ${mode}`,
-    why: `disable_load_balance_on_write = '${mode}', streaming replication mode, weight 0 for the primary; its CPU is a process of its own and not in cpuUs`,
-    async open(urls) {
-      const running = await startPgpool(urls, mode)
-      const pool = new pg.Pool({ connectionString: running.url, max: POOL_SIZE * 2, idleTimeoutMillis: 0 }).on('error', () => {})
-      return {
-        // Unnamed, because pgpool chooses the server of a prepared statement once, when it is parsed.
-        read: async ({ id }) => (await pool.query(READ.text, [id])).rows[0],
-        write: ({ id, version }) => pool.query(WRITE.text, [id, version]),
-        async close() {
-          await pool.end()
-          await running.stop()
-        },
-      }
-    },
-  }
-}
-
-export const pgpoolOptions = PGPOOL === undefined ? [] : [pgpool('transaction'), pgpool('dml_adaptive')]
-
 const START_ATTEMPTS = 5
 
-export async function startPgpool(urls, mode) {
+export async function startPgpool(urls) {
   for (let attempt = 1; ; attempt++) {
     try {
-      return await startOnce(urls, mode)
+      return await startOnce(urls)
     } catch (error) {
       // Another program may have taken the port meanwhile.
       if (!/already in use/i.test(error.message) || attempt === START_ATTEMPTS) throw error
@@ -53,11 +30,11 @@ export async function startPgpool(urls, mode) {
   }
 }
 
-async function startOnce({ primary, replicas }, mode) {
+async function startOnce({ primary, replicas }) {
   const directory = mkdtempSync(join(tmpdir(), 'tidemark-pgpool-'))
   chmodSync(directory, 0o755)
   const [port, pcpPort] = [await freePort(), await freePort()]
-  writeFileSync(join(directory, 'pgpool.conf'), configuration({ primary, replicas }, { mode, port, pcpPort, directory }))
+  writeFileSync(join(directory, 'pgpool.conf'), configuration({ primary, replicas }, { port, pcpPort, directory }))
   for (const empty of ['pcp.conf', 'pool_hba.conf']) writeFileSync(join(directory, empty), '')
   // pgpool logs in to the servers by SCRAM itself, so it needs the password.
   const { username, password } = new URL(primary)
@@ -87,7 +64,7 @@ async function startOnce({ primary, replicas }, mode) {
   return { url: url.href, pid: child.pid, stop }
 }
 
-function configuration({ primary, replicas }, { mode, port, pcpPort, directory }) {
+function configuration({ primary, replicas }, { port, pcpPort, directory }) {
   const backends = [primary, ...replicas].map(each => new URL(each))
   const { username, password, pathname } = backends[0]
   return `
@@ -100,12 +77,11 @@ pcp_listen_addresses = '127.0.0.1'
 pcp_socket_dir = '${directory}'
 pid_file_name = '${directory}/pgpool.pid'
 logdir = '${directory}'
-num_init_children = ${POOL_SIZE * 2 + 4}
+num_init_children = 24
 max_pool = 1
 load_balance_mode = on
 statement_level_load_balance = on
-disable_load_balance_on_write = '${mode}'
-dml_adaptive_object_relationship_list = ''
+disable_load_balance_on_write = 'transaction'
 sr_check_period = 1
 sr_check_user = '${username}'
 sr_check_password = '${decodeURIComponent(password)}'
