@@ -1,5 +1,6 @@
-import { afterAll, describe, test, vi } from 'vitest'
+import { describe, vi } from 'vitest'
 import { testEngine } from '../../src/testing/index.js'
+import { ONLY_APPLICABLE } from '../support/applicable.js'
 import { pgBouncerMissing } from '../support/pgbouncer.js'
 import { pooledUnderTest } from './postgres-under-test.js'
 
@@ -11,6 +12,6 @@ vi.setConfig({ testTimeout: 120_000 })
 describe.skipIf(pgBouncerMissing !== undefined)(
   `with PgBouncer${pgBouncerMissing === undefined ? '' : ` (${pgBouncerMissing})`}`,
   () => {
-    testEngine(pooledUnderTest, { describe, test, after: afterAll })
+    testEngine(pooledUnderTest, ONLY_APPLICABLE)
   },
 )

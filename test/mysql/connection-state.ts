@@ -147,7 +147,9 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
       expect(await scalar(db.session(), 'SELECT last_id()')).toBe(0)
     })
 
-    test.runIf(flavor === 'mariadb')('include the value that a column’s sequence has given', async () => {
+    // MySQL has no sequences.
+    if (flavor !== 'mariadb') return
+    test('include the value that a column’s sequence has given', async () => {
       await runAll(clusterOf(), 'primary', 'CREATE SEQUENCE numbers', 'CREATE TABLE numbered (n int DEFAULT NEXTVAL(numbers))')
       const { db, withoutReset } = await tapped()
       await withoutReset(() =>

@@ -416,6 +416,7 @@ describeEachFlavor('the engine', flavor => {
     })
     afterAll(() => db.close())
     describeTokenStore('mysqlTokenStore', {
+      hasIncomplete: true,
       async open(options = {}) {
         const store = mysqlTokenStore({ table: `positions_${++ids}`, ...options })
         return [store(query), store(query)]

@@ -104,8 +104,9 @@ export function describeCacheStore(name: string, kind: CacheStoreKind): void {
     })
 
     const { openBroken } = kind
-    test.skipIf(openBroken === undefined)('without its server it rejects, and does not hang', async () => {
-      const broken = await openBroken!()
+    if (openBroken === undefined) return
+    test('without its server it rejects, and does not hang', async () => {
+      const broken = await openBroken()
       const results = await Promise.allSettled([broken.get('a'), broken.compareAndSet('a', undefined, 'b', HOUR_MS)])
       expect(results.map(each => each.status)).toEqual(['rejected', 'rejected'])
     })

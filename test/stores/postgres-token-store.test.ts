@@ -35,6 +35,7 @@ afterAll(async () => {
 })
 
 describeTokenStore('postgresTokenStore', {
+  hasIncomplete: true,
   async open(options = {}) {
     const table = newTable()
     return [postgresTokenStore({ table, ...options })(query), postgresTokenStore({ table, ...options })(query)]

@@ -15,6 +15,8 @@ export interface TokenStoreKind {
   open(options?: StoreOptions): Promise<TokenStore | readonly [TokenStore, TokenStore]>
   /** A store whose server is gone; `undefined` where there is no such thing. */
   readonly openBroken?: () => Promise<TokenStore>
+  /** Whether its stores have the optional method `incomplete`. */
+  readonly hasIncomplete?: boolean
 }
 
 const OLD = '7000000000000000001/1'
@@ -159,20 +161,21 @@ export function describeTokenStore(name: string, kind: TokenStoreKind): void {
       })
     })
 
-    test('while a process reports missing positions, all users are unknown, and no position is lost', async context => {
-      const [store, other] = await both()
-      if (store.incomplete === undefined) return context.skip()
-      await store.raise('ann', Position.at(OLD, 1n))
-      await store.incomplete('one', true)
-      await store.incomplete('one', true)
-      await other.incomplete!('two', true)
-      expect([await store.get('ann'), await other.get('ann')]).toEqual([undefined, undefined])
-      await other.raise('ann', Position.at(OLD, 2n))
-      await store.incomplete('one', false)
-      expect(await store.get('ann')).toBeUndefined()
-      await other.incomplete!('two', false)
-      expect(await store.get('ann')).toEqual(Position.at(OLD, 2n))
-    })
+    if (kind.hasIncomplete) {
+      test('while a process reports missing positions, all users are unknown, and no position is lost', async () => {
+        const [store, other] = await both()
+        await store.raise('ann', Position.at(OLD, 1n))
+        await store.incomplete!('one', true)
+        await store.incomplete!('one', true)
+        await other.incomplete!('two', true)
+        expect([await store.get('ann'), await other.get('ann')]).toEqual([undefined, undefined])
+        await other.raise('ann', Position.at(OLD, 2n))
+        await store.incomplete!('one', false)
+        expect(await store.get('ann')).toBeUndefined()
+        await other.incomplete!('two', false)
+        expect(await store.get('ann')).toEqual(Position.at(OLD, 2n))
+      })
+    }
 
     describe('expire', () => {
       test('forgets the users of whom every replica has applied everything, and no other', async () => {
@@ -236,8 +239,9 @@ export function describeTokenStore(name: string, kind: TokenStoreKind): void {
     })
 
     const { openBroken } = kind
-    test.skipIf(openBroken === undefined)('without its server it rejects, and does not hang', async () => {
-      const store = await openBroken!()
+    if (openBroken === undefined) return
+    test('without its server it rejects, and does not hang', async () => {
+      const store = await openBroken()
       const calls = [store.get('ann'), store.raise('ann', Position.at(OLD, 1n)), store.expire?.(Position.zero)]
       const results = await Promise.allSettled(calls)
       expect(results.map(each => each.status)).toEqual(['rejected', 'rejected', 'rejected'])
