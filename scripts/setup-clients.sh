@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
 # Installs the clients in other languages that the proxy's tests use if they find them. All of them are optional. Django, psycopg,
-# SQLAlchemy and asyncpg come from conda-forge, into .tmp/python of this checkout; that takes micromamba. Rails, JDBC with Hikari and
-# Spring, and PHP's PDO come from Debian; that takes root. Go is large, so it comes only with ALL_CLIENTS=1.
+# SQLAlchemy and asyncpg come from conda-forge, into .tmp/python of this checkout; that takes micromamba. Prisma comes from npm, into
+# .tmp/prisma. Rails, JDBC with Hikari and Spring, PHP's PDO and Go's pgx come from Debian; that takes root.
 set -euo pipefail
 
-python=$(cd "$(dirname "$0")/.." && pwd)/.tmp/python
+own=$(cd "$(dirname "$0")/.." && pwd)/.tmp
+python=$own/python
+prisma=$own/prisma
 
 if [[ -x $python/bin/django-admin ]]; then
   echo "setup-clients: Python's clients are in $python already."
@@ -21,9 +23,18 @@ else
   fi
 fi
 
+if [[ -x $prisma/node_modules/.bin/prisma ]]; then
+  echo "setup-clients: Prisma is in $prisma already."
+elif npm install --prefix "$prisma" --silent --no-audit --no-fund --ignore-scripts --prefer-offline {prisma,@prisma/client,@prisma/adapter-pg}@7.10.1; then
+  echo "setup-clients: installed Prisma in $prisma."
+else
+  rm -rf "$prisma"
+  echo 'setup-clients: left out Prisma: npm failed.'
+fi
+
 packages=(ruby ruby-activerecord ruby-railties ruby-webrick ruby-pg php-cli php-pgsql libpostgresql-jdbc-java libhikaricp-java libspring-jdbc-java libspring-transaction-java)
+packages+=(golang-go golang-github-jackc-pgx-v4-dev)
 command -v javac >/dev/null || packages+=(default-jdk-headless)
-[[ -z ${ALL_CLIENTS:-} ]] || packages+=(golang-go golang-github-jackc-pgx-v4-dev)
 
 nothing() {
   echo "setup-clients: installed no Debian packages: $1."

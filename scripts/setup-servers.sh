@@ -56,6 +56,8 @@ from_conda() {
 # The oldest version that Tidemark supports, for one test.
 from_conda postgresql-13 postgres postgresql=13
 from_conda mysql mysqld mysql-server=8.4
+# For .ci/run, which checks the workflow with it.
+from_conda actionlint actionlint actionlint
 
 bash "$(dirname "$0")/setup-clients.sh" || echo 'setup-servers: left out some clients of the proxy: their installation failed.'
 
