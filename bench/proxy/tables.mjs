@@ -3,16 +3,14 @@ import { count, distinct, percent, table, withRange } from '../markdown.mjs'
 
 export function clientsTable({ rows, lagMs, reads }) {
   const titles = [
-    `Missed at ${lagMs} ms lag`,
-    'The same on a plain replica',
-    'Missed without lag',
-    'Reads on replicas without lag',
+    `Missed, with ${lagMs} ms lag and without`,
+    'Missed on a plain replica, with lag',
+    'Reads on replicas, without lag',
   ]
   const lines = rows.map(row => [
     row.client,
-    `${row.missed} of ${reads.lagged}`,
+    `${row.missed + row.missedWithoutLag} of ${reads.lagged + reads.prompt}`,
     `${row.missedOnReplica} of ${reads.lagged}`,
-    `${row.missedWithoutLag} of ${reads.prompt}`,
     percent(row.replicaShare),
   ])
   return table(['Client', ...titles], lines)

@@ -9,18 +9,17 @@ export const HEADLINE = [...OTHERS, ...LIBRARY]
 export const labelOf = option => (LIBRARY.includes(option) ? `Tidemark, ${option}` : option)
 export const lagOf = ms => (ms === 0 ? 'no added lag' : `${ms < 1_000 ? `${ms} ms` : `${ms / 1_000} s`} lag`)
 
-const ms = value => `${value.toFixed(1)} ms`
+const times = row => [row.pageMs.toFixed(1), row.writeMs.toFixed(1)]
 const missed = row => `${count(row.missed)} of ${count(row.checked)}`
 
 /** One table for each lag. */
 export function tables({ rows }) {
-  const titles = ["Primary's CPU", 'Reads on the replica', 'Page', 'Write', 'Stale pages']
+  const titles = ["Primary's CPU", 'Reads on the replica', 'Page, ms', 'Write, ms', 'Stale pages']
   const lineOf = row => [
     row.option,
     withRange(ratio, row.primaryToPlain, row.primaryToPlainRange),
     percent(row.replicaShare),
-    ms(row.pageMs),
-    ms(row.writeMs),
+    ...times(row),
     missed(row),
   ]
   const tableOf = lagMs => table([`With ${lagOf(lagMs)}`, ...titles], rows.filter(row => row.lagMs === lagMs).map(lineOf))
@@ -33,7 +32,7 @@ export function headline({ rows }) {
   const lines = HEADLINE.map(option => {
     const [short, long] = lags.map(lagMs => rows.find(row => row.option === option && row.lagMs === lagMs))
     const label = OTHERS.includes(option) ? option : `**${labelOf(option)}**`
-    return [label, percent(short.primaryToPlain), short.pageMs.toFixed(1), short.writeMs.toFixed(1), missed(short), missed(long)]
+    return [label, percent(short.primaryToPlain), ...times(short), missed(short), missed(long)]
   })
   const [short, long] = lags.map(lagOf)
   return table([`With ${short}`, "Primary's CPU", 'Page', 'Write', 'Stale pages', `Stale at ${long}`], lines)
