@@ -119,7 +119,7 @@ test('tables that users may edit in three regions need a rule which version wins
 test('a missing right on the table of positions is told', async () => {
   await sql('eu', 'REVOKE INSERT ON tidemark_regions FROM app')
   expect(await found(...urls('eu'))).toEqual([
-    `${hostOf('eu', 'primary')}: the user app has no right to INSERT on the table tidemark_regions`,
+    `${hostOf('eu', 'primary')}: the user app lacks the privilege INSERT on the table tidemark_regions`,
   ])
   await sql('eu', 'GRANT INSERT ON tidemark_regions TO app')
 })
@@ -128,6 +128,7 @@ test('a disabled subscription is told, also with the servers of one region', asy
   const eu = hostOf('eu', 'primary')
   await sql('eu', 'ALTER SUBSCRIPTION from_us DISABLE')
   expect(await found(...urls('eu'))).toEqual([`${eu}: the subscription from_us is disabled`])
+  expect((await cli.run(['status', ...urls('eu')])).stdout).toMatch(/\nReads may miss writes: see above\.\n$/)
   await sql('eu', 'ALTER SUBSCRIPTION from_us ENABLE')
   await expect.poll(() => found(...urls('eu')), { timeout: 20_000 }).toEqual([])
 })

@@ -18,6 +18,7 @@ const GUIDE = 'docs/regions.md'
 /**
  * Returns the problems of one region's replication. `others`: the number of other regions among the command's URLs.
  * `late`: the primaries of those whose last position has not arrived here. `user`: the user in the server's URL.
+ * With each of these problems, a user who travels may miss a write.
  */
 export function regionProblems(facts: RegionFacts, others: number, late: readonly string[], user: string): Problem[] {
   const { subscriptions, missingStandbys, hasOtherTool, missingRights, withoutRule } = facts
@@ -43,7 +44,7 @@ export function regionProblems(facts: RegionFacts, others: number, late: readonl
   if (missingRights.length > 0) {
     problems.push({
       severity: 'warning',
-      found: `the user ${user} has no right to ${missingRights.join(', ')} on the table tidemark_regions`,
+      found: `the user ${user} lacks the privilege ${missingRights.join(', ')} on the table tidemark_regions`,
       why: 'if the application uses this user, users who travel between the regions wait, and may then miss their writes',
       advice: `run: GRANT SELECT, INSERT, DELETE ON tidemark_regions TO "${user}"`,
     })
@@ -58,7 +59,7 @@ export function regionProblems(facts: RegionFacts, others: number, late: readonl
       advice: 'if users edit these rows, use examples/regions/converge.sql, or a tool with such a rule (docs/regions.md)',
     })
   }
-  return problems
+  return problems.map(problem => ({ ...problem, mayMissWrites: true }))
 }
 
 function lateRegion(other: string): Problem {
