@@ -6,14 +6,14 @@ import { UsageError } from '../errors.js'
 
 const ON_MYSQL = 'On MySQL, run GRANT REPLICATION CLIENT ON *.* TO app instead; on MariaDB, REPLICA MONITOR'
 
-const HELP = `Prints the SQL that grants the rights Tidemark needs on PostgreSQL, and no other rights.
+const HELP = `Prints the SQL that grants the privileges Tidemark needs on PostgreSQL, and no other privileges.
 ${ON_MYSQL}.
 
 Usage: tidemark grants [--tables] [--auth-query] ROLE…
        tidemark grants app | psql -v ON_ERROR_STOP=1 postgres://postgres@db-1/app
 
 ROLE is the role that Tidemark connects as: the application's role, or the user of the option 'monitor'.
-Run the SQL on the primary, in each database that the application uses. Standbys get the rights by replication.
+Run the SQL on the primary, in each database that the application uses. Standbys get the privileges by replication.
 It takes a superuser, or an administrator who may create roles and schemas, and grant pg_monitor.
 The SQL is one statement: after an error nothing has changed. You can run it again.
 
@@ -24,7 +24,7 @@ Options:
 
 export const grantsCommand: Command = {
   name: 'grants',
-  summary: 'Print the SQL that grants the rights Tidemark needs',
+  summary: 'Print the SQL that grants the privileges Tidemark needs',
   help: HELP,
   async run(args, terminal) {
     const { positionals: roles, values } = parse(args, { tables: { type: 'boolean' }, 'auth-query': { type: 'boolean' } })

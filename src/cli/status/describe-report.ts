@@ -9,7 +9,7 @@ const COLUMNS = [
   { title: 'node' },
   { title: 'role' },
   { title: 'state' },
-  { title: 'history', align: 'right' },
+  { title: 'timeline', align: 'right' },
   { title: 'applied' },
   { title: 'behind', align: 'right' },
   { title: 'staleness', align: 'right' },

@@ -124,7 +124,7 @@ function meaning(token: ExplainedToken): string[] {
     }
   } else {
     lines.push(
-      'The writes belong to several histories, because of a failover. Tidemark reports a write as possibly lost if the current history lacks it.',
+      'The writes belong to several timelines, because of a failover. Tidemark reports a write as possibly lost if the current timeline lacks it.',
     )
   }
   if (reads.length > 0) lines.push('With monotonic reads, the same rule applies to the positions that the holder has read.')

@@ -83,7 +83,8 @@ import type { Node } from './node.js'
 import type { Look } from './reign.js'
 import { followsElsewhere, isPointedAt, isPromoted, soleAuthor } from './unnumbered-claims.js'
 
-const NO_SOURCE = 'no replica tells which one it follows (that takes the right REPLICATION CLIENT, on MariaDB REPLICA MONITOR)'
+const NO_SOURCE =
+  'no replica tells which one it follows (that takes the privilege REPLICATION CLIENT, on MariaDB REPLICA MONITOR)'
 
 /** A server counts as silent after this many polls in a row without an answer. */
 export const SILENT_AFTER = 3
@@ -320,7 +321,7 @@ export class Succession {
       const isUntold = knows.executed && !nodes.some(({ role, executed }) => role === 'replica' && executed?.source !== undefined)
       const nobody = isUntold ? NO_SOURCE : 'no standby follows either'
       const who = one === undefined ? nobody : 'standbys follow each'
-      return `${names} take writes, and ${who}: nothing here tells which is the primary, so none is used. Stop the wrong one, ${knows.executed ? '' : 'point the standbys at the right one, '}or ${howToChoose(knows)}`
+      return `${names} take writes, and ${who}: nothing here tells which is the primary, so none is used (split brain). Stop the wrong one, ${knows.executed ? '' : 'point the standbys at the right one, '}or ${howToChoose(knows)}`
     }
     if (!isLive(one)) return `${one.node.id} is the primary, and cannot be reached. Start it, or ${howToChoose(one.node)}`
     const elsewhere = followsElsewhere(one, nodes)

@@ -152,7 +152,7 @@ async function create(query: PrimaryQuery, table: TableSetUp): Promise<void> {
 function notAllowed({ name, advice }: TableSetUp, cause: unknown): ConfigurationError {
   const reason = cause instanceof Error ? cause.message : String(cause)
   return new ConfigurationError(
-    `the token store has no right to create or use its table ${name} (${reason}). Run this as a user who has, with the application's ` +
+    `the token store lacks the privilege to create or use its table ${name} (${reason}). Run this as a user who has it, with the application's ` +
       `user in place of "application":\n${advice}`,
     { cause },
   )

@@ -36,7 +36,7 @@ export class PoolProbe {
    * `discard`: close the connection afterwards. Default false.
    */
   async ask(deadline: number, discard = false): Promise<PoolAnswer> {
-    if (this.#isAsking) throw new Error('the pool has not answered the last question')
+    if (this.#isAsking) throw new Error('the pool has not answered the last position query')
     this.#isAsking = true
     const answer = this.#ask(discard).finally(() => {
       this.#isAsking = false

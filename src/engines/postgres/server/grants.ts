@@ -70,14 +70,14 @@ const SCHEMA = `-- The name tidemark may be taken by a role, or by a schema of t
   END IF;
   IF to_regnamespace(home) IS NULL THEN EXECUTE format('CREATE SCHEMA %I AUTHORIZATION ${OWNER}', home); END IF;`
 
-const FUNCTION = `-- REPLACE keeps the rights of earlier callers.
+const FUNCTION = `-- REPLACE keeps the privileges of earlier callers.
   EXECUTE format($create$
 CREATE OR REPLACE FUNCTION %I.server(
   with_history boolean,
-  OUT received_timeline integer,        -- of a replica: the history that it follows
+  OUT received_timeline integer,        -- of a replica: the timeline that it follows
   OUT checkpointer_started timestamptz, -- tells a restart after a crash
-  OUT newest_timeline text,             -- the newest history that it has a file of
-  OUT history text                      -- of a primary: where its history left each older one
+  OUT newest_timeline text,             -- the newest timeline that it has a file of
+  OUT history text                      -- of a primary: where its timeline left each older one
 ) LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
   timeline text;
@@ -104,7 +104,7 @@ const RIGHTS = `EXECUTE format(allow, home, '${CALLER}');
     ) THEN
       EXECUTE format('GRANT ${CALLER} TO %I', caller);
     END IF;
-    -- A role with NOINHERIT needs rights of its own.
+    -- A role with NOINHERIT needs privileges of its own.
     IF (CASE WHEN caller = 'public' THEN false ELSE pg_has_role(caller, '${CALLER}', 'USAGE') END) THEN
       EXECUTE format('REVOKE EXECUTE ON FUNCTION %1$I.server(boolean) FROM %2$I; REVOKE USAGE ON SCHEMA %1$I FROM %2$I', home, caller);
     ELSE

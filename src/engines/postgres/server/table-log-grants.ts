@@ -101,7 +101,7 @@ ${BODY} $body$ $create$, home);
   EXECUTE format(allow, '${CALLER}');
   FOREACH caller IN ARRAY callers LOOP
     IF caller <> 'public' THEN EXECUTE format('GRANT ${CALLER} TO %I', caller); END IF;
-    -- A role with NOINHERIT needs rights of its own.
+    -- A role with NOINHERIT needs privileges of its own.
     IF NOT has_function_privilege(caller, '${CHANGES}(pg_lsn)', 'EXECUTE') THEN EXECUTE format(allow, caller); END IF;
   END LOOP;
   PERFORM set_config('search_path', search_path, true);

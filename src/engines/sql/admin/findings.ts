@@ -76,7 +76,7 @@ function clusterProblems(reports: readonly NodeReport[], hasPrimary: boolean, ad
     problems.push({
       severity: 'warning',
       found: `${primaries} of these nodes take writes, and none is used as the primary`,
-      why: 'a write to one of them never reaches the others',
+      why: 'this is a split brain: a write to one of them never reaches the others',
       advice: `choose the primary (${advice.choosePrimary}), and rebuild every other one ${advice.asReplica}`,
     })
   }
