@@ -3,8 +3,8 @@ import type { Random } from './random.js'
 import type { Death, Fault, FaultStep, Target, World } from './schedule.js'
 
 /**
- * The most new histories in one seed. A token has room for four histories. With more, it only says "uncertain", and a lost write
- * is not reported. That is a documented limit. It needs a session that is away during four failovers.
+ * The most new histories in one seed. A token has room for four histories. With more, it tells of a possible loss, whatever the
+ * failovers have kept. `src/core/token/overflow.test.ts` covers that.
  */
 const MAX_NEW_HISTORIES = 3
 

@@ -4,6 +4,7 @@
  */
 
 import type { Cluster } from '../cluster/cluster.js'
+import { lifePart } from '../position/executed.js'
 import { MAX_OFFSET, Position, type PositionEntry } from '../position/position.js'
 import { translate } from '../routing/fence.js'
 import {
@@ -213,6 +214,9 @@ export class CausalHistory {
     const current = doubts === this.#doubts
     const isSettled = ({ lineage, offset }: PositionEntry) => {
       if (!current) return false
+      // A primary with numbered commits has all origins of its life, also the old ones that its position leaves out.
+      const life = offset === MAX_OFFSET ? lifePart(lineage) : undefined
+      if (life !== undefined && position.entries.some(entry => lifePart(entry.lineage) === life)) return true
       const isOfOther = position.offsetIn(lineage) === undefined
       return isOfOther ? offset <= (told.offsetIn(lineage) ?? -1n) : offset === MAX_OFFSET
     }

@@ -93,7 +93,9 @@ describe('round trip', () => {
   ])('%s makes the token uncertain', (_, lineages) => {
     const writes = Position.of(lineages.map(each => ({ lineage: each, offset: 1n })))
     const back = codec.decode(codec.encode({ ...EMPTY_HISTORY, writes }))
-    expect(sameHistory(back, UNCERTAIN_HISTORY)).toBe(true)
+    // Four of the histories are still named, if their names fit: see `overflow.test.ts`.
+    const named = lineages.length === 5 ? lineages.slice(1).map(each => ({ lineage: each, offset: MAX })) : []
+    expect(sameHistory(back, { ...UNCERTAIN_HISTORY, writes: Position.of(named) })).toBe(true)
   })
 
   test('four lineages in writes and reads fit, bound to a user', () => {

@@ -24,7 +24,8 @@ import { parseLineage } from '../position/lineage.js'
 import { MAX_LINEAGE_BYTES, Position, type PositionEntry } from '../position/position.js'
 import { TidemarkError } from '../support/errors.js'
 import { RecentMap } from '../support/recent-map.js'
-import { allWrites, type History, withMarks } from './history.js'
+import { allWrites, type History, UNCERTAIN_HISTORY, withMarks } from './history.js'
+import { placeholdersFor } from './overflow.js'
 import { joinMarks, type Marks, type ScopeId } from './scope.js'
 
 export const TOKEN_VERSION = 1
@@ -36,8 +37,8 @@ export const MAX_TOKEN_LENGTH = 256
 export const MAX_TOKEN_BYTES = (MAX_TOKEN_LENGTH / 4) * 3
 /**
  * How many histories of one log a token can name. Each failover begins a new history. With more than this, the token
- * says "uncertain" instead, which sends the next read to the primary. Only several failovers within one session lead
- * to that.
+ * says "uncertain" instead, and the next read tells of a possible loss (`overflow.ts`). Only several failovers within one
+ * session lead to that.
  */
 const MAX_EPOCHS = 4
 /**
@@ -114,6 +115,16 @@ const INTEGER_PAIR = /^(0|[1-9]\d{0,19})\/(0|[1-9]\d{0,9})$/
 export function encodeLayout(content: TokenContent): Uint8Array {
   const { history } = content
   const lineages = lineagesOf(allWrites(history), history.reads)
+  const whole = encodeIfFits(content, history, lineages)
+  if (whole !== undefined) return whole
+  // The token says "uncertain", which sends the next read to the primary. Dropping a position instead would let a read
+  // miss the write.
+  const uncertain = { ...UNCERTAIN_HISTORY, lateUntil: history.lateUntil }
+  const writes = placeholdersFor(lineages, MAX_EPOCHS)
+  return encodeIfFits(content, { ...uncertain, writes }, lineagesOf(writes)) ?? encode(content, uncertain, [], [])
+}
+
+function encodeIfFits(content: TokenContent, history: History, lineages: readonly string[]): Uint8Array | undefined {
   const names = lineages.map(encodeName)
   if (lineages.length <= MAX_LINEAGES && mostEpochsOfOneLog(lineages) <= MAX_EPOCHS && names.every(name => name !== undefined)) {
     // If the positions of single scopes (`marks`) do not all fit, the oldest become part of `writes`, which all reads
@@ -123,9 +134,7 @@ export function encodeLayout(content: TokenContent): Uint8Array {
       if (bytes.length <= MAX_TOKEN_BYTES) return bytes
     }
   }
-  // The session's positions do not fit. The token says "uncertain", which sends the next read to the primary. Dropping
-  // a position instead would let a read miss the write.
-  return encode(content, { writes: Position.zero, reads: Position.zero, uncertain: true, lateUntil: history.lateUntil }, [], [])
+  return undefined
 }
 
 function encode(content: TokenContent, history: History, lineages: readonly string[], names: readonly Uint8Array[]): Uint8Array {

@@ -1,0 +1,27 @@
+/**
+ * Decides what a token says when the session's positions do not fit in it.
+ *
+ * **"Uncertain" is not enough.** The primary's position then settles the session, and that includes only the writes that
+ * the primary has. If a failover has lost one, nobody would be told (rule 4 in ARCHITECTURE.md).
+ *
+ * **The rule.** The token also names the histories of the positions, each with "somewhere in this log". The primary that
+ * writes such a history settles it. Under any other primary it counts as possibly lost. If there are too many histories,
+ * some are left out. At most one of the others is the present one, so the user is still told.
+ *
+ * **Known limit:** with positions in several regions, the token says only "uncertain". The regions are then asked for their
+ * present positions, and a loss in one of them is not told.
+ */
+import { lifePart } from '../position/executed.js'
+import { parseLineage } from '../position/lineage.js'
+import { MAX_OFFSET, Position } from '../position/position.js'
+
+/** Placeholders that stand for all positions in `lineages`: one for each history, and at most `max`. */
+export function placeholdersFor(lineages: readonly string[], max: number): Position {
+  const logs = new Set(lineages.map(lineage => parseLineage(lineage)?.system))
+  if (logs.size > 1) return Position.zero
+  // With numbered commits, a life of a primary is one history, however many origins it has.
+  const byHistory = new Map(lineages.map(lineage => [lifePart(lineage) ?? lineage, lineage]))
+  // The latest history must stay: a process that does not know it yet must not use the old primary.
+  const latestFirst = [...byHistory.values()].sort((a, b) => (parseLineage(b)?.epoch ?? 0) - (parseLineage(a)?.epoch ?? 0))
+  return Position.of(latestFirst.slice(0, max).map(lineage => ({ lineage, offset: MAX_OFFSET })))
+}
