@@ -8,6 +8,7 @@ import type { Ancestor, Ancestry, Verdict } from '../position/failover-verdict.j
 import { hadApplied, lineageOf, type Observation } from '../position/lineage.js'
 import { Position, type PositionEntry } from '../position/position.js'
 import { PrimaryLog } from '../position/primary-log.js'
+import { Namesakes } from './namesakes.js'
 import type { Node } from './node.js'
 import { NodeList } from './node-list.js'
 import type { Numbering } from './numbering.js'
@@ -25,6 +26,8 @@ export class ClusterPositions extends NodeList {
   lineage: string | undefined
   /** @internal */
   protected ancestry: Ancestry | undefined
+  /** @internal */
+  protected readonly namesakes = new Namesakes()
 
   /**
    * Records that the primary's log had reached `offset` when the primary answered a question for its position, sent at
@@ -60,7 +63,7 @@ export class ClusterPositions extends NodeList {
   /** Whether a server's answer proves by itself that the server had applied these positions. */
   proves(seen: Observation, entries: readonly PositionEntry[]): boolean {
     if (isLook(seen)) return this.numbering?.proves(seen, entries) === true
-    return entries.every(({ lineage, offset }) => hadApplied(seen, lineage, offset))
+    return !this.namesakes.isWriting && entries.every(({ lineage, offset }) => hadApplied(seen, lineage, offset))
   }
 
   /**

@@ -250,7 +250,7 @@ export class Cluster extends ClusterPositions {
 
   #divergenceOf(node: Node): NodeProblem | undefined {
     const reason = this.numbering?.problemOf(node)
-    return reason === undefined ? undefined : { reason }
+    return reason === undefined ? this.namesakes.problemOf(node) : { reason }
   }
 
   /** Compares the numbers of each replica with the primary's. A replica that has another problem keeps that one. */
@@ -309,10 +309,12 @@ export class Cluster extends ClusterPositions {
     if (typeof decided === 'object') this.#accept(decided)
     else if (decided !== undefined) this.primary = undefined
     if (this.reign !== undefined) this.#compareReplicas(this.numbering!)
+    this.namesakes.enter(typeof decided === 'object' ? decided : undefined, this.nodes, node => this.#succession.claimOf(node))
     for (const { stray, primary } of this.#succession.takeStrays()) {
       publish('tidemark:stray', () => ({ db: this.name, node: stray.node.id, primary: primary.id, lineage: stray.lineage }))
     }
     for (const node of this.nodes) {
+      if (node.usable) this.setProblem(node, this.namesakes.problemOf(node))
       const claim = this.#succession.claimOf(node)
       if (claim === undefined || !node.reachable) continue
       if (claim === decided) this.setProblem(node, undefined)
