@@ -36,11 +36,12 @@ export function excludeSilentLosses(operations: readonly Noted[], losses: Silent
  * The read must still keep its session's guarantee.
  */
 export function excludeMisledReads(operations: readonly Noted[], truth: Truth): readonly Noted[] {
+  const acknowledged = operations.filter(({ status, writes }) => status === 'ok' && writes !== undefined)
   const isMisled = ({ trusted = [], reads = [], start, achieved }: Noted) => {
     const seenAt = ({ end, seenAfterMs = 0 }: Noted) => end! + (achieved === 'commit-wait' ? seenAfterMs : 0)
     if (trusted.length === 0) return false
-    const missed = operations
-      .flatMap(each => (each.status === 'ok' && seenAt(each) <= start ? (each.writes ?? []) : []))
+    const missed = acknowledged
+      .flatMap(each => (seenAt(each) <= start ? each.writes! : []))
       .filter(([key, value]) => reads.some(([read, shown]) => read === key && !truth.includes(key, shown, value)))
       .filter(([key, value]) => truth.isKept(key, value))
     const isLacked = ([key, value]: WrittenValue) => trusted.some(values => !truth.includes(key, values.get(key) ?? null, value))
