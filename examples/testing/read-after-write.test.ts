@@ -30,7 +30,13 @@ beforeAll(async () => {
   await cluster.caughtUp()
   // The lag is much longer than the tests, so their result does not depend on speed.
   await cluster.lag('replica-1', 60_000)
-  db = await tidemark({ primary: cluster.url('primary'), replicas: [cluster.url('replica-1')], secret: 'of this test only' })
+  // Without `waitForCatalog`, the primary serves the first reads of a table.
+  db = await tidemark({
+    primary: cluster.url('primary'),
+    replicas: [cluster.url('replica-1')],
+    secret: 'of this test only',
+    waitForCatalog: true,
+  })
 })
 
 afterAll(async () => {

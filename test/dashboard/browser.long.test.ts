@@ -6,7 +6,7 @@ import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { errorBudget } from '../../src/observe/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { CompiledCli } from '../cli/compiled-cli.js'
-import { openDatabase } from '../support/database.js'
+import { openWaiting } from '../support/database.js'
 import { chromiumMissing, launch, type Served, serve } from './kit.js'
 
 const HOSTILE = '<img src=x onerror="document.title=\'owned\'"><script>document.title="owned"</script>'
@@ -26,7 +26,7 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
   beforeAll(async () => {
     ;[browser, cli, cluster] = await Promise.all([launch(), CompiledCli.compile(), startCluster({ replicas: 2 })])
     const url = (node: string) => cluster.url(node)
-    db = await openDatabase(cluster, {
+    db = await openWaiting(cluster, {
       name: HOSTILE,
       nodes: [
         { name: 'primary', url: url('primary'), region: 'eu' },

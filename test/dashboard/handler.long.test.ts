@@ -16,7 +16,7 @@ import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { notReady } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { CompiledCli } from '../cli/compiled-cli.js'
-import { openDatabase } from '../support/database.js'
+import { openWaiting } from '../support/database.js'
 import { type Served, serve } from './kit.js'
 
 let cli: CompiledCli
@@ -26,7 +26,7 @@ let served: Served
 
 beforeAll(async () => {
   ;[cli, cluster] = await Promise.all([CompiledCli.compile(), startCluster({ replicas: 1 })])
-  db = await openDatabase(cluster, { name: 'shop' })
+  db = await openWaiting(cluster, { name: 'shop' })
   served = await serve(cli, db, { maxClients: 2 })
 })
 afterAll(async () => {

@@ -40,6 +40,7 @@ beforeAll(async () => {
     replicas: [node('replica-1'), node('replica-2')],
     secret: 'a secret of the examples’ tests',
     logger: { warn: () => {} },
+    waitForCatalog: true,
   }
 })
 afterAll(() => cluster?.close())

@@ -31,7 +31,8 @@ beforeAll(async () => {
   )
   await cluster.caughtUp()
   for (const name of cluster.replicas) await cluster.lag(name, LAG_MS)
-  apps = await Promise.all([createApp(configOf(cluster)), createApp(configOf(cluster))])
+  const config = configOf(cluster, { waitForCatalog: true })
+  apps = await Promise.all([createApp(config), createApp(config)])
 })
 afterAll(async () => {
   for (const app of apps ?? []) await app.close()

@@ -19,7 +19,7 @@ beforeAll(async () => {
   await cluster.caughtUp()
   await cluster.lag('replica-1', 300)
   await cluster.lag('replica-2', 600_000)
-  app = await start(configOf(cluster), cluster.url('primary'), found => jobs.push(found))
+  app = await start(configOf(cluster, { waitForCatalog: true }), cluster.url('primary'), found => jobs.push(found))
 })
 afterAll(async () => {
   await app?.close()

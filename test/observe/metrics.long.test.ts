@@ -15,7 +15,7 @@ import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { primary, replica, wait } from '../../src/index.js'
 import { openTelemetry, prometheus } from '../../src/observe/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase } from '../support/database.js'
+import { openWaiting } from '../support/database.js'
 
 let cluster: Cluster
 let db: Tidemark
@@ -29,7 +29,7 @@ afterAll(() => cluster?.close())
 
 /** Does one thing of each kind, on a database of its own name, and says how many reads that were. */
 async function work(name: string): Promise<Tidemark> {
-  const opened = await openDatabase(cluster, { name, ladder: [replica(), wait({ budgetMs: 5_000 }), primary()] })
+  const opened = await openWaiting(cluster, { name, ladder: [replica(), wait({ budgetMs: 5_000 }), primary()] })
   const session = opened.session()
   await session.query('INSERT INTO notes VALUES (1, $1) ON CONFLICT (id) DO UPDATE SET text = excluded.text', [name])
   await session.query('SELECT text FROM notes WHERE id = 1')
@@ -70,7 +70,7 @@ describe('stats', () => {
   })
 
   test('names are bounded', async () => {
-    db = await openDatabase(cluster, { name: 'bounded' })
+    db = await openWaiting(cluster, { name: 'bounded' })
     for (let i = 0; i < MAX_NAMES + 20; i++) {
       const rung = { ...primary(), name: `mine ${i}` }
       await db.session(undefined, { ladder: [rung] }).query('SELECT 1')
@@ -135,7 +135,7 @@ test('Prometheus scrapes the same numbers, of two databases in one registry', as
 
 test('a second database of one name is refused by a registry, since both would count what either does', async () => {
   const register = new Registry()
-  const [first, second] = [await openDatabase(cluster, { name: 'twin' }), await openDatabase(cluster, { name: 'twin' })]
+  const [first, second] = [await openWaiting(cluster, { name: 'twin' }), await openWaiting(cluster, { name: 'twin' })]
   try {
     const exporter = await prometheus(first, { register })
     await expect(prometheus(second, { register })).rejects.toThrow(/already exports a database named "twin"/)
@@ -187,7 +187,7 @@ test("OpenTelemetry's reader collects the same numbers, and the active span is t
 })
 
 test('with spans: false, OpenTelemetry leaves the active span alone', async () => {
-  const quiet = await openDatabase(cluster, { name: 'no spans' })
+  const quiet = await openWaiting(cluster, { name: 'no spans' })
   const attributes: Record<string, unknown> = {}
   const { AsyncLocalStorageContextManager, span } = await tracing(attributes)
   context.setGlobalContextManager(AsyncLocalStorageContextManager)
@@ -211,7 +211,7 @@ test('OpenTelemetry refuses a second database of one name on a meter, and takes 
   const reader = new PeriodicExportingMetricReader({ exporter, exportIntervalMillis: 3_600_000 })
   const provider = new MeterProvider({ readers: [reader] })
   const meter = provider.getMeter('twins')
-  const dbs = await Promise.all(['twin', 'twin', 'other'].map(name => openDatabase(cluster, { name })))
+  const dbs = await Promise.all(['twin', 'twin', 'other'].map(name => openWaiting(cluster, { name })))
   const [first, second, other] = dbs as [Tidemark, Tidemark, Tidemark]
   const waited = async (name: string) => {
     exporter.reset()

@@ -36,7 +36,14 @@ describe.skipIf(missing !== undefined)(`with Patroni and HAProxy${missing === un
     for (const [way, authority] of Object.entries(authorities)) {
       // Named otherwise than Patroni names them.
       const nodes = patroni.nodes.map(node => ({ name: nameOf(node), url: patroni.url(node) }))
-      const db = await tidemark({ nodes, authority, secret: SECRET, pollIntervalMs: 50, logger: { warn: () => {} } })
+      const db = await tidemark({
+        waitForCatalog: true,
+        nodes,
+        authority,
+        secret: SECRET,
+        pollIntervalMs: 50,
+        logger: { warn: () => {} },
+      })
       await until(() => db.authority?.primary !== undefined, `${way} has answered`)
       const application = new Application(db)
       application.lastId = followers.length * 1_000_000

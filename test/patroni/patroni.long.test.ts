@@ -37,7 +37,7 @@ describe.skipIf(patroniMissing !== undefined)(`with Patroni${patroniMissing === 
   /** Nobody is declared the primary. */
   function open(): Promise<Tidemark> {
     const nodes = patroni.nodes.map(name => ({ name, url: patroni.url(name) }))
-    return tidemark({ nodes, secret: SECRET, pollIntervalMs: 50, logger: { warn: () => {} } })
+    return tidemark({ waitForCatalog: true, nodes, secret: SECRET, pollIntervalMs: 50, logger: { warn: () => {} } })
   }
 
   /** The same reads in another process, which has not seen the change itself and has only the primary's record to go by. */

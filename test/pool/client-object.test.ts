@@ -20,7 +20,7 @@ let db: Tidemark
 const warnings: string[] = []
 
 beforeAll(async () => {
-  setup = await setUp({ logger: { warn: line => warnings.push(line) } })
+  setup = await setUp({ waitForCatalog: true, logger: { warn: line => warnings.push(line) } })
   db = setup.db
   await createNotes(setup)
 })
@@ -33,6 +33,7 @@ async function open(config: Partial<TidemarkConfig>): Promise<Tidemark> {
     primary: setup.cluster.url('primary'),
     replicas: [setup.cluster.url('replica-1')],
     secret: 'only for tests, sixteen bytes and more',
+    waitForCatalog: true,
     ...config,
   })
   onTestFinished(() => own.close())

@@ -5,8 +5,8 @@ import Cursor from 'pg-cursor'
 import QueryStream from 'pg-query-stream'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { NeedsPrimaryError, type Tidemark } from '../../src/engines/postgres/index.js'
-import { openDatabase } from '../support/database.js'
-import { knowsTable, type Setup, setUp, withClient } from './setup.js'
+import { openDatabase, warm } from '../support/database.js'
+import { type Setup, setUp, withClient } from './setup.js'
 
 // Cursors and streams keep a portal open on one connection across round trips. They run on a fenced replica when they
 // only read, and their connection is the pool's again when they have ended, however they have.
@@ -26,7 +26,7 @@ beforeAll(async () => {
   await db.pool.query('create table numbers (n int primary key)')
   await db.pool.query('insert into numbers select generate_series(1, 1000)')
   await setup.cluster.caughtUp()
-  await knowsTable(db, 'numbers')
+  await warm(db, NUMBERS)
 })
 
 afterAll(() => setup?.close())

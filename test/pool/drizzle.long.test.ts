@@ -10,7 +10,7 @@ const notes = pgTable('notes', { id: serial().primaryKey(), title: text().notNul
 let setup: Setup
 
 beforeAll(async () => {
-  setup = await setUp()
+  setup = await setUp({ waitForCatalog: true })
   await drizzle(setup.db.pool).execute('create table notes (id serial primary key, title text not null unique)')
   await knowsTable(setup.db, 'notes')
 })

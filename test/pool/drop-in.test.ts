@@ -7,6 +7,7 @@ import { quorum } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { freePort } from '../../src/testing/network/free-port.js'
 import { until } from '../../src/testing/until.js'
+import { warm } from '../support/database.js'
 import { withClient } from './setup.js'
 
 // What libraries and applications expect of a pool besides its queries.
@@ -181,7 +182,6 @@ describe('Tidemark.open: a pool at once', () => {
       secret,
       logger,
       pool: { application_name: 'closed' },
-      waitForCatalog: false,
     })
     const told = () => warnings.filter(line => line.includes('the catalog cannot be read'))
     try {
@@ -297,6 +297,7 @@ describe.each(['a plain pool', 'a session'])('with max: 1, %s serves one caller 
   async function poolOfOne(connectionTimeoutMillis: number): Promise<pg.Pool> {
     const options = { max: 1, connectionTimeoutMillis }
     const own = kind === 'a session' ? await tidemark({ nodes: [...cluster.urls], secret, pool: options }) : undefined
+    if (own !== undefined) await warm(own, READ, [''])
     const pool = own?.session().pool ?? new pg.Pool({ connectionString: cluster.urls[0]!, ...options })
     onTestFinished(() => own?.close() ?? pool.end())
     return pool

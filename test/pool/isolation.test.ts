@@ -50,6 +50,7 @@ beforeAll(async () => {
     primary: url('primary'),
     replicas: cluster.replicas.map(url),
     secret: 'only for tests, sixteen bytes and more',
+    waitForCatalog: true,
     pool: { max: 8 },
   })
   plain = new pg.Pool({ connectionString: url('primary'), max: 8 })
@@ -227,6 +228,7 @@ test('what the application does to each new connection lasts: a reset does not t
   const own = await tidemark({
     primary: cluster.url('primary'),
     secret: 'only for tests, sixteen bytes and more',
+    waitForCatalog: true,
     pool: { max: 1 },
   })
   try {
@@ -269,7 +271,7 @@ test('a connection that cannot be reset is closed', async () => {
     }
   }
   const pool = new pg.Pool({ connectionString: cluster.url('primary'), max: 1, Client: OwnClient as never })
-  const own = await tidemark({ primary: pool, secret: 'only for tests, sixteen bytes and more' })
+  const own = await tidemark({ primary: pool, secret: 'only for tests, sixteen bytes and more', waitForCatalog: true })
   try {
     const pids = new Set<number>()
     for (let round = 0; round < 3; round++) {

@@ -9,7 +9,7 @@ let setup: Setup
 let orm: Knex
 
 beforeAll(async () => {
-  setup = await setUp()
+  setup = await setUp({ waitForCatalog: true })
   orm = knex({ client: 'pg', connectionPool: setup.db.pool })
   await orm.schema.createTable('notes', table => {
     table.increments('id')

@@ -13,7 +13,7 @@ let setup: Setup
 let orm: Kysely<Database>
 
 beforeAll(async () => {
-  setup = await setUp()
+  setup = await setUp({ waitForCatalog: true })
   orm = new Kysely({ dialect: new PostgresDialect({ pool: setup.db.pool, cursor: Cursor as never }) })
   await orm.schema
     .createTable('notes')

@@ -3,7 +3,7 @@ import pg from 'pg'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openDatabase, openWaiting, until } from '../support/database.js'
 import { knowsTable, withClient } from './setup.js'
 
 let cluster: Cluster
@@ -24,7 +24,7 @@ const define = (name: string, label: string, body: string) =>
 async function openWithHarmless(name: string): Promise<void> {
   await cluster.query('primary', define(name, 'STABLE', 'BEGIN RETURN value; END'))
   await cluster.caughtUp()
-  db = await openDatabase(cluster, { pool: { max: 1, idleTimeoutMillis: 0 } })
+  db = await openWaiting(cluster, { pool: { max: 1, idleTimeoutMillis: 0 } })
   expect(await nodeFor(`SELECT ${name}('')`)).not.toBe('primary')
 }
 
@@ -111,14 +111,14 @@ test('a function that reads an unlogged table runs on the primary, also if it sw
   const swallows = "BEGIN RETURN (SELECT text FROM scratch); EXCEPTION WHEN others THEN RETURN 'nothing'; END"
   await cluster.query('primary', `CREATE UNLOGGED TABLE scratch AS SELECT 'there' AS text; ${define('peek', 'STABLE', swallows)}`)
   await cluster.caughtUp()
-  db = await openDatabase(cluster)
+  db = await openWaiting(cluster)
   expect((await db.session().query("SELECT peek('')")).rows).toEqual([{ peek: 'there' }])
 })
 
 test('a lock on one view keeps no other name unknown, piles up no connections, and the operator is told', async () => {
   const warnings: string[] = []
   await duringLongMigration(async () => {
-    db = await openDatabase(cluster, { waitForCatalog: false, logger: { warn: message => void warnings.push(String(message)) } })
+    db = await openDatabase(cluster, { logger: { warn: message => void warnings.push(String(message)) } })
     const lookAtView = () => db.session().query('TABLE of_big', [], { signal: AbortSignal.timeout(20) })
     await until(
       async () => {
@@ -137,7 +137,7 @@ test('a lock on one view keeps no other name unknown, piles up no connections, a
 test('after DDL, a write has no tables as its scope until the catalog has been checked', async () => {
   await cluster.query('primary', 'CREATE TABLE posts (id int); CREATE TABLE log (id int)')
   await cluster.caughtUp()
-  db = await openDatabase(cluster, { scopes: 'tables', waitForCatalog: false })
+  db = await openDatabase(cluster, { scopes: 'tables' })
   await db.session().query('INSERT INTO posts VALUES (1)')
   await knowsTable(db, 'log')
   await cluster.pause('replica-1')
@@ -159,7 +159,7 @@ test.each([
   ['by another program leaves none once it is noticed', 'foreign'],
 ])('a trigger that is added %s', async (_, table) => {
   await cluster.query('primary', `CREATE TABLE ${table}_rows (id int)`)
-  db = await openDatabase(cluster, { pool: { max: 1, idleTimeoutMillis: 0 } })
+  db = await openWaiting(cluster, { pool: { max: 1, idleTimeoutMillis: 0 } })
   await db.session().query(`INSERT INTO ${table}_rows VALUES (1)`)
   const migration = `
     CREATE FUNCTION on_insert() RETURNS trigger LANGUAGE plpgsql AS $$

@@ -4,7 +4,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test 
 import { NeedsPrimaryError, type Tidemark } from '../../src/engines/postgres/index.js'
 import { primary, replica, wait } from '../../src/index.js'
 import type { Cluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openWaiting, until } from '../support/database.js'
 import { withClient } from './setup.js'
 import { openFor, startTenants } from './tenants.js'
 
@@ -19,7 +19,7 @@ let db: Tidemark
 beforeAll(async () => {
   // PostgreSQL's default: the replay waits this long for a reader's locks.
   cluster = await startTenants({ max_standby_streaming_delay: '30s' })
-  db = await openDatabase(cluster, { waitForCatalog: true, pollTimeoutMs: 20_000, connectTimeoutMs: 20_000 })
+  db = await openWaiting(cluster, { pollTimeoutMs: 20_000, connectTimeoutMs: 20_000 })
 }, 120_000)
 afterEach(() => cluster.resume('replica-1').then(() => cluster.caughtUp()))
 afterAll(async () => {

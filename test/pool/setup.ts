@@ -6,6 +6,7 @@ import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
 import type { Outcome } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { until } from '../../src/testing/until.js'
+import { warm } from '../support/database.js'
 
 export interface Setup {
   readonly cluster: Cluster
@@ -36,6 +37,7 @@ export async function setUp(config: Partial<TidemarkConfig> = {}): Promise<Setup
     logger: { warn: () => {} },
     ...config,
   })
+  await warm(db, 'select inet_server_port(), 0::int')
   const plain = Object.fromEntries(
     cluster.nodes.map(name => [name, new pg.Pool({ connectionString: cluster.url(name), max: 5 })] as const),
   )
@@ -79,7 +81,7 @@ export async function createNotes({ cluster, db }: Setup): Promise<void> {
     'create function add_note(note text) returns int language sql as $$ insert into notes (text) values (note) returning id $$',
   )
   await cluster.caughtUp()
-  await knowsTable(db, 'notes')
+  await warm(db, "select count(*) from notes, slow where text = ''")
 }
 
 /** Checks a client out, and always releases it. */

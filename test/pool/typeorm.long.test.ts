@@ -27,7 +27,7 @@ function dataSource(pool: pg.Pool, options: { synchronize?: boolean } = {}): Dat
 }
 
 beforeAll(async () => {
-  setup = await setUp()
+  setup = await setUp({ waitForCatalog: true })
   orm = await dataSource(setup.db.pool, { synchronize: true }).initialize()
   await knowsTable(setup.db, 'notes')
 })

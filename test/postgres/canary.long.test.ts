@@ -5,7 +5,7 @@ import type { CanaryOptions, Tidemark, TidemarkConfig } from '../../src/engines/
 import type { CanaryResult, Rung } from '../../src/index.js'
 import { Position, replica, stale } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openWaiting, until } from '../support/database.js'
 import { type Collected, collect } from '../support/failover.js'
 
 const TABLE = 'tidemark_canary'
@@ -34,7 +34,7 @@ afterEach(async () => {
 })
 
 async function open(config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
-  db = await openDatabase(cluster, config)
+  db = await openWaiting(cluster, config)
   return db
 }
 

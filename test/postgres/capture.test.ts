@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type PostgresSession, parseLsn, type Tidemark } from '../../src/engines/postgres/index.js'
 import { replica, wait } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, portOf, until, withPort } from '../support/database.js'
+import { openWaiting, portOf, until, withPort } from '../support/database.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 
 let cluster: Cluster
@@ -22,7 +22,7 @@ beforeAll(async () => {
     `CREATE PROCEDURE save_note(who text) LANGUAGE plpgsql AS $$ BEGIN INSERT INTO notes (author) VALUES (who); COMMIT; END $$`,
   )
   await cluster.caughtUp()
-  db = await openDatabase(cluster)
+  db = await openWaiting(cluster)
 })
 afterAll(async () => {
   await db?.close()
@@ -150,7 +150,7 @@ describe('when the answer is lost', () => {
     test(`${name}, the session is uncertain and its next read asks the primary`, async () => {
       const author = `lost answer ${name}`
       const proxy = await tcpProxy(portOf(cluster.url('primary')))
-      const through = await openDatabase(cluster, {
+      const through = await openWaiting(cluster, {
         nodes: [
           { name: 'primary', url: withPort(cluster.url('primary'), proxy.port) },
           { name: REPLICA, url: cluster.url(REPLICA) },

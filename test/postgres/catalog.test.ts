@@ -6,7 +6,7 @@ import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.
 import { appliedOn, primary, replica } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { withClient } from '../pool/setup.js'
-import { openDatabase, until } from '../support/database.js'
+import { openWaiting, until } from '../support/database.js'
 
 let cluster: Cluster
 let db: Tidemark
@@ -37,7 +37,7 @@ afterAll(() => cluster?.close())
 
 async function open(config: Partial<TidemarkConfig> = {}): Promise<void> {
   warnings = []
-  db = await openDatabase(cluster, { logger: { warn: line => void warnings.push(String(line)) }, ...config })
+  db = await openWaiting(cluster, { logger: { warn: line => void warnings.push(String(line)) }, ...config })
 }
 
 async function nodeFor(text: string, options = {}): Promise<string | undefined> {

@@ -10,7 +10,7 @@ import { postgresAdmin } from '../../src/engines/postgres/admin/postgres-admin.j
 import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { COMMITTED, ConfigurationError } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openWaiting, until } from '../support/database.js'
 
 const REPLICA = 'replica-1'
 const BOUND_MS = 200
@@ -29,7 +29,7 @@ let names = 0
 
 function open(config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
   const own = { guarantee: 'commit-wait', commitWaitMs: BOUND_MS, secret: undefined, pollTimeoutMs: 20_000 } as const
-  return openDatabase(cluster, { ...own, name: `commit wait ${names++}`, waitForCatalog: true, ...config })
+  return openWaiting(cluster, { ...own, name: `commit wait ${names++}`, ...config })
 }
 
 async function openForTest(config: Partial<TidemarkConfig>): Promise<Tidemark> {

@@ -3,7 +3,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { NotReadyError, NotServedError, notReady, primary, replica, stale, TokenCodec, wait } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openDatabase, until, warm } from '../support/database.js'
 
 let cluster: Cluster
 let db: Tidemark
@@ -16,6 +16,7 @@ beforeAll(async () => {
   await cluster.caughtUp()
   // Many reads that are released at once queue for a few connections: a busy machine may take its time.
   db = await openDatabase(cluster, { connectTimeoutMs: 25_000 })
+  await warm(db, COUNT)
 })
 afterEach(async () => {
   await cluster.resume('replica-1')
@@ -85,8 +86,6 @@ describe('the outcome says what was achieved', () => {
 describe('bounds', () => {
   test('a thousand waiting reads hold no connection, and all are served once the replica has caught up', async () => {
     const session = await writtenWhilePaused()
-    // Now the catalog is known, so the reads reach the ladder at once.
-    await session.query(COUNT)
     let served = 0
     const ladder = [replica(), wait({ budgetMs: 25_000 })]
     const reads = Array.from({ length: 1_000 }, () => session.query(COUNT, [], { ladder }).then(() => served++))

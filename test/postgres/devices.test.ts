@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { postgresTokenStore, type Tidemark, type TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { memoryTokenStore, type TokenStore } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase } from '../support/database.js'
+import { openDatabase, warm } from '../support/database.js'
 
 let cluster: Cluster
 const SAVE = 'INSERT INTO notes (author, n) VALUES ($1, $2)'
@@ -24,6 +24,7 @@ async function withRouters(
   const options = store === undefined ? {} : { store }
   const routers = await Promise.all([openDatabase(cluster, options), openDatabase(cluster, options)])
   try {
+    for (const router of routers) await warm(router, LATEST, [''])
     await work(routers[0], routers[1])
   } finally {
     await Promise.all(routers.map(router => router.close()))

@@ -5,7 +5,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { parseLsn, type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
 import { ConfigurationError, type Events } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, portOf, SECRET, until, withPort } from '../support/database.js'
+import { openWaiting, portOf, SECRET, until, withPort } from '../support/database.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 
 let cluster: Cluster
@@ -36,7 +36,7 @@ beforeAll(async () => {
   await cluster.query('primary', 'GRANT pg_monitor TO reader')
   await cluster.query('primary', 'GRANT SELECT ON notes TO reader')
   await cluster.caughtUp()
-  db = await openDatabase(cluster)
+  db = await openWaiting(cluster)
   subscribe('tidemark:reroute', note)
 })
 beforeEach(() => void reroutes.splice(0))
@@ -125,7 +125,7 @@ test.each([
   ['query_timeout', { query_timeout: 100 }, { message: 'Query read timeout' }],
 ])('%s: the time-out is the answer, and no other node runs the read again', async (_, pool, error) => {
   const text = '/* tidemark: replica */ SELECT pg_sleep(2), count(*) FROM notes'
-  const strict = await openDatabase(cluster, { pool })
+  const strict = await openWaiting(cluster, { pool })
   try {
     await expect(strict.session().query(text)).rejects.toMatchObject(error)
     expect(reroutes).toEqual([])
@@ -159,7 +159,7 @@ test('a replica breaks during a read: the read goes to another server, and the r
 
 test('a write whose connection breaks is not sent again', async () => {
   const proxy = await tcpProxy(portOf(cluster.url('primary')))
-  const through = await openDatabase(cluster, { nodes: [{ name: 'primary', url: withPort(cluster.url('primary'), proxy.port) }] })
+  const through = await openWaiting(cluster, { nodes: [{ name: 'primary', url: withPort(cluster.url('primary'), proxy.port) }] })
   try {
     const session = through.session()
     proxy.onRequest = chunk => {
@@ -183,7 +183,7 @@ test('a write whose connection breaks is not sent again', async () => {
 })
 
 test('a value that cannot be sent fails its own query and nothing else', async () => {
-  const narrow = await openDatabase(cluster, { pool: { max: 2 } })
+  const narrow = await openWaiting(cluster, { pool: { max: 2 } })
   try {
     const session = narrow.session()
     await session.query('SELECT count(*) FROM notes WHERE body = $1', ['x'])
@@ -202,7 +202,7 @@ test('a value that cannot be sent fails its own query and nothing else', async (
 })
 
 test('a replica accepts connections and never answers: its reads go to other servers, and close() does not wait for it', async () => {
-  const patient = await openDatabase(cluster, { pollIntervalMs: 100, pollTimeoutMs: 300 })
+  const patient = await openWaiting(cluster, { pollIntervalMs: 100, pollTimeoutMs: 300 })
   const session = patient.session()
   // Connections to both are open and known.
   await Promise.all(Array.from({ length: 20 }, () => session.query('SELECT count(*) FROM notes')))
@@ -217,7 +217,7 @@ test('a replica accepts connections and never answers: its reads go to other ser
 })
 
 test('a signal ends the wait for a connection, and the write is never sent', async () => {
-  const narrow = await openDatabase(cluster, { pool: { max: 1 } })
+  const narrow = await openWaiting(cluster, { pool: { max: 1 } })
   const holder = await narrow.pool.connect()
   try {
     await holder.query('BEGIN')
@@ -239,7 +239,7 @@ test('a signal ends the wait for a connection, and the write is never sent', asy
 test('when a replica has no connections left, the read moves on', async () => {
   const crowd = new pg.Pool({ connectionString: cluster.url('replica-1'), max: 200 })
   crowd.on('error', () => {})
-  const fresh = await openDatabase(cluster, { pool: { max: 200 } })
+  const fresh = await openWaiting(cluster, { pool: { max: 200 } })
   try {
     const held = await Promise.allSettled(Array.from({ length: 120 }, () => crowd.connect()))
     expect(held.some(each => each.status === 'rejected')).toBe(true)
@@ -313,7 +313,7 @@ describe('a wrong configuration gives an error with the problem and the fix', ()
 
   const warned = async (config: Partial<Parameters<typeof tidemark>[0]>, use?: (opened: Tidemark) => Promise<void>) => {
     const warnings: string[] = []
-    const opened = await openDatabase(cluster, { ...config, logger: { warn: message => warnings.push(message) } })
+    const opened = await openWaiting(cluster, { ...config, logger: { warn: message => warnings.push(message) } })
     try {
       await use?.(opened)
     } finally {
@@ -389,7 +389,7 @@ describe("a user's own pools", () => {
     const pools = Object.fromEntries(
       cluster.nodes.map(name => [name, new pg.Pool({ connectionString: cluster.url(name), max: 3 })]),
     )
-    const own = await openDatabase(cluster, { nodes: cluster.nodes.map(name => ({ name, pool: pools[name]! })) })
+    const own = await openWaiting(cluster, { nodes: cluster.nodes.map(name => ({ name, pool: pools[name]! })) })
     try {
       const session = own.session()
       await session.query(`INSERT INTO notes (body) VALUES ('own pool')`)

@@ -6,10 +6,10 @@ import { execFile } from 'node:child_process'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.js'
+import type { PostgresSession, Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { type Outcome, primary, replica, wait } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, portOf, until, withPort } from '../support/database.js'
+import { openDatabase, portOf, until, warm, withPort } from '../support/database.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 
 const run = promisify(execFile)
@@ -24,6 +24,8 @@ beforeAll(async () => {
   await cluster.caughtUp()
 })
 afterAll(() => cluster?.close())
+
+const open = async (config?: Partial<TidemarkConfig>) => warm(await openDatabase(cluster, config), LATEST, [''])
 
 interface Tally {
   reads: number
@@ -70,7 +72,7 @@ describe('the author sees every write on the very next read', () => {
   }
   for (const [name, slowDown] of Object.entries(lags)) {
     test(name, async () => {
-      const db = await openDatabase(cluster)
+      const db = await open()
       try {
         await slowDown()
         const { fenced, control } = await writeAndReadBack(db, () => db.session(), 25)
@@ -89,7 +91,7 @@ describe('the author sees every write on the very next read', () => {
   }
 
   test('in another process that only has the token', async () => {
-    const [here, there] = await Promise.all([openDatabase(cluster), openDatabase(cluster)])
+    const [here, there] = await Promise.all([open(), open()])
     try {
       await cluster.pause('replica-1')
       await cluster.pause('replica-2')
@@ -114,7 +116,7 @@ test('a replica that was rebuilt from an older copy at the same address serves n
   await cluster.start('replica-1')
   await cluster.caughtUp()
   // The monitor does not ask again for a minute. So its information is from before the rebuild.
-  const db = await openDatabase(cluster, {
+  const db = await open({
     nodes: [
       { name: 'primary', url: cluster.url('primary') },
       { name: 'replica-1', url: cluster.url('replica-1') },
@@ -152,7 +154,7 @@ test('a replica that restarts after a crash of one of its processes serves no re
   await cluster.query('primary', 'CHECKPOINT')
   await cluster.caughtUp()
   await cluster.query('replica-1', 'CHECKPOINT')
-  const db = await openDatabase(cluster, {
+  const db = await open({
     nodes: ['primary', 'replica-1'].map(name => ({ name, url: cluster.url(name) })),
   })
   try {
@@ -187,7 +189,7 @@ test('behind one address for several servers, check and read travel together', a
   const ports = [portOf(cluster.url('replica-1')), portOf(cluster.url('replica-2'))]
   const proxy = await tcpProxy(ports[0]!, connection => ports[connection % 2]!)
   const ladder = [replica(), wait(), primary()]
-  const db = await openDatabase(cluster, {
+  const db = await open({
     nodes: [
       { name: 'primary', url: cluster.url('primary') },
       { name: 'readers', url: withPort(cluster.url('replica-1'), proxy.port), balanced: true },
@@ -224,7 +226,7 @@ describe('monotonic reads', () => {
     // Two routers, one replica each, the second one far behind; the session moves between them by its token.
     const routers = await Promise.all(
       cluster.replicas.map(name =>
-        openDatabase(cluster, {
+        open({
           nodes: [
             { name: 'primary', url: cluster.url('primary') },
             { name, url: cluster.url(name) },

@@ -4,7 +4,7 @@ import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index
 import { parseLsn } from '../../src/engines/postgres/server/lsn.js'
 import { type CacheStore, fencedCache, memoryCacheStore, primary, quorum } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase } from '../support/database.js'
+import { openDatabase, openWaiting, warm } from '../support/database.js'
 
 let cluster: Cluster
 let db: Tidemark
@@ -17,6 +17,7 @@ beforeAll(async () => {
   await cluster.query('primary', "INSERT INTO profiles SELECT n, 'old' FROM generate_series(1, 20) n")
   await cluster.caughtUp()
   db = await openDatabase(cluster, { pollIntervalMs: 50 })
+  await warm(db, NAME, [1])
 })
 afterAll(async () => {
   await db?.close()
@@ -152,7 +153,7 @@ test('if the store is down, values are loaded from the database, and no read fai
 
 test('a value that the primary showed while a commit still waited for its standbys does not survive the invalidation', async () => {
   const sync = await startCluster({ replicas: 1, settings: { synchronous_standby_names: 'ANY 1 (*)' } })
-  const on = await openDatabase(sync, { ladder: [primary()], pollIntervalMs: 10 })
+  const on = await openWaiting(sync, { ladder: [primary()], pollIntervalMs: 10 })
   try {
     await sync.query('primary', "CREATE TABLE profiles (id int PRIMARY KEY, name text); INSERT INTO profiles VALUES (1, 'old')")
     await sync.caughtUp()

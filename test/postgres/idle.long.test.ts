@@ -3,7 +3,7 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Clock, systemClock } from '../../src/core/support/clock.js'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openWaiting, until } from '../support/database.js'
 import { failure, settled } from '../support/failover.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
@@ -27,7 +27,7 @@ afterEach(async () => {
 })
 
 function open(nodes: readonly string[]): Promise<Tidemark> {
-  return openDatabase(cluster, {
+  return openWaiting(cluster, {
     nodes: nodes.map(name => ({ name, url: cluster.url(name) })),
     pollIntervalMs: 50,
     idleAfterMs: 200,
@@ -96,7 +96,7 @@ describe('while the process was idle', () => {
 
   test('the same, and only another process tells, which has missed the old primary', async () => {
     await cluster.stop('replica-2')
-    const other = await openDatabase(cluster, { pollIntervalMs: 50 })
+    const other = await openWaiting(cluster, { pollIntervalMs: 50 })
     await cluster.freeze('primary')
     await cluster.query('replica-1', 'SELECT pg_promote()')
     await until(() => other.status()[1]!.role === 'primary' && other.status()[1]!.usable, 'it is known there')
@@ -147,7 +147,7 @@ test('a function was changed and now writes, while the process was idle: its nex
     ...systemClock,
     setTimer: ((callback, ms, options) => systemClock.setTimer(callback, ms === minute ? 500 : ms, options)) as Clock['setTimer'],
   }
-  const other = await openDatabase(cluster, { pollIntervalMs: 50, idleAfterMs: 100, clock })
+  const other = await openWaiting(cluster, { pollIntervalMs: 50, idleAfterMs: 100, clock })
   try {
     const session = other.session()
     await session.query('SELECT note()')

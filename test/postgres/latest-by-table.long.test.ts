@@ -70,6 +70,7 @@ async function connect(url = cluster.url('primary')): Promise<pg.Client> {
 async function open(user = 'app') {
   const warnings: string[] = []
   const db = await tidemark({
+    waitForCatalog: true,
     nodes: cluster.nodes.map(name => ({ name, url: urlOf(name, user) })),
     guarantee: 'latest',
     latestByTable: true,

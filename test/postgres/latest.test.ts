@@ -9,7 +9,7 @@ import { PostgresNode } from '../../src/engines/postgres/connections/postgres-no
 import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { fencedCache, memoryCacheStore, type Outcome, primary, replica, sessionCache, wait } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openDatabase, until, warm } from '../support/database.js'
 
 const READ = 'SELECT n FROM counter'
 /** Waits for a replica however busy the machine is. */
@@ -48,6 +48,7 @@ async function connect(): Promise<pg.Client> {
 
 async function open(config: Partial<TidemarkConfig> = {}) {
   const db = await openDatabase(cluster, { guarantee: 'latest', secret: undefined, pollTimeoutMs: 20_000, ...config })
+  await warm(db, READ)
   const outcomes: Outcome[] = []
   const note = (outcome: unknown) => outcomes.push(outcome as Outcome)
   subscribe('tidemark:read', note)

@@ -5,7 +5,7 @@ import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index
 import { tokenExchange } from '../../src/http/index.js'
 import { fastest, primary, replica } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openWaiting, until } from '../support/database.js'
 
 let cluster: Cluster
 let db: Tidemark
@@ -15,7 +15,7 @@ beforeAll(async () => {
   cluster = await startCluster({ replicas: 2 })
   await cluster.query('primary', 'CREATE TABLE notes (body text)')
   await cluster.caughtUp()
-  db = await openDatabase(cluster, { connectTimeoutMs: 25_000 })
+  db = await openWaiting(cluster, { connectTimeoutMs: 25_000 })
 })
 afterAll(async () => {
   await db?.close()
@@ -59,7 +59,7 @@ test('a client that floods the primary delays only itself', async () => {
 
 test('with floodPerSecond a client that floods is slowed down, and the operator is told', async () => {
   const warnings: string[] = []
-  await using own = await openDatabase(cluster, { floodPerSecond: 200, logger: { warn: line => warnings.push(line) } })
+  await using own = await openWaiting(cluster, { floodPerSecond: 200, logger: { warn: line => warnings.push(line) } })
   const open = tokenExchange(own)
   const stop = new AbortController()
   const keepAsking = async (address: string) => {
@@ -105,7 +105,7 @@ describe('while replicas are paused, and reads on the primary are slow', () => {
   beforeAll(async () => {
     for (const name of cluster.replicas) await cluster.pause(name)
     // No read gives up while the test looks at it, however busy the machine is.
-    narrow = await openDatabase(cluster, { pool: { max: 4 }, ladder: [fastest({ turnMs: 60_000 })] })
+    narrow = await openWaiting(cluster, { pool: { max: 4 }, ladder: [fastest({ turnMs: 60_000 })] })
     const author = narrow.session()
     await author.query('INSERT INTO notes VALUES ($1)', ['only on the primary'])
     token = author.token()!
@@ -145,7 +145,7 @@ describe('while replicas are paused, and reads on the primary are slow', () => {
   })
 
   test.each([true, false])('a transaction may wait for a read of its own session: { readOnly: %s }', async readOnly => {
-    const pair = await openDatabase(cluster, { pool: { max: 2 } })
+    const pair = await openWaiting(cluster, { pool: { max: 2 } })
     try {
       const session = pair.session(token)
       await session.transaction(
@@ -182,7 +182,7 @@ describe('while the only connection to the primary is in use', () => {
     ['writes through db.pool', (session, { pool }) => session.run(() => pool.query(WRITE, ['flood']))],
     ['transactions', session => session.transaction(transaction => transaction.query(WRITE, ['flood']))],
   ])("another user waits for one of a client's many %s, not for all", async (_, write) => {
-    await using single = await openDatabase(cluster, { pool: { max: 1 }, connectTimeoutMs: 25_000 })
+    await using single = await openWaiting(cluster, { pool: { max: 1 }, connectTimeoutMs: 25_000 })
     const holder = await single.pool.connect()
     const ended: (number | string)[] = []
     const numbers = Array.from({ length: 40 }, (_, i) => i)
@@ -196,7 +196,7 @@ describe('while the only connection to the primary is in use', () => {
   })
 
   test("all of a client's writes end at their deadline, are never sent, and keep no connection", async () => {
-    await using single = await openDatabase(cluster, { pool: { max: 1 }, connectTimeoutMs: 2_000 })
+    await using single = await openWaiting(cluster, { pool: { max: 1 }, connectTimeoutMs: 2_000 })
     const holder = await single.pool.connect()
     const eve = single.session()
     // If each deadline began only with its turn, this would take longer than the test may.
@@ -211,7 +211,7 @@ describe('while the only connection to the primary is in use', () => {
 test("while one of a caller's connections is still opening, his other writes use a connection that becomes free", async () => {
   let opening: Promise<void> | undefined
   const pool = { max: 2, onConnect: () => opening }
-  await using pair = await openDatabase(cluster, { pool })
+  await using pair = await openWaiting(cluster, { pool })
   const holder = await pair.pool.connect()
   let open = () => {}
   opening = new Promise(resolve => {
@@ -250,7 +250,7 @@ describe('an author who comes just behind 80 statements of one address', () => {
 
 describe('close()', () => {
   test("lets a caller's burst of writes use the free connections", async () => {
-    const closing = await openDatabase(cluster, { pool: { max: 20 } })
+    const closing = await openWaiting(cluster, { pool: { max: 20 } })
     const clients = await Promise.all(Array.from({ length: 20 }, () => closing.pool.connect()))
     for (const client of clients) client.release()
     const write = (user: string) => closing.session(undefined, { user }).query('INSERT INTO notes VALUES ($1)', ['last'])
@@ -261,7 +261,7 @@ describe('close()', () => {
   })
 
   test("fails a read that waits for its turn with the driver's error, not as an outage", async () => {
-    const closing = await openDatabase(cluster, { ladder: [primary({ maxInFlight: 1 })] })
+    const closing = await openWaiting(cluster, { ladder: [primary({ maxInFlight: 1 })] })
     const count = () => closing.eventual.query(READ)
     await count()
     const [running, waiting] = [count(), count().catch(error => error.message)]

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { appliedOn, primary, quorum } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase } from '../support/database.js'
+import { openWaiting } from '../support/database.js'
 
 let cluster: Cluster
 const SAVE = 'INSERT INTO notes (n) VALUES ($1)'
@@ -18,7 +18,7 @@ afterAll(() => cluster?.close())
 
 const addressOf = (name: string) => ({ name, url: cluster.url(name) })
 const some = (names: readonly string[], config: Partial<TidemarkConfig> = {}) =>
-  openDatabase(cluster, { nodes: names.map(addressOf), ...config })
+  openWaiting(cluster, { nodes: names.map(addressOf), ...config })
 const names = (db: Tidemark) => db.status().map(({ node }) => node)
 
 test('a replica that joins is used, and one that leaves is not; an impossible change is refused and has no effect', async () => {

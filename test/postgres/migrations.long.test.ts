@@ -3,7 +3,7 @@ import type pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openWaiting, until } from '../support/database.js'
 
 let cluster: Cluster
 let db: Tidemark
@@ -14,7 +14,7 @@ beforeAll(async () => {
   await cluster.query('primary', `CREATE TABLE notes (id int PRIMARY KEY, body text, state state DEFAULT 'draft')`)
   await cluster.query('primary', `INSERT INTO notes VALUES (1, 'old')`)
   await cluster.caughtUp()
-  db = await openDatabase(cluster)
+  db = await openWaiting(cluster)
 })
 afterAll(async () => {
   await db?.close()
@@ -56,7 +56,7 @@ describe('what a lagging replica does not know', () => {
     await cluster.query('primary', 'GRANT pg_monitor TO reader; GRANT SELECT ON notes TO reader')
     await cluster.caughtUp()
     const url = (name: string) => cluster.url(name).replace(/\/\/postgres:[^@]*@/, '//reader:reader@')
-    const reader = await openDatabase(cluster, { nodes: cluster.nodes.map(name => ({ name, url: url(name) })) })
+    const reader = await openWaiting(cluster, { nodes: cluster.nodes.map(name => ({ name, url: url(name) })) })
     try {
       await whileReplicasLack(migration, async () => {
         const session = reader.session()
@@ -100,7 +100,7 @@ test('an unknown name is an error as before', async () => {
 })
 
 test('without a primary, what the replica says is the answer', async () => {
-  const alone = await openDatabase(cluster, { nodes: cluster.replicas.map(name => ({ name, url: cluster.url(name) })) })
+  const alone = await openWaiting(cluster, { nodes: cluster.replicas.map(name => ({ name, url: cluster.url(name) })) })
   try {
     await expect(alone.session().query('SELECT nonsense FROM notes')).rejects.toMatchObject({ code: '42703' })
   } finally {

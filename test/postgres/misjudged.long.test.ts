@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.js'
 import { primary } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openWaiting, until } from '../support/database.js'
 
 let cluster: Cluster
 let db: Tidemark
@@ -28,7 +28,7 @@ beforeAll(async () => {
      ALTER FUNCTION dblink_exec(text, text, boolean) STABLE`,
   )
   await cluster.caughtUp()
-  db = await openDatabase(cluster)
+  db = await openWaiting(cluster)
 })
 afterAll(async () => {
   await db?.close()

@@ -35,7 +35,6 @@ describe.skipIf(!existsSync(join(BIN, 'postgres')))('the oldest version of Postg
       primary: { name: 'primary', config: configOf('primary') },
       replicas: [{ name: 'replica', config: configOf('replica') }],
       secret: SECRET,
-      waitForCatalog: false,
       logger: { warn: line => void warnings.push(String(line)) },
       ...config,
     })

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
 import type { Events } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openWaiting, until } from '../support/database.js'
 
 /** These functions and operators write, and have common names. One schema is only in some search paths, the other is in all. */
 const NAMESAKES = [
@@ -38,7 +38,7 @@ beforeAll(async () => {
   await cluster.query('primary', `INSERT INTO notes SELECT i, 'note ' || i FROM generate_series(1, 100) i`)
   for (const statement of NAMESAKES) await cluster.query('primary', statement)
   await cluster.caughtUp()
-  db = await openDatabase(cluster)
+  db = await openWaiting(cluster)
   subscribe('tidemark:reroute', note)
 })
 beforeEach(() => void reroutes.splice(0))
@@ -102,7 +102,7 @@ describe("the driver's own time-out", () => {
     ['of the pool', { query_timeout: 200 }, {}],
     ['of one statement', {}, { query_timeout: 200 }],
   ])('%s ends the read, and the server goes on with nothing', async (name, pool, own) => {
-    const strict = await openDatabase(cluster, { pool })
+    const strict = await openWaiting(cluster, { pool })
     const text = `SELECT count(*), pg_sleep(600) FROM notes WHERE '${name}' <> ''`
     try {
       const read = strict.session().query({ text, ...own } as pg.QueryConfig)
@@ -168,7 +168,7 @@ describe('a function or an operator that writes, with a common name', () => {
 
   test('goes to the primary for a role that searches its schema first', async () => {
     const before = await logged()
-    const heirs = await openDatabase(cluster, { nodes: cluster.nodes.map(name => ({ name, url: asHeir(name) })) })
+    const heirs = await openWaiting(cluster, { nodes: cluster.nodes.map(name => ({ name, url: asHeir(name) })) })
     try {
       const session = heirs.session()
       expect(heirs.status().map(({ usable }) => usable)).toEqual([true, true, true])
@@ -182,7 +182,7 @@ describe('a function or an operator that writes, with a common name', () => {
   })
 
   test('goes to the primary where the application sets such a search path on each connection', async () => {
-    const own = await openDatabase(cluster)
+    const own = await openWaiting(cluster)
     own.pool.on('connect', client => void client.query('SET search_path = legacy, pg_catalog, public'))
     try {
       const session = own.session()
@@ -221,7 +221,7 @@ describe('a function or an operator that writes, with a common name', () => {
 
 test('the parser crashes on one text: there is a warning, and other texts are read from replicas as before', async () => {
   const warnings: string[] = []
-  const own = await openDatabase(cluster, { logger: { warn: line => warnings.push(line) } })
+  const own = await openWaiting(cluster, { logger: { warn: line => warnings.push(line) } })
   try {
     // A comma now and then makes it look like a list. PostgreSQL, too, may find it nested too deeply.
     const chain = (n: number) => `SELECT ${`${'1+'.repeat(3_000)}least(1,2)+`.repeat(10)}${n}`

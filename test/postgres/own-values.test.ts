@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.js'
 import { tokenExchange } from '../../src/http/exchange.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase } from '../support/database.js'
+import { openDatabase, warm } from '../support/database.js'
 
 let cluster: Cluster
 let db: Tidemark
@@ -20,6 +20,7 @@ beforeAll(async () => {
   await cluster.caughtUp()
   await cluster.pause('replica-1')
   db = await openDatabase(cluster, { preset: 'write-through-cache' })
+  await warm(db, NAME, [1])
 })
 afterAll(async () => {
   await db?.close()

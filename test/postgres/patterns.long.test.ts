@@ -12,7 +12,7 @@ import { appliedOn, COMMITTED, NotAppliedError } from '../../src/core/routing/wr
 import type { PostgresSession, Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { systemClock } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, portOf, until, withPort } from '../support/database.js'
+import { openWaiting, portOf, until, withPort } from '../support/database.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 
 const LATEST = 'SELECT coalesce(max(n), 0)::int AS n FROM notes WHERE author = $1'
@@ -41,7 +41,7 @@ async function paused(replicas: readonly string[], work: () => Promise<void>): P
 }
 
 async function using(config: Partial<TidemarkConfig>, work: (db: Tidemark) => Promise<void>): Promise<void> {
-  const db = await openDatabase(cluster, config)
+  const db = await openWaiting(cluster, config)
   try {
     await work(db)
   } finally {
@@ -379,7 +379,7 @@ describe('appliedOn', () => {
   })
 
   test('a place that is not there is refused at the start', async () => {
-    const error = await openDatabase(cluster, { writePolicy: appliedOn('replica-9') }).catch((reason: unknown) => reason)
+    const error = await openWaiting(cluster, { writePolicy: appliedOn('replica-9') }).catch((reason: unknown) => reason)
     expect(error).toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
     expect((error as Error).message).toContain('names neither a node (primary, replica-1, replica-2) nor a region')
   })

@@ -11,7 +11,7 @@ import { type PostgresSession, postgresTokenStore, type Tidemark, type TidemarkC
 import { grantsFor } from '../../src/engines/postgres/server/grants.js'
 import type { Events } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openWaiting, until } from '../support/database.js'
 import { failure } from '../support/failover.js'
 import { type PgBouncer, pgBouncerMissing, type Settings, startPgBouncer } from '../support/pgbouncer.js'
 import { tlsMissing, tlsOnly } from '../support/tls-only.js'
@@ -64,7 +64,7 @@ async function open(config: Partial<TidemarkConfig> = {}, settings: Settings = {
     if (user !== undefined) Object.assign(url, { username: user, password: 'secret' })
     return { name, url: url.href }
   })
-  db = await openDatabase(cluster, { nodes, ...config })
+  db = await openWaiting(cluster, { nodes, ...config })
 }
 
 const name = `with PgBouncer${pgBouncerMissing === undefined ? '' : ` (${pgBouncerMissing})`}`
@@ -252,7 +252,7 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
   test.skipIf(tlsMissing)('a cancel request has TLS if its connection has (needs openssl)', async () => {
     const front = await tlsOnly(cluster.url('primary'))
     onTestFinished(front.close)
-    db = await openDatabase(cluster, { nodes: [{ name: 'primary', url: front.url }], pool: { ssl: { ca: front.certificate } } })
+    db = await openWaiting(cluster, { nodes: [{ name: 'primary', url: front.url }], pool: { ssl: { ca: front.certificate } } })
     const running = "SELECT FROM pg_stat_activity WHERE state = 'active' AND query = 'SELECT pg_sleep(3600)'"
     const isRunning = async () => (await cluster.query('primary', running)).length > 0
     const abort = new AbortController()

@@ -4,7 +4,7 @@ import { rm } from 'node:fs/promises'
 import { afterEach, expect, test } from 'vitest'
 import { NoPrimaryError, type Tidemark } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openDatabase, until, warm } from '../support/database.js'
 
 let cluster: Cluster
 let db: Tidemark
@@ -16,6 +16,7 @@ async function start(replicas: number): Promise<void> {
   await cluster.query('primary', 'CREATE TABLE notes (body text)')
   await cluster.caughtUp()
   db = await openDatabase(cluster, { pollIntervalMs: 50 })
+  await warm(db, COUNT)
 }
 afterEach(async () => {
   await db?.close()

@@ -3,7 +3,7 @@ import pg from 'pg'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openWaiting, until } from '../support/database.js'
 
 const LIMIT_MS = 1_500
 const TIMED_OUT = 'Query read timeout'
@@ -21,7 +21,7 @@ beforeAll(async () => {
      CREATE FUNCTION nap(seconds float) RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(seconds); RETURN 1; END'`,
   )
   await cluster.caughtUp()
-  db = await openDatabase(cluster, { pool: { query_timeout: LIMIT_MS, max: 20 } })
+  db = await openWaiting(cluster, { pool: { query_timeout: LIMIT_MS, max: 20 } })
   plain = new pg.Pool({ connectionString: cluster.url('primary'), query_timeout: LIMIT_MS })
   locker = new pg.Client(cluster.url('primary'))
   await locker.connect()

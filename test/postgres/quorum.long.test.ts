@@ -6,7 +6,7 @@ import { replica } from '../../src/core/routing/replica.js'
 import { COMMITTED, NotAppliedError } from '../../src/core/routing/write-policy.js'
 import type { PostgresSession, Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase } from '../support/database.js'
+import { openWaiting } from '../support/database.js'
 
 const COUNT = 'SELECT count(*)::int AS n FROM notes WHERE author = $1'
 const SAVE = 'INSERT INTO notes (author) VALUES ($1)'
@@ -37,7 +37,7 @@ async function paused(replicas: readonly string[], work: () => Promise<void>): P
 }
 
 async function using(config: Partial<TidemarkConfig>, work: (db: Tidemark) => Promise<void>): Promise<void> {
-  const db = await openDatabase(cluster, config)
+  const db = await openWaiting(cluster, config)
   try {
     await work(db)
   } finally {
@@ -112,7 +112,7 @@ describe('quorums of the router', () => {
   })
 
   test('w + r ≤ n is refused at the start, with the numbers; if it is allowed explicitly, its reads are eventual', async () => {
-    const error = await openDatabase(cluster, { ladder: [quorum(2)] }).catch((reason: unknown) => reason)
+    const error = await openWaiting(cluster, { ladder: [quorum(2)] }).catch((reason: unknown) => reason)
     expect(error).toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
     expect((error as Error).message).toContain('acknowledged by 1 and reads ask 2 of 3 nodes, and 1 + 2 is not more than 3')
     // A ladder of one session comes later, and is refused all the same.

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openDatabase, until, warm } from '../support/database.js'
 
 let cluster: Cluster
 const SAVE = 'INSERT INTO notes (n) VALUES ($1)'
@@ -24,7 +24,7 @@ const openIn = (region: string, config: Partial<TidemarkConfig> = {}): Promise<T
     region,
     pollIntervalMs: 50,
     ...config,
-  })
+  }).then(db => warm(db, LATEST))
 
 async function servedBy(db: Tidemark, token?: string) {
   const session = db.session(token)

@@ -6,7 +6,7 @@ import { FUNCTION_SCHEMA, grantsFor, quoted } from '../../src/engines/postgres/s
 import type { CheckRow } from '../../src/engines/postgres/server/position-query.js'
 import { identifyServer } from '../../src/engines/postgres/server/questions.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openWaiting, until } from '../support/database.js'
 import { failure } from '../support/failover.js'
 
 const USERS = 60
@@ -22,7 +22,7 @@ const urlAs = (user: string, node: string) => {
   return url.href
 }
 const openAs = (user: string, config: Partial<TidemarkConfig> = {}) =>
-  openDatabase(cluster, { nodes: cluster.nodes.map(name => ({ name, url: urlAs(user, name) })), ...config })
+  openWaiting(cluster, { nodes: cluster.nodes.map(name => ({ name, url: urlAs(user, name) })), ...config })
 
 beforeAll(async () => {
   cluster = await startCluster({ replicas: 2 })
@@ -168,7 +168,7 @@ describe('the SQL of the grants', () => {
     await own.caughtUp()
     const as = { username: 'tidemark', password: 'secret', pathname: 'named' }
     const nodes = own.nodes.map(name => ({ name, url: Object.assign(new URL(own.url(name)), as).href }))
-    await using db = await openDatabase(own, { nodes })
+    await using db = await openWaiting(own, { nodes })
     const session = db.session()
     await until(async () => {
       await session.query('SELECT FROM public.notes')

@@ -8,7 +8,7 @@ import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
 import { storeDecision, tidyDecisions } from '../../src/engines/postgres/connections/store-decision.js'
 import { parseStored, STORED } from '../../src/engines/postgres/server/decisions.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openWaiting, until } from '../support/database.js'
 
 /** An older release stores decision 3 as the large object `DECISION + 3`, and the timeline 2.001 as `EPOCH_2_001`. */
 const DECISION = 1_953_064_000
@@ -22,7 +22,7 @@ const urlAs = (username: string, node = primary) =>
 const sql = <R extends object>(text: string) => cluster.query<R & pg.QueryResultRow>(primary, text)
 const createRole = (name: string) => sql(`CREATE ROLE ${name} LOGIN PASSWORD 'secret' IN ROLE pg_monitor`)
 const openAs = (user: string) =>
-  openDatabase(cluster, { nodes: cluster.nodes.map(name => ({ name, url: urlAs(user, name) })), pollIntervalMs: 50 })
+  openWaiting(cluster, { nodes: cluster.nodes.map(name => ({ name, url: urlAs(user, name) })), pollIntervalMs: 50 })
 const stored = async () => parseStored((await sql<{ stored: string }>(`SELECT ${STORED}`))[0]!.stored).all
 const objects = async () =>
   (await sql<{ oid: number }>('SELECT oid FROM pg_largeobject_metadata ORDER BY 1')).map(({ oid }) => oid)
@@ -120,7 +120,7 @@ test('after a failover a read-only role can dump the database, and no dump has t
 test('the new number of the present timeline stays for older releases, and they are told of new decisions', async () => {
   await as('app', client => client.query(`SELECT lo_create(${DECISION + 1}), lo_create(${EPOCH_2_001})`))
   const nodes = [{ name: primary, url: urlAs('app') }]
-  await using db = await openDatabase(cluster, { nodes, pollIntervalMs: 50 })
+  await using db = await openWaiting(cluster, { nodes, pollIntervalMs: 50 })
   await until(async () => (await objects()).length === 1, 'the decision is removed')
   expect([await objects(), await stored()]).toEqual([[EPOCH_2_001], { number: 1, epochs: [2.001] }])
   await db.close()

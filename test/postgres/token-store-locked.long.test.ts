@@ -3,7 +3,7 @@ import pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { postgresTokenStore, type Tidemark } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, until } from '../support/database.js'
+import { openWaiting, until } from '../support/database.js'
 
 const SAVE = 'INSERT INTO notes (author, n) VALUES ($1, $2)'
 const LATEST = 'SELECT coalesce(max(n), 0)::int AS n FROM notes WHERE author = $1'
@@ -19,8 +19,8 @@ beforeAll(async () => {
   await cluster.query('primary', 'CREATE TABLE notes (author text, n int)')
   await cluster.caughtUp()
   const options = { store: postgresTokenStore(), pool: { max: CONNECTIONS } }
-  here = await openDatabase(cluster, options)
-  there = await openDatabase(cluster, options)
+  here = await openWaiting(cluster, options)
+  there = await openWaiting(cluster, options)
 })
 afterAll(async () => {
   await Promise.all([here?.close(), there?.close()])

@@ -5,7 +5,9 @@ import { SIGNATURE_BYTES } from '../../src/core/token/layout.js'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { primary, replica } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, SECRET, until } from '../support/database.js'
+import { openDatabase, SECRET, until, warm } from '../support/database.js'
+
+const READ = 'SELECT body FROM notes ORDER BY body'
 
 let cluster: Cluster
 let db: Tidemark
@@ -19,6 +21,7 @@ beforeAll(async () => {
   db = await openDatabase(cluster, { ladder: [replica(), primary()] })
   first = await write('first')
   await cluster.caughtUp()
+  await warm(db, READ)
   await cluster.pause('replica-1')
   second = await write('second')
   await until(async () => (await read([first])).node === 'replica-1', 'the replica is known to have the first write')
@@ -36,7 +39,7 @@ async function write(body: string): Promise<string> {
 
 async function read(tokens: readonly string[]) {
   const session = db.session(tokens)
-  const { rows } = await session.query<{ body: string }>('SELECT body FROM notes ORDER BY body')
+  const { rows } = await session.query<{ body: string }>(READ)
   return { bodies: rows.map(({ body }) => body), node: session.lastOutcome!.node }
 }
 

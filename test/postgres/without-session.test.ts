@@ -84,7 +84,7 @@ test.each<Partial<TidemarkConfig>>([{ writesWithoutSession: 'allow' }, { guarant
 )
 
 test('a write after the headers is one line for many requests, and a read on the primary is none, even its first run', async () => {
-  const { db, lines } = await open({ ladder: [primary()], waitForCatalog: false })
+  const { db, lines } = await open({ ladder: [primary()] })
   const afterHeaders = (url: string, text: string) => {
     const exchange = tokenExchange(db)(new Headers(), { user: 'ann', method: 'GET', url })
     exchange.apply(new Headers())

@@ -175,7 +175,7 @@ describe('tokens', () => {
   }
 
   test("fence the reads of their connection by its own writes, and by the library's", async () => {
-    const db = await tidemark({ nodes: cluster.urls, secret: SECRET, logger: { warn() {} } })
+    const db = await tidemark({ waitForCatalog: true, nodes: cluster.urls, secret: SECRET, logger: { warn() {} } })
     onTestFinished(() => db.close())
     const [author, stranger, id] = [await withToken('none'), await withToken('none'), ++ids]
     await expect.poll(() => author.read(look(id))).toBe('0 from the replica')

@@ -189,7 +189,7 @@ for (const framework of FRAMEWORKS) {
 
     test('a Node service shares the cookies', async ({ skip }) => {
       const [app] = await appsOr(skip)
-      const db = await tidemark({ nodes: cluster.urls, secret: SECRET })
+      const db = await tidemark({ waitForCatalog: true, nodes: cluster.urls, secret: SECRET })
       onTestFinished(() => db.close())
       const browser = new Browser()
       const inNode = async (sql: string) => {

@@ -8,6 +8,23 @@ export function openDatabase(cluster: Cluster, config: Partial<TidemarkConfig> =
   return tidemark(configOf(cluster, config))
 }
 
+/**
+ * The same with `waitForCatalog`. It is for tests that assert where or how a statement runs, and cannot {@link warm}
+ * it first: they create tables as they go, or count every message.
+ */
+export function openWaiting(cluster: Cluster, config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
+  return openDatabase(cluster, { waitForCatalog: true, ...config })
+}
+
+/**
+ * Resolves when Tidemark has looked up the names in this read, so that a replica can serve its next run. A read that
+ * asks for a replica waits for that look-up. The replicas must have its tables.
+ */
+export async function warm(db: Tidemark, read: string, values: unknown[] = []): Promise<Tidemark> {
+  await db.eventual.query(read, values, { on: 'replica' })
+  return db
+}
+
 export function configOf(cluster: Cluster, config: Partial<TidemarkConfig> = {}): TidemarkConfig {
   return {
     nodes: cluster.nodes.map(name => ({ name, url: cluster.url(name) })),

@@ -14,9 +14,3 @@ vi.mock('../../src/testing/mysql/mysql-files.js', async importOriginal => {
   const original = await importOriginal<typeof MysqlFiles>()
   return { ...original, initialize: initializeMysqlByCopy(original) }
 })
-
-// Most tests assert where a read runs, also its first run. Those of the default behaviour give `waitForCatalog: false`.
-vi.mock('../../src/engines/postgres/statement/catalog-classifier.js', async importOriginal => ({
-  ...(await importOriginal<object>()),
-  CATALOG_DEFAULTS: { waitForCatalog: true },
-}))

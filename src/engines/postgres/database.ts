@@ -21,7 +21,7 @@ import { Statements } from './send/statements.js'
 import { type NodeStatus, statusOf } from './server/status.js'
 import { tellDifferences } from './server/tell-differences.js'
 import { PostgresSession, type PostgresSessionTypes } from './session.js'
-import { CATALOG_DEFAULTS, CatalogClassifier } from './statement/catalog-classifier.js'
+import { CatalogClassifier } from './statement/catalog-classifier.js'
 import { loadParser } from './statement/index.js'
 import { storeQuery } from './store-query.js'
 import { canaryTable } from './tables/canary-table.js'
@@ -165,7 +165,7 @@ function dialectOf(
         }),
       })
       moveBlockedReads(core.executor)
-      return new Statements({ ...options, classifier, waitForCatalog: config.waitForCatalog ?? CATALOG_DEFAULTS.waitForCatalog })
+      return new Statements({ ...options, classifier, waitForCatalog: config.waitForCatalog === true })
     },
     store(core, statements, ready) {
       // What this process needs to know of another region, it asks that region's servers.

@@ -19,6 +19,7 @@ export function testSocketSessions(given: () => { example: InstalledExample; pri
     const warnings: string[] = []
     const db = await tidemark({
       primary,
+      waitForCatalog: true,
       secret: 'a secret of the sockets’ tests',
       logger: { warn: line => warnings.push(line) },
     })

@@ -2,7 +2,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { Tidemark, type TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { configOf, openDatabase, until } from '../../support/database.js'
+import { configOf, openWaiting, until } from '../../support/database.js'
 import { failure, settled } from '../../support/failover.js'
 
 const FAST = { pollIntervalMs: 50, pollTimeoutMs: 5_000 }
@@ -33,7 +33,7 @@ const ofAuthority = () => warnings.filter(message => /is to say who the primary 
 
 test('writes are refused until its first answer, with its name and its problem; reads go on', async () => {
   let answer: string | undefined
-  db = await openDatabase(
+  db = await openWaiting(
     cluster,
     options(async () => answer),
   )
@@ -51,13 +51,13 @@ test('writes are refused until its first answer, with its name and its problem; 
 
 test('a pool that is used at once waits for the first answer', async () => {
   const primary = { name: 'primary', url: cluster.url('primary') }
-  db = Tidemark.open(configOf(cluster, { ...options(async () => 'primary'), nodes: [], primary }))
+  db = Tidemark.open(configOf(cluster, { ...options(async () => 'primary'), nodes: [], primary, waitForCatalog: true }))
   await save()
 })
 
 test('if it names a server that is not a node, no server gets writes, and one warning names that server', async () => {
   let asked = 0
-  db = await openDatabase(
+  db = await openWaiting(
     cluster,
     options(async () => {
       asked++
@@ -72,7 +72,7 @@ test('if it names a server that is not a node, no server gets writes, and one wa
 
 test.each(['replica-1', 'db-9'])('once it names %s instead, the old primary gets no more writes', async next => {
   let answer = 'primary'
-  db = await openDatabase(
+  db = await openWaiting(
     cluster,
     options(async () => answer),
   )
@@ -86,7 +86,7 @@ test.each(['replica-1', 'db-9'])('once it names %s instead, the old primary gets
 })
 
 test('the operator counts more, until he lets go', async () => {
-  db = await openDatabase(
+  db = await openWaiting(
     cluster,
     options(async () => 'replica-1'),
   )
@@ -107,7 +107,7 @@ describe('what cannot be an authority is told at once, without its password', ()
     ['several addresses', ['postgres://a:secret@a', 'postgres://a:secret@b'], /only Patroni's REST API may have several/],
     ['a password for Patroni', 'http://a:secret@db-1:8008', /needs none for reading/],
   ])('%s', async (_, authority, message) => {
-    const error = (await failure(openDatabase(cluster, options(authority as string)))) as Error
+    const error = (await failure(openWaiting(cluster, options(authority as string)))) as Error
     expect(error).toMatchObject({ code: 'TIDEMARK_CONFIGURATION', message: expect.stringMatching(message) })
     expect(error.message).not.toContain('secret')
   })

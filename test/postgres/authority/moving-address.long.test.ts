@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, portOf, SECRET, until, withPort } from '../../support/database.js'
+import { openWaiting, portOf, SECRET, until, withPort } from '../../support/database.js'
 import { failure, settled } from '../../support/failover.js'
 import { type TcpProxy, tcpProxy } from '../../support/tcp-proxy.js'
 
@@ -45,7 +45,7 @@ const moveTo = (node: string) => {
 
 describe('the servers are listed one by one', () => {
   beforeEach(async () => {
-    db = await openDatabase(cluster, options())
+    db = await openWaiting(cluster, options())
     await save('before')
     await cluster.caughtUp()
   })
@@ -103,6 +103,7 @@ describe('the address itself is the node for writes', () => {
   test('it moves while connections to the old primary still work: writes follow', async () => {
     const url = withPort(cluster.url('primary'), address.port)
     db = await tidemark({
+      waitForCatalog: true,
       ...options(),
       primary: { name: 'rw', url },
       replicas: [{ name: 'ro', url: cluster.url('replica-2'), balanced: true }],
@@ -124,6 +125,7 @@ test.each([true, false])('a writer and a reader name change places after a failo
   onTestFinished(() => reader.close())
   const { authority, ...others } = options()
   db = await tidemark({
+    waitForCatalog: true,
     ...others,
     ...(hasAuthority && { authority }),
     primary: { name: 'rw', url: withPort(cluster.url('primary'), address.port) },

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
 import { SILENT_AFTER } from '../../../src/core/cluster/succession.js'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, portOf, until, withPort } from '../../support/database.js'
+import { openWaiting, portOf, until, withPort } from '../../support/database.js'
 import { pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.js'
 import { type TcpProxy, tcpProxy } from '../../support/tcp-proxy.js'
 
@@ -34,7 +34,7 @@ async function openAndKillPrimary(standby: string, pollTimeoutMs: number): Promi
     { name: 'primary', url: withPort(primary, toPrimary.port) },
     { name: 'replica-1', url: withPort(standby, toStandby.port) },
   ]
-  db = await openDatabase(cluster, { nodes, pollTimeoutMs, idleAfterMs: 60_000, pool: { connectionTimeoutMillis: 30_000 } })
+  db = await openWaiting(cluster, { nodes, pollTimeoutMs, idleAfterMs: 60_000, pool: { connectionTimeoutMillis: 30_000 } })
   await cluster.kill('primary')
   const { connections } = toPrimary
   await until(() => toPrimary.connections > connections + SILENT_AFTER, 'the primary counts as silent')
@@ -56,7 +56,7 @@ function holdNext(text: string, hold: 'cork' | 'pause'): Promise<Socket> {
 async function promoteAndWrite(held: Socket): Promise<string | undefined> {
   await until(() => held.readableLength > 0, 'the standby has answered')
   await cluster.promote('replica-1')
-  await using elsewhere = await openDatabase(cluster)
+  await using elsewhere = await openWaiting(cluster)
   const writer = elsewhere.session()
   await writer.query('CREATE TABLE notes AS SELECT 1 AS id')
   return writer.token()

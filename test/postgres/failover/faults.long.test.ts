@@ -2,7 +2,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, until } from '../../support/database.js'
+import { openWaiting, until } from '../../support/database.js'
 import { failure, type Load, load, settled, type Tally } from '../../support/failover.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
@@ -19,7 +19,7 @@ beforeAll(async () => {
   await cluster.caughtUp()
   // The driver's own time-out ends what is sent to a server that has fallen silent.
   const pool = { max: 5, query_timeout: 2_000 }
-  db = await openDatabase(cluster, { pollIntervalMs: 100, pollTimeoutMs: 300, connectTimeoutMs: 1_000, pool })
+  db = await openWaiting(cluster, { pollIntervalMs: 100, pollTimeoutMs: 300, connectTimeoutMs: 1_000, pool })
 })
 afterAll(async () => {
   await db?.close()
@@ -132,7 +132,7 @@ describe('under load', () => {
 })
 
 test('all connections of a replica are in use: reads go elsewhere, and come back', async () => {
-  const own = await openDatabase(cluster, {
+  const own = await openWaiting(cluster, {
     nodes: [
       { name: 'primary', url: cluster.url('primary') },
       { name: 'replica-1', config: { connectionString: cluster.url('replica-1'), max: 1, connectionTimeoutMillis: 200 } },

@@ -6,7 +6,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { NoPrimaryError, type PostgresSession, type Tidemark, type TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { NotServedError, primary, replica, wait } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, until } from '../../support/database.js'
+import { openWaiting, until } from '../../support/database.js'
 import { collect, failure, settled } from '../../support/failover.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
@@ -21,7 +21,7 @@ const late: Tidemark[] = []
 const opened: Tidemark[] = []
 
 async function open(config: Partial<TidemarkConfig>): Promise<Tidemark> {
-  const db = await openDatabase(cluster, config)
+  const db = await openWaiting(cluster, config)
   opened.push(db)
   return db
 }

@@ -4,7 +4,7 @@ import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/ind
 import { tableLogGrantsFor } from '../../../src/engines/postgres/server/table-log-grants.js'
 import { fastest, stale } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, until } from '../../support/database.js'
+import { openWaiting, until } from '../../support/database.js'
 import { pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.js'
 
 async function started(replicas: number): Promise<Cluster> {
@@ -17,7 +17,7 @@ async function started(replicas: number): Promise<Cluster> {
 }
 
 async function open(cluster: Cluster, config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
-  const db = await openDatabase(cluster, { guarantee: 'latest', latestByTable: true, pollTimeoutMs: 5_000, ...config })
+  const db = await openWaiting(cluster, { guarantee: 'latest', latestByTable: true, pollTimeoutMs: 5_000, ...config })
   onTestFinished(() => db.close())
   return db
 }

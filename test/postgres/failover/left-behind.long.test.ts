@@ -2,7 +2,7 @@
 import { afterEach, expect, test } from 'vitest'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, until } from '../../support/database.js'
+import { openWaiting, until } from '../../support/database.js'
 import { settled } from '../../support/failover.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
@@ -23,7 +23,7 @@ test('a standby still follows the old primary: it serves no reads until it follo
   cluster = await startCluster({ replicas: 2 })
   await cluster.query('primary', 'CREATE TABLE notes (body text)')
   await cluster.caughtUp()
-  db = await openDatabase(cluster, { logger: { warn: (message: string) => void warnings.push(message) } })
+  db = await openWaiting(cluster, { logger: { warn: (message: string) => void warnings.push(message) } })
   await cluster.kill('primary')
   await cluster.promote('replica-1', { repoint: false })
   await until(() => statusOf('replica-1').role === 'primary' && statusOf('replica-1').usable, 'the promotion is known')

@@ -3,13 +3,13 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { startCluster } from '../../../src/testing/index.js'
-import { openDatabase, until } from '../../support/database.js'
+import { openWaiting, until } from '../../support/database.js'
 
 test('a replica with hot_standby = off serves no reads, and can still become the primary', async () => {
   await using cluster = await startCluster({ replicas: 1 })
   await cluster.query('primary', 'CREATE TABLE notes (body text)')
   await cluster.caughtUp()
-  await using db = await openDatabase(cluster, { pollIntervalMs: 50 })
+  await using db = await openWaiting(cluster, { pollIntervalMs: 50 })
   const isUsed = (node: string) => db.status().find(status => status.node === node)!.usable
   const session = db.session()
   expect(isUsed('replica-1')).toBe(true)

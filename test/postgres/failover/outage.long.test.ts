@@ -3,7 +3,7 @@ import { afterEach, expect, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { type Ladder, NotReadyError, NotServedError, notReady, primary, replica, stale, wait } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, until } from '../../support/database.js'
+import { openWaiting, until } from '../../support/database.js'
 import { failure, load, settled } from '../../support/failover.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
@@ -20,7 +20,7 @@ async function start(config: Partial<TidemarkConfig> = {}): Promise<void> {
   await cluster.query('primary', 'CREATE TABLE notes (body text)')
   await cluster.query('primary', 'CREATE TABLE counters (author text, n int)')
   await cluster.caughtUp()
-  db = await openDatabase(cluster, config)
+  db = await openWaiting(cluster, config)
 }
 afterEach(async () => {
   await db?.close()

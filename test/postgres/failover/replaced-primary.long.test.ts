@@ -4,7 +4,7 @@ import { afterEach, expect, test } from 'vitest'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { primary } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, portOf, until, withPort } from '../../support/database.js'
+import { openWaiting, portOf, until, withPort } from '../../support/database.js'
 import { failure, settled } from '../../support/failover.js'
 import { type TcpProxy, tcpProxy } from '../../support/tcp-proxy.js'
 
@@ -42,7 +42,7 @@ async function start(): Promise<void> {
 test('a frozen primary is replaced: reads move on, everything else says that its outcome is unknown', async () => {
   await start()
   // No time-out is configured: nothing but the failover ends what is sent to the frozen server.
-  db = await openDatabase(cluster, { pool: { max: 20 } })
+  db = await openWaiting(cluster, { pool: { max: 20 } })
   const [idle, busy, committing, reading] = await Promise.all([1, 2, 3, 4].map(() => db.pool.connect()))
   for (const client of [idle!, busy!, committing!, reading!]) await client.query('BEGIN')
   for (const client of [idle!, busy!, committing!]) await client.query(SAVE, ['in a transaction'])
@@ -96,7 +96,7 @@ test('a frozen primary is replaced: reads move on, everything else says that its
 
 test('a silent primary that was not replaced: its statements are not ended, and complete when it goes on', async () => {
   await start()
-  db = await openDatabase(cluster)
+  db = await openWaiting(cluster)
   const client = await db.pool.connect()
   await client.query('BEGIN')
   await client.query(SAVE, ['in a transaction'])
@@ -115,7 +115,7 @@ for (const old of ['is frozen', 'goes on'] as const) {
     await start()
     address = await tcpProxy(portOf(cluster.url('primary')))
     const url = withPort(cluster.url('primary'), address.port)
-    db = await openDatabase(cluster, {
+    db = await openWaiting(cluster, {
       nodes: [
         { name: 'address', url },
         { name: 'replica-2', url: cluster.url('replica-2') },
@@ -159,7 +159,7 @@ test('after a major upgrade the address leads to another system: only a process 
     address = await tcpProxy(portOf(cluster.url('primary')))
     const { pathname } = new URL(cluster.url('primary'))
     const nodes = [{ name: 'primary', url: `postgres://app:app@127.0.0.1:${address.port}${pathname}` }]
-    db = await openDatabase(cluster, { nodes })
+    db = await openWaiting(cluster, { nodes })
     const author = db.session()
     await author.query(SAVE, ['before the upgrade'])
 
@@ -170,7 +170,7 @@ test('after a major upgrade the address leads to another system: only a process 
     expect(await failure(author.query(SAVE, ['too early']))).toMatchObject({ code: 'TIDEMARK_NO_PRIMARY' })
     await db.close()
 
-    db = await openDatabase(cluster, { nodes })
+    db = await openWaiting(cluster, { nodes })
     await db.session().query(SAVE, ['after it'])
     expect(await upgraded.query('primary', 'SELECT body FROM notes')).toEqual([{ body: 'after it' }])
     // There is no proof that the new system has the writes of the old one.

@@ -3,7 +3,7 @@ import { afterEach, expect, test } from 'vitest'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { systemClock } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, until } from '../../support/database.js'
+import { openWaiting, until } from '../../support/database.js'
 import { settled } from '../../support/failover.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
@@ -25,7 +25,7 @@ async function start(replicas: number): Promise<void> {
   await cluster.caughtUp()
   log = []
   aheadMs = 0
-  db = await openDatabase(cluster, {
+  db = await openWaiting(cluster, {
     name: 'shop',
     pollIntervalMs: 50,
     // A server on a busy machine is slow, but must not count as down.

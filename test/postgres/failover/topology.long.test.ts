@@ -3,7 +3,7 @@ import pg from 'pg'
 import { afterEach, expect, test } from 'vitest'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, until } from '../../support/database.js'
+import { openWaiting, until } from '../../support/database.js'
 import { failure, settled } from '../../support/failover.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
@@ -21,7 +21,7 @@ test('a cascading standby whose upstream is promoted goes on serving, on the new
   await cluster.query('primary', 'CREATE TABLE notes (body text)')
   expect(await cluster.addReplica({ from: 'replica-1' })).toBe('replica-2')
   await cluster.caughtUp()
-  db = await openDatabase(cluster, { pollIntervalMs: 50 })
+  db = await openWaiting(cluster, { pollIntervalMs: 50 })
   const before = db.session()
   await before.query(SAVE, ['before'])
   await cluster.caughtUp()
@@ -61,7 +61,7 @@ test('a primary that takes no more connections: writes fail with its error, read
     return url.href
   }
   const nodes = cluster.nodes.map(name => ({ name, url: urlOf(name) }))
-  db = await openDatabase(cluster, { nodes, pollIntervalMs: 50, pool: { max: 3, idleTimeoutMillis: 10 } })
+  db = await openWaiting(cluster, { nodes, pollIntervalMs: 50, pool: { max: 3, idleTimeoutMillis: 10 } })
   const session = db.session()
   await session.query(SAVE, ['kept'])
   await cluster.caughtUp()

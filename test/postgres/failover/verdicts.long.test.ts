@@ -8,7 +8,7 @@ import { parseTimelineHistory } from '../../../src/engines/postgres/connections/
 import type { PostgresSession, Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { DEFAULT_LADDER, Position, TokenCodec } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, SECRET, until } from '../../support/database.js'
+import { openWaiting, SECRET, until } from '../../support/database.js'
 import { collect, failure, settled } from '../../support/failover.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
@@ -18,7 +18,7 @@ let cluster: Cluster
 const opened: Tidemark[] = []
 
 async function open(config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
-  const db = await openDatabase(cluster, { pollIntervalMs: 50, ...config })
+  const db = await openWaiting(cluster, { pollIntervalMs: 50, ...config })
   opened.push(db)
   return db
 }

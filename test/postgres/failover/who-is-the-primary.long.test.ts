@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase, until } from '../../support/database.js'
+import { openWaiting, until } from '../../support/database.js'
 import { failure, settled } from '../../support/failover.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
@@ -26,7 +26,7 @@ afterEach(async () => {
 
 async function open(): Promise<Tidemark> {
   warnings = []
-  return openDatabase(cluster, { ...FAST, logger: { warn: message => void warnings.push(message) } })
+  return openWaiting(cluster, { ...FAST, logger: { warn: message => void warnings.push(message) } })
 }
 const statusOf = (node: string) => db.status().find(status => status.node === node)!
 const bodies = async (node: string) =>
@@ -116,7 +116,7 @@ test('nor does the old primary get any if it comes back after a failover, and a 
   await cluster.caughtUp()
   // This process misses the failover. The other one sees it, and leaves a decision.
   const nodes = cluster.nodes.map(name => ({ name, url: cluster.url(name, { direct: true }) }))
-  const other = await openDatabase(cluster, { ...FAST, nodes, logger: { warn() {} } })
+  const other = await openWaiting(cluster, { ...FAST, nodes, logger: { warn() {} } })
   try {
     for (const name of ['primary', 'replica-1']) await cluster.cut(name)
     await cluster.kill('primary')
@@ -167,7 +167,7 @@ test('the operator decides in one process, and all other processes follow', asyn
   await cluster.caughtUp()
   await cluster.query('replica-1', 'SELECT pg_promote()')
   await until(() => /stray/.test(statusOf('replica-1').problem ?? ''), 'it is known for a stray')
-  const his = await openDatabase(cluster, { ...FAST, logger: { warn() {} } })
+  const his = await openWaiting(cluster, { ...FAST, logger: { warn() {} } })
   his.usePrimary('replica-1')
   await until(() => statusOf('replica-1').usable, 'the others follow')
   await his.close()

@@ -3,7 +3,7 @@ import { PRESET_NAMES, type PresetName } from '../../../src/core/routing/presets
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { memoryTokenStore } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openDatabase } from '../../support/database.js'
+import { openWaiting } from '../../support/database.js'
 import { Author, SCHEMA } from './author.js'
 import { PATTERNS, type PatternName, type Routers, type Workload } from './patterns.js'
 import { isPromoted, Promotion, untilEveryRouter } from './promotion.js'
@@ -107,7 +107,7 @@ async function openAll(cluster: Cluster, databases: Tidemark[]): Promise<Running
     const store = memoryTokenStore()
     // A busy machine may take seconds to answer a question. That is no outage.
     const config = { preset, store, pool: { max: 4 }, pollTimeoutMs: 5_000 }
-    const [here, there] = await Promise.all([0, 1].map(() => openDatabase(cluster, config)))
+    const [here, there] = await Promise.all([0, 1].map(() => openWaiting(cluster, config)))
     databases.push(here!, there!)
     const routers = { here: here!, there: there! }
     return PATTERN_NAMES.map(pattern => ({

@@ -11,7 +11,13 @@ let db: Tidemark
 beforeAll(async () => {
   const publications = ['tidemark_regions']
   regions = await startRegions({ regions: ['eu', 'us'], replicas: 0, schema: CREATE_REGION_TABLE, publications })
-  db = await tidemark({ region: 'eu', regions: await regions.addresses('eu'), secret: SECRET, logger: { warn: () => {} } })
+  db = await tidemark({
+    waitForCatalog: true,
+    region: 'eu',
+    regions: await regions.addresses('eu'),
+    secret: SECRET,
+    logger: { warn: () => {} },
+  })
 })
 
 afterAll(async () => {

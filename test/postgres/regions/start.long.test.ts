@@ -23,7 +23,7 @@ afterAll(() => regions?.close())
 
 async function config(): Promise<TidemarkConfig> {
   warnings = []
-  return { region: 'eu', regions: await regions.addresses('eu'), secret: SECRET, logger }
+  return { region: 'eu', regions: await regions.addresses('eu'), secret: SECRET, logger, waitForCatalog: true }
 }
 
 async function onEu(sql: string): Promise<void> {

@@ -30,6 +30,7 @@ beforeAll(async () => {
   await regions.distance('us', 'ap', 200)
   for (const region of regions.names) {
     databases[region] = await tidemark({
+      waitForCatalog: true,
       region,
       regions: await regions.addresses(region),
       secret: SECRET,
@@ -87,7 +88,7 @@ test('a position of a history that the region has left needs no row', async () =
 test('on a new device, a process that has just started finds the write, too', async () => {
   const user = 'eve'
   await databases.eu!.session(undefined, { user }).query(SAVE, ['of eve', 'low tide'])
-  await using db = await tidemark({ region: 'us', regions: await regions.addresses('us'), secret: SECRET })
+  await using db = await tidemark({ waitForCatalog: true, region: 'us', regions: await regions.addresses('us'), secret: SECRET })
   const laptop = db.session(undefined, { user })
   expect((await laptop.query(READ, ['of eve'])).rows).toEqual([{ caption: 'low tide' }])
   expect(laptop.lastOutcome?.possiblyLost).toBe(false)
@@ -115,6 +116,7 @@ test('if a write has to go on without an earlier one, it tells, or fails if that
   await author.query(SAVE, ['first photo', 'low tide'])
   await regions.partition('eu', 'us')
   await using strict = await tidemark({
+    waitForCatalog: true,
     region: 'us',
     regions: await regions.addresses('us'),
     secret: SECRET,
@@ -141,7 +143,7 @@ test('a token store tells a second device what was written in its region, and ne
   subscribe('tidemark:warning', onWarning)
   onTestFinished(() => void unsubscribe('tidemark:warning', onWarning))
   const config = { region: 'us', regions: await regions.addresses('us'), secret: SECRET }
-  await using db = await tidemark({ ...config, store: postgresTokenStore(), storeTimeoutMs: 10_000 })
+  await using db = await tidemark({ waitForCatalog: true, ...config, store: postgresTokenStore(), storeTimeoutMs: 10_000 })
   const [user, cluster] = ['bea', regions.cluster('us')]
   const phone = db.session(undefined, { user })
   await phone.query(SAVE, ['of bea', 'low tide'])
@@ -231,7 +233,7 @@ test('reads of a transaction on the primary tell that a write of another region 
 test('a region that is 560 ms away is used', async () => {
   await regions.distance('eu', 'us', 560)
   onTestFinished(() => regions.distance('eu', 'us', 90))
-  await using db = await tidemark({ region: 'us', regions: await regions.addresses('us'), secret: SECRET })
+  await using db = await tidemark({ waitForCatalog: true, region: 'us', regions: await regions.addresses('us'), secret: SECRET })
   const signIn = async () => {
     const laptop = db.session(undefined, { user: 'far away' })
     await laptop.query(READ, ['any'])
@@ -242,6 +244,7 @@ test('a region that is 560 ms away is used', async () => {
 
 test("with lostWrites: 'error', an open transaction refuses each write that lacks an earlier one, but no clean-up", async () => {
   await using strict = await tidemark({
+    waitForCatalog: true,
     region: 'us',
     regions: await regions.addresses('us'),
     secret: SECRET,

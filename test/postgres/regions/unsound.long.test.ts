@@ -70,7 +70,7 @@ async function start(options: Partial<StartRegionsOptions>): Promise<void> {
 async function open(region: string, unsound?: keyof typeof UNSOUND): Promise<Tidemark> {
   const create = unsound === undefined ? tidemark : await broken(UNSOUND[unsound])
   const config = { region, regions: await regions.addresses(region), secret: SECRET, logger: { warn: () => {} } }
-  const db = await create(config)
+  const db = await create({ ...config, waitForCatalog: true })
   opened.push(() => db.close())
   return db
 }

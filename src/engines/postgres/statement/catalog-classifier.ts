@@ -14,8 +14,6 @@ import {
 } from './index.js'
 import { ANY_USE } from './session-use.js'
 
-export const CATALOG_DEFAULTS: { readonly waitForCatalog: boolean } = Object.freeze({ waitForCatalog: false })
-
 /** The shortest time between two warnings that a statement has crashed the SQL parser. An attacker may cause many. */
 const WARN_AGAIN_MS = 60_000
 /** A statement waits for at most this many look-ups and checks. Some may have begun before it came. */
