@@ -32,7 +32,7 @@ beforeEach(async () => {
   pool.on('connect', client => {
     wire = (client as unknown as pg.Client).connection.on('readyForQuery', () => requests++)
   })
-  db = await openDatabase(cluster, { nodes: [{ name: 'primary', pool }] })
+  db = await openDatabase(cluster, { nodes: [{ name: 'primary', pool }], waitForCatalog: true })
   // The first write on a connection prepares Tidemark's statements.
   await db.session().query(INSERT, ['first'])
   session = db.session()
@@ -92,8 +92,8 @@ test.each([
 test('a failure between BEGIN and COMMIT leaves no transaction open on a checked-out client', async () => {
   const client = await session.pool.connect()
   try {
-    spoilOnce('commit\0\0\0\0\0B', 'commix\0\0\0\0\0B')
-    await expect(client.query(INSERT, ['undone'])).rejects.toMatchObject({ code: '34000' })
+    spoilOnce('COMMIT', 'COMMIX')
+    await expect(client.query(INSERT, ['undone'])).rejects.toMatchObject({ code: '42601' })
     await client.query(INSERT, ['next'])
   } finally {
     client.release()
@@ -101,7 +101,7 @@ test('a failure between BEGIN and COMMIT leaves no transaction open on a checked
   expect(await bodies()).toEqual(['next'])
 })
 
-test.each(['DISCARD ALL', 'DEALLOCATE tidemark_capture_commit', 'DEALLOCATE tidemark_capture'])(
+test.each(['DISCARD ALL', 'DEALLOCATE tidemark_capture'])(
   "after %s behind Tidemark's back, the write runs once and has a position",
   async text => {
     await pool.query(text)
@@ -120,7 +120,7 @@ test('a trigger may close all cursors', async () => {
      CREATE FUNCTION tidy() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM close_all(); RETURN NEW; END $$;
      CREATE TRIGGER tidy BEFORE INSERT ON notes FOR EACH ROW EXECUTE FUNCTION tidy()`,
   )
-  const later = await openDatabase(cluster, { pool: { max: 1 } })
+  const later = await openDatabase(cluster, { pool: { max: 1 }, waitForCatalog: true })
   try {
     for (const body of ['a', 'b', 'c']) await later.session().query(INSERT, [body])
     expect(await bodies()).toEqual(['a', 'b', 'c'])

@@ -74,11 +74,6 @@ const CODED = `${APP} SELECT coded() WHERE 1 = $1`
 const WRITE = `${APP} UPDATE notes SET body = 'x' WHERE id = $1`
 const STAMPED = `${APP} UPDATE stamped SET body = 'x' WHERE id = $1`
 const monotonic = (db: Tidemark) => db.session(undefined, { guarantee: 'monotonic-reads' })
-function uncertain(db: Tidemark) {
-  const session = monotonic(db)
-  session.sawUnbounded(undefined)
-  return session
-}
 
 const CASES: Record<string, (db: Tidemark) => Promise<unknown>> = {
   read: db => db.session().query(READ, [1]),
@@ -86,7 +81,6 @@ const CASES: Record<string, (db: Tidemark) => Promise<unknown>> = {
   'several reads': db => db.session().query(`${APP} TABLE notes; TABLE notes`),
   'monotonic read': db => monotonic(db).query(READ, [1]),
   'several monotonic reads': db => monotonic(db).query(`${APP} TABLE notes; TABLE notes`),
-  'read of an uncertain session': db => uncertain(db).query(READ, [1]),
   'read that runs code': db => db.session().query(CODED, [1]),
   'monotonic read that runs code': db => monotonic(db).query(CODED, [1]),
   'several monotonic reads that run code': db => monotonic(db).query(`${APP} SELECT coded(); TABLE notes`),

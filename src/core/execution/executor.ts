@@ -123,7 +123,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    */
   read<R>(scope: ReadScope, options: ReadOptions<R>, send: SendRead<L, R>, hasWaited = false): Promise<R> {
     const session = typeof scope === 'object' ? scope : undefined
-    if (needsAdmission(session)) return this.#admission.admit(session!, options.signal, () => this.read(scope, options, send))
+    if (session !== undefined && !this.#admission.admitsAtOnce(session))
+      return this.#admission.admit(session, options.signal, () => this.read(scope, options, send))
     if (!hasWaited && !this.#isReady(session, true)) {
       return this.#whenReady(session, options.signal, () => this.read(scope, options, send, true))
     }
@@ -141,7 +142,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    */
   write<R>(scope: Scope, options: WriteOptions<R, L>, send: SendWrite<L, R>): Promise<R> {
     const session = typeof scope === 'object' ? scope : undefined
-    if (needsAdmission(session)) return this.#admission.admit(session!, options.signal, () => this.write(scope, options, send))
+    if (session !== undefined && !this.#admission.admitsAtOnce(session))
+      return this.#admission.admit(session, options.signal, () => this.write(scope, options, send))
     if (this.#isReady(session)) return this.#writes.write(scope, options, send)
     return this.#whenReady(session, options.signal, () => this.#writes.write(scope, options, send), options.isRead !== true)
   }
@@ -283,7 +285,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   ): Promise<T> {
     const { regions } = this.context
     const anew = () => this.#whenReady(session, signal, work, mayWrite)
-    if (needsAdmission(session)) return this.#admission.admit(session!, signal, anew)
+    if (session !== undefined && !this.#admission.admitsAtOnce(session)) return this.#admission.admit(session, signal, anew)
     const waiting = this.context.watched()
     if (waiting !== undefined) return untilAborted(waiting, signal).then(anew)
     const arriving = session && regions?.before(session)
@@ -300,8 +302,4 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
       return work().catch(again)
     })
   }
-}
-
-function needsAdmission(session: Session | undefined): boolean {
-  return session !== undefined && session.admitted !== true
 }

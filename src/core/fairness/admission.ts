@@ -54,6 +54,12 @@ export class Admission {
     if (Number.isFinite(options.floodPerSecond)) this.#brake = new FloodBrake(options, this.#queue)
   }
 
+  /** Admits a session without a user or an address: there is nobody to take turns with. Returns whether it is admitted. */
+  admitsAtOnce(session: Entrant): boolean {
+    if (typeof session.caller !== 'string') session.admitted ??= true
+    return session.admitted === true
+  }
+
   /** Runs `work` when the session is admitted. Normally that is at once. Rejects with the signal's reason. */
   admit<T>(session: Entrant, signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T> {
     if (session.admitted instanceof Promise) return untilAborted(session.admitted, signal).then(work)

@@ -128,7 +128,7 @@ describe('a driver that lacks what Tidemark relies on is refused by name', () =>
   class Renamed extends pg.Client {
     static Query = class extends pg.Query {}
   }
-  Object.assign(Renamed.Query.prototype, { _getRows: undefined })
+  Object.assign(Renamed.Query.prototype, { handleEmptyQuery: undefined })
   // The native client cannot be loaded without libpq, but its class for queries can.
   class Native extends pg.Client {
     static Query = createRequire(import.meta.url)('pg/lib/native/query.js')
@@ -136,7 +136,7 @@ describe('a driver that lacks what Tidemark relies on is refused by name', () =>
 
   test.each([
     [Old, /too old.*lacks Client\.getTransactionStatus, so.*npm install pg@latest/],
-    [Renamed, /lacks Query\._getRows, so/],
+    [Renamed, /lacks Query\.handleEmptyQuery, so/],
     [Native, /uses pg-native/],
   ])('%o', (Client, message) => {
     expect(() => nodeSpecs({ primary: new pg.Pool({ Client }) })).toThrow(message)

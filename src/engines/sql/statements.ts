@@ -8,8 +8,8 @@ import { NoPrimaryError } from '../../core/execution/errors.js'
 import { type NodeLease, type ReadScope, type Scope, tokenlessOf } from '../../core/execution/execution-context.js'
 import type { Executor } from '../../core/execution/executor.js'
 import type { OwnValue } from '../../core/execution/own-values.js'
-import type { ReadOptions } from '../../core/execution/reads.js'
-import type { WriteOptions } from '../../core/execution/writes.js'
+import type { SendRead } from '../../core/execution/reads.js'
+import type { SendWrite, WriteOptions } from '../../core/execution/writes.js'
 import { readSoonest } from '../../core/regions/read-soonest.js'
 import type { Session } from '../../core/session/session.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
@@ -45,6 +45,15 @@ export interface PendingStatement<T extends SqlTypes> {
   firstSentAt: number | undefined
 }
 
+export type WriteOptionsOf<T extends SqlTypes> = WriteOptions<T['result'], T['lease']>
+
+export interface Writer<T extends SqlTypes> {
+  readonly options: WriteOptionsOf<T>
+  readonly send: SendWrite<T['lease'], T['result']>
+  /** Gets the error of the statement, and may run it again. Default: the caller gets the error. */
+  readonly recover?: ((error: unknown) => Promise<T['result']>) | undefined
+}
+
 export interface SqlStatementsOptions<T extends SqlTypes> {
   readonly executor: Executor<T['lease'], NodeOf<T>>
   readonly opening: Opening
@@ -77,22 +86,11 @@ export abstract class SqlStatements<T extends SqlTypes> {
   /** Lets the session cache read and make the driver's results. */
   protected abstract ownRows(key: string): OwnValue<T['result']>
 
-  /**
-   * Sends a read by `executor.read(scope, options, …)`. Rejects with {@link PrimaryNeeded} if a replica refuses it, or
-   * if {@link mayRead} says no.
-   */
-  protected abstract read(
-    scope: ReadScope,
-    statement: PendingStatement<T>,
-    options: ReadOptions<T['result']>,
-  ): Promise<T['result']>
+  /** Returns the function that sends a read. That rejects with {@link PrimaryNeeded} if a replica refuses, or {@link mayRead} does. */
+  protected abstract readerOf(scope: ReadScope, statement: PendingStatement<T>): SendRead<T['lease'], T['result']>
 
-  /** Sends a statement to the primary by `executor.write(scope, options, …)`. */
-  protected abstract write(
-    scope: Scope,
-    statement: PendingStatement<T>,
-    options: WriteOptions<T['result'], T['lease']>,
-  ): Promise<T['result']>
+  /** Says how to send a statement to the primary. */
+  protected abstract writerOf(scope: Scope, statement: PendingStatement<T>, options: WriteOptionsOf<T>): Writer<T>
 
   /**
    * Resolves when Tidemark knows the servers well enough to send a statement. `undefined`: it does now. An engine may
@@ -114,9 +112,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
   run(scope: Scope, input: Input<T>, values: Values<T>, options = NO_OPTIONS, on?: NodeLease<T['lease']>): Promise<T['result']> {
     const text = this.textOf(input)
     const ready = this.readyFor(scope, on === undefined ? text : undefined, options)
-    const now = () =>
-      this.route(scope, { input, values, text, classified: this.classify(text, options), options, on, firstSentAt: undefined })
-    return ready === undefined ? now() : untilAborted(ready, options.signal).then(now)
+    if (ready === undefined) return this.#route(scope, input, values, text, options, on)
+    return untilAborted(ready, options.signal).then(() => this.#route(scope, input, values, text, options, on))
   }
 
   /**
@@ -160,8 +157,29 @@ export abstract class SqlStatements<T extends SqlTypes> {
     return standby && !(forced && node === this.executor.cluster.primary)
   }
 
-  protected route(scope: Scope, statement: PendingStatement<T>): Promise<T['result']> {
-    const { input, values, classified, options, on } = statement
+  /** Carries out a statement that no server can. Resolves to a statement that gives its result. `undefined`: any other. */
+  protected intercept(_input: Input<T>, _values: Values<T>): Promise<Input<T>> | undefined {
+    return undefined
+  }
+
+  protected write(scope: Scope, statement: PendingStatement<T>, given: WriteOptionsOf<T>): Promise<T['result']> {
+    const { options, send, recover } = this.writerOf(scope, statement, given)
+    const sent = this.executor.write(scope, options, send)
+    return recover === undefined ? sent : sent.catch(recover)
+  }
+
+  #route(
+    scope: Scope,
+    input: Input<T>,
+    values: Values<T>,
+    text: string | undefined,
+    options: QueryOptions,
+    on: NodeLease<T['lease']> | undefined,
+  ): Promise<T['result']> {
+    const intercepted = this.intercept(input, values)
+    if (intercepted !== undefined) return intercepted.then(answer => this.run(scope, answer, undefined, options, on))
+    const classified = this.classify(text, options)
+    const statement = { input, values, text, classified, options, on, firstSentAt: undefined }
     const isRead = classified.standby && on === undefined && scope !== 'primary' && !this.opening.isPending
     if (!isRead) return this.#onPrimary(scope, statement)
     // It might write after all, and would do so in each region. And another region may lack the latest commits of this one.
@@ -210,7 +228,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
       own: options.cache === undefined ? undefined : this.ownRows(options.cache),
       onServed: (outcome: Outcome) => this.noteServed(scope, text, outcome),
     }
-    return this.read(scope, statement, read).catch(error => {
+    return this.executor.read(scope, read, this.readerOf(scope, statement)).catch(error => {
       if (error instanceof PrimaryNeeded) return this.moveToPrimary(scope, statement, error)
       throw this.failed(error)
     })

@@ -3,7 +3,7 @@ import type { Node } from '../../../core/cluster/node.js'
 import type { ReadScope, Scope } from '../../../core/execution/execution-context.js'
 import type { OwnValue } from '../../../core/execution/own-values.js'
 import type { ReadAnswer, ReadForm } from '../../../core/execution/read-form.js'
-import type { ReadOptions } from '../../../core/execution/reads.js'
+import type { SendRead } from '../../../core/execution/reads.js'
 import type { Sent } from '../../../core/execution/sent.js'
 import type { WriteOptions, WritePlan } from '../../../core/execution/writes.js'
 import type { Classifier as SqlClassifier } from '../../sql/classified.js'
@@ -133,32 +133,27 @@ export class Statements extends SqlStatements<MysqlTypes> {
     }
   }
 
-  protected read(scope: ReadScope, statement: Pending, options: ReadOptions<Result>): Promise<Result> {
-    return this.executor.read(scope, options, (lease, node, form) => this.#sendRead(scope, statement, lease, node, form))
+  protected readerOf(scope: ReadScope, statement: Pending): SendRead<Lease, Result> {
+    return (lease, node, form) => this.#sendRead(scope, statement, lease, node, form)
   }
 
   protected override failed(error: unknown): unknown {
     return error instanceof Final ? error.error : error
   }
 
-  protected write(scope: Scope, statement: Pending, options: WriteOptions<Result, Lease>): Promise<Result> {
+  protected writerOf(scope: Scope, statement: Pending, options: WriteOptions<Result, Lease>) {
     const { classified, on } = statement
     // A view may call a function that writes. The server refuses that on a read-only connection. A kept one stays as it is.
     const tracksWrites = typeof scope === 'object' || this.executor.commitWait !== undefined
     const mayHideWrite = classified.onlyReads && tracksWrites && this.#code.reachesCode(classified.statement) !== false
     const guards = mayHideWrite && on === undefined
     const send = (lease: Lease, node: Node, plan: WritePlan) => this.#sendWrite(scope, statement, lease, node, plan, guards)
-    const sent = this.executor.write(
-      scope,
-      mayHideWrite && !guards ? { ...options, mayWrite: true, isPending: true } : options,
-      send,
-    )
-    if (!guards) return sent
-    return sent.catch(error =>
+    if (!guards) return { send, options: mayHideWrite ? { ...options, mayWrite: true, isPending: true } : options }
+    const recover = (error: unknown) =>
       isReadOnlyError(error) || error instanceof PrimaryNeeded
         ? this.moveToPrimary(scope, statement, new PrimaryNeeded('needs-primary'))
-        : Promise.reject(error),
-    )
+        : Promise.reject(error)
+    return { send, options, recover }
   }
 
   async #sendRead(scope: Scope, statement: Pending, lease: Lease, node: Node, form: ReadForm): Promise<ReadAnswer<Result>> {

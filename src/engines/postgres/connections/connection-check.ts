@@ -4,9 +4,7 @@
  */
 import { lineageOf, type Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
-import { captureNothingOn } from '../driver/capture-query.js'
 import { type Connection, destroy, processIdOf, sendAndWait, setPipelined } from '../driver/driver.js'
-import { rememberColumns } from '../driver/known-columns.js'
 import { type CheckRow, identityOf, observationOf, type ServerIdentity } from '../server/position-query.js'
 import type { Question } from '../server/questions.js'
 import type { StateUse } from '../statement/index.js'
@@ -54,7 +52,6 @@ export class ConnectionCheck {
       const identity = identityOf(row)
       const seen = observationOf(row, identity, sentAt, this.#clock.now())
       const writes = seen.role === 'primary' && seen.epoch !== undefined ? lineageOf(seen.system, seen.epoch) : undefined
-      if (identity.refusal !== undefined) captureNothingOn(connection)
       if (isPooled) this.pooler ??= new Pooler(this.#clock)
       const pooler = isPooled ? this.pooler : undefined
       const found = { identity, role: seen.role, writes, questions, pooler, broken: false }
@@ -66,11 +63,10 @@ export class ConnectionCheck {
       }
       const tag = Object.assign(known, found)
       this.#tags.set(connection, tag)
-      if (pooler === undefined) rememberColumns(connection)
-      else {
+      if (pooler !== undefined) {
         pooler.noteAnswer(row, identity)
         pooler.isMoved = false
-        // `send-as-one.ts` says why nothing may be pipelined through a pooler.
+        // `send/plan.ts` says why nothing may be pipelined through a pooler.
         setPipelined(connection, false)
       }
       this.#onAnswer(seen, identity)

@@ -9,10 +9,11 @@
  */
 import type { LatestAnswer } from '../../../core/execution/engine.js'
 import type { Clock } from '../../../core/support/clock.js'
-import { type Connection, destroy, OWN_TYPES, sendAndWait } from '../driver/driver.js'
-import { canSendLean, type LeanStatement, sendLean } from '../driver/lean-query.js'
+import { destroy, OWN_TYPES, sendAndWait } from '../driver/driver.js'
+import { sendPlan } from '../driver/send-plan.js'
+import type { Reply } from '../driver/steps.js'
+import { planAgain } from '../send/plan.js'
 import { observationOf, type PositionRow } from '../server/position-query.js'
-import type { Question } from '../server/questions.js'
 import type { Lease, LeaseCallback } from './lease.js'
 
 interface LatestRow extends PositionRow {
@@ -67,18 +68,10 @@ export async function askOwn<R>(lease: Lease, name: string, text: string, values
 
 export async function askLatest({ connection, questions, identity }: Lease, clock: Clock): Promise<LatestAnswer> {
   const sentAt = clock.now()
-  const row = await rowOf(connection, questions.latest)
-  return { seen: observationOf(row, identity, sentAt, clock.now()), ended: row.snapshot }
-}
-
-function rowOf(connection: Connection, question: Question): Promise<LatestRow> {
-  if (question.name === undefined || !canSendLean(connection))
-    return sendAndWait(connection, question).then(({ rows }) => rows[0])
-  return new Promise((resolve, reject) => {
-    sendLean(connection, question as LeanStatement, (error, row) => {
-      if (row === undefined) return reject(error)
-      const [recovering, received = null, applied = null, timeline = null, snapshot] = row
-      resolve({ recovering: recovering === 't', received, applied, timeline, snapshot: snapshot! })
-    })
+  const { position, positionError } = await new Promise<Reply>(resolve => {
+    sendPlan(connection, planAgain(questions.latest), undefined, undefined, resolve)
   })
+  if (position === undefined) throw positionError
+  const row = position as LatestRow
+  return { seen: observationOf(row, identity, sentAt, clock.now()), ended: row.snapshot }
 }

@@ -7,7 +7,7 @@ import type { ServerIdentity } from '../server/position-query.js'
 import type { Questions } from '../server/questions.js'
 import type { SearchPath, StateUse } from '../statement/index.js'
 import type { Pooler } from './pooler.js'
-import { forgetSequences } from './reset-connection.js'
+import { forgetSequences, noteReset } from './reset-connection.js'
 
 /** A checked connection. `release` gives it back. */
 export interface Lease extends EngineLease {
@@ -35,6 +35,8 @@ export interface Lease extends EngineLease {
    * tables. The state is cleared before the next user gets the connection.
    */
   uses(state: StateUse): void
+  /** To be called if the last statement's own request has reset the connection. A lease that a client keeps lacks this. */
+  wasReset?(rows: readonly unknown[]): void
 }
 
 /** The facts that `ConnectionCheck` has found out about a connection, and the state that its users have left there. */
@@ -74,6 +76,8 @@ export class PooledLease implements Lease {
   isLent = false
   /** Whether the connection is closed at its release, whatever its user says. */
   isSpoiled = false
+  /** Whether the reset has travelled with the last statement. */
+  isReset = false
   readonly #home: Home
   #pipelined: boolean | undefined
 
@@ -106,10 +110,14 @@ export class PooledLease implements Lease {
   }
   uses(state: StateUse): void {
     const { tag } = this
+    this.isReset = false
     if (state === 'none' || tag.leftState === 'any') return
     // Not if this user has used sequences himself: then he must see his own values.
     if (state === 'any' && tag.leftState === 'none' && tag.hasOldSequences) forgetSequences(this.connection)
     tag.leftState = state
+  }
+  wasReset(rows: readonly unknown[]): void {
+    this.isReset = this.connection.getTransactionStatus?.() === 'I' && noteReset(this.connection, rows).length === 0
   }
   lend(pipeline: boolean): void {
     this.isLent = true

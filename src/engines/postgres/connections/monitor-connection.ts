@@ -133,7 +133,7 @@ export class MonitorConnection {
       const ask = async (question: Question) =>
         (await this.#within(deadline, client.query<CheckRow>({ ...question }), client)).rows[0]
       const { row, questions, isPooled } = await this.#identifier.ofMonitor(processIdOf(client), ask)
-      // `send-as-one.ts` says why nothing may be pipelined through a pooler.
+      // `send/plan.ts` says why nothing may be pipelined through a pooler.
       if (isPooled) setPipelined(client, false)
       const identity = identityOf(row)
       const record =

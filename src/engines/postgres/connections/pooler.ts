@@ -8,10 +8,10 @@
  * read that was routed by the position of its predecessor.
  *
  * **The rule.** A pooler gives one request to one session, and a session ends with the life of its server. So a
- * statement and the question "which server is this?" travel as one request (`send-as-one.ts`):
+ * statement and the question "which server is this?" travel as one request (`send/plan.ts`):
  *
  * - Rows from another server, or from another life of the same one, are discarded. The read is routed anew.
- * - A write is credited to the server that answers behind its COMMIT (`pooled-writes.ts`).
+ * - A write is credited to the server that answers behind its COMMIT.
  *
  * The full question takes long. So each session notes the answer in a setting of its own, and later questions only
  * read that note (`questions.ts`).

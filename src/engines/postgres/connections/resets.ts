@@ -42,12 +42,19 @@ export class Resets {
    * the application's set-up cannot be repeated. It is also so through a pooler, which itself resets the database
    * session behind it.
    */
-  begin({ connection, tag }: PooledLease, giveBack: (isReset: boolean) => void): void {
+  begin(lease: PooledLease, giveBack: (isReset: boolean) => void): void {
+    const { connection, tag, isReset: hasTravelled } = lease
+    lease.isReset = false
     if (!this.#setUps.canRepeat || tag.pooler !== undefined) {
       giveBack(false)
       return
     }
-    const reset = settleWithin(this.#clock, this.#timeoutMs, () => this.#renew(connection)).then(result => {
+    if (hasTravelled && this.#setUps.isEmpty) {
+      renewClient(connection)
+      giveBack(true)
+      return
+    }
+    const reset = settleWithin(this.#clock, this.#timeoutMs, () => this.#renew(connection, hasTravelled)).then(result => {
       const isReset = 'value' in result
       if (!isReset) destroy(connection)
       this.#running.delete(reset)
@@ -78,9 +85,9 @@ export class Resets {
     await Promise.all(this.#running)
   }
 
-  async #renew(connection: Connection): Promise<void> {
-    await resetConnection(connection)
+  async #renew(connection: Connection, hasTravelled: boolean): Promise<void> {
+    if (!hasTravelled) await resetConnection(connection)
     renewClient(connection)
-    await this.#setUps.repeat(connection)
+    if (!this.#setUps.isEmpty) await this.#setUps.repeat(connection)
   }
 }

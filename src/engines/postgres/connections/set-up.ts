@@ -15,8 +15,8 @@ interface Hooks {
   readonly Client?: unknown
 }
 
-/** The result of one of Tidemark's own `connect` listeners, if it has called no listener of the application. */
-const NO_LISTENER = Symbol('nobody')
+/** Tidemark's own `connect` listeners, each with the pool to whose listeners it passes the event on, if any. */
+const OWN_LISTENERS = new WeakMap<object, (() => pg.Pool) | undefined>()
 
 type Listening = ReadonlyMap<string | symbol, readonly unknown[]>
 
@@ -29,10 +29,16 @@ export class SetUps {
 
   constructor(pool: pg.Pool) {
     this.#pool = pool
-    pool.prependListener('connect', client => {
-      this.#begin(client)
-      return NO_LISTENER
-    })
+    pool.prependListener(
+      'connect',
+      ownListener(client => this.#begin(client)),
+    )
+  }
+
+  /** Whether the application has neither a hook nor a `connect` listener. */
+  get isEmpty(): boolean {
+    const { onConnect, verify } = this.#pool.options as Hooks
+    return onConnect === undefined && verify === undefined && !isHeard(this.#pool)
   }
 
   /**
@@ -67,14 +73,13 @@ export class SetUps {
     this.#begin(client)
     const { onConnect, verify } = this.#pool.options as Hooks
     await onConnect?.(client)
-    const told = await emitConnect(this.#pool, client)
+    await emitConnect(this.#pool, client)
     if (verify !== undefined) {
       await new Promise<void>((resolve, reject) => verify(client, error => (error ? reject(error) : resolve())))
     }
     this.hooksCalled(client)
     // An empty statement. Its answer comes after those to all statements that the listeners sent without waiting.
-    if (told !== NO_LISTENER || onConnect !== undefined || verify !== undefined)
-      await new Promise<void>((resolve, reject) => send(client, '', undefined, error => (error ? reject(error) : resolve())))
+    await new Promise<void>((resolve, reject) => send(client, '', undefined, error => (error ? reject(error) : resolve())))
   }
 
   #begin(client: pg.ClientBase): void {
@@ -82,13 +87,20 @@ export class SetUps {
   }
 }
 
-/**
- * Like `emit('connect', client)`, but waits for the promises of all listeners, which `emit` ignores. Resolves to
- * `NO_LISTENER` if no listener belongs to the application.
- */
-export async function emitConnect(pool: pg.Pool, client: pg.PoolClient): Promise<unknown> {
-  const told = await Promise.all(pool.rawListeners('connect').map(listener => Reflect.apply(listener, pool, [client])))
-  return told.every(each => each === NO_LISTENER) ? NO_LISTENER : undefined
+/** Like `emit('connect', client)`, but waits for the promises of all listeners, which `emit` ignores. */
+export function emitConnect(pool: pg.Pool, client: pg.PoolClient): Promise<unknown> {
+  return Promise.all(pool.rawListeners('connect').map(listener => Reflect.apply(listener, pool, [client])))
+}
+
+/** Marks a `connect` listener as Tidemark's own. `passesTo`: the pool whose listeners it calls. */
+export function ownListener<L extends (client: pg.PoolClient) => unknown>(listener: L, passesTo?: () => pg.Pool): L {
+  OWN_LISTENERS.set(listener, passesTo)
+  return listener
+}
+
+/** Whether the event `connect` reaches a listener of the application. */
+function isHeard(pool: pg.Pool | undefined): boolean {
+  return pool?.rawListeners('connect').some(each => !OWN_LISTENERS.has(each) || isHeard(OWN_LISTENERS.get(each)?.())) === true
 }
 
 function listening(client: pg.ClientBase): Listening {

@@ -9,18 +9,18 @@
  */
 import { ConfigurationError } from '../../../core/support/errors.js'
 
-/** The members by their owner. `readyForQuery` and `_accumulateRows` are missing: they exist only after an answer. */
+/** The members by their owner. `readyForQuery` is missing: it exists only after an answer. */
 const MEMBERS = {
   Client: 'getTransactionStatus pipeline processID secretKey connection connectionParameters unref',
-  Connection: 'stream parsedStatements submittedNamedStatements close parse describe query sync cancel requestSsl _ending',
-  Query: `submit prepare hasBeenParsed _getRows _result _canceledDueToError handleRowDescription handleDataRow
-    handleCommandComplete handleReadyForQuery handleError`,
-  Result: '_parsers _types _prebuiltEmptyResultObject',
+  Connection: `stream parsedStatements submittedNamedStatements close parse bind describe execute sync cancel requestSsl
+    _ending`,
+  Query: `submit requiresPreparation queryMode handleRowDescription handleDataRow handleCommandComplete handleEmptyQuery
+    handleReadyForQuery handleError`,
 }
 
 interface ClientClass {
   new (config: object): { readonly connection?: object }
-  readonly Query?: new (text: string) => { readonly _result?: object; readonly handleDataRow?: unknown }
+  readonly Query?: new (text: string) => { readonly handleDataRow?: unknown }
 }
 
 /** Throws {@link ConfigurationError} for a class of clients that lacks a member, and names it. `whose` completes the message. */
@@ -35,7 +35,7 @@ export function checkDriver(Client: unknown, whose: string): void {
     )
   }
   const client = sampleOf(Client as ClientClass)
-  const samples = { Client: client, Connection: client.connection, Query: query, Result: query._result }
+  const samples = { Client: client, Connection: client.connection, Query: query }
   const missing = Object.entries(samples).flatMap(([owner, sample = {}]) =>
     MEMBERS[owner as keyof typeof MEMBERS]
       .split(/\s+/)

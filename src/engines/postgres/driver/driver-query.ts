@@ -39,44 +39,38 @@ export type QueryClass = new (
   callback: (error: Error | null, result: pg.QueryResult) => void,
 ) => DriverQuery
 
+/** All but `requiresPreparation` and the fields are the driver's interface for cursors and streams. */
 export interface DriverQuery {
-  name: string
-  readonly text: string
-  readonly _result: DriverResult
+  name: string | undefined
+  text: string
   query_timeout?: number | undefined
-  _accumulateRows?: unknown
-  _canceledDueToError: unknown
-  /** Sends the messages Execute and Sync. */
-  _getRows(wire: Wire): void
-  /** Returns an error instead of sending the query when a value cannot be sent. */
+  /** Whether the driver would use the extended protocol. */
+  requiresPreparation(): boolean
+  /** Returns an error instead of sending the query when it is not valid. */
   submit(wire: Wire): Error | null
-  hasBeenParsed(wire: Wire): boolean
-  prepare(wire: Wire): void
   handleRowDescription(message: unknown): void
   handleDataRow(message: unknown): void
   handleCommandComplete(message: unknown, wire: Wire): void
+  handleEmptyQuery(wire: Wire): void
   handleError(error: unknown, wire: Wire): void
   handleReadyForQuery(wire: Wire): void
 }
 
-interface DriverResult {
-  fields: Field[]
-  _parsers?: unknown[] | undefined
-  _types?: { getTypeParser(type: number, format: string): unknown } | undefined
-  _prebuiltEmptyResultObject?: object | null | undefined
-}
-
-export type Field = pg.FieldDef & { readonly constructor: new (...parts: unknown[]) => Field }
-
 /** The driver's protocol object of one connection. */
 export interface Wire {
-  readonly stream: { write(bytes: Uint8Array): boolean }
+  readonly stream: { write(bytes: Uint8Array): boolean; cork?(): void; uncork?(): void }
   readonly parsedStatements: Record<string, string | undefined>
-  readonly submittedNamedStatements: Record<string, string | undefined>
   close(message: { readonly type: 'S'; readonly name: string }): void
   parse(message: { readonly name: string; readonly text: string }): void
-  query(text: string): void
+  bind(message: { readonly statement: string }): void
+  describe(message: { readonly type: 'P' }): void
+  execute(message: object): void
   sync(): void
+}
+
+/** `undefined` for a client that is not of the driver's own class. */
+export function queryClassOf(connection: Connection): QueryClass | undefined {
+  return (connection.constructor as unknown as { readonly Query?: QueryClass }).Query
 }
 
 /**

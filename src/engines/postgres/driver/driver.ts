@@ -2,9 +2,8 @@
 import { createRequire } from 'node:module'
 import type pg from 'pg'
 import { requirePeer } from '../../../core/support/require-peer.js'
-import type { Connection, QueryClass, QueryInput } from './driver-query.js'
-import { rememberingClass } from './known-columns.js'
-import { type TimedQuery, timeoutOf, withTimeoutOf } from './query-timeout.js'
+import type { Connection, QueryInput } from './driver-query.js'
+import { timeoutOf } from './query-timeout.js'
 import { withSettings } from './with-settings.js'
 
 /** The `pg` module. */
@@ -58,20 +57,16 @@ export function statementText(input: QueryInput): string | undefined {
 /**
  * Sends a statement and calls back exactly once. The driver itself calls back twice for a value that it cannot
  * serialise, and throws for some inputs instead of calling back.
- *
- * With `extend`, the query object is of the class that `extend` makes of the driver's, and is returned.
  */
 export function send(
   connection: Connection,
   statement: QueryInput,
   values: readonly unknown[] | undefined,
   callback: QueryCallback,
-  extend?: Extend,
-): object | undefined {
-  const input = withWritableValues(withSafeName(statement))
+): void {
   let called = false
   let sending = true
-  const name = typeof input === 'string' ? undefined : input.name
+  let name: string | undefined
   const once: QueryCallback = (error, result) => {
     if (called) return
     called = true
@@ -80,17 +75,22 @@ export function send(
     callback(error, result)
   }
   const query = connection.query as (input: unknown, values?: unknown, callback?: QueryCallback) => void
-  let own: object | undefined
   try {
-    if (name) prepareUnlessPrepared(connection, name, input)
-    own = ownQuery(connection, input, values, once, extend)
-    if (own === undefined) query.call(connection, input, values, once)
-    else query.call(connection, own)
+    const input = prepareInput(connection, statement)
+    name = typeof input === 'string' ? undefined : input.name
+    query.call(connection, input, values, once)
   } catch (error) {
     process.nextTick(once, error as Error)
   }
   sending = false
-  return own
+}
+
+/** Returns the application's statement as the driver can take it. Call it directly before the statement is sent. */
+export function prepareInput(connection: Connection, statement: QueryInput): QueryInput {
+  if (typeof statement === 'string') return statement
+  const input = withWritableValues(withSafeName(statement)) as pg.QueryConfig
+  if (input.name) prepareUnlessPrepared(connection, input.name, input)
+  return input
 }
 
 /** The driver assigns the values to its copy of a statement. That would fail for a frozen object, or for a getter. */
@@ -107,7 +107,7 @@ const MAX_NAME_BYTES = 63
  * Removes the name of a statement if it is too long for the server. The server would cut it, and two statements could
  * get the same name: then one of them returns the rows of the other.
  */
-export function withSafeName(input: QueryInput): QueryInput {
+function withSafeName(input: QueryInput): QueryInput {
   if (typeof input === 'string' || typeof input.name !== 'string' || Buffer.byteLength(input.name) <= MAX_NAME_BYTES) return input
   return withSettings(input, { name: undefined })
 }
@@ -119,33 +119,6 @@ export function sendAndWait(connection: Connection, input: QueryInput): Promise<
   })
 }
 
-type Extend = (Query: QueryClass) => QueryClass
-
-/** Makes the query object for a statement. `undefined`: the driver may make it. */
-function ownQuery(connection: Connection, input: QueryInput, values: unknown, callback: QueryCallback, extend?: Extend) {
-  const Query = (connection.constructor as unknown as { readonly Query?: QueryClass }).Query
-  if (Query === undefined) return undefined
-  if (isOnlyNamed(input)) {
-    // The driver would copy the configuration property by property. That costs more than the rest of a small statement.
-    const Remembering = rememberingClass(Query)
-    const query = new (extend?.(Remembering) ?? Remembering)(input.text, values || input.values, callback)
-    query.name = input.name
-    query.query_timeout = (input as TimedQuery).query_timeout
-    return query
-  }
-  if (extend === undefined) return undefined
-  const query = new (extend(Query))(input, values, callback)
-  query.query_timeout = (input as TimedQuery).query_timeout
-  return query
-}
-
-/** Whether a statement has a name and a text, and no other settings than its values and a time-out. */
-function isOnlyNamed(input: QueryInput): input is pg.QueryConfig & { readonly name: string } {
-  if (typeof input === 'string' || typeof input.name !== 'string' || input.name === '') return false
-  for (const key in input) if (key !== 'name' && key !== 'text' && key !== 'values' && key !== 'query_timeout') return false
-  return typeof input.text === 'string'
-}
-
 /**
  * Makes sure that the server prepares a named statement that it may have refused.
  *
@@ -154,37 +127,13 @@ function isOnlyNamed(input: QueryInput): input is pg.QueryConfig & { readonly na
  * exist". So a statement that is not confirmed yet is closed and prepared again. Closing one that does not exist is
  * no error.
  */
-export function prepareUnlessPrepared({ connection: wire }: Connection, name: string, input: QueryInput): void {
+function prepareUnlessPrepared({ connection: wire }: Connection, name: string, input: QueryInput): void {
   const submitted = wire?.submittedNamedStatements
   if (submitted?.[name] === undefined || wire?.parsedStatements?.[name] !== undefined || wire?.close === undefined) return
   // The driver itself refuses a second text with the same name.
   if (submitted[name] !== (input as pg.QueryConfig).text) return
   delete submitted[name]
   wire.close({ type: 'S', name })
-}
-
-/**
- * Sends several statements in one round trip, and calls back with all answers. Each statement is a request of its own
- * (it ends with a Sync message). So the second statement begins when the first one has ended and, outside a
- * transaction, has committed.
- */
-export function sendTogether(
-  connection: Connection,
-  statements: readonly (readonly [QueryInput, (readonly unknown[] | undefined)?])[],
-  callback: (answers: readonly Answer[]) => void,
-): void {
-  const answers: Answer[] = new Array(statements.length)
-  let left = statements.length
-  pipelined(connection, statements[0]![0], restore => {
-    statements.forEach(([input, values], index) => {
-      send(connection, input, values, (error, result) => {
-        answers[index] = error ? { error } : { result }
-        if (--left > 0) return
-        restore()
-        callback(answers)
-      })
-    })
-  })
 }
 
 /**
@@ -200,40 +149,9 @@ export function inputForRetry(input: QueryInput, connection: Connection, spentMs
   return withSettings(input, { name: undefined, query_timeout: limitMs && Math.max(1, limitMs - spentMs) })
 }
 
-/**
- * Sends the statements of a transaction, each when the previous one has been answered. Calls back with all answers.
- * Statements behind one that fails are not sent, and get its error. Only the last one is, since it ends the transaction.
- */
-export function sendInTurn(
-  connection: Connection,
-  statements: readonly (readonly [QueryInput, (readonly unknown[] | undefined)?])[],
-  callback: (answers: readonly Answer[]) => void,
-  answers: readonly Answer[] = [],
-): void {
-  const statement = statements[answers.length]
-  if (statement === undefined) {
-    callback(answers)
-    return
-  }
-  send(connection, statement[0], statement[1], (error, result) => {
-    const skipped = statements.slice(answers.length + 1, -1).map(() => ({ error: error! }))
-    sendInTurn(connection, statements, callback, [...answers, ...(error ? [{ error }, ...skipped] : [{ result }])])
-  })
-}
-
-/**
- * Pipelines the statements that `sendAll` sends, and puts them into one write to the socket. All get the time-out of
- * the application's statement `input`. At the last answer, call `restore`: it puts the connection back into its mode.
- */
-export function pipelined(connection: Connection, input: QueryInput, sendAll: (restore: () => void) => void): void {
-  const stream = connection.connection?.stream
-  const wasPipelined = setPipelined(connection, true)
-  stream?.cork?.()
-  try {
-    withTimeoutOf(input, connection, () => sendAll(() => void setPipelined(connection, wasPipelined)))
-  } finally {
-    stream?.uncork?.()
-  }
+/** Whether the server has answered everything that was sent. */
+export function hasAllAnswers(connection: Connection): boolean {
+  return connection.readyForQuery === true
 }
 
 /** Whether statements are sent before earlier ones have been answered. */
@@ -248,10 +166,6 @@ export function setPipelined(client: pg.ClientBase, isOn: boolean): boolean {
   connection.pipeline = isOn
   return wasOn
 }
-
-export type Answer =
-  | { readonly error: Error; readonly result?: undefined }
-  | { readonly result: pg.QueryResult; readonly error?: undefined }
 
 /**
  * Connects a `pg` client to its server. Uses the callback form of `connect`, since applications that replace

@@ -3,7 +3,7 @@ import type pg from 'pg'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import { lentClient, whileSetUp } from '../connections/lent-client.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
-import { emitConnect } from '../connections/set-up.js'
+import { emitConnect, ownListener } from '../connections/set-up.js'
 import { clientsOf } from '../driver/client-fields.js'
 import type { QueryInput } from '../driver/driver.js'
 import { isSubmittable, type Submittable } from '../driver/submittable.js'
@@ -103,7 +103,8 @@ function combinedFields(nodes: RoutedPoolOptions['nodes'], requests: PoolRequest
  */
 export function forwardEvents(node: PostgresNode, pool: () => RoutedPool): void {
   if (!node.owned) return
-  node.pool.on('connect', client => whileSetUp(client, emitConnect(pool(), lentClient(client))))
+  const passOn = (client: pg.PoolClient) => whileSetUp(client, emitConnect(pool(), lentClient(client)))
+  node.pool.on('connect', ownListener(passOn, pool))
   node.pool.on('remove', client => pool().emit('remove', lentClient(client)))
   // An "error" event without a listener throws. The node's pool replaces a broken idle connection by itself.
   node.pool.on('error', (error, client) => pool().listenerCount('error') > 0 && pool().emit('error', error, lentClient(client)))

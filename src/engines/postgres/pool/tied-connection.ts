@@ -4,23 +4,21 @@ import type { Transaction } from '../../../core/execution/transaction.js'
 import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../../core/execution/transaction-steps.js'
 import { type ClientStatement, type Effect, SqlTiedConnection } from '../../sql/tied-connection.js'
 import type { Lease } from '../connections/lease.js'
+import type { PooledRow } from '../connections/pooler.js'
 import { settleOnFailure } from '../driver/cursor-failure.js'
 import { isPipelined, type QueryInput, send } from '../driver/driver.js'
 import { breaksConnection, isDriverTimeout, isServerError } from '../driver/driver-errors.js'
-import { type Submittable, sendSubmittable } from '../driver/submittable.js'
+import type { Reply } from '../driver/steps.js'
+import { type Submittable, sendSubmittable, whenSettled } from '../driver/submittable.js'
 import type { PostgresTypes } from '../postgres-types.js'
+import { finish, Interrupt } from '../send/interrupt.js'
+import type { Asks } from '../send/plan.js'
 import { endLongCommit, REMOTE_APPLY_LOCAL } from '../send/remote-apply.js'
+import { askPosition, positionIn, sendStatement } from '../send/send.js'
 import type { Statements } from '../send/statements.js'
+import { ServerReplacedError } from '../server/answerer.js'
 import { OWN_TYPES } from '../server/own-types.js'
 import type { Classified } from '../statement/classified.js'
-import {
-  askPosition,
-  type PositionAnswer,
-  type StatementAnswer,
-  sendAndAsk,
-  sendCheckedBegin,
-  shownUpTo,
-} from './ask-position.js'
 import { KeptLease } from './kept-lease.js'
 import { takesLock, warnOfLeftLock } from './left-locks.js'
 import { byValues, copyOf, effectOf } from './local-settings.js'
@@ -158,42 +156,51 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
   }
 
   /**
-   * The answer that the application gets if one of our statements has aborted its transaction. The server would only say
+   * The error that the application gets, also if one of our statements has aborted its transaction. The server would only say
    * that the transaction is aborted, or answer the COMMIT with ROLLBACK and no error.
    */
-  #withOwnError({ answer, asked }: StatementAnswer, { statement }: Classified): StatementAnswer['answer'] {
-    const isAbortedBehind = answer.error === undefined && this.inTransaction && statement.kind !== 'end'
-    const own = this.#ownError ?? (isAbortedBehind ? asked?.bound?.error : undefined)
+  #errorOf(error: unknown, { result, positionError }: Reply, { statement }: Classified): unknown {
+    const isAbortedBehind = error === undefined && !this.onPrimary && this.inTransaction && statement.kind !== 'end'
+    const own = this.#ownError ?? (isAbortedBehind ? positionError : undefined)
     this.#ownError = undefined
-    if (own !== undefined) return { error: own }
-    const isUndone = statement.commits && answer.result?.command === 'ROLLBACK' && !this.#hasToldError
-    return isUndone ? { error: new Error(ABORTED) } : answer
+    if (own !== undefined || error !== undefined) return own ?? error
+    return statement.commits && result?.command === 'ROLLBACK' && !this.#hasToldError ? new Error(ABORTED) : undefined
+  }
+
+  #asksOf({ statement }: Classified, needsPosition: boolean): Asks {
+    // Another server may have taken over behind a pooler.
+    const mayBeReplaced = this.lease.pooler !== undefined && !this.target.node.balanced
+    if (mayBeReplaced && !this.inTransaction && statement.transactionAfter === 'open') return 'begin'
+    return !needsPosition ? 'nothing' : this.onPrimary ? 'commit' : 'bound'
   }
 
   #send(
     { input, values, classified, options }: ClientStatement<PostgresTypes>,
-    { asks, policy }: StepPlan,
+    { asks: needsPosition, policy }: StepPlan,
   ): Promise<StepAnswer<pg.QueryResult>> {
-    const { lease, target } = this
-    const { kept } = this.transaction
+    const { target } = this
+    const { kept: lease } = this.transaction
     this.#note(classified)
     const stopWatching = policy?.remoteApply
-      ? endLongCommit(lease, target, policy.timeoutMs, this.#statements.executor.clock)
+      ? endLongCommit(this.lease, target, policy.timeoutMs, this.#statements.executor.clock)
       : undefined
     const timer = timed(lease.connection, input, options.signal)
-    const own = { input: timer.input, values }
-    // Another server may have taken over behind a pooler.
-    const checks =
-      lease.pooler !== undefined &&
-      !target.node.balanced &&
-      !this.inTransaction &&
-      classified.statement.transactionAfter === 'open'
-    const sent = checks ? sendCheckedBegin(kept, own) : sendAndAsk(kept, target, own, classified, asks, timer.signal)
-    return sent.then(answered => {
-      this.timeout = timer.stop()
-      const { result, error } = this.#withOwnError(answered, classified)
-      const told = this.#answerOf(result, error, answered.asked)
-      return stopWatching === undefined ? told : stopWatching().then(() => told)
+    const sending = { lease, target, interrupt: Interrupt.of(timer.signal, lease, target) }
+    const asks = this.#asksOf(classified, needsPosition)
+    return new Promise(resolve => {
+      const end = (reply: Reply) =>
+        finish(sending, reply.error, failure => {
+          this.timeout = timer.stop()
+          const isReplaced = asks === 'begin' && !lease.pooler!.noteAnswer(reply.position as PooledRow, lease.identity)
+          const error = this.#errorOf(failure ?? (isReplaced ? new ServerReplacedError() : undefined), reply, classified)
+          const asked = asks === 'commit' || asks === 'bound' ? reply : undefined
+          const told = this.#answerOf(error === undefined ? reply.result : undefined, error, asked)
+          resolve(stopWatching === undefined ? told : stopWatching().then(() => told))
+        })
+      sendStatement(lease, { input: timer.input, values, statement: classified.statement, asks }, reply => {
+        if (asks === 'nothing' && reply.error !== undefined) whenSettled(lease.connection, reply.error, () => end(reply))
+        else end(reply)
+      })
     })
   }
 
@@ -217,7 +224,7 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
     if (statement.changesReading || (state === 'any' && statement.kind !== 'session')) this.transaction.kept.searchPath = null
   }
 
-  #answerOf(result: pg.QueryResult | undefined, error: unknown, asked?: PositionAnswer): StepAnswer<pg.QueryResult> {
+  #answerOf(result: pg.QueryResult | undefined, error: unknown, asked?: Reply): StepAnswer<pg.QueryResult> {
     this.#hasToldError ||= error !== undefined
     return {
       result,
@@ -227,7 +234,7 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
       isRefused: isServerError(error),
       // The server also answers ROLLBACK to the COMMIT of a failed transaction, and to ROLLBACK TO a savepoint.
       isRolledBack: result?.command === 'ROLLBACK',
-      position: async () => shownUpTo(asked ?? (await askPosition(this.lease)), this.lease),
+      position: () => (asked === undefined ? askPosition(this.lease) : positionIn(asked.position, this.lease)),
     }
   }
 }

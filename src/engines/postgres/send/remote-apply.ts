@@ -12,15 +12,14 @@
 import type { Clock, Timer } from '../../../core/support/clock.js'
 import type { Lease } from '../connections/lease.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
-import type { Captured } from '../driver/capture-query.js'
-import { type Answer, destroy, pipelined, type QueryCallback, type QueryInput, send } from '../driver/driver.js'
+import { destroy, type QueryInput, sendAndWait } from '../driver/driver.js'
 import { timeoutOf } from '../driver/query-timeout.js'
-import { sendWithCapture } from './capture.js'
+import { Reply } from '../driver/steps.js'
+import { type Sendable, sendStatement } from './send.js'
 
 /** Makes the COMMIT of an open transaction wait for standbys. To be sent before the COMMIT. */
 export const REMOTE_APPLY_LOCAL = "SET LOCAL synchronous_commit = 'remote_apply'"
 const REMOTE_APPLY = "SET synchronous_commit = 'remote_apply'"
-const BACK = 'RESET synchronous_commit'
 
 /**
  * Sends a statement whose commit waits for the standbys. After `timeoutMs` the server is asked to stop waiting. The
@@ -30,34 +29,23 @@ const BACK = 'RESET synchronous_commit'
 export async function sendDurably(
   lease: Lease,
   target: PostgresNode,
-  input: QueryInput,
-  values: readonly unknown[] | undefined,
+  sendable: Sendable,
   timeoutMs: number,
   clock: Clock,
-): Promise<{ readonly answer: Answer; readonly captured: Captured }> {
+): Promise<Reply> {
   const { connection } = lease
-  const set = await new Promise<Answer>(resolve => {
-    const answered: QueryCallback = (error, result) => resolve(error ? { error } : { result })
-    send(connection, { text: REMOTE_APPLY, query_timeout: timeoutOf(connection, input) } as QueryInput, undefined, answered)
-  })
-  if (set.error !== undefined) return { answer: set, captured: undefined }
+  try {
+    await sendAndWait(connection, { text: REMOTE_APPLY, query_timeout: timeoutOf(connection, sendable.input) } as QueryInput)
+  } catch (error) {
+    return Object.assign(new Reply(), { error })
+  }
   const stopWatching = endLongCommit(lease, target, timeoutMs, clock)
-  return new Promise(resolve => {
-    pipelined(connection, input, restore => {
-      sendWithCapture(connection, input, values, (answer, captured) => {
-        // This is the last answer. The connection must not be given back earlier, nor while a request to stop waiting
-        // is under way.
-        const settle = async (error?: unknown) => {
-          await stopWatching()
-          restore()
-          // With the setting still on, the next user's commits would wait for standbys, and nothing would end that.
-          if (error) destroy(connection)
-          resolve({ answer, captured })
-        }
-        send(connection, BACK, undefined, error => void settle(error))
-      })
-    })
-  })
+  const reply = await new Promise<Reply>(resolve => sendStatement(lease, { ...sendable, needs: 'remote-apply' }, resolve))
+  // The connection must not be given back while a request to stop waiting is under way.
+  await stopWatching()
+  // With the setting still on, the next user's commits would wait for standbys, and nothing would end that.
+  if (reply.cleanUp === undefined) destroy(connection)
+  return reply
 }
 
 /**

@@ -2,7 +2,8 @@
 import type pg from 'pg'
 import type { Node } from '../../../core/cluster/node.js'
 import type { ReadScope, Scope } from '../../../core/execution/execution-context.js'
-import type { ReadOptions, SendRead } from '../../../core/execution/reads.js'
+import type { ReadAnswer, ReadForm } from '../../../core/execution/read-form.js'
+import type { SendRead } from '../../../core/execution/reads.js'
 import type { Sent } from '../../../core/execution/sent.js'
 import type { WriteOptions, WritePlan } from '../../../core/execution/writes.js'
 import {
@@ -13,8 +14,7 @@ import {
   type SqlStatementsOptions,
 } from '../../sql/statements.js'
 import type { Lease } from '../connections/lease.js'
-import type { Captured } from '../driver/capture-query.js'
-import { type Answer, inputForRetry, type QueryInput, statementText } from '../driver/driver.js'
+import { inputForRetry, type QueryInput, statementText } from '../driver/driver.js'
 import {
   codeOf,
   isCatalogError,
@@ -24,6 +24,7 @@ import {
   withCallersStack,
 } from '../driver/driver-errors.js'
 import { ownRows } from '../driver/own-rows.js'
+import type { Reply } from '../driver/steps.js'
 import { cancelByStandIn } from '../pool/stand-in-id.js'
 import { forClient } from '../pool/untied-reads.js'
 import type { PostgresTypes } from '../postgres-types.js'
@@ -31,10 +32,10 @@ import { PreparedTransactions } from '../server/prepared-transactions.js'
 import type { CatalogClassifier } from '../statement/catalog-classifier.js'
 import type { Classified } from '../statement/classified.js'
 import { withoutValues } from '../without-values.js'
-import { capturedPosition, sendReadOnly, sendStatement } from './capture.js'
 import { finishForError, Interrupt } from './interrupt.js'
 import { sendRead } from './read.js'
 import { sendDurably } from './remote-apply.js'
+import { commitIn, type Sendable, sendStatement } from './send.js'
 import { needsCatalog, waitsForCatalog } from './waits-for-catalog.js'
 
 type Pending = PendingStatement<PostgresTypes>
@@ -49,6 +50,7 @@ export class Statements extends SqlStatements<PostgresTypes> {
   readonly classifier: CatalogClassifier
   readonly preparedTransactions = new PreparedTransactions()
   readonly textOf = statementText
+  protected override readonly intercept = cancelByStandIn
   protected readonly ownRows = ownRows
   protected readonly withoutValues = withoutValues
   readonly #waitForCatalog: boolean
@@ -77,14 +79,6 @@ export class Statements extends SqlStatements<PostgresTypes> {
     return withCallersStack(error)
   }
 
-  protected override route(scope: Scope, statement: Pending): Promise<pg.QueryResult> {
-    const { input, values, options, on } = statement
-    return (
-      cancelByStandIn(input, values)?.then(answer => this.run(scope, answer, undefined, options, on)) ??
-      super.route(scope, statement)
-    )
-  }
-
   /**
    * Classifies the statement again if the connection has another search path than expected. There a name may mean
    * another object.
@@ -105,97 +99,86 @@ export class Statements extends SqlStatements<PostgresTypes> {
     return statement.input
   }
 
-  protected read(scope: ReadScope, statement: Pending, read: ReadOptions<pg.QueryResult>): Promise<pg.QueryResult> {
-    return this.executor.read(scope, read, this.#senderOf(statement))
+  protected readerOf(_scope: ReadScope, statement: Pending): SendRead<Lease, pg.QueryResult> {
+    return forClient(statement.options, this.executor, (lease, node, form) => this.#sendRead(statement, lease, node, form))
   }
 
-  /** Returns the function that sends the statement as a read, on the connection that the executor has chosen. */
-  #senderOf(statement: Pending): SendRead<Lease, pg.QueryResult> {
+  #sendRead(statement: Pending, lease: Lease, node: Node, form: ReadForm): Promise<ReadAnswer<pg.QueryResult>> {
     const { values, text, options } = statement
-    const sendOnLease: SendRead<Lease, pg.QueryResult> = async (lease, node, form) => {
-      const classified = this.#classifiedFor(lease, statement)
-      if (!this.mayRead(classified, node)) {
-        lease.release()
-        throw new PrimaryNeeded('needs-primary')
-      }
-      const target = this.executor.targetOf(node)
-      const interrupt = Interrupt.of(options.signal, lease, target)
-      lease.uses(classified.state)
-      try {
-        return await sendRead(form, {
-          lease,
-          target,
-          interrupt,
-          input: () => this.#inputFor(lease, statement),
-          values,
-          statement: classified.statement,
-          isGuarded: classified.reachesCode === true,
-          repeatable: classified.state === 'none' && !classified.reachesCode && options.signal === undefined ? text : undefined,
-          fromAnyServer: node.balanced,
-        })
-      } catch (error) {
-        const refusal = { node: node.id, cause: error }
-        if (node.role === 'replica' && (isCatalogError(error) || isOutdatedPlan(error)))
-          throw new PrimaryNeeded('behind', refusal)
-        if (isOutdatedPlan(error)) throw new PrimaryNeeded('behind')
-        const isRefused = node.role === 'replica' ? rerouteReasonOf(error, true) === 'needs-primary' : codeOf(error) === READ_ONLY
-        throw isRefused ? new PrimaryNeeded('needs-primary', refusal) : error
-      }
-    }
-    return forClient(options, this.executor, sendOnLease)
-  }
-
-  protected write(scope: Scope, statement: Pending, write: WriteOptions<pg.QueryResult, Lease>): Promise<pg.QueryResult> {
-    const { input, classified, options, on, firstSentAt } = statement
-    const mayRepeat = typeof input === 'object' && input.name !== undefined && on === undefined && firstSentAt === undefined
-    const send = (lease: Lease, node: Node, plan: WritePlan) => this.#sendWrite(statement, lease, node, plan)
-    const sent = this.executor.write(scope, write, forClient(options, this.executor, send, false))
-    // After a migration, the server refuses a prepared statement whose columns have changed. The second time it has no name.
-    const repeated = (error: unknown) => (isRefusedPlan(error) ? this.write(scope, statement, write) : Promise.reject(error))
-    const asWrite = (error: unknown) =>
-      codeOf(error) === READ_ONLY
-        ? this.moveToPrimary(scope, statement, new PrimaryNeeded('needs-primary'))
-        : Promise.reject(error)
-    const tried = isGuarded(statement) ? sent.catch(asWrite) : sent
-    const result = mayRepeat ? tried.catch(repeated) : tried
-    if (classified.statement.prepared === undefined) return result
-    return result.then(done => {
-      this.preparedTransactions.note(classified.statement, [])
-      return done
-    })
-  }
-
-  #sendWrite(statement: Pending, lease: Lease, node: Node, plan: WritePlan) {
-    const { values, options, on } = statement
-    const { clock } = this.executor
     const classified = this.#classifiedFor(lease, statement)
-    const input = this.#inputFor(lease, statement)
+    if (!this.mayRead(classified, node)) {
+      lease.release()
+      return Promise.reject(new PrimaryNeeded('needs-primary'))
+    }
     const target = this.executor.targetOf(node)
     const interrupt = Interrupt.of(options.signal, lease, target)
-    const guarded = isGuarded(statement)
-    const mayLeaveAnything = classified.statement.transactionAfter === 'open' || (classified.reachesCode === true && !guarded)
-    lease.uses(mayLeaveAnything ? 'any' : classified.state)
-    const sent = (answer: Answer, captured: Captured): Sent<pg.QueryResult> => {
-      if (classified.statement.changesCatalog) this.classifier.invalidate()
+    lease.uses(classified.state)
+    const sending = {
+      lease,
+      target,
+      interrupt,
+      input: () => this.#inputFor(lease, statement),
+      values,
+      statement: classified.statement,
+      isGuarded: classified.reachesCode === true,
+      repeatable: classified.state === 'none' && !classified.reachesCode && options.signal === undefined ? text : undefined,
+      fromAnyServer: node.balanced,
+    }
+    return sendRead(form, sending, error => refusalOf(error, node) ?? error)
+  }
+
+  protected writerOf(scope: Scope, statement: Pending, options: WriteOptions<pg.QueryResult, Lease>) {
+    const { input, on, firstSentAt } = statement
+    const sendOn = (lease: Lease, node: Node, plan: WritePlan) => this.#sendWrite(statement, lease, node, plan)
+    const send = forClient(statement.options, this.executor, sendOn, false)
+    const mayRepeat = typeof input === 'object' && input.name !== undefined && on === undefined && firstSentAt === undefined
+    if (!mayRepeat && !isGuarded(statement)) return { options, send }
+    const recover = (error: unknown) => {
+      // After a migration, the server refuses a prepared statement whose columns have changed. The second time it has no name.
+      if (mayRepeat && isRefusedPlan(error)) return this.write(scope, statement, options)
+      const hasWritten = isGuarded(statement) && codeOf(error) === READ_ONLY
+      return hasWritten ? this.moveToPrimary(scope, statement, new PrimaryNeeded('needs-primary')) : Promise.reject(error)
+    }
+    return { options, send, recover }
+  }
+
+  #sendWrite(pending: Pending, lease: Lease, node: Node, { capture, policy }: WritePlan): Promise<Sent<pg.QueryResult>> {
+    const { values, options, on } = pending
+    const classified = this.#classifiedFor(lease, pending)
+    const { statement } = classified
+    const input = this.#inputFor(lease, pending)
+    const target = this.executor.targetOf(node)
+    const interrupt = Interrupt.of(options.signal, lease, target)
+    const guarded = isGuarded(pending)
+    const mayLeaveAnything = statement.transactionAfter === 'open' || (classified.reachesCode === true && !guarded)
+    const state = mayLeaveAnything ? 'any' : classified.state
+    lease.uses(state)
+    // Through a pooler, the position query also tells whether a standby has answered the read.
+    const asks = capture || (lease.pooler !== undefined && statement.kind === 'read') ? 'commit' : 'nothing'
+    const needs = state === 'any' && lease.wasReset !== undefined ? 'reset' : undefined
+    const sendable: Sendable = { input, values, statement, asks, isGuarded: guarded, needs }
+    const sent = ({ result, error, position }: Reply): Sent<pg.QueryResult> => {
+      if (statement.changesCatalog) this.classifier.invalidate()
+      if (statement.prepared !== undefined && error === undefined) this.preparedTransactions.note(statement, [])
       return {
-        result: answer.result,
-        error: answer.error,
-        captured: capturedPosition(captured, lease),
+        result: error === undefined ? result : undefined,
+        error,
+        captured: commitIn(position, lease),
         release: () => {
           if (on === undefined) this.#warnOfState(lease, classified)
-          return finishForError({ lease, target, interrupt }, answer.error && withCallersStack(answer.error))
+          return finishForError({ lease, target, interrupt }, error && withCallersStack(error))
         },
       }
     }
-    const { policy } = plan
-    // Through a pooler, the question for the position also tells whether a standby has answered the read.
-    const capture = plan.capture || (lease.pooler !== undefined && classified.statement.kind === 'read')
-    if (guarded) return sendReadOnly(lease, [input, values], classified.statement, capture, sent)
     // Through a pooler the setting may reach another session than the statement. Tidemark waits for the nodes anyway.
-    if (!policy?.remoteApply || lease.pooler) return sendStatement(lease, input, values, classified, capture, sent)
-    return sendDurably(lease, target, input, values, policy.timeoutMs, clock).then(({ answer, captured }) =>
-      sent(answer, captured),
-    )
+    if (policy?.remoteApply && !guarded && lease.pooler === undefined)
+      return sendDurably(lease, target, sendable, policy.timeoutMs, this.executor.clock).then(sent)
+    return new Promise(resolve => {
+      sendStatement(lease, sendable, reply => {
+        if (reply.cleanUp !== undefined) lease.wasReset?.(reply.cleanUp)
+        resolve(sent(reply))
+      })
+    })
   }
 
   /**
@@ -209,7 +192,16 @@ export class Statements extends SqlStatements<PostgresTypes> {
   }
 }
 
-/** Whether a read on the primary gets the guard (`guard.ts`). A client that keeps its connection also keeps what it leaves. */
+/** Why the primary must run a read that has failed with this error. `undefined`: it need not. */
+function refusalOf(error: unknown, node: Node): PrimaryNeeded | undefined {
+  const refusal = { node: node.id, cause: error }
+  if (node.role === 'replica' && (isCatalogError(error) || isOutdatedPlan(error))) return new PrimaryNeeded('behind', refusal)
+  if (isOutdatedPlan(error)) return new PrimaryNeeded('behind')
+  const isRefused = node.role === 'replica' ? rerouteReasonOf(error, true) === 'needs-primary' : codeOf(error) === READ_ONLY
+  return isRefused ? new PrimaryNeeded('needs-primary', refusal) : undefined
+}
+
+/** Whether a read on the primary gets the guard (`plan.ts`). A client that keeps its connection also keeps what it leaves. */
 function isGuarded({ on, classified: { onlyReads, reachesCode } }: Pending): boolean {
   return on === undefined && onlyReads === true && reachesCode === true
 }

@@ -7,7 +7,7 @@ export const OWN_TYPES = {
     type === BOOL ? toBoolean : type === INT4 ? toInteger : String,
 }
 
-const BOOL = 16
+export const BOOL = 16
 const INT4 = 23
 
 /** Converts a value from the server to a boolean. The value is text, or bytes if the application has set its pool to binary values. */

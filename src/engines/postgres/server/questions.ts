@@ -21,12 +21,11 @@ import { searchPath } from '../statement/index.js'
 import { VIEW } from './connection-view.js'
 import { STORED } from './decisions.js'
 import { FUNCTION_SCHEMA, type FunctionSchema, serverFunction } from './grants.js'
-import { OWN_TYPES } from './own-types.js'
+import type { Column, OwnSql } from './own-sql.js'
+import { BOOL, OWN_TYPES } from './own-types.js'
 import type { CheckRow } from './position-query.js'
 
-export interface Question {
-  readonly name?: string
-  readonly text: string
+export interface Question extends OwnSql {
   readonly types: typeof OWN_TYPES
 }
 
@@ -42,6 +41,11 @@ export interface Questions {
    * tells which server it is.
    */
   readonly position: Question
+  /**
+   * Where does the primary's WAL end? It follows each commit. This is the insert LSN, not the flush LSN: with
+   * `synchronous_commit = off`, which any transaction can set, a COMMIT returns before its record is flushed.
+   */
+  readonly capture: Question
   /** As `position`, and which transactions have ended (`latest-question.ts`). */
   readonly latest: Question
   /**
@@ -95,6 +99,15 @@ const POSITION = `(SELECT pg_catalog.pg_is_in_recovery() AS recovering,
               ELSE pg_catalog.pg_current_wal_insert_lsn() END AS applied
        OFFSET 0) p`
 
+const WHERE_COLUMNS = [{ name: 'recovering', dataTypeID: BOOL }, { name: 'received' }, { name: 'applied' }, { name: 'timeline' }]
+
+const CAPTURE: Question = {
+  name: 'tidemark_capture',
+  text: 'SELECT pg_catalog.pg_current_wal_insert_lsn() AS applied',
+  columns: [{ name: 'applied' }],
+  types: OWN_TYPES,
+}
+
 /** The setting in which each database session notes its server, and when that server started: see `pooler.ts`. */
 const NOTE = 'tidemark.incarnation'
 /**
@@ -113,10 +126,12 @@ function questionsOf({ received, checkpointer, record, maySee }: RestrictedFacts
   const pid = 'pg_catalog.pg_backend_pid() AS pid'
   const whichServer = `${pid}, coalesce(${NOTED}, pg_catalog.set_config('${NOTE}', ${incarnation}, false)) AS incarnation`
   // Through a pooler nothing is prepared: its next session may lack the statement.
-  const frequent = (name: string, columns: string): Question =>
+  const frequent = (name: string, list: string, columns: readonly Column[]): Question =>
     isPooled
-      ? question(`SELECT ${columns}, ${whichServer} FROM ${POSITION}`)
-      : { name, ...question(`SELECT ${columns} FROM ${POSITION}`) }
+      ? question(`SELECT ${list}, ${whichServer} FROM ${POSITION}`)
+      : { name, columns, ...question(`SELECT ${list} FROM ${POSITION}`) }
+  const position = frequent('tidemark_position', where, WHERE_COLUMNS)
+  const snapshot = 'pg_catalog.pg_current_snapshot()::text AS snapshot'
   return {
     check: question(`SELECT ${where}, ${pid}, ${incarnation} AS incarnation,
        (SELECT system_identifier::text FROM pg_catalog.pg_control_system()) AS system,
@@ -129,8 +144,9 @@ function questionsOf({ received, checkpointer, record, maySee }: RestrictedFacts
        ${VIEW},
        ${STORED}
 FROM ${POSITION}`),
-    position: frequent('tidemark_position', where),
-    latest: frequent('tidemark_latest', `${where}, pg_catalog.pg_current_snapshot()::text AS snapshot`),
+    position,
+    capture: isPooled ? position : CAPTURE,
+    latest: frequent('tidemark_latest', `${where}, ${snapshot}`, [...WHERE_COLUMNS, { name: 'snapshot' }]),
     whichServer: question(
       `SELECT pg_catalog.pg_is_in_recovery() AS recovering, NULL AS applied, NULL AS timeline, ${pid}, ${NOTED} AS incarnation`,
     ),

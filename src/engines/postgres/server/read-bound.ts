@@ -40,15 +40,10 @@ export function upperBoundOf(row: PositionRow, identity: ServerIdentity): Positi
  * Reads the upper bound of the data that a read has shown from the position that the server told right after the read.
  * `undefined` when the answer does not give one.
  */
-export function boundIn(answer: RowsAnswer | undefined, identity: ServerIdentity): Position | undefined {
-  const row = answer?.result?.rows[0] as CheckRow | PositionRow | undefined
+export function boundIn(row: CheckRow | PositionRow | undefined, identity: ServerIdentity): Position | undefined {
   try {
     return row && upperBoundOf(row, 'system' in row ? identityOf(row) : identity)
   } catch {
     return undefined
   }
-}
-
-interface RowsAnswer {
-  readonly result?: { readonly rows: readonly unknown[] } | undefined
 }

@@ -1,6 +1,6 @@
 /**
  * Finds out from a function's source whether it does more than its label says. This only decides where a statement
- * goes. If it is wrong, the server refuses the write and undoes the rest (`guard.ts`).
+ * goes. If it is wrong, the server refuses the write and undoes the rest (`send/plan.ts`).
  *
  * PostgreSQL lets a STABLE function call volatile ones. Suppose that `set_tenant()` calls `set_config()` and is wrongly
  * labelled STABLE. A client that calls it must keep its connection, or the tenant would be gone at its next statement.

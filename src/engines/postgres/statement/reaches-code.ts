@@ -2,7 +2,7 @@
  * Finds out whether a statement may run code of the application: a function, a view, a policy, a trigger or a rule.
  *
  * What that code does is not asked here. Any program may replace it at any moment, and no reading of its source is
- * certain. So the server undoes what such a statement has left on its connection: see `guard.ts` for reads, and
+ * certain. So the server undoes what such a statement has left on its connection: see `send/plan.ts` for reads, and
  * `reset-connection.ts` for everything else.
  */
 import type { Catalog } from './catalog.js'

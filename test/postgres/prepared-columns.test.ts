@@ -1,4 +1,4 @@
-/** After the first answer, a prepared statement's columns are not described again. Nobody may notice, except by the speed. */
+/** A named statement gives the columns that it would give with the driver alone, also after they have changed. */
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
@@ -8,8 +8,6 @@ import { openDatabase } from '../support/database.js'
 let cluster: Cluster
 let db: Tidemark
 let plain: pg.Client
-/** Counts the descriptions that Tidemark's only connection has received. */
-let described = 0
 
 beforeAll(async () => {
   cluster = await startCluster({ replicas: 0 })
@@ -18,11 +16,7 @@ beforeEach(async () => {
   await cluster.query('primary', 'DROP TABLE IF EXISTS notes')
   await cluster.query('primary', 'CREATE TABLE notes (id int PRIMARY KEY, body text, at date)')
   await cluster.query('primary', `INSERT INTO notes VALUES (1, 'one', '2026-01-01'), (2, NULL, NULL)`)
-  db = await openDatabase(cluster, { pool: { max: 1 } })
-  db.pool.on('connect', client => {
-    const { connection } = client as unknown as { connection: { on(event: string, listener: () => void): void } }
-    connection.on('rowDescription', () => described++)
-  })
+  db = await openDatabase(cluster, { pool: { max: 1 }, waitForCatalog: true })
   plain = new pg.Client({ connectionString: cluster.url('primary') })
   await plain.connect()
 })
@@ -34,13 +28,11 @@ afterAll(async () => {
   await cluster?.close()
 })
 
-/** Runs a statement three times. The last time, the server does not describe its columns. */
+/** Runs a statement three times, so that the last run uses a prepared one. */
 async function askThrice(config: pg.QueryConfig, on: { query(config: pg.QueryConfig): Promise<pg.QueryResult> } = db.eventual) {
   await on.query(config)
   await on.query(config)
-  const before = described
-  const result = await on.query(config)
-  return { result, wasDescribed: described > before }
+  return { result: await on.query(config) }
 }
 
 describe('the result is the driver’s own', () => {
@@ -52,8 +44,7 @@ describe('the result is the driver’s own', () => {
     ['a write without rows', `UPDATE notes SET body = 'new' WHERE id = 1`],
     ['a write with rows', `UPDATE notes SET body = 'new' WHERE id = 1 RETURNING *`],
   ])('%s', async (_, text) => {
-    const { result, wasDescribed } = await askThrice({ name: 'asked', text })
-    expect(wasDescribed).toBe(false)
+    const { result } = await askThrice({ name: 'asked', text })
     const { command, rowCount, fields, rows } = await plain.query({ name: 'asked', text })
     expect(result).toMatchObject({ command, rowCount })
     expect(result.rows).toEqual(rows)
@@ -75,19 +66,6 @@ describe('the result is the driver’s own', () => {
   })
 })
 
-test('the columns are still known after the connection was reset for its next user', async () => {
-  const config = { name: 'asked', text: 'SELECT id FROM notes' }
-  await askThrice(config)
-  const client = await db.pool.connect()
-  await client.query('CREATE TEMP TABLE mine ()')
-  client.release()
-  // The reset comes first, and its own questions are described.
-  await db.eventual.query('SELECT 1')
-  const before = described
-  await db.eventual.query(config)
-  expect(described).toBe(before)
-})
-
 describe('columns that change', () => {
   const config = { name: 'asked', text: 'SELECT * FROM notes WHERE id = 1' }
   const MIGRATION = 'ALTER TABLE notes DROP COLUMN at; ALTER TABLE notes RENAME COLUMN body TO contents'
@@ -97,9 +75,8 @@ describe('columns that change', () => {
     await cluster.query('primary', MIGRATION)
     // The server refuses the old plan. The driver's own clients get the same error.
     await db.eventual.query(config).catch(error => expect(error).toMatchObject({ routine: 'RevalidateCachedQuery' }))
-    const { result, wasDescribed } = await askThrice(config)
+    const { result } = await askThrice(config)
     expect(result.rows).toEqual([{ id: 1, contents: 'one' }])
-    expect(wasDescribed).toBe(false)
   })
 
   test('when the statement is prepared anew after a user has discarded it', async () => {
@@ -108,7 +85,6 @@ describe('columns that change', () => {
     await client.query('DISCARD ALL')
     client.release()
     await cluster.query('primary', MIGRATION)
-    // An option that only the driver itself knows: this time the driver prepares the statement, and not Tidemark.
     const rows = await db.eventual.query({ ...config, rowMode: 'array' })
     expect(rows.rows).toEqual([[1, 'one']])
     expect((await db.eventual.query(config)).rows).toEqual([{ id: 1, contents: 'one' }])

@@ -1,0 +1,96 @@
+/** Sends the requests of a plan. */
+import type pg from 'pg'
+import { OWN_TYPES } from '../server/own-types.js'
+import { type Connection, prepareInput, type QueryCallback, type QueryInput, send, setPipelined } from './driver.js'
+import { queryClassOf } from './driver-query.js'
+import type { TimedQuery } from './query-timeout.js'
+import { requestClassOf } from './request.js'
+import { type Plan, Reply, type Step } from './steps.js'
+
+/** Calls back once, when all requests have been answered. Every request has the time-out of `input`. */
+export function sendPlan(
+  connection: Connection,
+  { requests, isPipelined }: Plan,
+  input: QueryInput | undefined,
+  values: readonly unknown[] | undefined,
+  callback: (reply: Reply) => void,
+): void {
+  const reply = new Reply()
+  const last = requests.length - 1
+  if (requests[last]!.at(-1)!.role === 'clean-up') reply.cleanUp = []
+  // Only in this mode does the driver close the connection at its time-out. Later requests would wait behind the first.
+  const wasPipelined = isPipelined && setPipelined(connection, true)
+  let left = requests.length
+  const goOn = (at: number, error?: Error | null): void => {
+    if (isPipelined ? --left === 0 : at === last) {
+      if (isPipelined) setPipelined(connection, wasPipelined)
+      callback(reply)
+    } else if (!isPipelined) {
+      if (error) reply.fail(requests.slice(at + 1, last).flat(), error)
+      sendAt(error ? last : at + 1)
+    }
+  }
+  const sendAt = (at: number): void => {
+    const steps = requests[at]!
+    sendRequest(connection, steps, input, values, reply, (error, result) => {
+      if (error) reply.fail(steps, error)
+      else if (steps.some(({ sql }) => sql === undefined)) reply.result = result
+      // The driver may report an error while it is still sending. It would then mix up the answers to further requests.
+      if (error && (last > 0 || steps.length > 1)) queueMicrotask(() => goOn(at, error))
+      else goOn(at, error)
+    })
+  }
+  const stream = last > 0 && isPipelined ? connection.connection?.stream : undefined
+  stream?.cork?.()
+  for (let at = 0; at <= (isPipelined ? last : 0); at++) sendAt(at)
+  stream?.uncork?.()
+}
+
+function sendRequest(
+  connection: Connection,
+  steps: readonly Step[],
+  input: QueryInput | undefined,
+  values: readonly unknown[] | undefined,
+  reply: Reply,
+  callback: QueryCallback,
+): void {
+  const first = steps[0]!
+  if (steps.length === 1 && first.sql === undefined) {
+    send(connection, input!, values, callback)
+    return
+  }
+  const timeoutMs = (input as TimedQuery | undefined)?.query_timeout
+  const Query = queryClassOf(connection)
+  if (Query === undefined || (steps.length === 1 && first.sql!.name === undefined)) {
+    sendByDriver(connection, steps, timeoutMs, reply, callback)
+    return
+  }
+  const Request = requestClassOf(Query)
+  const hasStatement = steps.some(({ sql }) => sql === undefined)
+  const request = hasStatement
+    ? new Request(prepareInput(connection, input!), values, callback, steps, reply)
+    : new Request(first.sql!.text, undefined, callback, steps, reply)
+  request.query_timeout = timeoutMs
+  try {
+    connection.query(request as unknown as pg.Submittable)
+  } catch (error) {
+    process.nextTick(callback, error as Error)
+  }
+}
+
+/** Sends our statements as one simple query. A client that lacks the driver's class `Query` can take no other. */
+function sendByDriver(
+  connection: Connection,
+  steps: readonly Step[],
+  query_timeout: number | undefined,
+  reply: Reply,
+  callback: QueryCallback,
+): void {
+  const text = steps.map(({ sql }) => sql!.text).join('; ')
+  send(connection, { text, types: OWN_TYPES, query_timeout } as QueryInput, undefined, (error, answer) => {
+    const results: readonly (pg.QueryResult | undefined)[] = error ? [] : [answer].flat()
+    for (const [at, step] of steps.entries())
+      if (step.sql!.columns?.length !== 0) for (const row of results[at]?.rows ?? []) reply.take(step, row)
+    callback(error, answer)
+  })
+}

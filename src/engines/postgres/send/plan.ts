@@ -1,0 +1,145 @@
+/**
+ * Decides which statements of Tidemark's own travel with the application's statement, and which share a request. A request
+ * ends with one Sync message. `test/postgres/messages.txt` shows the result.
+ *
+ * The rules rest on these facts (PostgreSQL manual, "Message Flow"):
+ *
+ * - Outside a transaction block, one request is one transaction. The server commits it at the Sync.
+ * - After an error, the server skips the rest of the request.
+ * - A pooler gives one request to one session. Pipelined requests are not safe there: PgBouncer before 1.21 takes a
+ *   session for idle at the first answer. If our connection breaks then, another client gets the other answers.
+ */
+import type { Plan, Step } from '../driver/steps.js'
+import type { Question, Questions } from '../server/questions.js'
+import { LIST_PREPARED, RESETS, UNLOCK } from '../server/reset-statements.js'
+import type { Statement } from '../statement/index.js'
+
+/**
+ * What Tidemark must learn from the server that runs the statement:
+ *
+ * - `commit`: an LSN that includes the statement's commit (rule 2 in `ARCHITECTURE.md`).
+ * - `bound`: an LSN that includes all that the statement has shown (`read-bound.ts`).
+ * - `server`: behind a pooler, which server has run a read, and its LSN. `which-server` is quicker, and gives no LSN.
+ * - `fence`: behind a balanced address, the server's LSN before the read, and a bound after it.
+ * - `begin`: behind a pooler, which server runs the transaction that the statement begins.
+ */
+export type Asks = 'nothing' | 'commit' | 'bound' | 'server' | 'which-server' | 'fence' | 'begin'
+
+export interface Facts {
+  readonly asks: Asks
+  readonly statement: Pick<Statement, 'kind' | 'targets' | 'isMulti'>
+  readonly questions: Questions
+  readonly isPooled: boolean
+  /** Whether no transaction is open. `undefined`: an earlier statement is still on its way, and may begin one. */
+  readonly isIdle: boolean | undefined
+  /** Whether the statement must be a whole request: several statements in one text, COPY, or rows in pages. */
+  readonly standsAlone: boolean
+  /** Without values, the driver sends a simple query. That is a whole request, too. */
+  readonly hasValues: boolean
+  /** Whether the server must undo all that the read does. */
+  readonly isGuarded: boolean
+  /** What the connection needs before its next user: `reset` of all state, or the end of `remote_apply`. */
+  readonly needs: 'reset' | 'remote-apply' | undefined
+}
+
+const required = (text: string): Step => ({ role: 'required', sql: { text, columns: [] } })
+const cleanUp = (text: string): Step => ({ role: 'clean-up', sql: { text, columns: [] } })
+const position = (sql: Question): Step => ({ role: 'position', sql })
+const inTurn = (...requests: readonly (readonly Step[])[]): Plan => ({ requests, isPipelined: false })
+const pipelined = (...requests: readonly (readonly Step[])[]): Plan => ({ requests, isPipelined: true })
+
+const STATEMENT: Step = { role: 'statement' }
+const BEGIN = required('BEGIN')
+const COMMIT = required('COMMIT')
+const ROLLBACK = required('ROLLBACK')
+const BEGIN_READ_ONLY = required('BEGIN READ ONLY')
+const READ_ONLY = required("SELECT pg_catalog.set_config('transaction_read_only', 'on', true)")
+const FREE_LOCKS = required(UNLOCK)
+const UNDO = required(`ROLLBACK; ${UNLOCK}`)
+const END_REMOTE_APPLY = cleanUp('RESET synchronous_commit')
+const RESET: readonly Step[] = [...RESETS.map(cleanUp), { role: 'clean-up', sql: LIST_PREPARED }]
+
+export const ALONE = inTurn([STATEMENT])
+export const RESET_ALONE = inTurn(RESET)
+
+export function planFor(facts: Facts): Plan {
+  const { asks, questions, standsAlone } = facts
+  if (facts.isGuarded) return planGuarded(facts)
+  switch (asks) {
+    case 'nothing':
+    case 'commit':
+      return facts.isPooled ? planPooledWrite(facts) : planWrite(facts)
+    case 'bound':
+      return pipelined([STATEMENT], [position(questions.position)])
+    case 'begin':
+      // Inside the transaction, the query would take the snapshot before the application's first statement.
+      return inTurn([BEGIN, position(questions.position), COMMIT, STATEMENT])
+    default: {
+      // One request or one transaction reaches one server. Behind a balanced address, that may be the primary.
+      const steps = [...(asks === 'fence' ? [READ_ONLY] : []), ...around(facts, [STATEMENT])]
+      return standsAlone ? inTurn([BEGIN], ...steps.map(step => [step]), [COMMIT]) : inTurn(steps)
+    }
+  }
+}
+
+/** Puts the position queries around a read. Each statement takes its own snapshot, so the read sees what `before` says. */
+function around({ asks, questions }: Facts, read: readonly Step[]): readonly Step[] {
+  if (asks === 'nothing') return read
+  if (asks === 'fence') return [{ role: 'before', sql: questions.check }, ...read, position(questions.check)]
+  return [...read, position(asks === 'which-server' ? questions.whichServer : questions.position)]
+}
+
+/**
+ * Plans a read that may run code of the application: a function, a view, a policy (rule 9).
+ *
+ * **The danger.** That code may set a tenant or a role, take a lock, or write. The next user of the connection would get
+ * the tenant, and no session would know of the write. To read the code is not enough: another program may replace it.
+ *
+ * **The rule.** The request's transaction becomes read-only, so the server refuses a write. After the read, advisory locks
+ * are released, since a rollback would keep them. BEGIN takes the transaction over, and ROLLBACK undoes settings, the role,
+ * held cursors and LISTEN. BEGIN comes last, so a read that fails leaves no failed transaction. It may leave locks, so its
+ * connection is reset. SQL's PREPARE and `setseed()` are not undone: `statement/effects.ts` looks for those in the code.
+ */
+function planGuarded(facts: Facts): Plan {
+  if (facts.standsAlone) return inTurn([BEGIN_READ_ONLY], ...around(facts, [STATEMENT]).map(step => [step]), [UNDO])
+  return inTurn([READ_ONLY, ...around(facts, [STATEMENT, FREE_LOCKS, BEGIN, ROLLBACK])])
+}
+
+/**
+ * The position query must run after the commit. Before it, the LSN could lie in front of the commit record.
+ *
+ * A request of its own is always behind the commit. But a second answer costs both sides more than the query itself. So
+ * a single write shares its request: BEGIN takes the write into its transaction, and COMMIT ends that. BEGIN comes second,
+ * so that the write runs and fails as it would alone. Our COMMIT must never end a transaction of the application.
+ */
+function planWrite({ asks, statement, questions, isIdle, standsAlone, hasValues, needs }: Facts): Plan {
+  const capture = asks === 'commit' ? [position(questions.capture)] : []
+  // In a request of its own, since it must also run after an error.
+  if (needs === 'remote-apply') return pipelined([STATEMENT], [position(questions.capture)], [END_REMOTE_APPLY])
+  const isSingle = statement.targets.length > 0 && !standsAlone
+  const behind = needs === 'reset' && isSingle ? [...capture, ...RESET] : capture
+  if (behind.length === 0) return ALONE
+  const shares = isSingle && hasValues && isIdle === true
+  return shares ? pipelined([STATEMENT, BEGIN, COMMIT, ...behind]) : pipelined([STATEMENT], behind)
+}
+
+/**
+ * Behind a pooler, only a query in the request of the COMMIT is certain to reach the server that has committed. Other
+ * statements may not run in a transaction (VACUUM) or may end it (CALL). They go alone, and {@link planAgain} follows.
+ */
+function planPooledWrite({ asks, statement: { kind, targets }, questions, isIdle, standsAlone }: Facts): Plan {
+  if (asks === 'nothing' || standsAlone) return ALONE
+  const ask = position(questions.position)
+  if (isIdle === true && (targets.length > 0 || kind === 'read')) return inTurn([BEGIN, STATEMENT, COMMIT, ask])
+  return isIdle === false && kind === 'end' ? inTurn([STATEMENT, ask]) : ALONE
+}
+
+/** Asks for the position alone. `rollsBack`: a failed transaction of Tidemark's own is open. */
+export function planAgain(question: Question, rollsBack = false): Plan {
+  return rollsBack ? inTurn([ROLLBACK], [position(question)]) : inTurn([position(question)])
+}
+
+/** Where the plan has a BEGIN of Tidemark's own: in front of the statement, behind it, or nowhere. */
+export function ownBeginOf({ requests: [steps = []] }: Plan): 'front' | 'behind' | undefined {
+  return steps[0] === BEGIN ? 'front' : steps.includes(BEGIN) ? 'behind' : undefined
+}

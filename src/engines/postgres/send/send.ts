@@ -1,0 +1,139 @@
+/** Sends one statement by its plan (`plan.ts`), and reads the server's position from the answers. */
+import type pg from 'pg'
+import type { Observation } from '../../../core/position/lineage.js'
+import { Position } from '../../../core/position/position.js'
+import type { Lease } from '../connections/lease.js'
+import type { PooledRow } from '../connections/pooler.js'
+import { hasAllAnswers, type QueryInput } from '../driver/driver.js'
+import { breaksConnection } from '../driver/driver-errors.js'
+import { queryClassOf } from '../driver/driver-query.js'
+import { sendPlan } from '../driver/send-plan.js'
+import type { Plan, Reply } from '../driver/steps.js'
+import { ServerReplacedError } from '../server/answerer.js'
+import { endOfLastRecord, parseLsn } from '../server/lsn.js'
+import { type CheckRow, identityOf, observationOf, type PositionRow } from '../server/position-query.js'
+import { boundIn } from '../server/read-bound.js'
+import type { Statement } from '../statement/index.js'
+import { type Facts, ownBeginOf, planAgain, planFor } from './plan.js'
+
+export interface Sendable extends Pick<Facts, 'asks'>, Partial<Pick<Facts, 'isGuarded' | 'needs'>> {
+  readonly input: QueryInput
+  readonly values: readonly unknown[] | undefined
+  readonly statement: Statement
+}
+
+type Done = (reply: Reply) => void
+
+/** Calls back once. If the statement goes alone, that is directly in the driver's callback. */
+export function sendStatement(lease: Lease, sendable: Sendable, done: Done): void {
+  const { input, values, asks, isGuarded } = sendable
+  const plan = planFor(factsOf(lease, sendable))
+  sendPlan(lease.connection, plan, input, values, reply => {
+    if (isGuarded && reply.error !== undefined) lease.uses('any')
+    if (asks !== 'commit') done(reply)
+    else if (reply.position === undefined) askAgain(lease, reply, ownBeginOf(plan), done)
+    else if (lease.pooler === undefined) done(reply)
+    else creditPooled(lease, reply, done)
+  })
+}
+
+function factsOf({ connection, questions, pooler }: Lease, sendable: Sendable): Facts {
+  const { input, values, statement, asks, isGuarded = false, needs } = sendable
+  const config = typeof input === 'string' ? undefined : (input as pg.QueryConfig & { rows?: number; portal?: string })
+  const keepsPortal = config !== undefined && (config.rows !== undefined || config.portal !== undefined)
+  const isPooled = pooler !== undefined
+  // Behind a pooler nothing is pipelined.
+  const isAnswered = isPooled || hasAllAnswers(connection)
+  return {
+    asks,
+    statement,
+    questions,
+    isPooled,
+    isIdle: isAnswered ? (connection.getTransactionStatus?.() ?? 'I') === 'I' : undefined,
+    standsAlone: statement.isMulti || statement.copyTo || keepsPortal || queryClassOf(connection) === undefined,
+    hasValues: ((values ?? config?.values)?.length ?? 0) > 0,
+    isGuarded,
+    needs,
+  }
+}
+
+/**
+ * Asks for the position in a second round trip: the first plan had no query for it, or the server has skipped that after
+ * an error. A failed write needs a position, too. Its author may look for the row that made it fail.
+ */
+function askAgain(lease: Lease, reply: Reply, ownBegin: ReturnType<typeof ownBeginOf>, done: Done): void {
+  const { connection, questions } = lease
+  const cause = reply.positionError ?? reply.error
+  if (cause !== undefined && breaksConnection(cause)) {
+    done(reply)
+    return
+  }
+  // After a failure, a transaction that we have begun in front of the statement is still open. Through pgpool-II it is
+  // even after a failed COMMIT.
+  const rollsBack = ownBegin === 'front' && reply.error !== undefined
+  askAlone(lease, planAgain(questions.capture, rollsBack), position => {
+    // A cancel request between our BEGIN and COMMIT leaves a failed transaction. The driver has learnt that only now.
+    if (ownBegin === 'behind' && connection.getTransactionStatus?.() === 'E') askAgain(lease, reply, 'front', done)
+    else done(Object.assign(reply, { position }))
+  })
+}
+
+/** Behind a pooler, a separate request to the primary counts only if the expected server answers it. */
+function askAlone(lease: Lease, plan: Plan, done: (row: unknown) => void): void {
+  const { connection, identity } = lease
+  const pooler = lease.writes === undefined ? undefined : lease.pooler
+  sendPlan(connection, plan, undefined, undefined, ({ position }) =>
+    done(pooler === undefined || pooler.noteAnswer(position as PooledRow | undefined, identity) ? position : undefined),
+  )
+}
+
+/** Credits a write to the server that has answered behind its COMMIT, even if Tidemark expected another one. */
+function creditPooled(lease: Lease, reply: Reply, done: Done): void {
+  const row = reply.position as PooledRow
+  // A standby has answered, so nothing was written. And its rows may be older than the primary's.
+  if (row.recovering) reply.error ??= new ServerReplacedError()
+  const isExpected = () => lease.pooler!.noteAnswer(row, lease.identity)
+  const end = (counts: boolean) => done(Object.assign(reply, { position: counts ? row : undefined }))
+  if (isExpected()) {
+    done(reply)
+    return
+  }
+  // A new check of the connection tells which timeline this server writes.
+  lease.renew().then(
+    () => end(isExpected()),
+    () => end(false),
+  )
+}
+
+/** Asks for the server's position in a round trip of its own. Resolves as {@link positionIn} does, and never rejects. */
+export function askPosition(lease: Lease): Promise<Position | undefined> {
+  const { questions, writes } = lease
+  const plan = planAgain(writes === undefined ? questions.position : questions.capture)
+  return new Promise(resolve => askAlone(lease, plan, row => resolve(positionIn(row, lease))))
+}
+
+/** A position that includes all that was committed or shown on the connection before this answer. `undefined`: not known. */
+export function positionIn(answer: unknown, lease: Lease): Position | undefined {
+  return lease.writes === undefined ? boundIn(answer as PositionRow | undefined, lease.identity) : commitIn(answer, lease)
+}
+
+/** As {@link positionIn}, but only a primary's position counts. */
+export function commitIn(answer: unknown, { writes, identity }: Lease): Position | undefined {
+  const row = answer as Partial<PositionRow> | undefined
+  if (row?.applied == null || row.recovering || writes === undefined) return undefined
+  try {
+    return Position.at(writes, endOfLastRecord(parseLsn(row.applied), identity))
+  } catch {
+    return undefined
+  }
+}
+
+/** What the server behind a balanced address has said of itself. `undefined` if the answer cannot be parsed. */
+export function checkedIn(answer: unknown): Observation | undefined {
+  const row = answer as CheckRow | undefined
+  try {
+    return row && observationOf(row, identityOf(row), 0, 0)
+  } catch {
+    return undefined
+  }
+}

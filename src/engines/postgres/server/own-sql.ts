@@ -1,0 +1,13 @@
+export interface Column {
+  readonly name: string
+  /** Default: text. */
+  readonly dataTypeID?: number
+}
+
+/** A statement of Tidemark's own. It has no parameters. With a `name`, each connection prepares it once. */
+export interface OwnSql {
+  readonly text: string
+  readonly name?: string
+  /** The columns of its rows. Default: the server describes them. */
+  readonly columns?: readonly Column[]
+}
