@@ -1,104 +1,65 @@
-// The operations that overhead.mjs measures and profile.mjs examines. Each is a pair: the raw driver and Tidemark, with the
-// same server, pool settings and prepared statements.
+// The operations that overhead.mjs measures, profile.mjs examines and trace.mjs follows. They are the calls of an ORM: on a pool,
+// and without names for statements.
 import pg from 'pg'
 import { tidemark } from '../dist/engines/postgres/index.js'
 import { startCluster } from '../dist/testing/index.js'
 
+export const IN_FLIGHT = 8
 /** As in the checklist of docs/production.md, with a connection for each operation in flight. */
-export const POOL = { max: 16, query_timeout: 10_000, pipeline: true }
-export const READ = { name: 'bench_read', text: 'SELECT id, author, caption FROM photos WHERE id = $1' }
-export const WRITE = { name: 'bench_write', text: 'UPDATE photos SET caption = $2 WHERE id = $1' }
-export const ROWS = 1_000
+const POOL = { max: IN_FLIGHT, query_timeout: 10_000 }
+const ROWS = 1_000
+const READ = 'SELECT id, author, caption FROM photos WHERE id = $1'
+const WRITE = "UPDATE photos SET caption = 'new' WHERE id = $1"
+const STAMPED = "UPDATE albums SET title = 'new' WHERE id = $1"
+
+const SCHEMA = `
+  CREATE TABLE photos (id int PRIMARY KEY, author text, caption text);
+  INSERT INTO photos SELECT i, 'author ' || i, 'caption' FROM generate_series(1, ${ROWS}) i;
+  CREATE TABLE albums (id int PRIMARY KEY, title text, updated_at timestamptz);
+  INSERT INTO albums SELECT i, 'title' FROM generate_series(1, ${ROWS}) i;
+  CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.updated_at = now(); RETURN NEW; END';
+  CREATE TRIGGER stamp BEFORE UPDATE ON albums FOR EACH ROW EXECUTE FUNCTION stamp()`
 
 let turn = 0
-/** Returns the id of the next row, in turn. */
-export const id = () => (turn++ % ROWS) + 1
+const id = () => (turn++ % ROWS) + 1
 
-/** Starts a cluster with a table, opens Tidemark and raw pools on it, and calls `use` with all of them. */
-export async function withBench(use) {
-  // As in production, commits are flushed to disk.
-  const cluster = await startCluster({ replicas: 2, durable: true })
+async function checkedOut(pool, ...texts) {
+  const client = await pool.connect()
   try {
-    await cluster.query('primary', 'CREATE TABLE photos (id int PRIMARY KEY, author text, caption text)')
-    await cluster.query('primary', `INSERT INTO photos SELECT i, 'author ' || i, 'caption' FROM generate_series(1, ${ROWS}) i`)
+    for (const text of texts) await client.query(text, text.includes('$1') ? [id()] : undefined)
+  } finally {
+    client.release()
+  }
+}
+
+/** Each with the server that a plain pool would use for it. */
+const OPERATIONS = {
+  read: ['replica-1', pool => pool.query(READ, [id()])],
+  clientRead: ['replica-1', pool => checkedOut(pool, READ)],
+  write: ['primary', pool => pool.query(WRITE, [id()])],
+  transaction: ['primary', pool => checkedOut(pool, 'BEGIN', READ, WRITE, 'COMMIT')],
+  triggerWrite: ['primary', pool => pool.query(STAMPED, [id()])],
+}
+
+/** Starts a cluster, and calls `use` with it and with `{ name: [on pg's pool, on db.pool in a new session] }`. */
+export async function withPaths(use) {
+  const cluster = await startCluster({ replicas: 1 })
+  const plain = Object.fromEntries(
+    cluster.nodes.map(name => [name, new pg.Pool({ ...POOL, connectionString: cluster.url(name) })]),
+  )
+  let db
+  try {
+    await cluster.query('primary', SCHEMA)
     await cluster.caughtUp()
-    return await withPools(cluster, POOL, use)
+    const nodes = cluster.nodes.map(name => ({ name, url: cluster.url(name) }))
+    db = await tidemark({ nodes, pool: POOL, secret: 'a secret for benchmarks only' })
+    const pathOf = ([node, run]) => [() => run(plain[node]), () => db.session().run(() => run(db.pool))]
+    const paths = Object.fromEntries(Object.entries(OPERATIONS).map(([name, operation]) => [name, pathOf(operation)]))
+    // Until Tidemark has looked the tables up, the primary serves all reads.
+    while (!(db.stats().reads.byRung.replica > 0)) for (const [, run] of Object.values(paths)) await run()
+    return await use(paths, cluster)
   } finally {
+    await Promise.all([db?.close(), ...Object.values(plain).map(pool => pool.end())])
     await cluster.close()
-  }
-}
-
-/** Opens Tidemark and raw pools with the same settings, and calls `use` with them. */
-async function withPools(cluster, pool, use) {
-  const names = ['primary', ...cluster.replicas]
-  const db = await tidemark({
-    nodes: names.map(name => ({ name, url: cluster.url(name) })),
-    pool,
-    secret: 'a secret for benchmarks only',
-  })
-  const raw = Object.fromEntries(names.map(name => [name, new pg.Pool({ ...pool, connectionString: cluster.url(name) })]))
-  try {
-    await fencedSession(db)
-    return await use({ cluster, db, raw })
-  } finally {
-    await Promise.all(Object.values(raw).map(each => each.end()))
-    await db.close()
-  }
-}
-
-/** Returns a session that has written, as soon as a replica serves its reads. By then the catalog's snapshot has the table. */
-export async function fencedSession(db, options) {
-  const session = db.session()
-  await session.query(WRITE, [1, 'fence'], options)
-  for (;;) {
-    await session.query(READ, [1], options)
-    if (session.lastOutcome?.node !== 'primary') return session
-    await new Promise(resolve => setTimeout(resolve, 50))
-  }
-}
-
-/** Returns `{ name: [raw driver, Tidemark] }`. */
-export async function pathsOf({ db, raw }) {
-  const replicas = Object.keys(raw)
-    .filter(name => name !== 'primary')
-    .map(name => raw[name])
-  const session = await fencedSession(db)
-  const rawRead = () => replicas[turn % replicas.length].query(READ, [id()])
-  return {
-    fencedRead: [rawRead, () => session.query(READ, [id()])],
-    unfencedRead: [rawRead, () => db.eventual.query(READ, [id()])],
-    write: [() => raw.primary.query(WRITE, [id(), 'raw']), () => db.session().query(WRITE, [id(), 'tidemark'])],
-    // The plain way to capture a write's position: the raw driver, with the same question pipelined behind the write.
-    capturedWrite: [() => rawCapturedWrite(raw.primary, id()), () => db.session().query(WRITE, [id(), 'tidemark'])],
-    transaction: [
-      () => rawTransaction(raw.primary, id()),
-      () => db.session().transaction(tx => tx.query(WRITE, [id(), 'tidemark'])),
-    ],
-  }
-}
-
-const CAPTURE = { name: 'bench_capture', text: 'SELECT pg_current_wal_insert_lsn()', rowMode: 'array' }
-
-async function rawCapturedWrite(pool, id) {
-  const client = await pool.connect()
-  try {
-    const { stream } = client.connection
-    stream.cork()
-    const answers = [client.query(WRITE, [id, 'raw']), client.query(CAPTURE)]
-    stream.uncork()
-    await Promise.all(answers)
-  } finally {
-    client.release()
-  }
-}
-
-async function rawTransaction(pool, id) {
-  const client = await pool.connect()
-  try {
-    await client.query('BEGIN')
-    await client.query(WRITE, [id, 'raw'])
-    await client.query('COMMIT')
-  } finally {
-    client.release()
   }
 }

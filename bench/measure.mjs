@@ -69,37 +69,6 @@ function ratioOf(baseline, samples) {
   return { ...spread(by('perSecond')), cpu }
 }
 
-/** The first variant is the baseline. Returns { name: spread } of the CPU microseconds that each operation adds to the baseline's. */
-export async function addedCpu(variants, settings) {
-  const samples = await rounds(variants, settings)
-  const [first, ...others] = Object.keys(variants)
-  const added = name => samples[name].map(({ cpuUs }, i) => cpuUs - samples[first][i].cpuUs)
-  return Object.fromEntries(others.map(name => [name, spread(added(name), 1)]))
-}
-
-/** Nanoseconds per call, the median of several batches. */
-export function nanoseconds(work, { batch = 20_000, batches = 15 } = {}) {
-  const samples = []
-  for (let i = 0; i < batches; i++) {
-    const start = process.hrtime.bigint()
-    for (let j = 0; j < batch; j++) work(j)
-    samples.push(Number(process.hrtime.bigint() - start) / batch)
-  }
-  return round(median(samples), 0)
-}
-
-/** CPU microseconds per call, the median of several batches. */
-export function cpuMicroseconds(work, { batch = 5_000, batches = 21 } = {}) {
-  const samples = []
-  for (let i = 0; i < batches; i++) {
-    const before = process.cpuUsage()
-    for (let j = 0; j < batch; j++) work(j)
-    const { user, system } = process.cpuUsage(before)
-    samples.push((user + system) / batch)
-  }
-  return median(samples)
-}
-
 export function spread(samples, digits = 3) {
   return { median: round(median(samples), digits), ...rangeOf(samples, digits) }
 }

@@ -1,33 +1,29 @@
 // Shows where the CPU time of one operation goes: the functions by their own time, in CPU microseconds per operation.
-// `npm run --silent build && node bench/profile.mjs (fencedRead|write|…) [in flight] [raw]`
+// `npm run --silent build && node bench/profile.mjs (read|write|…) [raw]`
 import { Session } from 'node:inspector/promises'
-import { pathsOf, withBench } from './cases.mjs'
-import { httpPaths } from './http-exchange.mjs'
+import { IN_FLIGHT, withPaths } from './cases.mjs'
 import { measured } from './measure.mjs'
 
-const [name, inFlight = '1', which = 'tidemark'] = process.argv.slice(2)
+const [name, which = 'tidemark'] = process.argv.slice(2)
 const WARM_UP_MS = 3_000
 const FOR_MS = 10_000
 const ROWS_SHOWN = 40
 
-await withBench(async bench => {
-  const http = await httpPaths(bench.db)
-  const paths = { ...(await pathsOf(bench)), ...http.paths }
+await withPaths(async paths => {
   const path = paths[name]
   if (path === undefined) throw new Error(`the paths are ${Object.keys(paths).join(', ')}`)
   const work = path[which === 'raw' ? 0 : 1]
-  await measured(work, Number(inFlight), WARM_UP_MS)
+  await measured(work, IN_FLIGHT, WARM_UP_MS)
 
   const inspector = new Session()
   inspector.connect()
   await inspector.post('Profiler.enable')
   await inspector.post('Profiler.setSamplingInterval', { interval: 200 })
   await inspector.post('Profiler.start')
-  const { cpuUs } = await measured(work, Number(inFlight), FOR_MS)
+  const { cpuUs } = await measured(work, IN_FLIGHT, FOR_MS)
   const { profile } = await inspector.post('Profiler.stop')
-  http.close()
 
-  console.log(`${name}, ${which}, ${inFlight} in flight: ${cpuUs.toFixed(1)} µs of CPU each, all threads`)
+  console.log(`${name}, ${which}, ${IN_FLIGHT} in flight: ${cpuUs.toFixed(1)} µs of CPU each, all threads`)
   for (const [frame, share] of selfTimes(profile).slice(0, ROWS_SHOWN)) {
     console.log(`${(share * cpuUs).toFixed(2).padStart(7)} ${(share * 100).toFixed(1).padStart(5)} %  ${frame}`)
   }

@@ -4,14 +4,22 @@ import type { Column, OwnSql } from '../server/own-sql.js'
 import { OWN_TYPES } from '../server/own-types.js'
 import type { QueryCallback, QueryInput } from './driver.js'
 import { codeOf } from './driver-errors.js'
-import { extendedOnce, type Wire } from './driver-query.js'
+import { type DriverQuery, extendedOnce, type Wire } from './driver-query.js'
 import { decides, type Reply, type Step } from './steps.js'
+
+type RequestClass = new (
+  input: QueryInput,
+  values: unknown,
+  callback: QueryCallback,
+  steps: readonly Step[],
+  reply: Reply,
+) => DriverQuery
 
 /**
  * One request. To the driver and to tracers it is the application's query. It sends our statements around that one, and
  * keeps their answers apart. While a connection pipelines, the driver takes only instances of its own class.
  */
-export const requestClassOf = extendedOnce(
+export const requestClassOf = extendedOnce<RequestClass>(
   Query =>
     class Request extends Query {
       readonly #steps: readonly Step[]

@@ -17,34 +17,38 @@ export function sendPlan(
 ): void {
   const reply = new Reply()
   const last = requests.length - 1
+  const first = requests[0]!
   if (requests[last]!.at(-1)!.role === 'clean-up') reply.cleanUp = []
   // Only in this mode does the driver close the connection at its time-out. Later requests would wait behind the first.
   const wasPipelined = isPipelined && setPipelined(connection, true)
   let left = requests.length
-  const goOn = (at: number, error?: Error | null): void => {
+  const goOn = (at: number, error: Error | null | undefined): void => {
     if (isPipelined ? --left === 0 : at === last) {
       if (isPipelined) setPipelined(connection, wasPipelined)
       callback(reply)
     } else if (!isPipelined) {
+      const next = error ? last : at + 1
       if (error) reply.fail(requests.slice(at + 1, last).flat(), error)
-      sendAt(error ? last : at + 1)
+      sendRequest(connection, requests[next]!, input, values, reply, answerTo(next))
     }
   }
-  const sendAt = (at: number): void => {
-    const steps = requests[at]!
-    sendRequest(connection, steps, input, values, reply, (error, result) => {
-      if (error) reply.fail(steps, error)
-      else if (steps.some(({ sql }) => sql === undefined)) reply.result = result
+  const answerTo =
+    (at: number): QueryCallback =>
+    (error, result) => {
+      if (error) reply.fail(requests[at]!, error)
+      else if (requests[at]!.some(isStatement)) reply.result = result
       // The driver may report an error while it is still sending. It would then mix up the answers to further requests.
-      if (error && (last > 0 || steps.length > 1)) queueMicrotask(() => goOn(at, error))
+      if (error && (last > 0 || first.length > 1)) queueMicrotask(() => goOn(at, error))
       else goOn(at, error)
-    })
-  }
+    }
   const stream = last > 0 && isPipelined ? connection.connection?.stream : undefined
   stream?.cork?.()
-  for (let at = 0; at <= (isPipelined ? last : 0); at++) sendAt(at)
+  for (let at = 0; at <= (isPipelined ? last : 0); at++)
+    sendRequest(connection, requests[at]!, input, values, reply, answerTo(at))
   stream?.uncork?.()
 }
+
+const isStatement = ({ role }: Step) => role === 'statement'
 
 function sendRequest(
   connection: Connection,
@@ -66,8 +70,7 @@ function sendRequest(
     return
   }
   const Request = requestClassOf(Query)
-  const hasStatement = steps.some(({ sql }) => sql === undefined)
-  const request = hasStatement
+  const request = steps.some(isStatement)
     ? new Request(prepareInput(connection, input!), values, callback, steps, reply)
     : new Request(first.sql!.text, undefined, callback, steps, reply)
   request.query_timeout = timeoutMs
