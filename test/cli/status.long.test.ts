@@ -231,7 +231,7 @@ describe('tidemark status', () => {
   })
 
   test('a primary without positions is told', () => {
-    expect(findingsOf([primary({}, { applied: undefined })])[0]!.found).toBe('refuses the questions for its position')
+    expect(findingsOf([primary({}, { applied: undefined })])[0]!.found).toBe('refuses position queries')
   })
 
   test('without a primary the exit code is 1', async () => {

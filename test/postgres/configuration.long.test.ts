@@ -238,7 +238,7 @@ describe('a pool that works serves', () => {
   })
 })
 
-test('a server that refuses the questions for its position is used like a plain pool, with one line', async () => {
+test('a server that refuses position queries is used like a plain pool, with one line', async () => {
   const functions = 'pg_current_wal_insert_lsn(), pg_last_wal_replay_lsn(), pg_stat_get_wal_receiver(), pg_control_system()'
   await run('managed', `REVOKE EXECUTE ON FUNCTION ${functions} FROM PUBLIC`)
   await cluster.caughtUp()
@@ -264,5 +264,5 @@ test('a server that refuses the questions for its position is used like a plain 
   await db.eventual.query(FIND, ['any'])
   expect(questions).toBe(0)
   expect(lines).toEqual([expect.stringMatching(/^main refuses .* like a plain pool.*permission denied for function/)])
-  expect(db.status()[1]).toMatchObject({ usable: false, problem: expect.stringMatching(/refuses the questions/) })
+  expect(db.status()[1]).toMatchObject({ usable: false, problem: expect.stringMatching(/refuses position queries/) })
 })

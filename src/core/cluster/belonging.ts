@@ -44,7 +44,7 @@ export class Belonging {
 
   /** Why the server that gave this answer must not be used. `undefined`: it belongs to the cluster. */
   problemOf(node: Node, seen: Observation): NodeProblem | undefined {
-    if (isMuteReplica(seen)) return { reason: `refuses the questions for its position (${seen.refusal})` }
+    if (isMuteReplica(seen)) return { reason: `refuses position queries (${seen.refusal})` }
     const awaited = this.#awaited(node, seen)
     if (awaited !== undefined) {
       return {

@@ -118,7 +118,7 @@ function decisionFor({ decided, lineage, node }: Claim, nodes: readonly Node[]):
  */
 export function whyOutdated(claim: Claim, nodes: readonly Node[]): string | undefined {
   const knows = nodes.find(each => countsAsEvidence(each) && each.role === 'replica' && knowsBetter(each, claim))
-  return knows && newerElsewhere(`${claim.node.id} (history ${claim.epoch})`, knows)
+  return knows && newerElsewhere(`${claim.node.id} (timeline ${claim.epoch})`, knows)
 }
 
 /**
@@ -150,7 +150,7 @@ export function howToChoose({ executed }: Node): string {
 }
 
 export function nameOf({ node, epoch }: Claim): string {
-  return node.executed === undefined ? `${node.id} (history ${epoch})` : node.id
+  return node.executed === undefined ? `${node.id} (timeline ${epoch})` : node.id
 }
 
 export function newestOf<T>(all: readonly T[], numberOf: (one: T) => number): T | undefined {

@@ -191,7 +191,7 @@ describe('rule 8: there is one primary', () => {
     expect([cluster.isContested, strays.length]).toEqual([true, 0])
     cluster.observe(cluster.node('p'), answer('primary', 102, 12))
     expect([cluster.isContested, strays]).toMatchObject([false, [{ node: 'r1', primary: 'p', lineage: T2 }]])
-    expect(cluster.node('r1').problem?.reason).toMatch(/is a stray: .*history 2.* while the primary p went on.*Rebuild it/)
+    expect(cluster.node('r1').problem?.reason).toMatch(/is a stray: .*timeline 2.* while the primary p went on.*Rebuild it/)
     fallSilent(cluster, 'p')
     cluster.observe(cluster.node('r1'), answer('primary', 90, 20, { epoch: 2 }))
     expect([...primaryOf(cluster), cluster.writable]).toEqual(['p', T1, false])
@@ -291,7 +291,7 @@ describe('rule 8: there is one primary', () => {
       for (const cluster of [started(old, promoted), started(old, promoted, loyal, { ...loyal, epoch: 2 })]) {
         expect(cluster.primary).toBeUndefined()
         for (const reason of reasons(cluster).slice(0, 2))
-          expect(reason).toMatch(/: p \(history 1\) and r1 \(history 2\) take writes/)
+          expect(reason).toMatch(/: p \(timeline 1\) and r1 \(timeline 2\) take writes/)
         expect(cluster.nodes.slice(0, 2).map(({ usable }) => usable)).toEqual([false, false])
       }
       // The first evidence decides.
@@ -304,7 +304,7 @@ describe('rule 8: there is one primary', () => {
     test('a single writer is not used if a standby knows of a newer history: writes there would be lost', () => {
       const cluster = started(answer('primary', 100, 0), answer('replica', undefined, 0, { epoch: undefined, record: 2 }))
       expect([cluster.primary, cluster.writable]).toEqual([undefined, false])
-      expect(reasons(cluster)[0]).toMatch(/: p \(history 1\) can be written to, but r1 knows of a newer primary/)
+      expect(reasons(cluster)[0]).toMatch(/: p \(timeline 1\) can be written to, but r1 knows of a newer primary/)
       cluster.observe(cluster.node('r1'), answer('replica', 100, 10, { incarnation: 'rebuilt', record: 1 }))
       expect(primaryOf(cluster)).toEqual(['p', T1])
     })
@@ -402,7 +402,7 @@ describe('rule 8: there is one primary', () => {
       expect([cluster.primary, cluster.isContested, cluster.dispute]).toEqual([
         undefined,
         false,
-        expect.stringMatching(/^p \(history 1\) and r1 \(history 2\) take writes, and no standby follows either/),
+        expect.stringMatching(/^p \(timeline 1\) and r1 \(timeline 2\) take writes, and no standby follows either/),
       ])
       cluster.observe(cluster.node('r1'), answer('primary', 495, HOUR + 20, { epoch: 2, decided: 1 }))
       expect(primaryOf(cluster)).toEqual(['r1', T2])

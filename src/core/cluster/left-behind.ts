@@ -40,6 +40,6 @@ export function leftBehind(node: Node, present: PresentHistory, since: number, n
   if (fate === 'preserved' || (fate === 'unknown' && now - since < GRACE_MS)) return undefined
   const certainty = fate === 'unknown' ? 'seems to have' : 'has'
   return {
-    reason: `stays on an old history (${node.lineage}), and ${certainty} changes that the primary's history (${lineage}) does not include: it cannot follow the primary. Rebuild it as a standby.`,
+    reason: `stays on an old timeline (${node.lineage}), and ${certainty} changes that the primary's timeline (${lineage}) does not include: it has diverged, and cannot follow the primary. Rebuild it as a standby.`,
   }
 }

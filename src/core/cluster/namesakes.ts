@@ -53,7 +53,7 @@ export class Namesakes {
     if (own === undefined || rival === undefined || !isIn(own, node) || node.decided > rival.left) return undefined
     if (own.left <= rival.left && (!this.#isWriting || this.#earlier.includes(node.incarnation))) return undefined
     return {
-      reason: `may follow ${rival.node.id}, whose history has the same number (${own.epoch}) as the primary's. If this lasts, rebuild it as a standby of the primary.`,
+      reason: `may follow ${rival.node.id}, whose timeline has the same number (${own.epoch}) as the primary's. If this lasts, rebuild it as a standby of the primary.`,
     }
   }
 }

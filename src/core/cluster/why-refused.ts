@@ -11,15 +11,15 @@ export function whyRefused({ node, epoch, isStray }: Claim, { held, appointed, t
   if (held === undefined) return 'takes writes, but it is not known yet whether it is the primary'
   if (node.executed !== undefined && (isStray || epoch <= held.epoch)) {
     const what = isStray ? 'is a stray: it was promoted while' : 'takes writes, as an old primary would, although'
-    return `${what} ${held.node.id} is the primary, and gets nothing. Make it a read-only replica. If it is to be the primary, point the replicas at it.`
+    return `${what} ${held.node.id} is the primary (split brain), and gets nothing. Make it a read-only replica. If it is to be the primary, point the replicas at it.`
   }
   if (epoch < held.epoch || (epoch === held.epoch && !isStray && !isLive(held)))
-    return `is an old primary: it writes history ${epoch}, and ${held.node.id} was promoted to history ${held.epoch}. Rejoin it as a standby before using it.`
+    return `is an old primary: it writes timeline ${epoch}, and ${held.node.id} was promoted to timeline ${held.epoch}. Rejoin it as a standby before using it.`
   if (!isStray && epoch === held.epoch)
-    return `is one of two primaries: it takes writes in the same history as ${held.node.id}, as a copy would that follows nobody, and gets nothing. Rebuild it as a standby.`
+    return `is one of two primaries (split brain): it takes writes on the same timeline as ${held.node.id}, like a copy that follows no server, and gets nothing. Rebuild it as a standby.`
   if (!isStray) return `was promoted, and the primary ${held.node.id} is asked whether it still is one`
   return (
-    `is a stray: it was promoted (history ${epoch}) while the primary ${held.node.id} went on, and gets nothing. Rebuild it as a standby. ` +
+    `is a stray: it was promoted (timeline ${epoch}) while the primary ${held.node.id} went on (split brain), and gets nothing. Rebuild it as a standby. ` +
     `If it is to be the primary, run: npx tidemark use-primary NAME URL…`
   )
 }

@@ -187,7 +187,7 @@ test('if two servers take writes without evidence for either, one line names bot
     expect.stringMatching(/^warn: r1 is a stray/),
     expect.stringMatching(/^warn: r2 is a stray/),
     expect.stringMatching(
-      /^warn: no server is used as the primary: r1 \(history 2\) and r2 \(history 3\) take writes, and no standby follows either/,
+      /^warn: no server is used as the primary: r1 \(timeline 2\) and r2 \(timeline 3\) take writes, and no standby follows either/,
     ),
   ])
 })

@@ -83,7 +83,7 @@ export class Notices {
     const line =
       node.refusal === undefined
         ? node.limitation
-        : `refuses the questions for its position, so it is used like a plain pool: it serves every read, and no replica does. Reason: ${node.refusal}`
+        : `refuses position queries, so it is used like a plain pool: it serves every read, and no replica does. Reason: ${node.refusal}`
     if (line === undefined || !node.usable || this.#limitations.get(node) === line) return
     this.#limitations.set(node, line)
     this.#log.warn(`${node.id} ${line}`)

@@ -35,12 +35,12 @@ test('a standby still follows the old primary: it serves no reads until it follo
   const hasDiscarded = async () => (await cluster.query<{ n: number }>('replica-2', COUNT, ['discarded']))[0]!.n === 1
   await until(hasDiscarded, 'the standby follows the old primary')
   await until(() => !statusOf('replica-2').usable, 'it is not used')
-  expect(statusOf('replica-2').problem).toMatch(/stays on an old history .*Rebuild it as a standby/)
+  expect(statusOf('replica-2').problem).toMatch(/stays on an old timeline .*Rebuild it as a standby/)
   await settled(db.session().query(SAVE, ['after']), 'a write')
   for (let i = 0; i < 20; i++) {
     expect((await settled(db.eventual.query(COUNT, ['after']), 'a read of nobody')).rows).toEqual([{ n: 1 }])
   }
-  expect(warnings.filter(each => /^replica-2 stays on an old history/.test(each))).toHaveLength(1)
+  expect(warnings.filter(each => /^replica-2 stays on an old timeline/.test(each))).toHaveLength(1)
 
   await cluster.rejoin('replica-2')
   await until(() => statusOf('replica-2').usable, 'it is used again')

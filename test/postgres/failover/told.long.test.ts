@@ -60,7 +60,7 @@ test('a standby is promoted by mistake', async () => {
   await settled(db.session().query(SAVE, ['one']), 'a write')
   await aMinute()
   expect(log).toEqual([
-    'warn: shop: replica-1 is a stray: it was promoted (history 2) while the primary primary went on, and gets nothing. ' +
+    'warn: shop: replica-1 is a stray: it was promoted (timeline 2) while the primary primary went on (split brain), and gets nothing. ' +
       'Rebuild it as a standby. If it is to be the primary, run: npx tidemark use-primary NAME URL…',
   ])
 })

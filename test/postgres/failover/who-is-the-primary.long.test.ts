@@ -148,7 +148,7 @@ test('without a decision, and without a standby that follows either server, writ
   await cluster.stop('replica-2')
   await cluster.query('replica-1', 'SELECT pg_promote()')
   db = await open()
-  const both = /primary \(history 1\) and replica-1 \(history 2\) take writes, and no standby follows either/
+  const both = /primary \(timeline 1\) and replica-1 \(timeline 2\) take writes, and no standby follows either/
   expect(warnings).toContainEqual(expect.stringMatching(both))
   expect(await failure(save('lost'))).toMatchObject({ code: 'TIDEMARK_NO_PRIMARY', message: expect.stringMatching(both) })
   expect(() => db.usePrimary('nobody')).toThrow('no node "nobody"; the nodes are primary, replica-1, replica-2')

@@ -16,7 +16,7 @@ export const ADVICE: Advice = {
 
 const WITHOUT_POSITIONS: Problem = {
   severity: 'warning',
-  found: 'refuses the questions for its position',
+  found: 'refuses position queries',
   why: 'it is used like a plain pool: it serves every read, and no replica does',
   advice: 'let the user call functions such as pg_current_wal_insert_lsn(). Amazon Aurora does not allow that',
 }
