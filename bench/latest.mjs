@@ -1,6 +1,5 @@
-// How many reads the replicas serve with the guarantee `latest` under steady writes, and how often the primary is asked.
+// How many reads the replicas serve with the guarantee `latest` under steady writes.
 import pg from 'pg'
-import { PostgresNode } from '../dist/engines/postgres/connections/postgres-node.js'
 import { tidemark } from '../dist/engines/postgres/index.js'
 import { tableLogGrantsFor } from '../dist/engines/postgres/server/table-log-grants.js'
 import { startCluster } from '../dist/testing/index.js'
@@ -34,23 +33,19 @@ export async function run({ quick, progress }) {
     await writer.query(tableLogGrantsFor([new URL(primary).username]))
     await cluster.caughtUp()
     const pools = { latest: await open(), 'latest by table': await open({ latestByTable: true }) }
-    const context = { data, slotMs, primaryPort: Number(new URL(primary).port), calls: countCalls() }
-    const [rows, busy] = [[], []]
-    // The busy turns come first, because they also let V8 compile the code.
-    await lag(LAGS[0])
-    for (const [option, pool] of Object.entries(pools)) {
-      progress(`${BUSY_CLIENTS} busy clients: ${option}`)
-      const measured = await measure(context, forMs => busily(BUSY_CLIENTS, forMs, () => data.read(pool)))
-      busy.push({ option, clients: BUSY_CLIENTS, lagMs: LAGS[0], ...measured })
-    }
+    const context = { data, slotMs, primaryPort: Number(new URL(primary).port) }
+    progress('warming up')
+    // V8 compiles a function only after thousands of calls.
+    for (const pool of Object.values(pools)) await busily(BUSY_CLIENTS, slotMs / 2, () => data.read(pool))
+    const rows = []
     for (const lagMs of LAGS) {
       await lag(lagMs)
       for (const [option, pool] of Object.entries({ ...pools, 'a replica, unchecked': control })) {
         progress(`lag ${lagMs} ms: ${option}`)
-        rows.push({ option, lagMs, ...(await measure(context, forMs => atRate(READS_PER_SECOND, forMs, () => data.read(pool)))) })
+        rows.push({ option, lagMs, ...(await measure(context, pool)) })
       }
     }
-    const result = { machine: machine(await postgresOf(cluster)), slotMs, rows, busy }
+    const result = { machine: machine(await postgresOf(cluster)), slotMs, rows }
     return { result, table: tables(result) }
   } finally {
     await Promise.allSettled([writer.end(), control.end(), ...opened.map(db => db.close())])
@@ -58,33 +53,16 @@ export async function run({ quick, progress }) {
   }
 }
 
-/** Counts Tidemark's statements for the guarantee. `forLatest` sends all of them: the questions, and the reads of the log. */
-function countCalls() {
-  const calls = { latest: 0, forLatest: 0 }
-  for (const name of Object.keys(calls)) {
-    const original = PostgresNode.prototype[name]
-    PostgresNode.prototype[name] = function (...args) {
-      calls[name]++
-      return original.apply(this, args)
-    }
-  }
-  return calls
-}
-
-/** One turn: `reading` runs beside the writes. Missed writes count in the warm-up, too. */
-async function measure({ data, slotMs, primaryPort, calls }, reading) {
+/** Reads beside the writes. Missed writes count in the warm-up, too. */
+async function measure({ data, slotMs, primaryPort }, pool) {
+  const reading = forMs => atRate(READS_PER_SECOND, forMs, () => data.read(pool))
   const both = async forMs => (await Promise.all([reading(forMs), atRate(WRITES_PER_SECOND, forMs, () => data.write())]))[0]
   const early = await both(WARM_UP_MS)
-  const before = { ...calls }
   const reads = await both(slotMs)
-  const questions = calls.latest - before.latest
-  const perRead = count => round(count / reads.length, 3)
   return {
     reads: early.length + reads.length,
     missed: [...early, ...reads].filter(({ missed }) => missed).length,
-    replicaShare: perRead(reads.filter(({ port }) => port !== primaryPort).length),
+    replicaShare: round(reads.filter(({ port }) => port !== primaryPort).length / reads.length, 3),
     readP50Ms: round(median(reads.map(({ ms }) => ms)), 2),
-    questionsPerRead: perRead(questions),
-    logReadsPerRead: perRead(calls.forLatest - before.forLatest - questions),
   }
 }

@@ -51,7 +51,6 @@ const PROGRAMS = {
   },
   pgx: {
     isThere: () => onPath('go') && existsSync(`${GO.GOPATH}/src/github.com/jackc/pgx/v4`),
-    install: `ALL_CLIENTS=1 ${SET_UP}`,
     build: () => run(['go', 'build', '-o', temporary('pgx-client'), here('client.go')], GO),
     command: [temporary('pgx-client')],
   },
@@ -59,7 +58,6 @@ const PROGRAMS = {
   'postgres.js': { isThere: () => true, command: [process.execPath, here('client.mjs'), 'postgres'] },
   Prisma: {
     isThere: () => existsSync(join(PRISMA, 'node_modules', '@prisma', 'adapter-pg')),
-    install: 'npm install --prefix .tmp/prisma --ignore-scripts prisma@7 @prisma/client@7 @prisma/adapter-pg@7',
     build() {
       writeFileSync(join(PRISMA, 'schema.prisma'), SCHEMA)
       // Generating needs no schema engine, but Prisma would download one unless a program is named.
@@ -75,7 +73,7 @@ export const CLIENTS = Object.keys(PROGRAMS)
 
 /** The command that installs the client, or `undefined` if it is there. */
 export async function missing(name) {
-  return (await PROGRAMS[name].isThere()) ? undefined : (PROGRAMS[name].install ?? SET_UP)
+  return (await PROGRAMS[name].isThere()) ? undefined : SET_UP
 }
 
 /** The clients log in as a user of their own. So their connections can be told from the proxy's. */

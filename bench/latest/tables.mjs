@@ -1,7 +1,7 @@
 // Formats a result of `latest`.
 import { count, distinct, percent, table } from '../markdown.mjs'
 
-export function tables({ rows, busy }) {
+export function tables({ rows }) {
   const lags = distinct(rows, 'lagMs').map(lagMs => `${lagMs} ms`)
   const shares = distinct(rows, 'option').map(option => {
     const own = rows.filter(row => row.option === option)
@@ -9,9 +9,5 @@ export function tables({ rows, busy }) {
     const cells = own.map(row => `${percent(row.replicaShare)} (${row.readP50Ms.toFixed(1)} ms)`)
     return [option, ...cells, `${sum('missed')} of ${sum('reads')}`]
   })
-  const questions = busy.map(row => [row.option, row.questionsPerRead.toFixed(2), row.logReadsPerRead.toFixed(2), row.missed])
-  return [
-    table(['Reads on replicas (median read), by lag', ...lags, 'Reads that missed a write'], shares),
-    table([`${busy[0].clients} busy clients`, 'Position queries for each read', 'WAL scans for each read', 'Missed'], questions),
-  ].join('\n\n')
+  return table(['Reads on replicas (median read), by lag', ...lags, 'Reads that missed a write'], shares)
 }
