@@ -108,11 +108,15 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
    * wait holds the later statements, too.
    */
   async run(input: Input<T>, values?: Values<T>, options: QueryOptions = {}): Promise<T['result']> {
-    const { result, acknowledge } = await this.enqueue(() => this.runNow(input, values, options)).catch(error => {
+    let done: StatementResult<T['result']>
+    try {
+      done = await this.enqueue(() => this.runNow(input, values, options))
+    } catch (error) {
       throw this.failed(error)
-    })
-    if (acknowledge !== undefined) await acknowledge(options.signal)
-    return result
+    }
+    const acknowledged = done.acknowledge?.(options.signal)
+    if (acknowledged !== undefined) await acknowledged
+    return done.result
   }
 
   /** Releases the client. Its connection goes back when all statements have ended. With `discard`, it is closed at once. */

@@ -69,7 +69,7 @@ export async function askOwn<R>(lease: Lease, name: string, text: string, values
 export async function askLatest({ connection, questions, identity }: Lease, clock: Clock): Promise<LatestAnswer> {
   const sentAt = clock.now()
   const { position, positionError } = await new Promise<Reply>(resolve => {
-    sendPlan(connection, planAgain(questions.latest), undefined, undefined, resolve)
+    sendPlan(connection, planAgain(questions.latest), undefined, resolve)
   })
   if (position === undefined) throw positionError
   const row = position as LatestRow

@@ -15,7 +15,7 @@ export function forgetSequences(connection: Connection): void {
 /** Resets the connection. If it rejects, the connection must be closed. */
 export async function resetConnection(connection: Connection): Promise<void> {
   if (connection.getTransactionStatus?.() !== 'I') await sendAndWait(connection, 'ROLLBACK')
-  const { cleanUp } = await new Promise<Reply>(resolve => sendPlan(connection, RESET_ALONE, undefined, undefined, resolve))
+  const { cleanUp } = await new Promise<Reply>(resolve => sendPlan(connection, RESET_ALONE, undefined, resolve))
   if (cleanUp === undefined) throw new Error('the connection could not be reset')
   for (const name of noteReset(connection, cleanUp)) await sendAndWait(connection, `DEALLOCATE "${name.replaceAll('"', '""')}"`)
 }
@@ -25,8 +25,11 @@ export async function resetConnection(connection: Connection): Promise<void> {
  * Returns the names that the application has made by SQL's PREPARE. The reset is complete only without those.
  */
 export function noteReset(connection: Connection, rows: readonly unknown[]): readonly string[] {
-  const namesOf = (fromSql: boolean) =>
-    (rows as readonly PreparedRow[]).flatMap(row => (row.from_sql === fromSql ? row.name : []))
-  forgetPrepared(connection, new Set(namesOf(false)))
-  return namesOf(true)
+  const [ofDriver, bySql] = [new Set<string>(), [] as string[]]
+  for (const { name, from_sql } of rows as readonly PreparedRow[]) {
+    if (from_sql) bySql.push(name)
+    else ofDriver.add(name)
+  }
+  forgetPrepared(connection, ofDriver)
+  return bySql
 }

@@ -2,7 +2,7 @@
 import { createRequire } from 'node:module'
 import type pg from 'pg'
 import { requirePeer } from '../../../core/support/require-peer.js'
-import type { Connection, QueryInput } from './driver-query.js'
+import { type Connection, type QueryInput, queryClassOf } from './driver-query.js'
 import { timeoutOf } from './query-timeout.js'
 import { withSettings } from './with-settings.js'
 
@@ -56,13 +56,14 @@ export function statementText(input: QueryInput): string | undefined {
 
 /**
  * Sends a statement and calls back exactly once. The driver itself calls back twice for a value that it cannot
- * serialise, and throws for some inputs instead of calling back.
+ * serialise, and throws for some inputs instead of calling back. `timeoutMs` takes the place of `query_timeout`.
  */
 export function send(
   connection: Connection,
   statement: QueryInput,
   values: readonly unknown[] | undefined,
   callback: QueryCallback,
+  timeoutMs?: number,
 ): void {
   let called = false
   let sending = true
@@ -78,7 +79,9 @@ export function send(
   try {
     const input = prepareInput(connection, statement)
     name = typeof input === 'string' ? undefined : input.name
-    query.call(connection, input, values, once)
+    const Query = timeoutMs === undefined ? undefined : queryClassOf(connection)
+    if (Query !== undefined) query.call(connection, Object.assign(new Query(input, values, once), { query_timeout: timeoutMs }))
+    else query.call(connection, timeoutMs === undefined ? input : withSettings(input, { query_timeout: timeoutMs }), values, once)
   } catch (error) {
     process.nextTick(once, error as Error)
   }

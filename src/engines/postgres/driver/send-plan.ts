@@ -7,12 +7,19 @@ import type { TimedQuery } from './query-timeout.js'
 import { requestClassOf } from './request.js'
 import { type Plan, Reply, type Step } from './steps.js'
 
-/** Calls back once, when all requests have been answered. Every request has the time-out of `input`. */
+/** The application's statement. */
+export interface Given {
+  readonly input: QueryInput
+  readonly values: readonly unknown[] | undefined
+  /** Takes the place of its `query_timeout`. The driver copies a configuration slowly, so a text stays a text. */
+  readonly timeoutMs?: number | undefined
+}
+
+/** Calls back once, when all requests have been answered. Every request has the time-out of the statement. */
 export function sendPlan(
   connection: Connection,
   { requests, isPipelined }: Plan,
-  input: QueryInput | undefined,
-  values: readonly unknown[] | undefined,
+  given: Given | undefined,
   callback: (reply: Reply) => void,
 ): void {
   const reply = new Reply()
@@ -29,7 +36,7 @@ export function sendPlan(
     } else if (!isPipelined) {
       const next = error ? last : at + 1
       if (error) reply.fail(requests.slice(at + 1, last).flat(), error)
-      sendRequest(connection, requests[next]!, input, values, reply, answerTo(next))
+      sendRequest(connection, requests[next]!, given, reply, answerTo(next))
     }
   }
   const answerTo =
@@ -43,8 +50,7 @@ export function sendPlan(
     }
   const stream = last > 0 && isPipelined ? connection.connection?.stream : undefined
   stream?.cork?.()
-  for (let at = 0; at <= (isPipelined ? last : 0); at++)
-    sendRequest(connection, requests[at]!, input, values, reply, answerTo(at))
+  for (let at = 0; at <= (isPipelined ? last : 0); at++) sendRequest(connection, requests[at]!, given, reply, answerTo(at))
   stream?.uncork?.()
 }
 
@@ -53,17 +59,16 @@ const isStatement = ({ role }: Step) => role === 'statement'
 function sendRequest(
   connection: Connection,
   steps: readonly Step[],
-  input: QueryInput | undefined,
-  values: readonly unknown[] | undefined,
+  given: Given | undefined,
   reply: Reply,
   callback: QueryCallback,
 ): void {
   const first = steps[0]!
   if (steps.length === 1 && first.sql === undefined) {
-    send(connection, input!, values, callback)
+    send(connection, given!.input, given!.values, callback, given!.timeoutMs)
     return
   }
-  const timeoutMs = (input as TimedQuery | undefined)?.query_timeout
+  const timeoutMs = given?.timeoutMs ?? (given?.input as TimedQuery | undefined)?.query_timeout
   const Query = queryClassOf(connection)
   if (Query === undefined || (steps.length === 1 && first.sql!.name === undefined)) {
     sendByDriver(connection, steps, timeoutMs, reply, callback)
@@ -71,7 +76,7 @@ function sendRequest(
   }
   const Request = requestClassOf(Query)
   const request = steps.some(isStatement)
-    ? new Request(prepareInput(connection, input!), values, callback, steps, reply)
+    ? new Request(prepareInput(connection, given!.input), given!.values, callback, steps, reply)
     : new Request(first.sql!.text, undefined, callback, steps, reply)
   request.query_timeout = timeoutMs
   try {

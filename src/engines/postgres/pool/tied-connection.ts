@@ -10,6 +10,7 @@ import { isPipelined, type QueryInput, send } from '../driver/driver.js'
 import { breaksConnection, isDriverTimeout, isServerError } from '../driver/driver-errors.js'
 import type { Reply } from '../driver/steps.js'
 import { type Submittable, sendSubmittable, whenSettled } from '../driver/submittable.js'
+import { withSettings } from '../driver/with-settings.js'
 import type { PostgresTypes } from '../postgres-types.js'
 import { finish, Interrupt } from '../send/interrupt.js'
 import type { Asks } from '../send/plan.js'
@@ -81,8 +82,9 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
   override read(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
     const { classified, options } = statement
     this.#mayHoldLock ||= takesLock(classified.statement)
-    const { input, signal, stop } = timed(this.lease.connection, statement.input, options.signal)
-    if (input === statement.input) return super.read(statement)
+    const { timeoutMs, signal, stop } = timed(this.lease.connection, statement.input, options.signal)
+    if (timeoutMs === undefined) return super.read(statement)
+    const input = withSettings(statement.input, { query_timeout: timeoutMs })
     return super.read({ ...statement, input, options: { ...options, signal } }).finally(stop)
   }
 
@@ -197,7 +199,7 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
           const told = this.#answerOf(error === undefined ? reply.result : undefined, error, asked)
           resolve(stopWatching === undefined ? told : stopWatching().then(() => told))
         })
-      sendStatement(lease, { input: timer.input, values, statement: classified.statement, asks }, reply => {
+      sendStatement(lease, { input, values, timeoutMs: timer.timeoutMs, statement: classified.statement, asks }, reply => {
         if (asks === 'nothing' && reply.error !== undefined) whenSettled(lease.connection, reply.error, () => end(reply))
         else end(reply)
       })

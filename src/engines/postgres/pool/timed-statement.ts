@@ -8,15 +8,14 @@ import { clearTimeout, setTimeout } from '../../../core/support/timers.js'
 import type { Connection, QueryInput } from '../driver/driver.js'
 import { DRIVER_TIMEOUT } from '../driver/driver-errors.js'
 import { timeoutOf } from '../driver/query-timeout.js'
-import { withSettings } from '../driver/with-settings.js'
 
 /** Longer than `Interrupt` waits for a cancelled statement. */
 const DRIVER_LATER_MS = 2_000
 const MAX_TIMER_MS = 2 ** 31 - 1
 
 export interface TimedStatement {
-  /** The statement for the driver. */
-  readonly input: QueryInput
+  /** The time-out for the driver. `undefined`: the statement has none. */
+  readonly timeoutMs: number | undefined
   /** Aborts at the time-out, or with the caller's signal. */
   readonly signal: AbortSignal | undefined
   /** To be called when the statement has ended. Returns the driver's error for a time-out, if the time was up. */
@@ -26,7 +25,7 @@ export interface TimedStatement {
 /** Starts the timer of a statement that is about to be sent, if it has a time-out. */
 export function timed(connection: Connection, input: QueryInput, signal: AbortSignal | undefined): TimedStatement {
   const limitMs = timeoutOf(connection, input)
-  if (limitMs === undefined) return { input, signal, stop: () => undefined }
+  if (limitMs === undefined) return { timeoutMs: undefined, signal, stop: () => undefined }
   // Not `AbortSignal.any`: on Node 20, a long-lived signal would grow with each statement.
   const ended = controllerFor(connection)
   const onAbort = () => ended.abort(signal?.reason)
@@ -38,7 +37,7 @@ export function timed(connection: Connection, input: QueryInput, signal: AbortSi
     ended.abort(timeout)
   }, limitMs)
   return {
-    input: withSettings(input, { query_timeout: Math.min(limitMs + DRIVER_LATER_MS, MAX_TIMER_MS) }),
+    timeoutMs: Math.min(limitMs + DRIVER_LATER_MS, MAX_TIMER_MS),
     signal: ended.signal,
     stop() {
       clearTimeout(timer)

@@ -4,10 +4,10 @@ import type { Observation } from '../../../core/position/lineage.js'
 import { Position } from '../../../core/position/position.js'
 import type { Lease } from '../connections/lease.js'
 import type { PooledRow } from '../connections/pooler.js'
-import { hasAllAnswers, type QueryInput } from '../driver/driver.js'
+import { hasAllAnswers } from '../driver/driver.js'
 import { breaksConnection } from '../driver/driver-errors.js'
 import { queryClassOf } from '../driver/driver-query.js'
-import { sendPlan } from '../driver/send-plan.js'
+import { type Given, sendPlan } from '../driver/send-plan.js'
 import type { Plan, Reply } from '../driver/steps.js'
 import { ServerReplacedError } from '../server/answerer.js'
 import { endOfLastRecord, parseLsn } from '../server/lsn.js'
@@ -16,9 +16,7 @@ import { boundIn } from '../server/read-bound.js'
 import type { Statement } from '../statement/index.js'
 import { type Facts, ownBeginOf, planAgain, planFor } from './plan.js'
 
-export interface Sendable extends Pick<Facts, 'asks'>, Partial<Pick<Facts, 'isGuarded' | 'needs'>> {
-  readonly input: QueryInput
-  readonly values: readonly unknown[] | undefined
+export interface Sendable extends Given, Pick<Facts, 'asks'>, Partial<Pick<Facts, 'isGuarded' | 'needs'>> {
   readonly statement: Statement
 }
 
@@ -26,9 +24,9 @@ type Done = (reply: Reply) => void
 
 /** Calls back once. If the statement goes alone, that is directly in the driver's callback. */
 export function sendStatement(lease: Lease, sendable: Sendable, done: Done): void {
-  const { input, values, asks, isGuarded } = sendable
+  const { asks, isGuarded } = sendable
   const plan = planFor(factsOf(lease, sendable))
-  sendPlan(lease.connection, plan, input, values, reply => {
+  sendPlan(lease.connection, plan, sendable, reply => {
     if (isGuarded && reply.error !== undefined) lease.uses('any')
     if (asks !== 'commit') done(reply)
     else if (reply.position === undefined) askAgain(lease, reply, ownBeginOf(plan), done)
@@ -82,7 +80,7 @@ function askAgain(lease: Lease, reply: Reply, ownBegin: ReturnType<typeof ownBeg
 function askAlone(lease: Lease, plan: Plan, done: (row: unknown) => void): void {
   const { connection, identity } = lease
   const pooler = lease.writes === undefined ? undefined : lease.pooler
-  sendPlan(connection, plan, undefined, undefined, ({ position }) =>
+  sendPlan(connection, plan, undefined, ({ position }) =>
     done(pooler === undefined || pooler.noteAnswer(position as PooledRow | undefined, identity) ? position : undefined),
   )
 }
