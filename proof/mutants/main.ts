@@ -1,0 +1,60 @@
+/**
+ * `npm run mutants [-- NAME…]`: breaks the safety rules of the real code one at a time. A mutant is caught only if its
+ * test passes without it, and fails with it. Run it in the project's root.
+ */
+import { readFileSync } from 'node:fs'
+import { patched } from '../sim/mutants/mutated-tree.js'
+import { MUTANTS } from './index.js'
+import type { SourceMutant } from './mutant.js'
+import { MutatingVitest } from './mutating-vitest.js'
+
+/** A broken rule does harm only if it wins a race, as the simulator's mutants need the right seed. Each miss is printed. */
+const MAX_RUNS = 3
+
+/** Resolves to the number of mutants that were caught. They all have their tests in `file`. */
+async function playFile(vitest: MutatingVitest, file: string, mutants: readonly SourceMutant[]): Promise<number> {
+  const control = await vitest.play(
+    file,
+    mutants.map(({ caughtBy }) => caughtBy[1]),
+  )
+  let caught = 0
+  for (const mutant of mutants) {
+    const [, test] = mutant.caughtBy
+    const say = (verdict: string, detail = '') =>
+      console.log(`${verdict.padEnd(9)}${mutant.name}: ${test}\n${' '.repeat(9)}${detail}`)
+    if (control.states.get(test) !== 'passed') {
+      say('NO TEST', `it does not pass in ${file} without the mutant. ${control.errors.join('; ')}`)
+      continue
+    }
+    let played = await vitest.play(file, [test], mutant)
+    for (let run = 1; run < MAX_RUNS && played.states.get(test) === 'passed'; run++) {
+      say('missed', `run ${run} of ${MAX_RUNS}`)
+      played = await vitest.play(file, [test], mutant)
+    }
+    const state = played.states.get(test)
+    if (state === 'failed') caught++
+    say(state === 'failed' ? 'caught' : state === 'passed' ? 'SURVIVED' : 'NOT RUN', played.errors[0]?.slice(0, 120) ?? file)
+  }
+  return caught
+}
+
+const names = process.argv.slice(2)
+const unknown = names.filter(name => !MUTANTS.some(mutant => mutant.name === name))
+if (unknown.length > 0) throw new Error(`there is no mutant ${unknown.join(', ')}`)
+const chosen = MUTANTS.filter(({ name }) => names.length === 0 || names.includes(name))
+// Throws before any server starts if a patch no longer applies.
+for (const mutant of chosen) patched(readFileSync(mutant.file, 'utf8'), mutant, mutant.name)
+
+const vitest = await MutatingVitest.start()
+let caught = 0
+try {
+  for (const file of new Set(chosen.map(({ caughtBy }) => caughtBy[0]))) {
+    const own = chosen.filter(({ caughtBy }) => caughtBy[0] === file)
+    caught += await playFile(vitest, file, own)
+  }
+} finally {
+  await vitest.close()
+}
+console.log(`${caught} of ${chosen.length} mutants were caught.`)
+// Vitest has set it for the tests that were meant to fail.
+process.exitCode = caught === chosen.length ? 0 : 1

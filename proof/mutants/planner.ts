@@ -1,0 +1,104 @@
+/** The safety rules of PostgreSQL's request planner. */
+import { mutantsOf, type SourceMutant } from './mutant.js'
+
+const testIn = (file: string) => (test: string) => [`test/postgres/${file}.test.ts`, test] as const
+const inRequest = testIn('capture-in-request')
+const rules = testIn('plan-rules.long')
+const harmless = (name: string) => testIn('catalog')(`code that the catalog takes for harmless ${name}`)
+const LEAVES_NOTHING = harmless('leaves nothing to the next user on a replica')
+const plan = (test: string) => ['src/engines/postgres/send/plan.test.ts', test] as const
+const WITH_COMMIT = plan('behind a pooler, the position is asked for in the request that commits')
+const BALANCED = plan('behind a balanced address, one read-only request checks the server before and after the read')
+
+export const PLANNER_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/engines/postgres/send/plan.ts', [
+    [
+      'position-before-commit',
+      '[STATEMENT, BEGIN, COMMIT, ...behind]',
+      '[STATEMENT, ...behind]',
+      inRequest('a text is one request, and its position includes the commit record'),
+    ],
+    [
+      'position-before-write',
+      'pipelined([STATEMENT], behind)',
+      'pipelined(behind, [STATEMENT])',
+      plan('a write that is a whole request commits before its position is asked for'),
+    ],
+    [
+      'commits-open-transaction',
+      'hasValues && isIdle === true',
+      'hasValues',
+      inRequest("the application's transaction stays open, also when each statement needs a position"),
+    ],
+    [
+      'own-transaction-stays-failed',
+      'return rollsBack ?',
+      'return false ?',
+      inRequest('a failure between BEGIN and COMMIT leaves no transaction open on a checked-out client'),
+    ],
+    [
+      'trigger-state-stays',
+      '...RESETS.map(cleanUp), ',
+      '',
+      testIn('reset-in-request')("after SET app.tenant = 'ann', the connection is as before"),
+    ],
+    ['remote-apply-stays', "cleanUp('RESET synchronous_commit')", "cleanUp('SELECT')", rules('remote_apply ends with its write')],
+    [
+      'guard-allows-writes',
+      'inTurn([READ_ONLY, ...around',
+      'inTurn([...around',
+      harmless('and that writes runs once, as a write: {"on":"primary"}'),
+    ],
+    ['guard-commits', 'FREE_LOCKS, BEGIN, ROLLBACK]', 'FREE_LOCKS]', LEAVES_NOTHING],
+    ['guard-keeps-locks', '[STATEMENT, FREE_LOCKS, ', '[STATEMENT, ', LEAVES_NOTHING],
+    [
+      'guard-of-several-allows-writes',
+      '[BEGIN_READ_ONLY]',
+      '[BEGIN]',
+      rules('several reads in one text count as a write if their code writes'),
+    ],
+    ['guard-of-several-commits', '[UNDO]', '[COMMIT]', LEAVES_NOTHING],
+    [
+      'pooled-commits-open-transaction',
+      'if (isIdle === true && (targets',
+      'if ((targets',
+      rules("behind a pooler, a position query does not commit the application's transaction"),
+    ],
+    [
+      'pooled-vacuum-in-transaction',
+      "(targets.length > 0 || kind === 'read')",
+      'true',
+      plan('behind a pooler, a statement that may not run in a transaction goes alone'),
+    ],
+    ['pooled-position-apart', 'inTurn([BEGIN, STATEMENT, COMMIT, ask])', 'inTurn([STATEMENT], [ask])', WITH_COMMIT],
+    ['pooled-commit-apart', 'inTurn([STATEMENT, ask])', 'inTurn([STATEMENT], [ask])', WITH_COMMIT],
+    [
+      'pooled-begin-takes-snapshot',
+      '[BEGIN, position(questions.position), COMMIT, STATEMENT]',
+      '[STATEMENT, position(questions.position)]',
+      plan("behind a pooler, the position query takes no snapshot in the application's transaction"),
+    ],
+    [
+      'several-reads-change-server',
+      'inTurn([BEGIN], ...steps.map(step => [step]), [COMMIT])',
+      'inTurn(...steps.map(step => [step]))',
+      plan('behind a pooler, a transaction keeps several reads and their position on one server'),
+    ],
+    [
+      'bound-before-read',
+      'pipelined([STATEMENT], [position(questions.position)])',
+      'pipelined([position(questions.position)], [STATEMENT])',
+      plan("a read's bound is asked for after the read"),
+    ],
+    [
+      'fence-after-read',
+      "[{ role: 'before', sql: questions.check }, ...read,",
+      "[...read, { role: 'before', sql: questions.check },",
+      BALANCED,
+    ],
+    ['balanced-read-may-write', "asks === 'fence' ? [READ_ONLY] : []", '[]', BALANCED],
+  ]),
+  ...mutantsOf('src/engines/postgres/send/send.ts', [
+    ['failed-guard-not-reset', 'if (isGuarded && reply.error !== undefined)', 'if (false)', LEAVES_NOTHING],
+  ]),
+]

@@ -1,0 +1,212 @@
+/** The safety rules of the proxy's router. */
+import { mutantsOf, type SourceMutant } from './mutant.js'
+
+const testIn = (file: string) => (test: string) => [`test/proxy/${file}.test.ts`, test] as const
+const routing = testIn('routing')
+const rules = testIn('safety-rules.long')
+const commitWait = testIn('commit-wait.long')
+const faults = testIn('faults.long')
+const sameAnswers = testIn('same-answers.long')
+const conversation = (name: string) => routing(`the answers are those of the primary: ${name}`)
+const onPrimary = (what: string) => rules(`the primary serves a read that ${what}`)
+const pinned = (what: string) => routing(`a transaction ${what} stays on the primary`)
+const held = (what: string) => commitWait(`commit wait holds the answer to ${what}`)
+
+export const PROXY_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/proxy/client/router.ts', [
+    ['pinned-transaction-moves', 'canMove ? obstacleTo', 'true ? obstacleTo', pinned('with a locking clause')],
+    [
+      'read-overtakes',
+      'if (isQuiet) return this.#toReplica',
+      'if (true) return this.#toReplica',
+      rules('a read does not overtake a write that waits for a lock'),
+    ],
+    [
+      'open-request-moves',
+      'if (isOpen || last.isCopy)',
+      'if (last.isCopy)',
+      rules('a read sees the uncommitted write of its own request'),
+    ],
+    [
+      'no-barrier',
+      "if (this.#flow !== 'pipelined' && !isQuiet",
+      'if (false && !isQuiet',
+      rules('a write behind a failed Parse does not run'),
+    ],
+    ['runs-on-after-error', "if (this.#flow === 'own-sync')", 'if (false)', conversation('an error before Flush')],
+    [
+      'commit-not-confirmed',
+      'isConfirmed = isEnd &&',
+      'isConfirmed = false &&',
+      routing('commit does not succeed in a session that an operator has ended a moment ago'),
+    ],
+    [
+      'cancelled-request-runs',
+      'if (isCancelled) return',
+      'if (false) return',
+      faults('a cancel request ends a read that waits for its replica, and no later one'),
+    ],
+    [
+      'begin-not-handed-over',
+      'if (transaction.isAhead) await',
+      'if (false) await',
+      conversation('a transaction that reads, writes and rolls back'),
+    ],
+    [
+      'write-after-failed-begin',
+      'return this.#refuse(request, outcome.bytes)',
+      'return next()',
+      sameAnswers("the proxy's own statements if the deferred BEGIN fails, the write behind it does not run"),
+    ],
+  ]),
+  ...mutantsOf('src/proxy/client/obstacle.ts', [
+    [
+      'unchecked-user-moves',
+      'context.connector.isUnchecked(servers.primary!)',
+      'false',
+      rules('the primary serves a user whose connection cannot be checked'),
+    ],
+    [
+      'pooled-session-moves',
+      'servers.primary!.isPooled',
+      'false',
+      rules('the primary serves a client whose session is behind a pooler'),
+    ],
+    [
+      'request-without-sync-moves',
+      'if (!isWhole(request)) return',
+      'if (false) return',
+      onPrimary('is followed by a simple query, and not by Sync'),
+    ],
+    [
+      'named-portal-moves',
+      'transaction.canMove && (portal ||',
+      'transaction.canMove && (false ||',
+      onPrimary('names a portal in a transaction'),
+    ],
+    ['unread-portal-moves', 'if (!runsAllPortals(request))', 'if (false)', onPrimary('leaves a portal unread')],
+    ['question-about-server-moves', 'shape!.asksForServer', 'false', onPrimary('asks about the server')],
+    ['primary-only-moves', 'if (!standby)', 'if (false)', onPrimary('takes a lock')],
+    ['computed-setting-moves', "if (readsSettings === 'any' &&", 'if (false &&', onPrimary('reads a setting of unknown name')],
+    ['seeded-random-moves', 'shape!.usesRandom', 'false', onPrimary('draws random numbers after a seed')],
+    ['transaction-time-moves', 'classified.dependsOnTransaction', 'false', onPrimary("asks for its transaction's time")],
+    [
+      'old-literals-move',
+      '!meansTheSame(prepared!, state.dialect)',
+      'false',
+      conversation('literals that were read in another time zone'),
+    ],
+    [
+      'temporary-table-moves',
+      'if (settings.hasTemporary)',
+      'if (false)',
+      routing("a client's state its temporary table hides the other one, until it is dropped"),
+    ],
+    ['timed-transaction-moves', 'transaction.canMove && hasTimeLimit(client)', 'false', pinned('with a time limit')],
+    ['snapshot-moves', 'return isFit ?', 'return true ?', rules('no replica is tried for a transaction that keeps its snapshot')],
+  ]),
+  ...mutantsOf('src/proxy/client/read-scope.ts', [
+    [
+      'no-fence',
+      "? named : 'latest'",
+      "? named : 'eventual'",
+      routing('the guarantee a read sees a write through another proxy, and with eventual it does not'),
+    ],
+    [
+      'writes-by-old-state',
+      'if (!transaction.mayWrite)',
+      'if (true)',
+      rules('with eventual, a transaction that may write reads no old state'),
+    ],
+  ]),
+  ...mutantsOf('src/proxy/client/replica-read.ts', [
+    [
+      'transaction-changes-replica',
+      ': client.transaction.lastRead',
+      ': undefined',
+      rules('with eventual, a transaction stays on its replica'),
+    ],
+    ['portal-cut-short', 'more.question.rows.length === 0 &&', '', conversation('a portal in a transaction')],
+    [
+      'cancelled-read-repeated',
+      "code !== '57014'",
+      'true',
+      faults('a read that the replica itself cancels, as at a time-out, is not repeated'),
+    ],
+    [
+      'other-columns-served',
+      'onOtherColumns(): void {',
+      'onOtherColumns(): void { return;',
+      routing("a client's state its prepared statement is refused when a migration has changed the columns"),
+    ],
+    [
+      'loss-not-told',
+      'if (outcome?.possiblyLost)',
+      'if (false)',
+      commitWait('tokens tell of a write that a failover has lost, once'),
+    ],
+  ]),
+  ...mutantsOf('src/proxy/backend/socket-check.ts', [
+    [
+      'new-connection-unchecked',
+      'await this.#compare(',
+      'void (',
+      faults("a new connection is checked: the replica's address may lead to a server that is behind"),
+    ],
+  ]),
+  ...mutantsOf('src/proxy/client/servers.ts', [
+    [
+      'settings-not-copied',
+      '=== undefined && this.#matches(replica, needs)',
+      '=== undefined',
+      routing("a client's state its tenant and its role follow it to the replica"),
+    ],
+  ]),
+  ...mutantsOf('src/proxy/client/session-state.ts', [
+    [
+      'code-changes-no-setting',
+      'if (onlyReads || statement.onlySetsLocally)',
+      'if (true)',
+      routing("a client's state a tenant that a trigger sets is not lost"),
+    ],
+    [
+      'savepoint-keeps-settings',
+      'if (controls || pins)',
+      'if (false)',
+      routing('a transaction follows a local setting back to a savepoint'),
+    ],
+    [
+      'reload-ignored',
+      'if (reloads !== this.#reloads)',
+      'if (false)',
+      sameAnswers(
+        "a replica has the settings of the primary's session a reload of the isolation level ends the replica reads of transactions",
+      ),
+    ],
+  ]),
+  ...mutantsOf('src/proxy/client/primary-request.ts', [
+    [
+      'back-from-primary',
+      'transaction.lastRead = primary',
+      '{}',
+      commitWait('commit wait a transaction that has read on the primary does not go back in time'),
+    ],
+    ['lock-does-not-pin', 'if (pins) transaction.leave()', '', pinned('with a table lock')],
+    [
+      'writing-select-not-held',
+      "writes ||= isMore && (kind !== 'session' || takesSnapshot)",
+      "writes ||= kind === 'write'",
+      held('a function in a SELECT'),
+    ],
+  ]),
+  ...mutantsOf('src/proxy/client/commit-gate.ts', [
+    ['commit-not-held', "tag === 'COMMIT' ||", '', held('COMMIT before Flush')],
+    ['error-not-held', '|| type === BACK.error', '', held('a procedure that fails behind its commit')],
+    [
+      'notification-not-held',
+      'return type === BACK.notification ||',
+      'return',
+      commitWait("commit wait holds a duplicate key and a notification, which tell of another client's commit"),
+    ],
+  ]),
+]

@@ -1,0 +1,47 @@
+/** Rules whose loss does harm only in a race, which no test on real servers can arrange. */
+import { expect, test } from 'vitest'
+import type { Questions } from '../server/questions.js'
+import { type Facts, planFor } from './plan.js'
+
+const NAMES = ['position', 'capture', 'check', 'whichServer']
+const questions = Object.fromEntries(NAMES.map(name => [name, { text: `<${name}>`, columns: [] }])) as unknown as Questions
+
+const READ = { kind: 'read', targets: [], isMulti: false } as const
+const WRITE = { kind: 'write', targets: [{ name: 'notes' }], isMulti: false } as unknown as Facts['statement']
+const USUAL = { isPooled: false, isIdle: true, standsAlone: false, hasValues: true, isGuarded: false, needs: undefined }
+
+/** One line for each request. */
+function requestsFor(asks: Facts['asks'], facts: Partial<Facts> = {}): string[] {
+  const { requests } = planFor({ ...USUAL, asks, questions, statement: READ, ...facts })
+  return requests.map(steps => steps.map(({ sql }) => sql?.text ?? 'STATEMENT').join('; '))
+}
+
+test('a write that is a whole request commits before its position is asked for', () => {
+  expect(requestsFor('commit', { statement: WRITE, hasValues: false })).toEqual(['STATEMENT', '<capture>'])
+})
+
+test("a read's bound is asked for after the read", () => {
+  expect(requestsFor('bound')).toEqual(['STATEMENT', '<position>'])
+})
+
+test('behind a balanced address, one read-only request checks the server before and after the read', () => {
+  expect(requestsFor('fence')).toEqual([expect.stringMatching(/transaction_read_only.*; <check>; STATEMENT; <check>$/)])
+})
+
+test('behind a pooler, a transaction keeps several reads and their position on one server', () => {
+  expect(requestsFor('server', { isPooled: true, standsAlone: true })).toEqual(['BEGIN', 'STATEMENT', '<position>', 'COMMIT'])
+})
+
+test('behind a pooler, the position is asked for in the request that commits', () => {
+  expect(requestsFor('commit', { isPooled: true, statement: WRITE })).toEqual(['BEGIN; STATEMENT; COMMIT; <position>'])
+  const commit = { isPooled: true, isIdle: false, statement: { ...READ, kind: 'end' } } as const
+  expect(requestsFor('commit', commit)).toEqual(['STATEMENT; <position>'])
+})
+
+test("behind a pooler, the position query takes no snapshot in the application's transaction", () => {
+  expect(requestsFor('begin', { isPooled: true })).toEqual(['BEGIN; <position>; COMMIT; STATEMENT'])
+})
+
+test('behind a pooler, a statement that may not run in a transaction goes alone', () => {
+  expect(requestsFor('commit', { isPooled: true, statement: { ...WRITE, targets: [] } })).toEqual(['STATEMENT'])
+})
