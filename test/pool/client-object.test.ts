@@ -269,8 +269,10 @@ describe('callbacks and events run in the context of their caller', () => {
     const spy = vi.spyOn(pg.Client.prototype, 'query').mockImplementation(function (this: pg.Client, ...args: unknown[]) {
       const text = typeof args[0] === 'string' ? args[0] : String((args[0] as pg.QueryConfig).text)
       const isOfCaller = caller.getStore() !== undefined || trace.getActiveSpan() !== undefined
-      if (isOfCaller || !isTracingSuppressed(context.active())) traced.push(text)
-      else untraced++
+      // Work of this file's other database may have begun before there was a context manager.
+      const isLazy = Reflect.get(this, 'connectionParameters').application_name === 'lazy'
+      if (!isOfCaller && isTracingSuppressed(context.active())) untraced++
+      else if (isLazy) traced.push(text)
       return Reflect.apply(query, this, args)
     })
     onTestFinished(() => {
@@ -281,7 +283,7 @@ describe('callbacks and events run in the context of their caller', () => {
     const request = (work: () => Promise<unknown>) =>
       caller.run('request', () => context.with(trace.setSpan(context.active(), span), work))
     await request(async () => {
-      const lazy = await open({ idleAfterMs: 1, pollIntervalMs: 20 })
+      const lazy = await open({ idleAfterMs: 1, pollIntervalMs: 20, pool: { application_name: 'lazy' } })
       await until(() => lazy.status().every(({ ageMs }) => ageMs > 0), 'the process is idle')
       await withClient(lazy.pool, async client => {
         await client.query("set application_name = 'traced'")
