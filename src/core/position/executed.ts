@@ -12,11 +12,10 @@
  */
 import { createHash } from 'node:crypto'
 import { RecentMap } from '../support/recent-map.js'
-import { lineageOf, type Observation } from './lineage.js'
+import { lineageOf, type Observation, ORIGIN_CHARACTERS } from './lineage.js'
 
-export type { Executed, Vector } from './lineage.js'
+export { type Executed, lifePart, type Vector } from './lineage.js'
 
-const ORIGIN_CHARACTERS = 8
 const LIFE_CHARACTERS = 6
 const hashes = new RecentMap<string, string>(4_096)
 
@@ -37,11 +36,6 @@ export function lineageIn(origin: string, incarnation: string): string {
 /** The part of a lineage's name that stands for the origin. */
 export function originPart(lineage: string): string {
   return lineage.slice(0, ORIGIN_CHARACTERS)
-}
-
-/** The part of a lineage's name that stands for the life. `undefined`: {@link lineageIn} did not make the name. */
-export function lifePart(lineage: string): string | undefined {
-  return lineage[ORIGIN_CHARACTERS] === '.' ? lineage.slice(ORIGIN_CHARACTERS + 1) : undefined
 }
 
 /** The lineage that a server writes, by its answer: the value of `Lease.writes`. `undefined` on a replica. */

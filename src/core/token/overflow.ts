@@ -11,8 +11,7 @@
  * **Known limit:** with positions in several regions, the token says only "uncertain". The regions are then asked for their
  * present positions, and a loss in one of them is not told.
  */
-import { lifePart } from '../position/executed.js'
-import { parseLineage } from '../position/lineage.js'
+import { lifePart, parseLineage } from '../position/lineage.js'
 import { MAX_OFFSET, Position } from '../position/position.js'
 
 /** Placeholders that stand for all positions in `lineages`: one for each history, and at most `max`. */
