@@ -30,8 +30,9 @@ export interface RunReport {
   readonly coverage: Coverage
 }
 
-/** A seed normally takes a few hundredths of a second. After this time, it counts as hanging. */
-const STUCK_MS = 60_000
+/** A seed takes less than a second. It hangs when the process has used this much CPU time meanwhile, however busy the machine. */
+const STUCK_MS = 120_000
+const LOOK_EVERY_MS = 5_000
 /**
  * The initial size of V8's old generation, for all threads together.
  *
@@ -83,16 +84,17 @@ export async function runSeeds(options: RunOptions): Promise<RunReport> {
 
 /** Watches one thread. Settles when the thread ends. Fails if a seed takes too long. */
 function watch(thread: Worker, playing: () => number, take: (message: WorkerMessage) => void) {
-  let last = Number.NaN
+  let last = { seed: Number.NaN, since: process.cpuUsage() }
   let stuck: (error: Error) => void = () => {}
   const hung = new Promise<never>((_, reject) => {
     stuck = reject
   })
   const timer = setInterval(() => {
     const seed = playing()
-    if (seed === last) stuck(new Error(`seed ${seed} hangs: it has been running for more than ${STUCK_MS} ms`))
-    last = seed
-  }, STUCK_MS)
+    if (seed !== last.seed) last = { seed, since: process.cpuUsage() }
+    if (process.cpuUsage(last.since).user > STUCK_MS * 1_000)
+      stuck(new Error(`seed ${seed} hangs: it has taken more than ${STUCK_MS} ms of CPU time`))
+  }, LOOK_EVERY_MS)
   thread.on('message', take)
   const failed = once(thread, 'exit').catch((cause: unknown) => {
     const said = cause instanceof Error ? cause.message : String(cause)
