@@ -5,6 +5,9 @@ import type { Node } from '../cluster/node.js'
 import type { Lease } from './engine.js'
 import { OutcomeUnknownError } from './errors.js'
 
+/** Stands for the successor of a deposed primary, until that one takes writes. */
+const NOT_YET_KNOWN = 'another server'
+
 /** One use of a connection: by one statement until its answer, or by a caller that keeps it for several statements. */
 export interface Use<L extends Lease> {
   readonly node: Node
@@ -134,6 +137,7 @@ export class InFlight<L extends Lease> {
     this.#lineage = lineage
     this.#incarnation = primary.incarnation
     if (isFirst) return
+    for (const use of this.#uses) if (use.successor === NOT_YET_KNOWN) use.successor = primary.id
     this.#end(use => isReplaced(use, primary, lineage))
     this.#turnAway(({ toPrimary }) => toPrimary)
   }
@@ -145,10 +149,7 @@ export class InFlight<L extends Lease> {
       lease.writes !== undefined &&
       !movesOn &&
       (dispute !== undefined || lease.incarnation !== node.incarnation)
-    const hasMoved = (use: Use<L>) => isDeposed(use) && use.lease.incarnation !== use.node.incarnation
-    // The successor of a server whose address leads elsewhere has that address, unless the authority names another one.
-    this.#end(hasMoved, appointed?.id ?? this.#primary?.id)
-    this.#end(isDeposed, appointed?.id ?? 'another server')
+    this.#end(isDeposed, appointed?.id ?? NOT_YET_KNOWN)
     if (dispute !== undefined) this.#turnAway(({ toPrimary }) => toPrimary)
   }
 
