@@ -26,6 +26,11 @@ export interface Acknowledged {
 
 export class Application {
   readonly acknowledged: Acknowledged[] = []
+  /**
+   * Acknowledged writes whose server was stopped between the commit and the position query. After a promotion their tokens
+   * say "possibly lost", whether or not the row is there (rule 4). So they are not among `acknowledged`.
+   */
+  readonly withoutPosition: Acknowledged[] = []
   /** The errors of the failed writes. */
   readonly failures: { readonly code: string; readonly at: number }[] = []
   /** Reads that broke the guarantee: the row was missing, and was not reported as possibly lost. */
@@ -74,6 +79,7 @@ export class Application {
     const session = this.#db.session()
     const note = (await session.query<Note & Record<string, unknown>>(SAVE, [++this.lastId])).rows[0]!
     const told = { note, token: session.token()!, at: performance.now() }
+    if (session.history.uncertain) return void this.withoutPosition.push(told)
     this.acknowledged.push(told)
     // Another request of the same user, which carries the token.
     const found = await read(this.#db, told).catch(() => undefined)

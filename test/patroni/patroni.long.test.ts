@@ -77,6 +77,9 @@ describe.skipIf(patroniMissing !== undefined)(`with Patroni${patroniMissing === 
     // What a server in recovery says to a write.
     expect(application.failures.map(({ code }) => code)).not.toContain('25006')
     expect(application.broken).toEqual([])
+    // The application has one write in flight, and each primary is stopped once.
+    const stopped = application.withoutPosition.map(({ note }) => note.timeline)
+    expect(stopped).toEqual([...new Set(stopped)])
   }
 
   function tellGap(what: string, from: number): void {
