@@ -151,6 +151,24 @@ test('a value or a row that the application cannot convert fails as with the dri
   expect(await bodies()).toEqual(['kept', 'next'])
 })
 
+test('a statement that throws when the driver reads it leaves a checked-out client as it was', async () => {
+  const unreadable = {
+    text: INSERT,
+    get name(): string {
+      throw new Error('cannot read')
+    },
+  }
+  const client = await session.pool.connect()
+  try {
+    await expect(client.query(unreadable, ['never'])).rejects.toThrow('cannot read')
+    expect(Reflect.get(Reflect.get(pool, '_clients')[0] ?? {}, 'pipeline')).not.toBe(true)
+  } finally {
+    client.release()
+  }
+  await session.query(INSERT, ['next'])
+  expect(await bodies()).toEqual(['next'])
+})
+
 test("the write's own query_timeout ends it", async () => {
   const slow = { text: 'INSERT INTO notes (body) SELECT $1 FROM pg_sleep(600)', query_timeout: 50 }
   await expect(session.query(slow, ['slow'])).rejects.toThrow('Query read timeout')

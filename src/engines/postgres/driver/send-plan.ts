@@ -75,11 +75,11 @@ function sendRequest(
     return
   }
   const Request = requestClassOf(Query)
-  const request = steps.some(isStatement)
-    ? new Request(prepareInput(connection, given!.input), given!.values, callback, steps, reply)
-    : new Request(first.sql!.text, undefined, callback, steps, reply)
-  request.query_timeout = timeoutMs
   try {
+    const request = steps.some(isStatement)
+      ? new Request(prepareInput(connection, given!.input), given!.values, callback, steps, reply)
+      : new Request(first.sql!.text, undefined, callback, steps, reply)
+    request.query_timeout = timeoutMs
     connection.query(request as unknown as pg.Submittable)
   } catch (error) {
     process.nextTick(callback, error as Error)

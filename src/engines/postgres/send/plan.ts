@@ -70,6 +70,7 @@ export function planFor(facts: Facts): Plan {
     case 'commit':
       return facts.isPooled ? planPooledWrite(facts) : planWrite(facts)
     case 'bound':
+      // Behind a pooler this is asked only inside a transaction, which keeps its session.
       return pipelined([STATEMENT], [position(questions.position)])
     case 'begin':
       // Inside the transaction, the query would take the snapshot before the application's first statement.
