@@ -60,7 +60,7 @@ export class DatabaseCatalog {
     return {
       resetConnections,
       askMany: async (...rest) => own().askMany(...rest),
-      askBehindMonitor: async text => own().askBehindMonitor(text),
+      askBehindMonitor: async (...query) => own().askBehindMonitor(...query),
     }
   }
 }

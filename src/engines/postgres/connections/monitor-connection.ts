@@ -21,6 +21,7 @@ export interface Monitoring {
   readonly client: pg.Client
   readonly identity: ServerIdentity
   readonly questions: Questions
+  readonly isPooled: boolean
 }
 
 /** The function that gives the monitor's password has failed. The server itself may be well. */
@@ -141,7 +142,7 @@ export class MonitorConnection {
           ? await this.#within(deadline, newestRecord(client, questions.record), client)
           : undefined
       if (this.#isClosed) throw new Error('closed')
-      this.#open = { client, identity, questions }
+      this.#open = { client, identity, questions, isPooled }
       // As with the driver's pool, an idle connection does not keep the process alive.
       ;(client as pg.Client & { unref(): void }).unref()
       const seen = { ...observationOf(row, identity, sentAt, this.#clock.now()), record }

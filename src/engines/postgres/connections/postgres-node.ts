@@ -13,10 +13,11 @@ import { connectTimedOut } from '../driver/driver-errors.js'
 import { type OwnQueryOptions, onOwnConnection } from '../driver/own-connection.js'
 import { requestCancel } from '../driver/request-cancel.js'
 import { observationOf, type PositionRow } from '../server/position-query.js'
-import type { AskCatalog } from '../statement/index.js'
+import type { AskCatalog, CatalogQuery } from '../statement/index.js'
 import { Connections } from './connections.js'
 import { DecisionKeeper } from './decision-keeper.js'
 import { type AsMonitor, Identifier } from './identifier.js'
+import { lastRows, withKeptPlan } from './kept-plan.js'
 import { askLatest, withinOn } from './latest-question.js'
 import type { Lease, LeaseCallback } from './lease.js'
 import { MonitorConnection } from './monitor-connection.js'
@@ -208,15 +209,16 @@ export class PostgresNode implements EngineNode<Lease> {
    * Runs a quick query of Tidemark's own on the monitor's connection. While the monitor has none, a free connection of
    * the pool serves. Rejects if there is neither.
    */
-  askBehindMonitor<R>(text: string): Promise<readonly R[]> {
+  askBehindMonitor<R>(text: string, parts?: CatalogQuery): Promise<readonly R[]> {
     // One at a time, so that the monitor never waits behind more than one.
-    const rows = this.#lastBehindMonitor.then(() => this.#askBehindMonitor<R>(text))
+    const rows = this.#lastBehindMonitor.then(() => this.#askBehindMonitor<R>(text, parts))
     this.#lastBehindMonitor = rows.catch(() => {})
     return rows
   }
 
-  async #askBehindMonitor<R>(text: string): Promise<readonly R[]> {
+  async #askBehindMonitor<R>(text: string, parts: CatalogQuery | undefined): Promise<readonly R[]> {
     const monitor = await this.#monitor.whenOpen()
+    if (monitor?.isPooled === false && parts !== undefined) return withKeptPlan(monitor.client, parts)
     if (monitor !== undefined) return lastRows(monitor.client, text)
     if (this.node.limitation === undefined || this.idleCount === 0) throw new Error('the monitor has no connection')
     const lease = await this.acquired()
@@ -312,8 +314,4 @@ export class PostgresNode implements EngineNode<Lease> {
     this.#closed ??= Promise.all([this.#connections, ...this.#own.values()].map(each => each.close())).then(() => {})
     return this.#closed
   }
-}
-
-async function lastRows<R>(client: pg.ClientBase, text: string): Promise<readonly R[]> {
-  return [await client.query({ text, types: OWN_TYPES })].flat().at(-1)!.rows
 }

@@ -32,10 +32,13 @@ const versionOfFunction = (id: string) => `(select p.xmin from pg_proc p where p
  * Every change of a row gives it a new `xmin`. For relations, some columns count instead: TRUNCATE and REFRESH change
  * their row, too, and nothing that matters here. Temporary tables do not count, since they come and go all the time.
  * The name of each object's schema counts, since ALTER SCHEMA … RENAME changes no row of the object.
- *
- * A plain index scan would read a page again for each of its rows. A bitmap scan reads it once.
  */
-export const fingerprintQuery = (names: NameList): string => `${CATALOG_SETTINGS} set local enable_indexscan = off;
+export const fingerprintQuery = (names: NameList): string => `${FINGERPRINT_SETTINGS} ${fingerprintSelect(names)}`
+
+/** A plain index scan would read a page again for each of its rows. A bitmap scan reads it once. */
+export const FINGERPRINT_SETTINGS = `${CATALOG_SETTINGS} set local enable_indexscan = off;`
+
+export const fingerprintSelect = (names: NameList): string => `
 with ${nameTables(names)},
 rels as (
   select oid, relname, relnamespace, relkind, relpersistence, relrowsecurity, relhassubclass, relhastriggers, relhasrules, relchecks,

@@ -1,12 +1,22 @@
 /** What Tidemark has read of PostgreSQL's catalog, and when that was last found to be true. */
 import type { Node } from '../../../core/cluster/node.js'
 import { Catalog } from './catalog.js'
-import { type FingerprintRow, fingerprintQuery, SNAPSHOT_QUERY } from './fingerprint-query.js'
+import { FINGERPRINT_SETTINGS, type FingerprintRow, fingerprintSelect, SNAPSHOT_QUERY } from './fingerprint-query.js'
+
+/** A query in two parts, so that the second can be prepared. */
+export interface CatalogQuery {
+  /** SET LOCAL statements, each with its semicolon. */
+  readonly settings: string
+  readonly select: string
+}
 
 export interface CheckedServer {
   readonly node: Node
-  /** Runs a quick query, behind the monitor's question. Rejects if there is no connection for it. */
-  askBehindMonitor<R>(text: string): Promise<readonly R[]>
+  /**
+   * Runs a quick query, behind the monitor's question. Rejects if there is no connection for it. `parts` are those of a
+   * text that will come again, so that its plan is worth keeping.
+   */
+  askBehindMonitor<R>(text: string, parts?: CatalogQuery): Promise<readonly R[]>
 }
 
 /** A catalog, and the fingerprint of its names. */
@@ -43,11 +53,13 @@ export class Knowledge {
     const { sum, catalog } = this
     const { size } = catalog.names
     // The monitor waits behind this query. So it must end before the monitor gives the server up.
-    const text = `set local statement_timeout = 500; ${fingerprintQuery(catalog.names)}`
+    const settings = `set local statement_timeout = 500; ${FINGERPRINT_SETTINGS}`
+    const select = fingerprintSelect(catalog.names)
     const [{ snapshot } = {}] = await source.askBehindMonitor<{ snapshot?: string }>(SNAPSHOT_QUERY)
     const at = snapshot && `${source.node.incarnation} ${snapshot} ${size}`
     if (at !== undefined && at === this.#matchedAt) return true
-    const [row] = await source.askBehindMonitor<FingerprintRow>(text)
+    // Parsing and planning it cost the server more than running it.
+    const [row] = await source.askBehindMonitor<FingerprintRow>(settings + select, { settings, select })
     const matches = BigInt(row!.sum) === sum
     this.#matchedAt = matches ? at : undefined
     return matches
