@@ -6,6 +6,7 @@ import type { ProcessClock } from '../../../src/engines/simulated/process-clock.
 import { type SimulatedDatabase, simulatedDatabase } from '../../../src/engines/simulated/simulated-database.js'
 import { Simulation } from '../../../src/engines/simulated/simulation.js'
 import { Subscription } from '../../../src/engines/simulated/subscription.js'
+import type { WalRecord } from '../../../src/engines/simulated/wal.js'
 import type { OperationRecord } from '../../../src/testing/history/record.js'
 import { Violations } from '../own-rules.js'
 import { Tally } from '../seed-report.js'
@@ -42,6 +43,10 @@ export class RegionsWorld implements Surroundings {
   readonly violations = new Violations()
   /** Writes that a failover has cut off, as `key number`. */
   readonly #lost = new Set<string>()
+  /** For each region that has had a failover: the log that its last one has kept. */
+  readonly #kept = new Map<Region, ReadonlySet<WalRecord>>()
+  /** Commits that were made between two failovers of their region, and kept by the second. */
+  readonly #betweenFailovers: WalRecord[] = []
   readonly #waitsForStandbys: boolean
   /** How many failovers there have been. */
   failovers = 0
@@ -90,6 +95,14 @@ export class RegionsWorld implements Surroundings {
     return this.#lost.has(`${key} ${number}`)
   }
 
+  isSkippedUnseen(key: string, number: number): boolean {
+    return this.#betweenFailovers.some(
+      record =>
+        record.versions.some(version => version.key === key && version.value === String(number)) &&
+        this.subscriptions.some(subscription => subscription.hasSkipped(record)),
+    )
+  }
+
   /** Whether a region may lack rows for good, because it was ahead of a standby that was promoted. */
   get mayMissRows(): boolean {
     return !this.#waitsForStandbys && this.failovers > 0
@@ -136,6 +149,9 @@ export class RegionsWorld implements Surroundings {
     this.failovers++
     const { wal } = region.cluster.server(successor)
     const kept = new Set(wal.records)
+    const earlier = this.#kept.get(region)
+    if (earlier !== undefined) this.#betweenFailovers.push(...wal.records.filter(record => !earlier.has(record)))
+    this.#kept.set(region, kept)
     for (const record of region.cluster.server(old).wal.records) {
       if (!kept.has(record)) for (const { key, value } of record.versions) this.#lost.add(`${key} ${value}`)
     }

@@ -2,10 +2,11 @@ import { expect, test } from 'vitest'
 import type { Guarantee } from '../../../src/core/token/history.js'
 import { Traveller } from './traveller.js'
 
-function traveller(guarantee: Guarantee = 'read-your-writes', lost: readonly number[] = []) {
+function traveller(guarantee: Guarantee = 'read-your-writes', lost: readonly number[] = [], skipped?: number) {
   const broken: string[] = []
   const ann = new Traveller('ann', guarantee, {
     isLost: (_, number) => lost.includes(number),
+    isSkippedUnseen: (_, number) => number === skipped,
     mayMissRows: false,
     complain: rule => broken.push(rule),
   })
@@ -58,4 +59,16 @@ test('monotonic reads hold for the keys of others, too', () => {
   ann.read('bob', 4, false)
   ann.read('bob', 3, false)
   expect(broken).toEqual(['never-back'])
+})
+
+test('a write that was skipped unseen may be missed, and no later one', () => {
+  const { ann, broken, writes } = traveller('monotonic-reads', [], 2)
+  writes(2, 0)
+  ann.read('ann', 2, false)
+  ann.read('ann', 0, false)
+  writes(3, 0)
+  ann.read('ann', 3, false)
+  expect(broken).toEqual([])
+  ann.read('ann', 2, false)
+  expect(broken).toEqual(['own-writes-everywhere', 'never-back'])
 })

@@ -9,6 +9,12 @@ import type { RegionRule } from './rules.js'
 export interface Surroundings {
   /** Whether a failover has cut off this number of a key. */
   isLost(key: string, number: number): boolean
+  /**
+   * Whether another region has skipped this number after a failover, and a second failover has hidden that. Only the first
+   * row of the write's own history tells of a skip (`region-rows.ts`). After the second failover, tokens name the next
+   * history, whose first row does arrive. This needs a world without `synchronized_standby_slots`.
+   */
+  isSkippedUnseen(key: string, number: number): boolean
   /** Whether other regions may have what a failover has cut off. */
   readonly mayMissRows: boolean
   /** To be called with a broken rule, and with what happened. */
@@ -59,7 +65,7 @@ export class Traveller {
   wrote(number: number, replaced: number, isTold: boolean): void {
     // If other regions have what was cut off here, they have all that his token names. So none of them can tell of the loss.
     const isUntellable = this.#world.mayMissRows && this.#world.isLost(this.id, this.#expected)
-    if (replaced < this.#least && !isTold && !isUntellable)
+    if (replaced < this.#least && !isTold && !isUntellable && !this.#world.isSkippedUnseen(this.id, this.#least))
       this.#unsaid = `his write ${number} replaced ${replaced}, although ${this.#expected} was acknowledged`
     this.#acknowledged.push(number)
     this.#expected = number
@@ -71,9 +77,10 @@ export class Traveller {
     if (this.#unsaid !== undefined) this.#complain('builds-on-own-writes', `${this.#unsaid}, and his next read did not tell`)
     this.#unsaid = undefined
     const least = key === this.id ? this.#least : 0
-    if (number < least) this.#complain('own-writes-everywhere', `he saw ${number}, although ${least} was acknowledged`)
+    if (number < least && !this.#world.isSkippedUnseen(key, least))
+      this.#complain('own-writes-everywhere', `he saw ${number}, although ${least} was acknowledged`)
     const seen = this.#seen.get(key) ?? []
-    const before = seen.find(each => each > number && !this.#world.isLost(key, each))
+    const before = seen.find(each => each > number && !this.#world.isLost(key, each) && !this.#world.isSkippedUnseen(key, each))
     if (this.guarantee === 'monotonic-reads' && before !== undefined)
       this.#complain('never-back', `he saw ${number} of ${key}, after he had seen ${before}`)
     this.#seen.set(key, [...seen, number])

@@ -12,6 +12,8 @@
  * **After a failover,** the region's log may end earlier than the log that other regions have seen. They may then
  * skip new writes until the log has passed the old end. So each history (the log since a promotion) begins with a row
  * of its own, before any other write. A region that has skipped this row trusts no position of that history.
+ * A further failover ends that doubt, although the writes are still missing. Only `synchronized_standby_slots` prevents
+ * the skip itself.
  */
 import type { Position } from '../position/position.js'
 

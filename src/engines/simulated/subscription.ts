@@ -36,6 +36,7 @@ export class Subscription {
   isPaused = false
   #stream: Stream | undefined
   readonly #sent = new Set<WalRecord>()
+  readonly #skipped = new Set<WalRecord>()
 
   constructor(options: SubscriptionOptions) {
     const { from, to } = options
@@ -47,8 +48,13 @@ export class Subscription {
 
   /** Notes that the other region's primary sends or skips a commit. Counts a skipped commit if it was never sent. */
   passes(record: WalRecord, isSkipped: boolean): void {
-    if (isSkipped && !this.#sent.has(record)) this.skipped++
+    if (isSkipped && !this.#sent.has(record)) this.skipped = this.#skipped.add(record).size
     this.#sent.add(record)
+  }
+
+  /** @internal Whether the receiving region will never get this commit. */
+  hasSkipped(record: WalRecord): boolean {
+    return this.#skipped.has(record)
   }
 
   #stayConnected(): void {
