@@ -126,6 +126,12 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       ': undefined',
       rules('with eventual, a transaction stays on its replica'),
     ],
+    [
+      'judged-by-earlier-server',
+      'connection.incarnation !== ticket.incarnation',
+      'false',
+      faults("a new connection is checked: the replica's address may lead to a server that is behind"),
+    ],
     ['portal-cut-short', 'more.question.rows.length === 0 &&', '', conversation('a portal in a transaction')],
     [
       'cancelled-read-repeated',
@@ -152,6 +158,16 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       'await this.#compare(',
       'void (',
       faults("a new connection is checked: the replica's address may lead to a server that is behind"),
+    ],
+  ]),
+  ...mutantsOf('src/proxy/backend/balanced.ts', [
+    [
+      'judged-by-another-server',
+      'const server = this.#serverAt(startedAt)',
+      'const server = [...this.#servers.values()].find(each => covers(each.seen, fence)) ?? this.#serverAt(startedAt)',
+      testIn('addresses.long')(
+        'behind HAProxy with one replica a minute behind, no write is missed, and the clients move to the other',
+      ),
     ],
   ]),
   ...mutantsOf('src/proxy/client/servers.ts', [

@@ -12,7 +12,7 @@ import type { Clock } from '../../../core/support/clock.js'
 import { destroy, OWN_TYPES, sendAndWait } from '../driver/driver.js'
 import { sendPlan } from '../driver/send-plan.js'
 import type { Reply } from '../driver/steps.js'
-import { planAgain } from '../send/plan.js'
+import { planQuestion } from '../send/plan.js'
 import { observationOf, type PositionRow } from '../server/position-query.js'
 import type { Lease, LeaseCallback } from './lease.js'
 
@@ -69,7 +69,7 @@ export async function askOwn<R>(lease: Lease, name: string, text: string, values
 export async function askLatest({ connection, questions, identity }: Lease, clock: Clock): Promise<LatestAnswer> {
   const sentAt = clock.now()
   const { position, positionError } = await new Promise<Reply>(resolve => {
-    sendPlan(connection, planAgain(questions.latest), undefined, resolve)
+    sendPlan(connection, planQuestion(questions.latest), undefined, resolve)
   })
   if (position === undefined) throw positionError
   const row = position as LatestRow

@@ -126,7 +126,7 @@ function planWrite({ asks, statement, questions, isIdle, standsAlone, hasValues,
 
 /**
  * Behind a pooler, only a query in the request of the COMMIT is certain to reach the server that has committed. Other
- * statements may not run in a transaction (VACUUM) or may end it (CALL). They go alone, and {@link planAgain} follows.
+ * statements may not run in a transaction (VACUUM) or may end it (CALL). They go alone, and {@link planQuestion} follows.
  */
 function planPooledWrite({ asks, statement: { kind, targets }, questions, isIdle, standsAlone }: Facts): Plan {
   if (asks === 'nothing' || standsAlone) return ALONE
@@ -136,7 +136,7 @@ function planPooledWrite({ asks, statement: { kind, targets }, questions, isIdle
 }
 
 /** Asks for the position alone. `rollsBack`: a failed transaction of Tidemark's own is open. */
-export function planAgain(question: Question, rollsBack = false): Plan {
+export function planQuestion(question: Question, rollsBack = false): Plan {
   return rollsBack ? inTurn([ROLLBACK], [position(question)]) : inTurn([position(question)])
 }
 

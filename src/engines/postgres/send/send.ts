@@ -14,7 +14,7 @@ import { endOfLastRecord, parseLsn } from '../server/lsn.js'
 import { type CheckRow, identityOf, observationOf, type PositionRow } from '../server/position-query.js'
 import { boundIn } from '../server/read-bound.js'
 import type { Statement } from '../statement/index.js'
-import { type Facts, ownBeginOf, planAgain, planFor } from './plan.js'
+import { type Facts, ownBeginOf, planFor, planQuestion } from './plan.js'
 
 export interface Sendable extends Given, Pick<Facts, 'asks'>, Partial<Pick<Facts, 'isGuarded' | 'needs'>> {
   readonly statement: Statement
@@ -69,7 +69,7 @@ function askAgain(lease: Lease, reply: Reply, ownBegin: ReturnType<typeof ownBeg
   // After a failure, a transaction that we have begun in front of the statement is still open. Through pgpool-II it is
   // even after a failed COMMIT.
   const rollsBack = ownBegin === 'front' && reply.error !== undefined
-  askAlone(lease, planAgain(questions.capture, rollsBack), position => {
+  askAlone(lease, planQuestion(questions.capture, rollsBack), position => {
     // A cancel request between our BEGIN and COMMIT leaves a failed transaction. The driver has learnt that only now.
     if (ownBegin === 'behind' && connection.getTransactionStatus?.() === 'E') askAgain(lease, reply, 'front', done)
     else done(Object.assign(reply, { position }))
@@ -106,7 +106,7 @@ function creditPooled(lease: Lease, reply: Reply, done: Done): void {
 /** Asks for the server's position in a round trip of its own. Resolves as {@link positionIn} does, and never rejects. */
 export function askPosition(lease: Lease): Promise<Position | undefined> {
   const { questions, writes } = lease
-  const plan = planAgain(writes === undefined ? questions.position : questions.capture)
+  const plan = planQuestion(writes === undefined ? questions.position : questions.capture)
   return new Promise(resolve => askAlone(lease, plan, row => resolve(positionIn(row, lease))))
 }
 
