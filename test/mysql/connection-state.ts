@@ -102,6 +102,15 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
         expect(await inCheckout(db, "SET @tenant = 'other'", 'SELECT 1').then(() => inCheckout(db, 'SELECT @tenant'))).toBe('a;b')
     })
 
+    test('the driver learns its character set, on every server and before the first statement', async () => {
+      for (const node of ['primary', REPLICA]) await setGlobal(node, 'init_connect', 'SET NAMES latin1')
+      const { db } = await open(clusterOf(), {}, 'modest')
+      const author = db.session()
+      await author.query('INSERT INTO orders (code) VALUES (?)', ['José'])
+      const READ = "SELECT COUNT(*) FROM orders WHERE code = 'José'"
+      expect([await stored('José'), await untilServedBy(author, REPLICA, READ)]).toEqual([1, [1]])
+    })
+
     test('writes that its autocommit = 0 leaves uncommitted are told', async () => {
       await setGlobal('primary', 'init_connect', 'SET autocommit = 0')
       const { db, log } = await open(clusterOf(), ALONE, 'modest')

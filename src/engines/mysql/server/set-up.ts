@@ -1,5 +1,5 @@
 /** Tidemark's part of the set-up of an application's connection. `server`: the connection's answer to `CHECK`. */
-import { isMariadb, type Row, transactionVariable } from './questions.js'
+import { isMariadb, isOn, type Row, transactionVariable } from './questions.js'
 import { defaultsOn } from './session-settings.js'
 
 /** A read that waits this long for a replica's applier moves on to another server. In seconds, the least that MySQL takes. */
@@ -28,7 +28,9 @@ export function setUp(server: Row, session: Row, onReplica: boolean): string {
     : `${tracked('sql_log_bin')}, session_track_gtids = OWN_GTID`
   const ofReplica = `${transactionVariable(server, 'read_only')} = ON, lock_wait_timeout = ${REPLICA_LOCK_WAIT}`
   const unchanged = `IF(${loginOn(server)} = '${session.login}', 'ON', 'another login')`
-  return `SET SESSION ${onReplica ? ofReplica : ofPrimary}, session_track_state_change = ${unchanged}`
+  // The driver encodes by the character set that the server last reported. The one of `init_connect` may go unreported.
+  const charset = isOn(session.has_init_connect) ? ', character_set_client = @@character_set_client' : ''
+  return `SET SESSION ${onReplica ? ofReplica : ofPrimary}${charset}, session_track_state_change = ${unchanged}`
 }
 
 const unlessTracked = (name: string) => `IF(FIND_IN_SET('${name}', @@session_track_system_variables), NULL, '${name}')`
