@@ -53,6 +53,15 @@ describeEachFlavor('the commands', flavor => {
     expect(code).toBe(0)
   })
 
+  test('status tells a primary in maintenance from a missing one', async () => {
+    await cluster.query('primary', 'SET GLOBAL read_only = ON')
+    onTestFinished(async () => void (await cluster.query('primary', 'SET GLOBAL read_only = OFF')))
+    const { stdout } = await cli.run(['status', ...urls()])
+    expect(await found()).toContain('is read-only, and other servers replicate from it')
+    expect(stdout).not.toMatch(/promote\s+a\s+replica/)
+    expect((await cli.run(['status', cluster.url('replica-1')])).stdout).toMatch(/promote\s+a\s+replica/)
+  })
+
   test('the dashboard shows the nodes', async () => {
     const child = cli.start(['dashboard', ...urls(), '--port', '0'])
     const stream = await fetch(new URL('events', await printed(child, /Open (\S+)\n/)))

@@ -6,7 +6,7 @@ import { describeFilter, type Filter, privilegesForFilters } from '../server/fil
 import { parseGtids } from '../server/gtid-set.js'
 import { executedOf, refusalOf } from '../server/positions.js'
 import { isMariadb, isOn, type Row } from '../server/questions.js'
-import type { Replication } from '../server/replication.js'
+import { type Replication, sourceNameOf } from '../server/replication.js'
 
 export interface ServerFacts {
   /** The answer to `CHECK`. */
@@ -34,6 +34,19 @@ const NEEDS_KEY = 'use TLS. On a network that you trust, add ?allowPublicKeyRetr
 const warning = (found: string, why: string, advice: string): Problem => ({ severity: 'warning', found, why, advice })
 const takesWrites = ({ row, replication }: ServerFacts) => !isOn(row.read_only) && replication.follows !== true
 
+const RESTING = warning(
+  'is read-only, and other servers replicate from it',
+  'writes fail. Reads that need the primary work only while every other server answers and replicates from it',
+  'after the maintenance, set read_only = OFF. In a switchover, do that on its successor',
+)
+
+/** Whether it replicates from nobody, and another server replicates from it. */
+function isSource({ row, replication }: ServerFacts, all: readonly Inspection[]): boolean {
+  const server = sourceNameOf(row)
+  const follows = (other: Inspection) => 'row' in other && other.replication.follows && other.replication.source === server
+  return replication.follows === false && server !== undefined && all.some(follows)
+}
+
 /** `all`: the answers of all servers of the cluster. */
 export function examined(name: string, inspection: Inspection, all: readonly Inspection[]): ExaminedServer {
   if ('failure' in inspection) {
@@ -42,10 +55,13 @@ export function examined(name: string, inspection: Inspection, all: readonly Ins
     return { name, problems: () => [{ ...problem, advice }] }
   }
   const writers = all.flatMap(each => ('row' in each && takesWrites(each) ? [each] : []))
+  const version = /^[\d.]+(-MariaDB)?/.exec(inspection.row.version ?? '')?.[0] ?? '?'
+  const isResting = writers.length === 0 && isSource(inspection, all)
   return {
     name,
-    facts: { version: /^[\d.]+(-MariaDB)?/.exec(inspection.row.version ?? '')?.[0] ?? '?', takesWrites: takesWrites(inspection) },
+    facts: { version, takesWrites: takesWrites(inspection), isResting },
     problems: (status, hasPrimary) => [
+      ...(isResting ? [RESTING] : []),
       ...problemsOf(inspection, status, hasPrimary, writers),
       ...(status.usable && all.length > 1 ? unreplicated(inspection) : []),
     ],

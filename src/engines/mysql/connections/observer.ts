@@ -20,8 +20,8 @@ import type { Clock } from '../../../core/support/clock.js'
 import { isServerError } from '../driver/driver-errors.js'
 import { askLogFilters, type Filter } from '../server/filters.js'
 import { executedOf, incarnationOf, refusalOf, type Surroundings, SYSTEM } from '../server/positions.js'
-import { type Ask, GROUP, isMariadb, isOn, POSITION, type Row, variablesIn } from '../server/questions.js'
-import { askReplication, type Replication } from '../server/replication.js'
+import { type Ask, GROUP, isOn, POSITION, type Row, variablesIn } from '../server/questions.js'
+import { askReplication, type Replication, sourceNameOf } from '../server/replication.js'
 
 /** While a server's life and `read_only` stay, it is asked again for its source and its group after these times. */
 const REPLICATION_MS = 250
@@ -135,7 +135,7 @@ export class Observer {
     }
     const isFirst = isDeclared && cluster.lineage === undefined && follows === false
     if (this.#primaryIn !== life && !isFirst && !(isDeclared && peers().length === 0)) return false
-    const server = isMariadb(row) ? row.own?.split('-')[1] : (row.own ?? undefined)
+    const server = sourceNameOf(row)
     return !(await Promise.all(peers().map(peer => peer.replicatesFrom(server)))).includes(false)
   }
 

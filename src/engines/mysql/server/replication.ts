@@ -21,6 +21,9 @@ export interface Replication {
   readonly filters?: readonly Filter[] | undefined
 }
 
+/** How {@link Replication.source} names the server that has given this answer to `POSITION`. */
+export const sourceNameOf = (row: Row): string | undefined => (isMariadb(row) ? row.own?.split('-')[1] : (row.own ?? undefined))
+
 /** `row`: the server's answer to `POSITION`. `isRefusal`: whether an error comes from the server. Others are thrown. */
 export async function askReplication(ask: Ask, row: Row, isRefusal: (error: unknown) => boolean): Promise<Replication> {
   const orNothing = (sql: string) => ask(sql).catch(error => (isRefusal(error) ? undefined : Promise.reject(error)))

@@ -24,8 +24,17 @@ export interface ServerStatus extends Omit<NodeStatus, 'epoch' | 'applied' | 'be
 /** A server's answers about itself. */
 export interface ExaminedServer {
   readonly name: string
-  /** `undefined`: it has not answered. `system`: the same for servers that replicate each other, if the engine can tell. */
-  readonly facts?: { readonly version: string; readonly system?: string; readonly takesWrites: boolean } | undefined
+  /** `undefined`: it has not answered. */
+  readonly facts?:
+    | {
+        readonly version: string
+        /** The same for servers that replicate each other, if the engine can tell. */
+        readonly system?: string
+        readonly takesWrites: boolean
+        /** Whether it is a primary that was set read-only. */
+        readonly isResting?: boolean
+      }
+    | undefined
   /** `hasPrimary`: whether Tidemark uses one of the cluster's servers as the primary. */
   problems(status: ServerStatus, hasPrimary: boolean): Problem[]
 }

@@ -60,7 +60,10 @@ function clusterProblems(reports: readonly NodeReport[], hasPrimary: boolean, ad
       severity: 'fatal',
       found: 'there is no primary that can be used',
       why: 'writes fail, and so do reads of a write that no replica has applied',
-      advice: primaries > 0 ? 'read the findings for each node' : 'give the URL of the primary too, or promote a replica',
+      advice:
+        primaries > 0 || facts.some(({ isResting }) => isResting)
+          ? 'read the findings for each node'
+          : 'give the URL of the primary too, or promote a replica',
     })
   }
   const systems = new Set(facts.map(({ system }) => system)).size
