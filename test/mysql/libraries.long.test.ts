@@ -1,4 +1,5 @@
 /** ORMs and query builders work on `db.pool` as they are. */
+import knex from 'knex'
 import { Sequelize } from 'sequelize'
 import { DataSource } from 'typeorm'
 import { expect, test } from 'vitest'
@@ -10,6 +11,8 @@ import { LIBRARIES } from './libraries.js'
 describeEachFlavor('libraries', flavor => {
   const kit = useLabelledCluster(flavor, [
     'CREATE TABLE photos (id int PRIMARY KEY AUTO_INCREMENT, title varchar(80))',
+    'CREATE TABLE slow (id int)',
+    'INSERT INTO slow VALUES (1)',
     'CREATE TABLE parent (id int PRIMARY KEY)',
     'CREATE TABLE child (id int, FOREIGN KEY (id) REFERENCES parent (id) ON DELETE CASCADE)',
   ])
@@ -67,6 +70,26 @@ describeEachFlavor('libraries', flavor => {
     await orm.close()
     expect(await kit.cluster.query('primary', 'SELECT * FROM child')).toHaveLength(children)
     expect(log.filter(line => line.includes('SET FOREIGN_KEY_CHECKS'))).toHaveLength(warnings)
+  })
+
+  test.each([
+    ['read', REPLICA, 'SELECT id FROM slow WHERE sleep(100) = 0'],
+    ['write', 'primary', 'UPDATE slow SET id = id + 1 + sleep(100)'],
+  ])("Knex's recipe cancels a %s at its time-out", async (_, node, sql) => {
+    const db = await kit.open()
+    const orm = knex({ client: 'mysql2', connectionPool: db.session().pool as never })
+    const running = () => kit.cluster.query(node, 'SELECT 1 FROM information_schema.processlist WHERE info = ?', [sql])
+    const cancel = ({ threadId }: { threadId: number }) => db.pool.promise().query('KILL QUERY ?', [threadId])
+    // On a busy machine the time-out may come before the statement.
+    const whenRunning = (connection: never) =>
+      expect
+        .poll(running)
+        .toHaveLength(1)
+        .then(() => cancel(connection))
+    Object.assign(orm.client, { cancelQuery: whenRunning })
+    await expect(orm.raw(sql).timeout(50, { cancel: true })).rejects.toThrow('Defined query timeout')
+    await expect.poll(running).toEqual([])
+    expect(await kit.cluster.query('primary', 'SELECT id FROM slow')).toEqual([{ id: 1 }])
   })
 
   test("a library's options for rows count for its statements alone, and those for the login are checked", async () => {

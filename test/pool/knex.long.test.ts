@@ -89,3 +89,20 @@ test('read-your-writes of transactions', () =>
     write: (on, key) => on.transaction(async transaction => transaction('notes').insert({ title: `t: ${key}` })),
     sees: async (on, key) => (await on('notes').where({ title: `t: ${key}` })).length === 1,
   }))
+
+test('the recipe cancels a statement at its time-out', async () => {
+  const own = knex({ client: 'pg', connectionPool: setup.db.pool })
+  const running = () => setup.cluster.query('primary', "select from pg_stat_activity where wait_event = 'PgSleep'")
+  const cancel = ({ processID }: { processID: number }) => setup.db.pool.query('SELECT pg_cancel_backend($1)', [processID])
+  // On a busy machine the time-out may come before the statement.
+  const whenRunning = (client: never) =>
+    expect
+      .poll(running)
+      .toHaveLength(1)
+      .then(() => cancel(client))
+  Object.assign(own.client, { cancelQuery: whenRunning })
+  const slow = own.raw("insert into notes (title) select 'late' from pg_sleep(100)")
+  await expect(slow.timeout(50, { cancel: true })).rejects.toThrow('Defined query timeout')
+  await expect.poll(running).toEqual([])
+  expect(await own('notes').where({ title: 'late' })).toEqual([])
+})

@@ -35,7 +35,7 @@ export interface SqlNodeOptions<PoolConfig, Pool> {
 export interface MonitorOptions {
   /** The name of the database user. */
   readonly user: string
-  /** A function is called for each new connection. Default: none, or what `pg` finds in `PGPASSWORD` and `.pgpass`. */
+  /** A function is called for each new connection. Default: none; on PostgreSQL, `PGPASSWORD` or `.pgpass`. */
   readonly password?: string | (() => string | Promise<string>) | undefined
 }
 
