@@ -181,6 +181,19 @@ export function isOutOfOrder({ rule, records }: Violation, hasGaps: boolean): bo
   return hasGaps && (rule === 'writes-follow-reads' || rule === 'monotonic-writes') && records.length > 2
 }
 
+/**
+ * A replica with GTIDs has a transaction of the old primary. In a split brain it is pointed at the rival, which lacks that
+ * transaction, and whose commit overwrites a part of it. The server itself then holds the mix, and a read that is under way
+ * shows it before any poll can. This excludes only a value of the other history, never an older one of the transaction's own.
+ */
+export function isMixedOnServer({ rule, records, key }: Violation, truth: Truth, isNumberedSplit: boolean): boolean {
+  if (!isNumberedSplit || rule !== 'atomic-visibility') return false
+  const [read, writer] = records as readonly OperationRecord[]
+  const shown = read?.reads?.find(each => each[0] === key)?.[1]
+  const written = writer?.writes?.findLast(each => each[0] === key)?.[1]
+  return shown != null && written !== undefined && !truth.includes(key!, written, shown)
+}
+
 /** The value of every key at the time of the tombstone. */
 export type Tombstone = ReadonlyMap<string, string>
 

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import type { Violation } from '../../src/testing/history/report.js'
-import { isUnknownToDevice } from './exclusions.js'
+import { isMixedOnServer, isUnknownToDevice } from './exclusions.js'
 import { playSchedule } from './play-schedule.js'
 import type { Noted } from './recorder.js'
 import type { Schedule } from './schedule.js'
@@ -19,6 +19,7 @@ test.each([
   [4240, 'an old primary is rebuilt and promoted again while a router cannot reach it'],
   [3845, 'a rebuilt server is promoted, and uses a number again before its replica is compared'],
   [6824, "a pinned read shares the query of another device's read"],
+  [307190, 'in a split brain, a replica with GTIDs applies the commits of both primaries'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed)!)
   expect(violations).toEqual([])
@@ -43,4 +44,15 @@ test("without the store's position, a read may miss another device's write only 
     isExcused('lost', { unaided: false }),
     isExcused('lost', { device: 'laptop' }),
   ]).toEqual([false, false, false, false])
+})
+
+test('a part of a transaction may be missing only where a rival has overwritten it', () => {
+  const replaced = { old: null, own: 'old', rival: 'old' }
+  const versions = Object.entries(replaced).map(([value, prev]) => ({ type: 'version' as const, key: 'k', value, prev }))
+  const truth = new Truth(versions, [{ type: 'final', key: 'k', value: 'rival' }], new Map())
+  const isExcused = (shown: string | null, isSplit = true) => {
+    const records = [{ reads: [['k', shown]] }, { writes: [['k', 'own']] }]
+    return isMixedOnServer({ rule: 'atomic-visibility', key: 'k', records } as unknown as Violation, truth, isSplit)
+  }
+  expect([isExcused('rival'), isExcused('rival', false), isExcused('old'), isExcused(null)]).toEqual([true, false, false, false])
 })
