@@ -20,6 +20,8 @@ test.each([
   [3845, 'a rebuilt server is promoted, and uses a number again before its replica is compared'],
   [6824, "a pinned read shares the query of another device's read"],
   [307190, 'in a split brain, a replica with GTIDs applies the commits of both primaries'],
+  [312284, 'two servers take writes in timelines of the same number, and one standby has that number'],
+  [312815, 'a new primary loses an inherited commit with its own, and uses its own number again unseen'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed)!)
   expect(violations).toEqual([])

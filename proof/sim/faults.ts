@@ -173,6 +173,8 @@ async function loseTail(
   if (primary === undefined || world.changingRoles || world.changingMembers || isRestarting) return
   world.changingRoles = world.hasLostTail = world.hasFallen = true
   happens(primary.id, `loses ${commits} commits`)
+  const written = primary.wal.records.map(({ versions }) => versions).filter(versions => versions.length > 0)
+  world.losses.losesTail(written.slice(-commits))
   cluster.loseTail(primary.id, commits)
   await simulation.sleep(ms)
   world.revive(primary.id)
