@@ -41,7 +41,10 @@ export class RowLocks {
       owner,
       granted: () => done(true),
       timer: this.#after(this.#timeoutMs, () => {
-        lock.waiting.splice(lock.waiting.indexOf(waiting), 1)
+        // A frozen server holds back a timer that has fired. The wait may have ended before that timer runs.
+        const at = lock.waiting.indexOf(waiting)
+        if (at < 0) return
+        lock.waiting.splice(at, 1)
         done(false)
       }),
     }
