@@ -1,5 +1,12 @@
 // Writes the tables of docs/performance.md and the README, and draws the README's picture, from the results in docs/data.
-// `node bench/page.mjs`. It prints the tables, too.
+// `node bench/page.mjs`. It prints the tables, too. To measure the results again first:
+//
+//   npm run --silent bench -- relief --json > docs/data/relief.json
+//   npm run --silent bench -- overhead --rounds 7 --json > docs/data/overhead.json
+//   npm run --silent bench -- overhead --engine mysql --rounds 7 --json > docs/data/overhead-mysql.json
+//   npm run --silent bench -- latest --json > docs/data/latest.json
+//   npm run --silent bench -- proxy --json > docs/data/proxy.json
+//   npm run --silent bench -- clients --json > docs/data/clients.json
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { tables as latestTables } from './latest/tables.mjs'
