@@ -166,9 +166,7 @@ export class RouterProcess {
   /** Whether the router sees this server in that history, and a standby that follows it. */
   knows({ id, lineage }: Newest): boolean {
     const there = this.running?.db.core.cluster.nodes.filter(node => node.reachable && node.lineage === lineage) ?? []
-    // Another server may write a history with the same number. While both answer, a standby's timeline speaks for neither.
-    const writers = there.filter(node => node.role === 'primary')
-    if (writers.length > 1) return false
+    // The id must match too, since another server may write a history with the same number.
     return there.some(node => node.id === id) && there.some(node => node.role === 'replica')
   }
 

@@ -144,6 +144,21 @@ export function newerElsewhere(writers: string, knows: Node): string {
   return `${writers} can be written to, but ${knows.id} knows of a newer primary, which cannot be reached: what is written now would be lost. Start that one, or ${howToChoose(knows)}`
 }
 
+export function splitBrain(writers: string, why: string, node: Node): string {
+  const repoint = node.executed ? '' : 'point the standbys at the right one, '
+  return `${writers} take writes, and ${why}: nothing here tells which is the primary, so none is used (split brain). Stop the wrong one, ${repoint}or ${howToChoose(node)}`
+}
+
+/**
+ * Chooses among servers in whose histories standbys are. A stray comes last. A standby tells only the number of its
+ * history. So if two of these servers write a history with that number, the result is a text that names both.
+ */
+export function meantOf(followed: readonly Claim[]): Claim | string {
+  const first = followed.find(({ isStray }) => !isStray) ?? followed[0]!
+  const equals = followed.filter(({ lineage, isStray }) => lineage === first.lineage && isStray === first.isStray)
+  return equals.length === 1 ? first : splitBrain(equals.map(nameOf).join(' and '), 'standbys may follow either', first.node)
+}
+
 /** How an operator makes a server the primary. */
 export function howToChoose({ executed }: Node): string {
   return executed === undefined ? 'run: npx tidemark use-primary NAME URL…' : 'point the replicas at the new primary'

@@ -236,6 +236,21 @@ describe('rule 8: there is one primary', () => {
     expect(cluster.node('p').problem?.reason).toMatch(/old primary/)
   })
 
+  test.each([
+    ['r1', 'r2'],
+    ['r2', 'r1'],
+  ])('a standby speaks for neither of two writers with its number, until %s is stopped', (wrong, right) => {
+    const cluster = clusterAt(100, 80, 70, 60)
+    for (const id of ['r1', 'r2'])
+      cluster.observe(cluster.node(id), answer('primary', 85, 10, { epoch: 2, incarnation: `life of ${id}` }))
+    cluster.observe(cluster.node('r3'), answer('replica', 85, 20, { epoch: 2 }))
+    fallSilent(cluster, 'p')
+    expect(cluster.primary).toBeUndefined()
+    expect(cluster.dispute).toMatch(/^r1 \(timeline 2\) and r2 \(timeline 2\) take writes, and standbys may follow either/)
+    fallSilent(cluster, wrong)
+    expect([cluster.decision?.node.id, cluster.dispute]).toEqual([right, undefined])
+  })
+
   test('if two histories have one number, the later one is renumbered before it is used', () => {
     for (const isLeft of [true, false]) {
       const cluster = clusterAt(100, 80, 70)

@@ -69,12 +69,14 @@ import {
   isPromotedAfter,
   isStillPrimary,
   type KnownBefore,
+  meantOf,
   nameOf,
   newerElsewhere,
   newestOf,
   nextOperatorDecision,
   operatorRankOf,
   outranks,
+  splitBrain,
   standbysOf,
   whyOutdated,
 } from './claim.js'
@@ -253,7 +255,7 @@ export class Succession {
     // If two histories have the same number, the followers are not those of the stray.
     const isLater = (claim: Claim) => claim.epoch > held.epoch && operatorRankOf(claim.decided) >= operatorRankOf(held.decided)
     const followed = live.filter(claim => isLater(claim) && isFollowed(claim, nodes))
-    if (followed.length > 0) return followed.find(({ isStray }) => !isStray) ?? followed[0]
+    if (followed.length > 0) return meantOf(followed)
     const pointedAt = others.find(claim => claim.decided >= held.decided && isPointedAt(claim, held, nodes))
     if (pointedAt !== undefined) return this.#follow(pointedAt)
     const isSilent = own === undefined && held.node.unanswered >= SILENT_AFTER
@@ -320,8 +322,7 @@ export class Succession {
     if (one === undefined || others.length > 0) {
       const isUntold = knows.executed && !nodes.some(({ role, executed }) => role === 'replica' && executed?.source !== undefined)
       const nobody = isUntold ? NO_SOURCE : 'no standby follows either'
-      const who = one === undefined ? nobody : 'standbys follow each'
-      return `${names} take writes, and ${who}: nothing here tells which is the primary, so none is used (split brain). Stop the wrong one, ${knows.executed ? '' : 'point the standbys at the right one, '}or ${howToChoose(knows)}`
+      return splitBrain(names, one === undefined ? nobody : 'standbys follow each', knows)
     }
     if (!isLive(one)) return `${one.node.id} is the primary, and cannot be reached. Start it, or ${howToChoose(one.node)}`
     const elsewhere = followsElsewhere(one, nodes)
