@@ -5,13 +5,13 @@ import type { Violation } from '../../src/testing/history/report.js'
 import { isMixedOnServer, isUnknownToDevice } from './exclusions.js'
 import { playSchedule } from './play-schedule.js'
 import type { Noted } from './recorder.js'
-import type { Schedule } from './schedule.js'
+import { playRegions } from './regions/play-regions.js'
 import { Truth } from './truth.js'
 
 const STORED = readFileSync(new URL('./failed-once.jsonl', import.meta.url), 'utf8')
   .trim()
   .split('\n')
-  .map(line => JSON.parse(line) as Schedule)
+  .map(line => JSON.parse(line))
 
 test.each([
   [2810, 'a stray is rebuilt and promoted again between two polls, and the primary restarts'],
@@ -23,9 +23,15 @@ test.each([
   [312284, 'two servers take writes in timelines of the same number, and one standby has that number'],
   [312815, 'a new primary loses an inherited commit with its own, and uses its own number again unseen'],
 ])('seed %i: %s', async seed => {
-  const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed)!)
+  const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])
   expect(operations).toBeGreaterThan(10)
+})
+
+test('seed 314956: a region fails over while a request waits for it, and the next request tells of that loss', async () => {
+  const { violations, records } = await playRegions(STORED.find(each => each.seed === 314956))
+  expect(violations).toEqual([])
+  expect(records.filter(each => each.type === 'op' && each.session === 't1' && each.reportsLoss)).toHaveLength(2)
 })
 
 test("without the store's position, a read may miss another device's write only if the primary lacked it", () => {

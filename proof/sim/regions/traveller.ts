@@ -26,7 +26,7 @@ export class Traveller {
   readonly guarantee: Guarantee
   /** The device's token. */
   token: string | undefined
-  /** When he was last told that something may be lost. */
+  /** When the last request began that told him that something may be lost. */
   toldAt = 0
   readonly #world: Surroundings
   /** The last number that he has tried to write. */

@@ -53,7 +53,8 @@ export async function visit(step: VisitStep, world: RegionsWorld): Promise<void>
     world.tally.add('regions: loss told')
     if (!hasCause(world, traveller.toldAt))
       world.complain('told-with-a-cause', `${traveller.id} was told so in ${region.plan.name}`)
-    traveller.toldAt = world.simulation.now()
+    // A request asks the other regions before it waits. A loss during that wait is news for the next request.
+    traveller.toldAt = start
   }
   world.records.push({
     type: 'op',
