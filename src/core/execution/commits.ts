@@ -2,7 +2,7 @@
 
 import type { Node } from '../cluster/node.js'
 import { publish } from '../events/events.js'
-import type { Position } from '../position/position.js'
+import { MAX_OFFSET, Position } from '../position/position.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import type { LastWrite } from '../session/last-write.js'
 import type { Session } from '../session/session.js'
@@ -84,7 +84,8 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
    * That position includes every earlier commit.
    *
    * - If the server restarts, Tidemark asks until it answers.
-   * - If another server has taken over, Tidemark asks that server. Its log includes every write that has survived.
+   * - If another history has begun, its log includes every write that has survived. This one may not have. So the
+   *   store also gets "somewhere in the old log", and the user's other devices are told of the possible loss.
    * - After {@link LOCATE_TIMEOUT_MS} the write is acknowledged all the same. A later answer is still stored. Until
    *   then only this session knows of the write.
    *
@@ -96,7 +97,8 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     await settleWithin(clock, LOCATE_TIMEOUT_MS, async () => {
       while (clock.now() < until) {
         const position = await this.#locate(node, lineage).catch(() => undefined)
-        if (position !== undefined) return session.wrote(position)
+        if (position?.offsetIn(lineage) !== undefined) return session.wrote(position)
+        if (position !== undefined) return session.wrote(position.join(Position.at(lineage, MAX_OFFSET)))
         await new Promise<void>(resolve => clock.setTimer(resolve, ASK_AGAIN_MS, { keepAlive: true }))
       }
     })
