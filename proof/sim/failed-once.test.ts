@@ -23,6 +23,7 @@ test.each([
   [312284, 'two servers take writes in timelines of the same number, and one standby has that number'],
   [312815, 'a new primary loses an inherited commit with its own, and uses its own number again unseen'],
   [400035, 'a crash takes a commit and its position, and the user reads on another device'],
+  [406125, 'an idle process is closed while a server joins it'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])

@@ -327,8 +327,9 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
    * a write with one node more.
    */
   async addNode(spec: S): Promise<void> {
-    if (this.#closed !== undefined) throw new ConfigurationError('the database is closed; no node can join it')
     await this.wake()
+    // After the wait: `close` ends only the connections of nodes that have joined before it.
+    if (this.#closed !== undefined) throw new ConfigurationError('the database is closed; no node can join it')
     await this.#membership.add(spec)
   }
 
