@@ -53,6 +53,19 @@ describeEachFlavor('the commands', flavor => {
     expect(code).toBe(0)
   })
 
+  test('status takes the password from MYSQL_PWD, unless the URL has one', async () => {
+    const password = 'p@ss/wörd %'
+    await cluster.query('primary', `CREATE USER watcher IDENTIFIED BY '${password}'`)
+    await cluster.query('primary', 'GRANT SELECT ON *.* TO watcher')
+    const codeOf = async (inUrl: string, env: NodeJS.ProcessEnv) => {
+      const parts = { username: 'watcher', password: encodeURIComponent(inUrl), search: '?allowPublicKeyRetrieval=true' }
+      return (await cli.run(['status', Object.assign(new URL(cluster.url('primary')), parts).href], env)).code
+    }
+    expect(await codeOf('', {})).toBe(1)
+    expect(await codeOf('', { MYSQL_PWD: password })).toBe(0)
+    expect(await codeOf(password, { MYSQL_PWD: 'wrong' })).toBe(0)
+  })
+
   test('status tells a primary in maintenance from a missing one', async () => {
     await cluster.query('primary', 'SET GLOBAL read_only = ON')
     onTestFinished(async () => void (await cluster.query('primary', 'SET GLOBAL read_only = OFF')))

@@ -14,7 +14,7 @@ Usage: tidemark status URL… [options]
 Connects to each node as the user in its URL: postgres://…, mysql://… or mariadb://…
 PostgreSQL’s nodes may belong to several regions that take writes.
 Each finding has three parts: the finding, why it matters, and what to do.
-Other users of this machine can see a password in a URL. For PostgreSQL, use PGPASSWORD or a .pgpass file instead.
+Other users of this machine can see a password in a URL. Use PGPASSWORD, a .pgpass file or MYSQL_PWD instead.
 
 Options:
       --authority URL    The authority that names the primary: an address that leads to the primary (postgres://…),

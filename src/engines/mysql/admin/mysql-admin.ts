@@ -14,13 +14,14 @@ import { askReplication } from '../server/replication.js'
 import { shownSettings } from '../server/wait-settings.js'
 import { ADVICE, examined, type Inspection, SETTINGS, type ServerFacts } from './server-problems.js'
 
-/** Throws `ConfigurationError` for URLs that cannot be used. */
+/** `MYSQL_PWD` has the password for URLs without one. Throws `ConfigurationError` for URLs that cannot be used. */
 export function mysqlAdmin(urls: readonly string[], { authority, ...rest }: AdminConfig): Admin {
   if (authority !== undefined && authority.length > 1) {
     throw new ConfigurationError('MySQL takes one authority: an address that leads to the primary')
   }
   const driver = requireDriver()
-  const config: TidemarkConfig = { ...rest, nodes: urls, ...(authority && { authority: authority[0]! }) }
+  const pool = { password: process.env.MYSQL_PWD ?? '' }
+  const config: TidemarkConfig = { ...rest, pool, nodes: urls, ...(authority && { authority: authority[0]! }) }
   const specs = nodeSpecs(config, driver)
 
   async function examine(): Promise<ServerGroup[]> {
