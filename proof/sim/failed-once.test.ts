@@ -1,11 +1,15 @@
 /** Reduced schedules of seeds that have failed. They are stored, so they stay the same when worlds are drawn differently. */
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
+import type { NumberedServer } from '../../src/engines/simulated/numbered-server.js'
 import type { Violation } from '../../src/testing/history/report.js'
 import { isMixedOnServer, isUnknownToDevice } from './exclusions.js'
 import { playSchedule } from './play-schedule.js'
 import type { Noted } from './recorder.js'
 import { playRegions } from './regions/play-regions.js'
+import { ReusedNumbers } from './reused-numbers.js'
+import { SilentLosses } from './silent-losses.js'
+import type { SimWorld } from './sim-world.js'
 import { Truth } from './truth.js'
 
 const STORED = readFileSync(new URL('./failed-once.jsonl', import.meta.url), 'utf8')
@@ -24,6 +28,7 @@ test.each([
   [312815, 'a new primary loses an inherited commit with its own, and uses its own number again unseen'],
   [400035, 'a crash takes a commit and its position, and the user reads on another device'],
   [406125, 'an idle process is closed while a server joins it'],
+  [408940, 'a new primary loses an inherited commit before it has made one of its own'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])
@@ -54,6 +59,21 @@ test("without the store's position, a read may miss another device's write only 
     isExcused('lost', { unaided: false }),
     isExcused('lost', { device: 'laptop' }),
   ]).toEqual([false, false, false, false])
+})
+
+test('of a lost tail, only the inherited commits count as untold', () => {
+  const losses = new SilentLosses()
+  const reused = new ReusedNumbers({ losses } as SimWorld)
+  const commitOn = (name: string, number: bigint) => {
+    const server = { name, own: [name], system: '1', lifeId: name } as unknown as NumberedServer
+    const versions = [{ key: 'k', value: `${name} ${number}`, prev: null }]
+    reused.watchServer(server)
+    server.onNumber!({ origin: name, number }, versions)
+    return { server, versions }
+  }
+  const [kept, inherited, own] = [commitOn('old', 1n), commitOn('old', 2n), commitOn('new', 1n)]
+  reused.losesTail(own.server, [inherited.versions, own.versions])
+  expect([kept, inherited, own].map(({ versions }) => losses.has('k', versions[0]!.value))).toEqual([false, true, false])
 })
 
 test('a part of a transaction may be missing only where a rival has overwritten it', () => {

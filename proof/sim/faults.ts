@@ -4,6 +4,7 @@
  */
 import type { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import { changeMembers } from './membership.js'
+import { isNumbered } from './reused-numbers.js'
 import { rebuildStandbys, tidyRoles } from './roles.js'
 import type { Fault, Target } from './schedule.js'
 import type { SimWorld } from './sim-world.js'
@@ -174,7 +175,7 @@ async function loseTail(
   world.changingRoles = world.hasLostTail = world.hasFallen = true
   happens(primary.id, `loses ${commits} commits`)
   const written = primary.wal.records.map(({ versions }) => versions).filter(versions => versions.length > 0)
-  world.losses.losesTail(written.slice(-commits))
+  if (isNumbered(primary)) world.reused.losesTail(primary, written.slice(-commits))
   cluster.loseTail(primary.id, commits)
   await simulation.sleep(ms)
   world.revive(primary.id)

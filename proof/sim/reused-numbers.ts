@@ -20,6 +20,7 @@ import type { SimWorld } from './sim-world.js'
 
 interface Commit {
   readonly versions: readonly Version[]
+  readonly origin: string
   readonly lineage: string
 }
 
@@ -65,10 +66,20 @@ export class ReusedNumbers {
     cluster.onChange(look)
   }
 
+  /**
+   * Call this with the commits that a primary is about to lose. Positions leave out what it has inherited, once every replica
+   * has that (`Numbering.positionOf`). So nobody can tell of that part of the loss. Its own commits are always named.
+   */
+  losesTail({ own }: NumberedServer, tail: readonly (readonly Version[])[]): void {
+    for (const { versions, origin } of [...this.#commits.values()].flat()) {
+      if (!own.includes(origin) && tail.includes(versions)) this.#world.losses.add(versions)
+    }
+  }
+
   #numbered(server: NumberedServer, { origin, number }: CommitNumber, versions: readonly Version[]): void {
     const lineage = lineageOf(server)
     const earlier = this.#commits.get(`${origin} ${number}`) ?? []
-    this.#commits.set(`${origin} ${number}`, [...earlier, { versions, lineage }])
+    this.#commits.set(`${origin} ${number}`, [...earlier, { versions, origin, lineage }])
     // Also after a rebuild and a promotion, a router may refuse replicas for that, until the operator rebuilds them.
     this.#world.hasFallen ||= earlier.length > 0
     for (const commit of earlier) {

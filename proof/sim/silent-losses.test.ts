@@ -5,18 +5,6 @@
 import { expect, test } from 'vitest'
 import { playSchedule } from './play-schedule.js'
 import type { Schedule, Step } from './schedule.js'
-import { SilentLosses } from './silent-losses.js'
-
-test('a number that is used again unseen hides the earlier commits of its lost tail, and no others', () => {
-  const commit = (value: string) => [{ key: 'k', value, prev: null }]
-  const losses = new SilentLosses()
-  losses.losesTail(['other tail'].map(commit))
-  losses.losesTail(['earlier', 'reused', 'later'].map(commit))
-  const hidden = () => ['other tail', 'earlier', 'reused', 'later'].filter(value => losses.has('k', value))
-  expect(hidden()).toEqual([])
-  losses.add(commit('reused'))
-  expect(hidden()).toEqual(['earlier', 'reused'])
-})
 
 /** No client writes after the crash. */
 test('in the end, a replica also serves a session with the position of a lost commit', async () => {

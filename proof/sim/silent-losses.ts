@@ -1,8 +1,6 @@
 import type { Server } from '../../src/engines/simulated/server.js'
 import type { Version } from '../../src/engines/simulated/wal.js'
 
-const nameOf = ({ key, value }: Version): string => `${key} ${value}`
-
 /**
  * Lost asynchronous commits that Tidemark cannot detect. The server acknowledged the commit before it was on disk, crashed, and
  * came back *on the same timeline*. Other records then get the same positions, so the positions do not reveal the loss. This is a
@@ -12,8 +10,6 @@ const nameOf = ({ key, value }: Version): string => `${key} ${value}`
 export class SilentLosses {
   readonly #atRisk = new Map<string, { readonly end: number; readonly values: readonly string[] }>()
   readonly #lost = new Set<string>()
-  /** For each commit of a lost tail with numbered commits: those before it in that tail. */
-  readonly #earlier = new Map<string, readonly string[]>()
   /** The highest position ever written on each timeline. */
   readonly #ends = new Map<number, number>()
 
@@ -47,17 +43,7 @@ export class SilentLosses {
 
   /** Counts a commit as lost in a way that nobody can tell. */
   add(versions: readonly Version[]): void {
-    for (const name of versions.map(nameOf)) for (const each of [name, ...(this.#earlier.get(name) ?? [])]) this.#lost.add(each)
-  }
-
-  /**
-   * Call this with the commits that a primary has lost, in their order. In a position, a primary's own number stands for the
-   * commits that it has inherited (`Numbering.translate`). So if nobody can tell of its loss, nobody can tell of theirs.
-   */
-  losesTail(commits: readonly (readonly Version[])[]): void {
-    for (const [i, versions] of commits.entries()) {
-      for (const version of versions) this.#earlier.set(nameOf(version), commits.slice(0, i).flat().map(nameOf))
-    }
+    for (const { key, value } of versions) this.#lost.add(`${key} ${value}`)
   }
 
   get size(): number {

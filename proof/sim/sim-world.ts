@@ -60,6 +60,7 @@ export class SimWorld {
   /** The number of tokens that routers have refused. */
   refusals = 0
   readonly losses = new SilentLosses()
+  readonly reused: ReusedNumbers
   /** Whether replicas may be out of use for good, because a primary has gone back in its numbers. */
   hasFallen = false
   /** The servers that routers should use. */
@@ -95,6 +96,7 @@ export class SimWorld {
       numbered: world.numbered,
     })
     const reused = new ReusedNumbers(this)
+    this.reused = reused
     this.cluster.onServer = server => isNumbered(server) && reused.watchServer(server)
     for (const id of this.cluster.ids) this.cluster.onServer(this.cluster.server(id))
     this.cluster.balance(READERS, this.members.slice(1))
