@@ -182,16 +182,19 @@ export function isOutOfOrder({ rule, records }: Violation, hasGaps: boolean): bo
 }
 
 /**
- * A replica with GTIDs has a transaction of the old primary. In a split brain it is pointed at the rival, which lacks that
- * transaction, and whose commit overwrites a part of it. The server itself then holds the mix, and a read that is under way
- * shows it before any poll can. This excludes only a value of the other history, never an older one of the transaction's own.
+ * A replica had the write, and a rival primary's commit has overwritten it there (`mixes.ts`). A read shows that before any poll
+ * can. This excludes only the rival's value, only while a replica holds the mix, and never a read on the primary.
  */
-export function isMixedOnServer({ rule, records, key }: Violation, truth: Truth, isNumberedSplit: boolean): boolean {
-  if (!isNumberedSplit || rule !== 'atomic-visibility') return false
-  const [read, writer] = records as readonly OperationRecord[]
-  const shown = read?.reads?.find(each => each[0] === key)?.[1]
-  const written = writer?.writes?.findLast(each => each[0] === key)?.[1]
-  return shown != null && written !== undefined && !truth.includes(key!, written, shown)
+export function isMixedOnServer({ rule, records, key }: Violation, truth: Truth, operations: readonly Noted[]): boolean {
+  if (rule !== 'atomic-visibility' && rule !== 'read-your-writes' && rule !== 'monotonic-reads') return false
+  const [read, earlier] = (records as readonly OperationRecord[]).map(({ id }) => operations.find(each => each.id === id))
+  if (read?.mixes === undefined || read.path === 'primary' || earlier === undefined) return false
+  const shown = read.reads?.find(each => each[0] === key)?.[1] ?? null
+  const missed = seenIn(earlier).filter(each => each[0] === key)
+  return read.mixes.some(
+    ({ key: mixed, held, arriving }) =>
+      mixed === key && truth.includes(key, shown, arriving) && missed.some(([, value]) => truth.includes(key, held, value)),
+  )
 }
 
 /** The value of every key at the time of the tombstone. */

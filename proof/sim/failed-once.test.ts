@@ -29,6 +29,7 @@ test.each([
   [400035, 'a crash takes a commit and its position, and the user reads on another device'],
   [406125, 'an idle process is closed while a server joins it'],
   [408940, 'a new primary loses an inherited commit before it has made one of its own'],
+  [410905, "in a split brain, a replica lays the rival's commit over the reader's own write"],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])
@@ -76,13 +77,24 @@ test('of a lost tail, only the inherited commits count as untold', () => {
   expect([kept, inherited, own].map(({ versions }) => losses.has('k', versions[0]!.value))).toEqual([false, true, false])
 })
 
-test('a part of a transaction may be missing only where a rival has overwritten it', () => {
+test('a read may miss a write only where a replica has laid the commit of a rival over it', () => {
   const replaced = { old: null, own: 'old', rival: 'old' }
   const versions = Object.entries(replaced).map(([value, prev]) => ({ type: 'version' as const, key: 'k', value, prev }))
   const truth = new Truth(versions, [{ type: 'final', key: 'k', value: 'rival' }], new Map())
-  const isExcused = (shown: string | null, isSplit = true) => {
-    const records = [{ reads: [['k', shown]] }, { writes: [['k', 'own']] }]
-    return isMixedOnServer({ rule: 'atomic-visibility', key: 'k', records } as unknown as Violation, truth, isSplit)
+  const mix = { key: 'k', held: 'own', arriving: 'rival' }
+  const isExcused = (shown: string | null, read: Partial<Noted> = {}) => {
+    const records = [
+      { id: 2, reads: [['k', shown]], mixes: [mix], ...read },
+      { id: 1, writes: [['k', 'own']] },
+    ] as unknown as Noted[]
+    return isMixedOnServer({ rule: 'read-your-writes', key: 'k', records } as unknown as Violation, truth, records)
   }
-  expect([isExcused('rival'), isExcused('rival', false), isExcused('old'), isExcused(null)]).toEqual([true, false, false, false])
+  expect(isExcused('rival')).toBe(true)
+  expect([
+    isExcused('old'),
+    isExcused(null),
+    isExcused('rival', { mixes: [] }),
+    isExcused('rival', { mixes: [{ ...mix, held: 'old' }] }),
+    isExcused('rival', { path: 'primary' }),
+  ]).toEqual([false, false, false, false, false])
 })

@@ -51,7 +51,7 @@ export async function judgeWorld(world: SimWorld): Promise<readonly HistoryRecor
     if (isToldMeanwhile(violation, operations, rivals) || isUnheard(violation, operations)) continue
     if (isOfOneMoment(violation, operations) || isOutOfOrder(violation, (plan.numbered?.gapChance ?? 0) > 0)) continue
     if (isUnknownToDevice(violation, truth, operations)) continue
-    if (isMixedOnServer(violation, truth, rivals && plan.numbered !== undefined)) continue
+    if (isMixedOnServer(violation, truth, operations)) continue
     const ids = about.flatMap(record => (record.type === 'op' ? [record.id] : []))
     violations.add(rule, message, ids)
   }

@@ -1,5 +1,6 @@
 /** Records the requests and answers of clients, as a history for the checker. */
 import type { AskedGuarantee, OperationRecord, ReadValue, WrittenValue } from '../../src/testing/history/record.js'
+import type { Mix } from './mixes.js'
 
 /** The value of each key on one server. */
 export type Values = ReadonlyMap<string, string>
@@ -37,6 +38,8 @@ export interface Noted {
   tokenless?: boolean
   /** The token store did not tell the user's position, so the primary's position stood for it. */
   unaided?: boolean
+  /** Replicas held rows of two primaries when the read ended. */
+  mixes?: readonly Mix[]
   /** The ladder's pin had ended, but these replicas still lacked writes of the session. */
   unpinnedBehind?: readonly string[]
   /** An old primary acknowledged the write, although the router knew the new one or only had to ask it. */
@@ -68,6 +71,7 @@ const UNTOLD: ReadonlySet<keyof Noted> = new Set([
   'doubted',
   'tokenless',
   'unaided',
+  'mixes',
   'served',
   'trusted',
   'outside',

@@ -10,6 +10,7 @@ import type { HeaderReader } from '../../src/http/headers.js'
 import { act, type Overlooked } from './actions.js'
 import type { Device } from './device.js'
 import { forge } from './forged-token.js'
+import { mixesIn } from './mixes.js'
 import { OWN_RULES } from './own-rules.js'
 import type { Noted } from './recorder.js'
 import type { RouterProcess, Running } from './router-process.js'
@@ -122,6 +123,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
       done.then(() => {
         if (each.doubted) each.doubted = world.shows(each.writes)
         if (isUnaided) each.unaided = true
+        if (world.rivalHistories && each.reads !== undefined) each.mixes = mixesIn(world.cluster)
         if (wasAstray || isAstray()) each.astray = true
       }),
     )

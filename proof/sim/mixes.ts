@@ -1,0 +1,31 @@
+/**
+ * Rows of two primaries on one replica. In a split brain, a replica with GTIDs has a commit of the old primary, and is pointed
+ * at the rival, which lacks it. The replica applies the rival's commits on top. PostgreSQL's standbys refuse that.
+ */
+import type { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
+import { isNumbered } from './reused-numbers.js'
+
+/** On a replica, the value `arriving` has replaced `held`. On its own primary, it had replaced another one. */
+export interface Mix {
+  readonly key: string
+  readonly held: string
+  readonly arriving: string
+}
+
+/** The mixes in the logs that replicas have now. A rebuild ends them. */
+export function mixesIn(cluster: SimulatedCluster): readonly Mix[] {
+  const mixes: Mix[] = []
+  for (const id of cluster.ids) {
+    const server = cluster.server(id)
+    if (!isNumbered(server) || !server.recovering) continue
+    const values = new Map<string, string>()
+    for (const { versions } of server.wal.records) {
+      for (const { key, value, prev } of versions) {
+        const held = values.get(key)
+        if (held !== undefined && held !== prev) mixes.push({ key, held, arriving: value })
+        values.set(key, value)
+      }
+    }
+  }
+  return mixes
+}
