@@ -112,17 +112,17 @@ export function isUnknownToDevice({ rule, records, key }: Violation, truth: Trut
 }
 
 /**
- * The author's own cache shows a value from an answer that never reached the author. The history has no reads of a lost answer.
- * But the cache has them, and may show them later. (For known users, `judgeOwnCaches` checks the caches against all reads,
- * including these.)
+ * The author's own cache shows a value, or a missing row, from an answer that never reached the author. The history has no reads
+ * of a lost answer. But the cache has them, and may show them later. (For known users, `judgeOwnCaches` checks the caches against
+ * all reads, including these.)
  */
-export function isUnheard({ rule, records }: Violation, operations: readonly Noted[]): boolean {
+export function isUnheard({ rule, records, key }: Violation, operations: readonly Noted[]): boolean {
   const [read] = records as readonly OperationRecord[]
   if (rule !== 'own-cache-isolated' || read?.reads === undefined) return false
-  const shown = new Set(read.reads.map(([, value]) => value))
+  const shown = read.reads.find(each => each[0] === key)?.[1]
   return operations.some(
     ({ session, start, unheard = [] }) =>
-      session === read.session && start <= read.end! && unheard.some(([, value]) => value !== null && shown.has(value)),
+      session === read.session && start <= read.end! && unheard.some(each => each[0] === key && each[1] === shown),
   )
 }
 

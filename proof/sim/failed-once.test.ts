@@ -30,6 +30,7 @@ test.each([
   [406125, 'an idle process is closed while a server joins it'],
   [408940, 'a new primary loses an inherited commit before it has made one of its own'],
   [410905, "in a split brain, a replica lays the rival's commit over the reader's own write"],
+  [414695, "the author's cache shows that a row is missing, from an answer that was lost"],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])
