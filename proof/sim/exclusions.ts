@@ -182,8 +182,8 @@ export function isOutOfOrder({ rule, records }: Violation, hasGaps: boolean): bo
 }
 
 /**
- * A replica had the write, and a rival primary's commit has overwritten it there (`mixes.ts`). A read shows that before any poll
- * can. This excludes only the rival's value, only while a replica holds the mix, and never a read on the primary.
+ * A replica had the write, and another primary's commit has overwritten it there (`mixes.ts`). A read shows that before any poll
+ * can. This excludes only that commit's value, only while a replica holds the mix, and never a read on the primary.
  */
 export function isMixedOnServer({ rule, records, key }: Violation, truth: Truth, operations: readonly Noted[]): boolean {
   if (rule !== 'atomic-visibility' && rule !== 'read-your-writes' && rule !== 'monotonic-reads') return false

@@ -31,6 +31,11 @@ test.each([
   [408940, 'a new primary loses an inherited commit before it has made one of its own'],
   [410905, "in a split brain, a replica lays the rival's commit over the reader's own write"],
   [414695, "the author's cache shows that a row is missing, from an answer that was lost"],
+  [415136, 'a process is replaced while a server joins it, and that server is promoted'],
+  [1002455, 'a crash leaves a gap in the commits that a new primary has inherited'],
+  [1010370, "a replica that was ahead at a failover lays the new primary's commit over a part of a transaction"],
+  [1011195, 'a frozen server is promoted when the old primary is back'],
+  [1011985, 'numbers are used again unseen, while a replica with the lost commits is cut off'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])

@@ -214,6 +214,8 @@ async function failover(fault: Extract<Fault, { name: 'failover' }>, world: SimW
     world.revive(old.id)
     await simulation.sleep(fault.ms)
   }
+  // A frozen server is promoted only when it wakes. By then, the operator has gone back to the old primary.
+  if (promoted !== undefined && cluster.server(promoted).recovering) world.rivalHistories = true
   tidyRoles(world)
   world.changingRoles = false
 }

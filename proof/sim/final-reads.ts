@@ -1,4 +1,7 @@
 /** The final reads. After all repairs, every device reads a last time, and replicas must be able to serve. */
+import { hasAll } from '../../src/core/cluster/follower.js'
+import type { PositionRow } from '../../src/engines/simulated/protocol.js'
+import type { Server } from '../../src/engines/simulated/server.js'
 import { FINAL_ROUNDS } from './final-rounds.js'
 import { logOpenChange, readSessionless } from './outsiders.js'
 import { OWN_RULES } from './own-rules.js'
@@ -6,6 +9,8 @@ import { request } from './requests.js'
 import { MAX_CONNECTIONS } from './router-process.js'
 import type { ActionPlan, RequestStep, RungPlan } from './schedule.js'
 import type { SimWorld } from './sim-world.js'
+
+type Look = () => Promise<unknown>
 
 /** After this time, every router has asked every node, even at the slowest pace and on the slowest clock. */
 const REST_MS = 2_500
@@ -19,25 +24,32 @@ export async function finalReads(world: SimWorld): Promise<void> {
   const primary = world.cluster.primary
   if (primary !== undefined) world.losses.fill(primary)
   await world.simulation.sleep(REST_MS)
+  const judge = primary !== undefined && hasGap(primary) ? (look: Look) => look() : (look: Look) => judgeRest(look, world)
   const routers = world.routers.length
   for (let round = 0; round < FINAL_ROUNDS; round++) {
     for (const [i, device] of [...world.devices.keys()].entries()) {
       const look = () => request(readOfAll(world, device, (i + round) % routers, round > 1), world)
       if (round < FINAL_ROUNDS - 1) await look()
-      else await judgeRest(look, world)
+      else await judge(look)
     }
   }
-  if (world.plan.latest !== undefined) await readBesideOpenTransaction(world)
+  if (world.plan.latest !== undefined) await readBesideOpenTransaction(world, judge)
+}
+
+/** A crash that takes commits which were applied out of order leaves a gap for good. No fence behind it opens, as the manual says. */
+function hasGap(primary: Server): boolean {
+  const { executed } = primary.describe('position') as PositionRow
+  return executed !== undefined && !hasAll(executed.applied, executed.highest)
 }
 
 /** Checks that replicas go on serving `latest` while an open transaction has logged changes that no replica gets. */
-async function readBesideOpenTransaction(world: SimWorld): Promise<void> {
+async function readBesideOpenTransaction(world: SimWorld, judge: (look: Look) => Promise<unknown>): Promise<void> {
   const step = { kind: 'sessionless-read', at: 0, router: 0, keys: world.plan.keys, ladder: REPLICA_FIRST } as const
   const look = () => readSessionless(step, world)
-  await judgeRest(look, world)
+  await judge(look)
   const { primary } = world.cluster
   if (primary !== undefined) logOpenChange(primary, world)
-  await judgeRest(look, world)
+  await judge(look)
 }
 
 /**
@@ -46,7 +58,7 @@ async function readBesideOpenTransaction(world: SimWorld): Promise<void> {
  * A read may find a broken connection, and is then served by another node. So each device may repeat its read, once more than
  * there are connections.
  */
-async function judgeRest(look: () => Promise<unknown>, { recorder, simulation, violations }: SimWorld): Promise<void> {
+async function judgeRest(look: Look, { recorder, simulation, violations }: SimWorld): Promise<void> {
   for (let left = MAX_CONNECTIONS; ; left--) {
     const index = recorder.noted.length
     await look()

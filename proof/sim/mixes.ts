@@ -1,6 +1,6 @@
 /**
- * Rows of two primaries on one replica. In a split brain, a replica with GTIDs has a commit of the old primary, and is pointed
- * at the rival, which lacks it. The replica applies the rival's commits on top. PostgreSQL's standbys refuse that.
+ * Rows of two primaries on one replica. A replica with GTIDs has a commit of the old primary, and is pointed at a new one, which
+ * lacks it. The replica applies the new primary's commits on top. PostgreSQL's standbys refuse that.
  */
 import type { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import { isNumbered } from './reused-numbers.js'
@@ -15,7 +15,7 @@ export interface Mix {
 /** The mixes in the logs that replicas have now. A rebuild ends them. */
 export function mixesIn(cluster: SimulatedCluster): readonly Mix[] {
   const mixes: Mix[] = []
-  for (const id of cluster.ids) {
+  for (const id of cluster.latestTimeline > 1 ? cluster.ids : []) {
     const server = cluster.server(id)
     if (!isNumbered(server) || !server.recovering) continue
     const values = new Map<string, string>()

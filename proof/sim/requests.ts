@@ -123,7 +123,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
       done.then(() => {
         if (each.doubted) each.doubted = world.shows(each.writes)
         if (isUnaided) each.unaided = true
-        if (world.rivalHistories && each.reads !== undefined) each.mixes = mixesIn(world.cluster)
+        if (each.reads !== undefined) each.mixes = mixesIn(world.cluster)
         if (wasAstray || isAstray()) each.astray = true
       }),
     )

@@ -3,8 +3,8 @@
  * looked at the server between its restart and the second commit (ARCHITECTURE.md, "Numbered commits").
  *
  * - If some router did not, the first commit counts as a loss that nobody can tell.
- * - A replica that has the first commit skips the second. If some router has not seen it with the first in time, it is
- *   rebuilt at once.
+ * - A replica that has the first commit seems to have the second, and skips it. If some router has not seen it with the first
+ *   in time, it is rebuilt at once.
  *
  * What a router has seen is taken from the answers that it got, never from its conclusions.
  */
@@ -42,7 +42,9 @@ export class ReusedNumbers {
 
   watchServer(server: NumberedServer): void {
     server.onNumber = (number, versions) => this.#numbered(server, number, versions)
-    server.onSkip = number => this.#skipped(server, number)
+    server.onSkip = number => {
+      if (this.#keepIfSeen(server, number)) this.#world.tally.add('numbered: replica skips a commit')
+    }
   }
 
   /** Call this when a process has started. It knows nothing of earlier losses. */
@@ -88,16 +90,23 @@ export class ReusedNumbers {
       if (isSeen) this.#replaced.push(commit)
       else this.#world.losses.add(commit.versions)
     }
+    const { cluster } = this.#world
+    const lost = earlier.at(-1)?.versions
+    for (const other of lost === undefined ? [] : cluster.ids.map(id => cluster.server(id))) {
+      const hasLost = other.receiver.upstream === server.id && other.wal.records.some(record => record.versions === lost)
+      if (hasLost && other.recovering && isNumbered(other)) this.#keepIfSeen(other, { origin, number })
+    }
   }
 
-  #skipped(replica: NumberedServer, { origin, number }: CommitNumber): void {
-    const { cluster, tally } = this.#world
+  /** Rebuilds a replica that has the number's earlier commit, unless every router has seen that. Returns whether it stays. */
+  #keepIfSeen(replica: NumberedServer, { origin, number }: CommitNumber): boolean {
     const commits = this.#commits.get(`${origin} ${number}`)!
     const hasSeen = ({ lineages }: Witness) =>
       (lineages.get(commits.at(-1)!.lineage)?.get(incarnationOf(replica.system, replica.lifeId))?.highest.get(origin) ?? 0n) >=
       number
-    if (this.#replaced.includes(commits.at(-2)!) && this.#every(hasSeen)) tally.add('numbered: replica skips a commit')
-    else cluster.rebuild(replica.id, { from: replica.receiver.upstream!, isRenamed: true })
+    if (this.#replaced.includes(commits.at(-2)!) && this.#every(hasSeen)) return true
+    this.#world.cluster.rebuild(replica.id, { from: replica.receiver.upstream!, isRenamed: true })
+    return false
   }
 
   #every(test: (witness: Witness) => boolean): boolean {

@@ -204,7 +204,10 @@ export class RouterProcess {
   async addNode(id: string): Promise<void> {
     const { running } = this
     if (running?.db.core.cluster.nodes.some(node => node.id === id)) return
-    await running?.db.addNode(this.#specOf(id))
+    await running?.db.addNode(this.#specOf(id)).catch(error => {
+      // A process that was closed meanwhile has not refused. Its successor takes the list of servers by itself.
+      if (this.running === running) throw error
+    })
   }
 
   async removeNode(id: string): Promise<void> {
