@@ -36,6 +36,7 @@ test.each([
   [1010370, "a replica that was ahead at a failover lays the new primary's commit over a part of a transaction"],
   [1011195, 'a frozen server is promoted when the old primary is back'],
   [1011985, 'numbers are used again unseen, while a replica with the lost commits is cut off'],
+  [1110695, "a new device's read waits for a primary, and gets the first of two that are promoted in turn"],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])

@@ -111,9 +111,9 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     const each = world.recorder.begin({ session: world.sessionOf(device.plan), user, device: id, start, asked })
     // With two histories, a new device cannot know which primary is the right one. If the next promoted server may have a write that
     // this one lacks, the device cannot know of the write either.
-    const isAmbiguous = world.rivalHistories || world.promotesInTurn
-    const isKnown = user !== undefined && world.plan.store === undefined && !isAmbiguous
-    if (arrived.tokenless && isKnown && start === arrived.sentAt) each.tokenless = true
+    const isAmbiguous = () => world.rivalHistories || world.promotesInTurn
+    const isKnown = user !== undefined && world.plan.store === undefined && !isAmbiguous()
+    const isTokenless = arrived.tokenless && isKnown && start === arrived.sentAt
     noted.push(each)
     const isAstray = () => router.primary !== undefined && world.cluster.strays.has(router.primary)
     const wasAstray = isAstray()
@@ -122,6 +122,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     underWay.push(
       done.then(() => {
         if (each.doubted) each.doubted = world.shows(each.writes)
+        if (isTokenless && !isAmbiguous()) each.tokenless = true
         if (isUnaided) each.unaided = true
         if (each.reads !== undefined) each.mixes = mixesIn(world.cluster)
         if (wasAstray || isAstray()) each.astray = true
