@@ -37,6 +37,7 @@ test.each([
   [1011195, 'a frozen server is promoted when the old primary is back'],
   [1011985, 'numbers are used again unseen, while a replica with the lost commits is cut off'],
   [1110695, "a new device's read waits for a primary, and gets the first of two that are promoted in turn"],
+  [504337, 'the first of two promoted servers is back before the old primary counts as silent'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])

@@ -91,6 +91,15 @@ export function isPromotedAfter({ node, standbyUntil }: Claim, other: Claim): bo
   return node !== other.node && standbyUntil !== undefined && standbyUntil >= other.since
 }
 
+/** The server with the newest history. Of two with one number, the one that is known to have been promoted later. */
+export function lastPromotedOf(claims: readonly Claim[]): Claim | undefined {
+  const isFirstOfTwo = (claim: Claim) => claims.some(other => other.epoch === claim.epoch && isPromotedAfter(other, claim))
+  return newestOf(
+    claims.filter(claim => !isFirstOfTwo(claim)),
+    ({ epoch }) => epoch,
+  )
+}
+
 /**
  * Whether `one` should be the primary rather than `other`, because a newer decision says so. Two Tidemark processes
  * may decide at the same time, and give their decisions the same number. Then the server that standbys follow wins,

@@ -251,6 +251,18 @@ describe('rule 8: there is one primary', () => {
     expect([cluster.decision?.node.id, cluster.dispute]).toEqual([right, undefined])
   })
 
+  test.each([
+    ['r1', 'r2'],
+    ['r2', 'r1'],
+  ])('of two promotions with one number, first %s and then %s, the later one takes over', (first, later) => {
+    const cluster = clusterAt(100, 80, 70)
+    cluster.observe(cluster.node(first), answer('primary', 85, 10, { epoch: 2, incarnation: 'first' }))
+    cluster.observe(cluster.node(later), answer('replica', 80, 20))
+    cluster.observe(cluster.node(later), answer('primary', 85, 30, { epoch: 2 }))
+    fallSilent(cluster, 'p')
+    expect(cluster.decision).toMatchObject({ node: { id: later }, epoch: 2.001 })
+  })
+
   test('if two histories have one number, the later one is renumbered before it is used', () => {
     for (const isLeft of [true, false]) {
       const cluster = clusterAt(100, 80, 70)

@@ -69,6 +69,7 @@ import {
   isPromotedAfter,
   isStillPrimary,
   type KnownBefore,
+  lastPromotedOf,
   meantOf,
   nameOf,
   newerElsewhere,
@@ -269,7 +270,7 @@ export class Succession {
         return own
       }
     }
-    return newestOf(heirs, ({ epoch }) => epoch) ?? (own && (whyOutdated(own, nodes) ?? own))
+    return lastPromotedOf(heirs) ?? (own && (whyOutdated(own, nodes) ?? own))
   }
 
   /**
