@@ -145,6 +145,18 @@ export function isOfOneMoment({ rule, records }: Violation, operations: readonly
 }
 
 /**
+ * A crash has lost asynchronous commits, and the log fills their positions again. A session with a lost position then seems to
+ * have the new writes already, and so does a value that it has cached. A replica is safe: it must reach that position first.
+ *
+ * This excludes only reads from the session cache, and only a write at a position that is used for the second time.
+ */
+export function isBehindLostPosition({ rule, records, key }: Violation, losses: SilentLosses): boolean {
+  const [read, earlier] = records as readonly OperationRecord[]
+  if ((rule !== 'read-your-writes' && rule !== 'monotonic-reads') || read?.path !== 'sessionCache' || !earlier) return false
+  return seenIn(earlier).some(each => each[0] === key && losses.isRefill(...each))
+}
+
+/**
  * The later write itself is lost. The rules `writes-follow-reads` and `monotonic-writes` compare a write with the history in
  * which it took effect. If two histories are written at the same time, the later write may take effect in the discarded one. It
  * then lacks a write that survives in the other history. The rules for lost writes judge that case.

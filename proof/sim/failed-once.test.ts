@@ -2,8 +2,9 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import type { NumberedServer } from '../../src/engines/simulated/numbered-server.js'
+import type { Server } from '../../src/engines/simulated/server.js'
 import type { Violation } from '../../src/testing/history/report.js'
-import { isMixedOnServer, isUnknownToDevice } from './exclusions.js'
+import { isBehindLostPosition, isMixedOnServer, isUnknownToDevice } from './exclusions.js'
 import { playSchedule } from './play-schedule.js'
 import type { Noted } from './recorder.js'
 import { playRegions } from './regions/play-regions.js'
@@ -38,6 +39,7 @@ test.each([
   [1011985, 'numbers are used again unseen, while a replica with the lost commits is cut off'],
   [1110695, "a new device's read waits for a primary, and gets the first of two that are promoted in turn"],
   [504337, 'the first of two promoted servers is back before the old primary counts as silent'],
+  [517702, 'a crash loses asynchronous commits, and a value is cached under one of their positions'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])
@@ -83,6 +85,22 @@ test('of a lost tail, only the inherited commits count as untold', () => {
   const [kept, inherited, own] = [commitOn('old', 1n), commitOn('old', 2n), commitOn('new', 1n)]
   reused.losesTail(own.server, [inherited.versions, own.versions])
   expect([kept, inherited, own].map(({ versions }) => losses.has('k', versions[0]!.value))).toEqual([false, true, false])
+})
+
+test('after a crash, only the session cache may miss a write, and only one at a position that was used before', () => {
+  const losses = new SilentLosses()
+  const records = ['kept', 'refill', 'beyond'].map((value, i) => ({ timeline: 1, end: i + 1, versions: [{ key: 'k', value }] }))
+  const server = (wal: object) =>
+    ({ id: 'p', wal: { timeline: 1, records: [], countUpTo: () => 0, ...wal } }) as unknown as Server
+  losses.crashes(server({ insertPosition: 2 }))
+  losses.comesBack(server({ end: 1 }))
+  losses.fill(server({ records, insertPosition: 3 }))
+  const isExcused = (value: string, path = 'sessionCache') => {
+    const violation = { rule: 'read-your-writes', key: 'k', records: [{ path }, { writes: [['k', value]] }] }
+    return isBehindLostPosition(violation as unknown as Violation, losses)
+  }
+  expect(isExcused('refill')).toBe(true)
+  expect([isExcused('kept'), isExcused('beyond'), isExcused('refill', 'replica')]).toEqual([false, false, false])
 })
 
 test('a read may miss a write only where a replica has laid the commit of a rival over it', () => {

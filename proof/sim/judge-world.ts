@@ -4,6 +4,7 @@ import type { HistoryRecord } from '../../src/testing/history/record.js'
 import {
   excludeMisledReads,
   excludeSilentLosses,
+  isBehindLostPosition,
   isMixedOnServer,
   isOfLostWrite,
   isOfOneMoment,
@@ -50,7 +51,7 @@ export async function judgeWorld(world: SimWorld): Promise<readonly HistoryRecor
     if (isOfLostWrite(violation, truth, rivals) || isOfTransaction(violation, truth, operations, rivals)) continue
     if (isToldMeanwhile(violation, operations, rivals) || isUnheard(violation, operations)) continue
     if (isOfOneMoment(violation, operations) || isOutOfOrder(violation, (plan.numbered?.gapChance ?? 0) > 0)) continue
-    if (isUnknownToDevice(violation, truth, operations)) continue
+    if (isUnknownToDevice(violation, truth, operations) || isBehindLostPosition(violation, losses)) continue
     if (isMixedOnServer(violation, truth, operations)) continue
     const ids = about.flatMap(record => (record.type === 'op' ? [record.id] : []))
     violations.add(rule, message, ids)

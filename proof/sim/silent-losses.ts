@@ -12,6 +12,9 @@ export class SilentLosses {
   readonly #lost = new Set<string>()
   /** The highest position ever written on each timeline. */
   readonly #ends = new Map<number, number>()
+  /** The parts of logs that crashes have taken. */
+  readonly #taken: { readonly timeline: number; readonly after: number; readonly upTo: number }[] = []
+  readonly #refills = new Set<string>()
 
   /** Call this before a crash. Records the commits that are not on disk. */
   crashes({ id, recovering, wal, flushed }: Server): void {
@@ -22,12 +25,13 @@ export class SilentLosses {
   }
 
   /** Call this after the restart. The commits are lost if the server goes on as the primary. */
-  comesBack({ id, recovering, wal: { timeline } }: Server): void {
+  comesBack({ id, recovering, wal: { timeline, end } }: Server): void {
     const atRisk = this.#atRisk.get(id)
     this.#atRisk.delete(id)
     if (recovering || atRisk === undefined) return
     for (const version of atRisk.values) this.#lost.add(version)
     this.#ends.set(timeline, Math.max(atRisk.end, this.#ends.get(timeline) ?? 0))
+    this.#taken.push({ timeline, after: end, upTo: atRisk.end })
   }
 
   /**
@@ -39,6 +43,17 @@ export class SilentLosses {
     const { wal } = primary
     const end = this.#ends.get(wal.timeline) ?? 0
     while (wal.insertPosition < end) primary.checkpoint()
+    for (const record of wal.records) {
+      const isTaken = this.#taken.some(
+        ({ timeline, after, upTo }) => timeline === record.timeline && after < record.end && record.end <= upTo,
+      )
+      if (isTaken) for (const { key, value } of record.versions) this.#refills.add(`${key} ${value}`)
+    }
+  }
+
+  /** Whether a write has got a position that the log had already reached before a crash. Known after {@link fill}. */
+  isRefill(key: string, value: string): boolean {
+    return this.#refills.has(`${key} ${value}`)
   }
 
   /** Counts a commit as lost in a way that nobody can tell. */
