@@ -40,6 +40,7 @@ test.each([
   [1110695, "a new device's read waits for a primary, and gets the first of two that are promoted in turn"],
   [504337, 'the first of two promoted servers is back before the old primary counts as silent'],
   [517702, 'a crash loses asynchronous commits, and a value is cached under one of their positions'],
+  [521108, 'the only standby is promoted and dies, and the old primary returns with a write that was told as lost'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])

@@ -199,8 +199,9 @@ async function failover(fault: Extract<Fault, { name: 'failover' }>, world: SimW
   for (const target of fault.promote) {
     if (promoted !== undefined && fault.inTurn) await endPromoted(promoted, fault, world, cluster)
     const id = nodeOf(target, world)
+    // Also without a second standby: the old primary then returns, with the writes that the first promotion had lost.
+    if (promoted !== undefined && (fault.inTurn || id !== undefined)) world.rivalHistories = true
     if (id === undefined) continue
-    if (promoted !== undefined) world.rivalHistories = true
     world.note(`${id} is promoted`)
     cluster.promote(id, { archive: !fault.inTurn })
     promoted = id
