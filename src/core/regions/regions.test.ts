@@ -1,9 +1,11 @@
 import { expect, test } from 'vitest'
 import { clusterAt, SECRET, SYSTEM, T1 } from '../../../test/core/kit.js'
 import { Position } from '../position/position.js'
+import { SOMEWHERE } from '../session/causal-history.js'
 import { Session } from '../session/session.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { TokenCodec } from '../token/codec.js'
+import { EMPTY_HISTORY } from '../token/history.js'
 import { Regions } from './regions.js'
 
 test('of two concurrent requests with monotonic reads, the slower one does not take the session back', async () => {
@@ -76,4 +78,33 @@ test('writes of a removed region are lost only if they had not arrived', async (
   }
   expect(await neededAfter(400n)).toBeUndefined()
   expect(await neededAfter(600n)).toBe(600n)
+})
+
+test('a token from a region that could not ask this one makes the session ask this primary', async () => {
+  const clock = new VirtualClock()
+  const context = { codec: new TokenCodec({ secret: SECRET, clock }), clock, hasRegions: true }
+  const there = Position.at('us/1', 900n)
+  const regions = new Regions({
+    cluster: clusterAt(650),
+    rows: { begin: async () => {}, mark: async () => 0n, arrived: async () => ({ logs: there, here: Position.at(T1, 600n) }) },
+    others: [
+      {
+        name: 'us',
+        isReachable: true,
+        session: () => new Session(context, undefined, {}),
+        asked: async () => {},
+        writes: lineage => lineage === 'us/1',
+        locate: async () => ({ position: there, lost: Position.zero }),
+      },
+    ],
+    clock,
+    warn: () => {},
+  })
+  const historyAfter = async (writes: Position) => {
+    const session = new Session(context, context.codec.encode({ ...EMPTY_HISTORY, writes }), {})
+    ;(await regions.before(session))?.()
+    return session.history
+  }
+  expect(await historyAfter(there.join(SOMEWHERE))).toMatchObject({ writes: there, uncertain: true })
+  expect(await historyAfter(there)).toMatchObject({ writes: there, uncertain: false })
 })

@@ -144,7 +144,8 @@ export class CausalHistory {
     const move = (position: Position) => (position.without(moved) === position ? position : position.without(moved).join(movedTo))
     this.#history = mapHistory(this.#history, move)
     const isStillUnsure = this.isUnsureAbroad && !isAll
-    if (!isStillUnsure) this.#drop(SOMEWHERE)
+    // The placeholder may come from another region, which could not ask this one. So this primary must answer, too.
+    if (!isStillUnsure && this.#history.writes.includes(SOMEWHERE)) this.letGo(SOMEWHERE)
     if (this.isUnsureAbroad) {
       const known = this.knownWrites
       const reads = Position.of(upTo.entries.filter(({ lineage }) => known.offsetIn(lineage) === undefined))
