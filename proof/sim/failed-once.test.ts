@@ -41,6 +41,8 @@ test.each([
   [504337, 'the first of two promoted servers is back before the old primary counts as silent'],
   [517702, 'a crash loses asynchronous commits, and a value is cached under one of their positions'],
   [521108, 'the only standby is promoted and dies, and the old primary returns with a write that was told as lost'],
+  [2005973, 'a commit in doubt is not on the first of two servers that are promoted in turn, but on the second'],
+  [2152561, 'a server leaves and joins again while a new process takes over'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])
@@ -51,6 +53,11 @@ test('seed 314956: a region fails over while a request waits for it, and the nex
   const { violations, records } = await playRegions(STORED.find(each => each.seed === 314956))
   expect(violations).toEqual([])
   expect(records.filter(each => each.type === 'op' && each.session === 't1' && each.reportsLoss)).toHaveLength(2)
+})
+
+test('seed 2100977: a new device cannot ask a region, goes there, and comes back to write', async () => {
+  const { violations, operations } = await playRegions(STORED.find(each => each.seed === 2100977))
+  expect([violations, operations]).toEqual([[], 12])
 })
 
 test("without the store's position, a read may miss another device's write only if the primary lacked it", () => {

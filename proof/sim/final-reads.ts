@@ -23,6 +23,8 @@ export const REPLICA_FIRST: readonly RungPlan[] = [
 export async function finalReads(world: SimWorld): Promise<void> {
   const primary = world.cluster.primary
   if (primary !== undefined) world.losses.fill(primary)
+  // A change of members may have crossed a restart.
+  for (const router of world.routers) await router.conform()
   await world.simulation.sleep(REST_MS)
   const judge = primary !== undefined && hasGap(primary) ? (look: Look) => look() : (look: Look) => judgeRest(look, world)
   const routers = world.routers.length

@@ -115,7 +115,8 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     const isKnown = user !== undefined && world.plan.store === undefined && !isAmbiguous()
     const isTokenless = arrived.tokenless && isKnown && start === arrived.sentAt
     noted.push(each)
-    const isAstray = () => router.primary !== undefined && world.cluster.strays.has(router.primary)
+    const isAstray = () =>
+      router.primary !== undefined && (world.cluster.strays.has(router.primary) || router.primary === world.doomed)
     const wasAstray = isAstray()
     const done = act(plan, each, context)
     // If the server commits only after the client got the error, a later read may rightly miss the write.

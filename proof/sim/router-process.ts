@@ -139,10 +139,8 @@ export class RouterProcess {
       }
     }
     await old.db.close()
-    // Servers may have joined or left during the start. If this fails now, the next change repairs it.
-    await this.conform().catch(error => {
-      if (!(error instanceof ConfigurationError)) throw error
-    })
+    // Servers may have joined or left during the start.
+    await this.conform()
   }
 
   /**
@@ -214,13 +212,17 @@ export class RouterProcess {
     await this.running?.db.removeNode(id)
   }
 
-  /** Makes the process use the right servers again, after another router has refused a change. */
+  /** Makes the process use the right servers again. If it refuses now, a later call repairs that. */
   async conform(): Promise<void> {
     const { running } = this
     const wanted = this.#shared.members()
     const known = running?.db.status().map(({ node }) => node) ?? wanted
-    for (const id of wanted) if (!known.includes(id)) await running?.db.addNode(this.#specOf(id))
-    for (const id of known) if (!wanted.includes(id) && id !== READERS) await running?.db.removeNode(id)
+    try {
+      for (const id of wanted) if (!known.includes(id)) await running?.db.addNode(this.#specOf(id))
+      for (const id of known) if (!wanted.includes(id) && id !== READERS) await running?.db.removeNode(id)
+    } catch (error) {
+      if (!(error instanceof ConfigurationError)) throw error
+    }
   }
 
   #specOf(id: string): SimulatedNodeSpec {

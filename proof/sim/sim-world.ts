@@ -73,6 +73,8 @@ export class SimWorld {
   hasLostTail = false
   /** Whether two servers have written at the same time. */
   rivalHistories = false
+  /** The first of two servers that are promoted in turn. Its history will be discarded, like a stray's. */
+  doomed: string | undefined
   /** The outcome of the read that was served last. A read without a session has no other way to its outcome. */
   lastOutcome: Outcome | undefined
   readonly #forgetful: ForgetfulCacheStore
