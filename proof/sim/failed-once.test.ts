@@ -43,6 +43,7 @@ test.each([
   [521108, 'the only standby is promoted and dies, and the old primary returns with a write that was told as lost'],
   [2005973, 'a commit in doubt is not on the first of two servers that are promoted in turn, but on the second'],
   [2152561, 'a server leaves and joins again while a new process takes over'],
+  [3002357, 'two servers take writes in timelines of the same number, and nothing tells their order'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])

@@ -91,13 +91,18 @@ export function isPromotedAfter({ node, standbyUntil }: Claim, other: Claim): bo
   return node !== other.node && standbyUntil !== undefined && standbyUntil >= other.since
 }
 
-/** The server with the newest history. Of two with one number, the one that is known to have been promoted later. */
-export function lastPromotedOf(claims: readonly Claim[]): Claim | undefined {
-  const isFirstOfTwo = (claim: Claim) => claims.some(other => other.epoch === claim.epoch && isPromotedAfter(other, claim))
-  return newestOf(
-    claims.filter(claim => !isFirstOfTwo(claim)),
-    ({ epoch }) => epoch,
-  )
+/**
+ * The server with the newest history. Of two with one number, it is the one that is known to have been promoted later. If
+ * that is not known, the result is a text that names both.
+ */
+export function lastPromotedOf(claims: readonly Claim[]): Claim | string | undefined {
+  const newest = claims.filter(({ epoch }) => claims.every(other => other.epoch <= epoch))
+  const last = newest.filter(claim => !newest.some(other => isPromotedAfter(other, claim)))
+  return soleOf(last, 'no standby follows either')
+}
+
+function soleOf(equals: readonly Claim[], why: string): Claim | string | undefined {
+  return equals.length > 1 ? splitBrain(equals.map(nameOf).join(' and '), why, equals[0]!.node) : equals[0]
 }
 
 /**
@@ -165,7 +170,7 @@ export function splitBrain(writers: string, why: string, node: Node): string {
 export function meantOf(followed: readonly Claim[]): Claim | string {
   const first = followed.find(({ isStray }) => !isStray) ?? followed[0]!
   const equals = followed.filter(({ lineage, isStray }) => lineage === first.lineage && isStray === first.isStray)
-  return equals.length === 1 ? first : splitBrain(equals.map(nameOf).join(' and '), 'standbys may follow either', first.node)
+  return soleOf(equals, 'standbys may follow either')!
 }
 
 /** How an operator makes a server the primary. */

@@ -245,7 +245,8 @@ describe('rule 8: there is one primary', () => {
       cluster.observe(cluster.node(id), answer('primary', 85, 10, { epoch: 2, incarnation: `life of ${id}` }))
     cluster.observe(cluster.node('r3'), answer('replica', 85, 20, { epoch: 2 }))
     fallSilent(cluster, 'p')
-    expect(cluster.primary).toBeUndefined()
+    // A dispute is logged only when no further answer is awaited.
+    expect([cluster.primary, cluster.isContested]).toEqual([undefined, false])
     expect(cluster.dispute).toMatch(/^r1 \(timeline 2\) and r2 \(timeline 2\) take writes, and standbys may follow either/)
     fallSilent(cluster, wrong)
     expect([cluster.decision?.node.id, cluster.dispute]).toEqual([right, undefined])
@@ -261,6 +262,17 @@ describe('rule 8: there is one primary', () => {
     cluster.observe(cluster.node(later), answer('primary', 85, 30, { epoch: 2 }))
     fallSilent(cluster, 'p')
     expect(cluster.decision).toMatchObject({ node: { id: later }, epoch: 2.001 })
+  })
+
+  test('of two promotions with one number and no known order, none takes over until one is stopped', () => {
+    const cluster = clusterAt(100, 80, 70)
+    for (const id of ['r1', 'r2']) cluster.observe(cluster.node(id), answer('primary', 85, 10, { epoch: 2, incarnation: id }))
+    fallSilent(cluster, 'p')
+    // A dispute is logged only when no further answer is awaited.
+    expect([cluster.primary, cluster.isContested]).toEqual([undefined, false])
+    expect(cluster.dispute).toMatch(/^r1 \(timeline 2\) and r2 \(timeline 2\) take writes, and no standby follows either/)
+    fallSilent(cluster, 'r2')
+    expect(primaryOf(cluster)).toEqual(['r1', T2])
   })
 
   test('if two histories have one number, the later one is renumbered before it is used', () => {

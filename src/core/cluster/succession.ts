@@ -53,6 +53,7 @@
  * **What no evidence decides.** Only an authority can settle these cases:
  *
  * - Neither of two servers has a follower, and no process has decided yet.
+ * - Two promoted servers write histories with one number, and either both seem to be followed, or their order is not known.
  * - A standby may follow another standby. If that one is promoted by mistake, its follower goes with it, and speaks for
  *   the wrong server.
  * - During a network partition, a process goes on with the side that it sees.
@@ -109,6 +110,8 @@ export class Succession {
   toRenumber: { readonly claim: Claim; readonly epoch: number } | undefined
   /** Whether this process has asked no server for a time, and the primary in use has not answered since. */
   #hasRested = false
+  /** Whether two promoted servers have the same right. No answer of the primary in use decides that. */
+  #isTied = false
   readonly #strays: Stray[] = []
   /** The number that this process gave to the last promotion of a server without numbered histories. */
   #lastEpoch = FIRST_EPOCH
@@ -119,7 +122,7 @@ export class Succession {
    */
   get isOpen(): boolean {
     if (this.toRenumber !== undefined) return true
-    return this.appointed === undefined && this.#claims.all.some(claim => this.#isHeir(claim) && isLive(claim))
+    return this.appointed === undefined && !this.#isTied && this.#claims.all.some(claim => this.#isHeir(claim) && isLive(claim))
   }
 
   /** Whether more than one server takes writes, as far as is known. Then stored decisions on the primary count. */
@@ -203,6 +206,7 @@ export class Succession {
     const live = this.#claims.all.filter(isLive)
     const previous = this.held
     this.toRenumber = undefined
+    this.#isTied = false
     const decided = this.appointed === undefined ? this.#judge(live, nodes) : this.#obey(this.appointed, live)
     if (typeof decided !== 'object') return decided
     if (decided.node === previous?.node) decided.decided = Math.max(decided.decided, previous.decided)
@@ -256,7 +260,7 @@ export class Succession {
     // If two histories have the same number, the followers are not those of the stray.
     const isLater = (claim: Claim) => claim.epoch > held.epoch && operatorRankOf(claim.decided) >= operatorRankOf(held.decided)
     const followed = live.filter(claim => isLater(claim) && isFollowed(claim, nodes))
-    if (followed.length > 0) return meantOf(followed)
+    if (followed.length > 0) return this.#noteTie(meantOf(followed))
     const pointedAt = others.find(claim => claim.decided >= held.decided && isPointedAt(claim, held, nodes))
     if (pointedAt !== undefined) return this.#follow(pointedAt)
     const isSilent = own === undefined && held.node.unanswered >= SILENT_AFTER
@@ -270,7 +274,12 @@ export class Succession {
         return own
       }
     }
-    return lastPromotedOf(heirs) ?? (own && (whyOutdated(own, nodes) ?? own))
+    return this.#noteTie(lastPromotedOf(heirs)) ?? (own && (whyOutdated(own, nodes) ?? own))
+  }
+
+  #noteTie(chosen: Claim | string | undefined): Claim | string | undefined {
+    this.#isTied = typeof chosen === 'string'
+    return chosen
   }
 
   /**
