@@ -19,6 +19,7 @@ const STORED = readFileSync(new URL('./failed-once.jsonl', import.meta.url), 'ut
   .map(line => JSON.parse(line))
 
 test.each([
+  [32, 'the operator and a restarted process add the same server at once'],
   [2810, 'a stray is rebuilt and promoted again between two polls, and the primary restarts'],
   [6620, 'a stray is rebuilt and promoted again between two polls, and the primary dies'],
   [4240, 'an old primary is rebuilt and promoted again while a router cannot reach it'],

@@ -196,15 +196,16 @@ export class RouterProcess {
   }
 
   /**
-   * Adds a server, unless the process still knows it. That happens if the process was starting when the server left, and {@link
-   * conform} has not run yet. To add the server again would fail, and the failure would keep the server out for ever.
+   * Adds a server. A process that has restarted meanwhile may know it already: from its start, or through {@link conform}. That is
+   * no refusal, which would keep the server out for ever. Nor has a process refused that was closed meanwhile: its successor takes
+   * the list of servers by itself.
    */
   async addNode(id: string): Promise<void> {
     const { running } = this
-    if (running?.db.core.cluster.nodes.some(node => node.id === id)) return
+    const isKnown = () => running?.db.core.cluster.nodes.some(node => node.id === id)
+    if (isKnown()) return
     await running?.db.addNode(this.#specOf(id)).catch(error => {
-      // A process that was closed meanwhile has not refused. Its successor takes the list of servers by itself.
-      if (this.running === running) throw error
+      if (this.running === running && !isKnown()) throw error
     })
   }
 
