@@ -251,16 +251,26 @@ export class CausalHistory {
    * it has added and removed. `before` has the positions that the copy began with.
    */
   reconcile(fork: CausalHistory, before: History): void {
-    const left = allWrites(fork.history)
-    this.#drop(Position.of(allWrites(before).entries.filter(entry => left.offsetIn(entry.lineage) === undefined)))
+    this.#drop(removedFrom(allWrites(before), allWrites(fork.history)))
+    // Otherwise the loss of something that the session has only read would be reported again.
+    const unread = removedFrom(before.reads, fork.history.reads)
+    if (!unread.isZero) this.#history = { ...this.#history, reads: beyond(this.#history.reads, unread) }
     this.join(fork.history)
   }
 
   #drop(lost: Position): void {
-    const stays = ({ lineage, offset }: PositionEntry) => offset > (lost.offsetIn(lineage) ?? -1n)
-    if (lost.isZero) return
-    this.#history = mapHistory(this.#history, position => Position.of(position.entries.filter(stays)))
+    if (!lost.isZero) this.#history = mapHistory(this.#history, position => beyond(position, lost))
   }
+}
+
+/** The entries of `before` whose lineage `after` lacks. */
+function removedFrom(before: Position, after: Position): Position {
+  return Position.of(before.entries.filter(({ lineage }) => after.offsetIn(lineage) === undefined))
+}
+
+/** The entries of `position` that `other` does not reach. */
+function beyond(position: Position, other: Position): Position {
+  return Position.of(position.entries.filter(({ lineage, offset }) => offset > (other.offsetIn(lineage) ?? -1n)))
 }
 
 function lineageCount(history: History): number {
