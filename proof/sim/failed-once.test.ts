@@ -45,6 +45,8 @@ test.each([
   [2005973, 'a commit in doubt is not on the first of two servers that are promoted in turn, but on the second'],
   [2152561, 'a server leaves and joins again while a new process takes over'],
   [3002357, 'two servers take writes in timelines of the same number, and nothing tells their order'],
+  [4405267, 'a frozen server is being promoted when its time in the cluster ends'],
+  [5152220, 'a reader without a session meets the rows of two primaries on one replica'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])
@@ -60,6 +62,12 @@ test('seed 314956: a region fails over while a request waits for it, and the nex
 test('seed 2100977: a new device cannot ask a region, goes there, and comes back to write', async () => {
   const { violations, operations } = await playRegions(STORED.find(each => each.seed === 2100977))
   expect([violations, operations]).toEqual([[], 12])
+})
+
+test('seed 5201025: a failover loses what a user has only read, and he is told once', async () => {
+  const { violations, records } = await playRegions(STORED.find(each => each.seed === 5201025))
+  expect(violations).toEqual([])
+  expect(records.filter(each => each.type === 'op' && each.session === 't1' && each.reportsLoss)).toHaveLength(1)
 })
 
 test("without the store's position, a read may miss another device's write only if the primary lacked it", () => {

@@ -46,7 +46,7 @@ async function joinAndLeave(
     return conform(world)
   }
   await simulation.sleep(ms)
-  await leave(id, world)
+  if (!world.changingRoles) await leave(id, world)
 }
 
 async function leaveAndJoin(

@@ -4,6 +4,7 @@ import type { Connection } from '../../src/engines/simulated/connection.js'
 import type { Server } from '../../src/engines/simulated/server.js'
 import type { Row } from '../../src/engines/simulated/statements.js'
 import { LONGEST_MS, noteOutcome, valuesOf, writtenOf } from './actions.js'
+import { mixesIn } from './mixes.js'
 import type { Noted } from './recorder.js'
 import type { OutsideWriteStep, SessionlessReadStep } from './schedule.js'
 import type { SimWorld } from './sim-world.js'
@@ -92,6 +93,7 @@ export async function readSessionless(step: SessionlessReadStep, world: SimWorld
     noted.reads = valuesOf(rows)
     noted.status = 'ok'
     noted.trusted = trusted()
+    noted.mixes = mixesIn(world.cluster)
     noteOutcome(noted, world.lastOutcome, step.ladder ?? router.plan.strategy)
   } catch (error) {
     noted.status = 'failed'

@@ -122,11 +122,19 @@ export abstract class ServerProcess implements Host {
   /** Like `Simulation.after`, but never runs `run` if the server has stopped or restarted by then. */
   later(ms: number, run: () => void): Timer {
     const life = this.#life
-    return this.#simulation.after(ms, () => {
+    // A frozen server keeps a timer that is due in its backlog, where the simulation cannot cancel it.
+    let isCancelled = false
+    const timer = this.#simulation.after(ms, () => {
       this.whenAwake(() => {
-        if (life === this.#life && this.state === 'running') run()
+        if (!isCancelled && life === this.#life && this.state === 'running') run()
       })
     })
+    return {
+      cancel() {
+        isCancelled = true
+        timer.cancel()
+      },
+    }
   }
 
   draw([from, to]: readonly [number, number]): number {
