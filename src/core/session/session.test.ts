@@ -379,6 +379,21 @@ describe('settling', () => {
     parent.reconcile(fork, before)
     expect(parent.history.writes.toString()).toBe(`${T2}@300`)
   })
+
+  test.each([
+    ['drops the read that the fork was told of', 100, undefined],
+    ['keeps a later read that the session has made meanwhile', 150, 150n],
+  ])('taking over from a fork %s', (_, readMeanwhile, kept) => {
+    const { session } = bench()
+    const [parent, fork] = [session(), session()]
+    parent.saw(at(100))
+    fork.join(parent.history)
+    const before = fork.history
+    fork.settle(at(300, T2), fork.doubts, at(100))
+    parent.saw(at(readMeanwhile))
+    parent.reconcile(fork, before)
+    expect(parent.history.reads.offsetIn(T1)).toBe(kept)
+  })
 })
 
 describe('with a token store', () => {

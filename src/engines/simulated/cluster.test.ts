@@ -283,6 +283,18 @@ describe('faults of the network', () => {
     expect(await show('a')).toBe('1')
   })
 
+  test('a timer that was due in a frozen server can still be cancelled', async () => {
+    const { cluster, pass } = world()
+    const ran: string[] = []
+    const [cancelled] = ['cancelled', 'kept'].map(name => cluster.server('a').later(10, () => ran.push(name)))
+    cluster.freeze('a')
+    await pass(100)
+    cancelled!.cancel()
+    cluster.thaw('a')
+    await pass(100)
+    expect(ran).toEqual(['kept'])
+  })
+
   test('a link that is cut in one direction can lose the answer to a commit', async () => {
     const { cluster, open, pass, show } = world()
     const connection = await open('a')
