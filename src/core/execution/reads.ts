@@ -19,7 +19,7 @@ import type { InFlight } from './in-flight.js'
 import type { LatestFences } from './latest-fences.js'
 import { rerouted } from './node-errors.js'
 import { type OwnValue, ownResult, readOwn } from './own-values.js'
-import { covers, enterRead, formOf, type ReadAnswer, type ReadForm, readFloor } from './read-form.js'
+import { covers, enterRead, formOf, isOfUnknownHistory, type ReadAnswer, type ReadForm, readFloor } from './read-form.js'
 import { stillServes } from './still-serves.js'
 
 export interface RouteOptions {
@@ -224,15 +224,16 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     const staleMs = session && cluster.stalenessMs(node, clock.now())
     const doubts = session?.doubts ?? 0
     const form = formOf(fence, session, node.balanced, node === cluster.primary)
-    const { lineage } = node
+    const sent = { form, fence, doubts, lineage: node.lineage }
     const use = this.#inFlight.enter(node, lease, true)
     try {
       const answer = await send(lease, node, form, fence)
       if (form === 'checked' && !covers(answer.checked, fence, cluster)) throw new Reroute('not-caught-up')
       if (isReplaced(fence, cluster, node)) throw new Reroute('not-caught-up')
       if (rung.fenced && isOvertaken(fence, cluster, node)) throw new Reroute('not-caught-up')
+      if (rung.fenced && isOfUnknownHistory(sent, answer, node, cluster)) throw new Reroute('not-caught-up')
       if (session !== undefined) {
-        enterRead(session, { form, fence, doubts, lineage }, answer)
+        enterRead(session, sent, answer)
         session.readFrom(floor, staleMs)
       }
       return answer.result
