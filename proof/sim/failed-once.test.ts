@@ -34,6 +34,8 @@ test.each([
   [410905, "in a split brain, a replica lays the rival's commit over the reader's own write"],
   [414695, "the author's cache shows that a row is missing, from an answer that was lost"],
   [415136, 'a process is replaced while a server joins it, and that server is promoted'],
+  [714593, 'a tombstone drops a lost write, and only a later promotion brings that write back'],
+  [715368, "a standby follows a rival between two polls, loses it, and shows the rival's commit"],
   [1002455, 'a crash leaves a gap in the commits that a new primary has inherited'],
   [1010370, "a replica that was ahead at a failover lays the new primary's commit over a part of a transaction"],
   [1011195, 'a frozen server is promoted when the old primary is back'],

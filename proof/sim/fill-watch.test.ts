@@ -29,7 +29,11 @@ const WITHOUT_OLD = JSON.stringify({
 })
 
 /** Invalidates k.1, then k.2, each time with some data on the router's primary. Then a value without k.1 enters the cache. */
-async function rulesBroken(first: Tombstone | undefined, second: Tombstone | undefined): Promise<readonly string[]> {
+async function rulesBroken(
+  first: Tombstone | undefined,
+  second: Tombstone | undefined,
+  rivals = true,
+): Promise<readonly string[]> {
   let shown = first
   const watch = new FillWatch()
   const store = watch.watch({ get: async () => undefined, compareAndSet: async () => true }, () => shown)
@@ -42,7 +46,7 @@ async function rulesBroken(first: Tombstone | undefined, second: Tombstone | und
   shown = NOTHING
   await set(WITHOUT_OLD)
   const violations = new Violations()
-  watch.judge(TRUTH, violations)
+  watch.judge(TRUTH, rivals, violations)
   return violations.all.map(({ rule }) => rule)
 }
 
@@ -52,6 +56,10 @@ test('a fill that misses an earlier invalidated write breaks the rule', async ()
 
 test('no violation if the primary lacked that write at the next invalidation', async () => {
   expect(await rulesBroken(undefined, NOTHING)).toEqual([])
+})
+
+test('a violation in a world where no lost write can come back', async () => {
+  expect(await rulesBroken(undefined, NOTHING, false)).toEqual(['fills-stay-behind'])
 })
 
 test('a violation if the primary had the write, or lacked it only before its own invalidation', async () => {

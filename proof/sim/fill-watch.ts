@@ -58,12 +58,13 @@ export class FillWatch {
 
   /**
    * Checks all fills. A value may lack writes that a failover has lost, and writes whose position was dropped ({@link isLetGo}).
+   * `rivals`: whether a lost write could come back in this world. That is known only at its end.
    */
-  judge(truth: Truth, violations: Violations): void {
+  judge(truth: Truth, rivals: boolean, violations: Violations): void {
     for (const { key, shown, after, tombstones } of this.#fills) {
       const isMissing = ({ written: [at, value] }: Invalidated) =>
         truth.isKept(at, value) && !truth.includes(at, shown.get(at) ?? null, value)
-      const since = (before: number) => this.#tombstones.get(key)?.slice(before, tombstones) ?? []
+      const since = (before: number) => (rivals ? (this.#tombstones.get(key)?.slice(before, tombstones) ?? []) : [])
       const missing = after.find(each => isMissing(each) && !isLetGo(each.written, since(each.tombstones), truth))
       if (missing === undefined) continue
       const values = [...shown.values()].join()

@@ -36,7 +36,7 @@ export async function judgeWorld(world: SimWorld): Promise<readonly HistoryRecor
   else if (plan.latest !== undefined) countLatest(world, operations)
   if (plan.commitWait !== undefined && !rivals) judgeErrors(operations, truth, violations)
   judgeOperations(operations, truth, { quorums: plan.quorums, rivals }, violations)
-  world.fills.judge(truth, violations)
+  world.fills.judge(truth, rivals, violations)
   judgeOwnCaches(operations, violations)
   const records: readonly HistoryRecord[] = [
     ...operations.map(noted => recordOf(noted, world.joinsDevices)),

@@ -225,13 +225,11 @@ export class SimWorld {
   }
 
   /**
-   * The values that a router's primary shows now, for {@link isLetGo}. `undefined` if the router must not drop any position:
-   *
-   * - No lost write can come back in this world.
-   * - The router does not know the latest history. It must not drop positions of a later history than its own.
+   * The values that a router's primary shows now, for {@link isLetGo}. `undefined` if the router does not know the latest
+   * history: it must not drop positions of a later history than its own.
    */
   #tombstoneOf({ primary }: RouterProcess): Tombstone | undefined {
-    if (!this.rivalHistories || primary === undefined || primary !== this.cluster.primary?.id) return undefined
+    if (primary === undefined || primary !== this.cluster.primary?.id) return undefined
     return this.look(primary)?.values
   }
 
