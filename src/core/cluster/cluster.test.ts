@@ -537,6 +537,17 @@ describe('rule 8: there is one primary', () => {
       expect(primaryOf(late)).toEqual(['r1', T2])
     })
 
+    test("of the operator are the only way to an older history at the primary's own address", () => {
+      const cluster = clusterAt(100, 100)
+      promote(cluster, 'r1', answer('primary', 110, 10, { epoch: 2, decided: 1 }))
+      const restored = (at: number, decided: number) => answer('primary', 90, at, { incarnation: 'life 2', decided })
+      cluster.observe(cluster.node('r1'), restored(20, 0))
+      expect(cluster.writable).toBe(false)
+      expect(cluster.node('r1').problem?.reason).toMatch(/led to timeline 2 before.*use-primary/)
+      cluster.observe(cluster.node('r1'), restored(30, 1_000))
+      expect([...primaryOf(cluster), cluster.writable]).toEqual(['r1', T1, true])
+    })
+
     test('of the operator count more than the decision that a standby has from a lost primary', () => {
       const cluster = newCluster(1)
       const ask = (at: number) => {

@@ -252,7 +252,8 @@ export class Succession {
       const first = this.#afterRest(own, live, nodes)
       if (first !== undefined) return first
     }
-    const others = live.filter(({ node }) => node !== held.node)
+    // An older history at the primary's address is another server's.
+    const others = live.filter(claim => claim !== own)
     // While the primary answers, it is asked first. An operator's choice does not wait for that.
     const isOpen = (claim: Claim) => own !== undefined && this.#isHeir(claim) && !this.#isOperatorsChoice(claim)
     const later = others.filter(claim => outranks(claim, held, nodes) && !isOpen(claim))

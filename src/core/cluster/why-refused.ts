@@ -1,5 +1,5 @@
 /** Says why a server that takes writes gets none. */
-import { type Claim, isLive } from './claim.js'
+import { type Claim, howToChoose, isLive } from './claim.js'
 import type { Succession } from './succession.js'
 
 type Choice = Pick<Succession, 'held' | 'appointed' | 'toRenumber'>
@@ -13,6 +13,8 @@ export function whyRefused({ node, epoch, isStray }: Claim, { held, appointed, t
     const what = isStray ? 'is a stray: it was promoted while' : 'takes writes, as an old primary would, although'
     return `${what} ${held.node.id} is the primary (split brain), and gets nothing. Make it a read-only replica. If it is to be the primary, point the replicas at it.`
   }
+  if (epoch < held.epoch && node === held.node)
+    return `is an old primary: it writes timeline ${epoch}, and its address led to timeline ${held.epoch} before. Check the address. If it is to be the primary, ${howToChoose(node)}`
   if (epoch < held.epoch || (epoch === held.epoch && !isStray && !isLive(held)))
     return `is an old primary: it writes timeline ${epoch}, and ${held.node.id} was promoted to timeline ${held.epoch}. Rejoin it as a standby before using it.`
   if (!isStray && epoch === held.epoch)
