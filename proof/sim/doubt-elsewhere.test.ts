@@ -41,6 +41,13 @@ describe('a device in doubt reads from a primary with an older history', () => {
     expect(broken([doubted, { ...transaction, path: 'primary' }])).toEqual(rule)
   })
 
+  test('a read may miss the write in doubt only if the right primary lacked it', () => {
+    const onPrimaryWith = (value: string): Noted => ({ ...read, onRightPrimary: [new Map([['k', value]])] })
+    expect(broken([doubted, onPrimaryWith('k.1')])).toEqual([])
+    expect(broken([doubted, onPrimaryWith('k.1')], false)).toEqual(rule)
+    expect(broken([doubted, onPrimaryWith('doubt')])).toEqual(rule)
+  })
+
   test('after a report of a loss, a read may miss the write in doubt', () => {
     const told = noted(2, { reportsLoss: true })
     expect(broken([doubted, told, read])).toEqual([])

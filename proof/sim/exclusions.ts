@@ -223,6 +223,8 @@ function seenIn({ reads = [], writes = [] }: Pick<OperationRecord, 'reads' | 'wr
  * - A read reported that the write may be lost, so the device knows.
  * - The read is in a transaction, which cannot report a loss. The transaction also wrote, and its own writes are lost with the
  * older   history. (The rule `newest-primary` checks whether the router could have known better.)
+ * - The cluster's right primary lacked the write, and a later promotion brings it back. No server that the router may use had
+ *   it. And it was never acknowledged, so there is no loss to report.
  * - The router had taken a stray for the primary. The device gets the report when the router returns to the right primary.
  */
 export function isInDoubtElsewhere(
@@ -233,7 +235,8 @@ export function isInDoubtElsewhere(
   rivals: boolean,
 ): boolean {
   if (!rivals) return false
-  if (read.astray) return true
+  const lacks = (values: Values) => doubted.writes!.some(([key, value]) => !truth.includes(key, values.get(key) ?? null, value))
+  if (read.astray || read.onRightPrimary?.some(lacks) === true) return true
   if (read.path === 'transaction' && read.writes?.some(([key, value]) => !truth.isKept(key, value)) === true) return true
   return operations.some(each => each.reportsLoss === true && comesBetween(each, doubted, read))
 }

@@ -231,9 +231,7 @@ async function endPromoted(
   world: SimWorld,
   cluster: SimulatedCluster,
 ): Promise<void> {
-  world.doomed = id
   await world.simulation.sleep(ms + USED_MS)
-  world.doomed = undefined
   world.note(`${id} dies, too`)
   world.kill(id, 'loses power')
   cluster.strays.add(id)

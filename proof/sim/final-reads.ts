@@ -6,6 +6,7 @@ import { FINAL_ROUNDS } from './final-rounds.js'
 import { logOpenChange, readSessionless } from './outsiders.js'
 import { OWN_RULES } from './own-rules.js'
 import { request } from './requests.js'
+import { isNumbered } from './reused-numbers.js'
 import { MAX_CONNECTIONS } from './router-process.js'
 import type { ActionPlan, RequestStep, RungPlan } from './schedule.js'
 import type { SimWorld } from './sim-world.js'
@@ -25,6 +26,11 @@ export async function finalReads(world: SimWorld): Promise<void> {
   if (primary !== undefined) world.losses.fill(primary)
   // A change of members may have crossed a restart.
   for (const router of world.routers) await router.conform()
+  // A router that has missed the rebuild finds an older timeline at its primary's address. It asks the operator to decide.
+  if (primary !== undefined && primary.wal.timeline < primary.promotedTo && !isNumbered(primary)) {
+    await world.simulation.sleep(REST_MS)
+    world.routers[0]!.running?.db.core.usePrimary(primary.id)
+  }
   await world.simulation.sleep(REST_MS)
   const judge = primary !== undefined && hasGap(primary) ? (look: Look) => look() : (look: Look) => judgeRest(look, world)
   const routers = world.routers.length

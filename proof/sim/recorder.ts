@@ -46,6 +46,8 @@ export interface Noted {
   overlooked?: boolean
   /** The router used a stray as its primary. The stray's history is discarded later. */
   astray?: boolean
+  /** The values of the cluster's right primary when the operation began and ended, if the router used that server then. */
+  onRightPrimary?: readonly Values[]
   /** All values on the server that served an unscoped read, by key. Only for the simulator's own rules. */
   served?: Values
   /** The values of the server that the read's router took for the primary, if it took writes. */
@@ -76,6 +78,7 @@ const UNTOLD: ReadonlySet<keyof Noted> = new Set([
   'trusted',
   'outside',
   'astray',
+  'onRightPrimary',
   'unpinnedBehind',
   'overlooked',
   'unheard',

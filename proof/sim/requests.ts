@@ -115,9 +115,8 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     const isKnown = user !== undefined && world.plan.store === undefined && !isAmbiguous()
     const isTokenless = arrived.tokenless && isKnown && start === arrived.sentAt
     noted.push(each)
-    const isAstray = () =>
-      router.primary !== undefined && (world.cluster.strays.has(router.primary) || router.primary === world.doomed)
-    const wasAstray = isAstray()
+    const isAstray = () => router.primary !== undefined && world.cluster.strays.has(router.primary)
+    const [wasAstray, before] = [isAstray(), world.valuesOnRightPrimary(router)]
     const done = act(plan, each, context)
     // If the server commits only after the client got the error, a later read may rightly miss the write.
     underWay.push(
@@ -127,6 +126,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
         if (isUnaided) each.unaided = true
         if (each.reads !== undefined) each.mixes = mixesIn(world.cluster)
         if (wasAstray || isAstray()) each.astray = true
+        each.onRightPrimary = [before, world.valuesOnRightPrimary(router)].filter(values => values !== undefined)
       }),
     )
     if (plan.withNext) continue

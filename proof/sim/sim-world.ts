@@ -73,8 +73,6 @@ export class SimWorld {
   hasLostTail = false
   /** Whether two servers have written at the same time. */
   rivalHistories = false
-  /** The first of two servers that are promoted in turn. Its history will be discarded, like a stray's. */
-  doomed: string | undefined
   /** The outcome of the read that was served last. A read without a session has no other way to its outcome. */
   lastOutcome: Outcome | undefined
   readonly #forgetful: ForgetfulCacheStore
@@ -109,7 +107,7 @@ export class SimWorld {
     const shared = { cluster: this.cluster, secret: SECRET, store, members: () => this.members, sleep, misled, reused }
     this.routers = world.routers.map((plan, i) => {
       const clock = this.simulation.clock(`router ${i + 1}`, { wallOffsetMs: plan.wallOffsetMs, rate: plan.rate })
-      const watched = this.fills.watch(this.#forgetful, () => this.#tombstoneOf(this.routers[i]!))
+      const watched = this.fills.watch(this.#forgetful, () => this.valuesOnRightPrimary(this.routers[i]!))
       const cacheStore = flakyCacheStore(watched, this.cacheCalls)
       return new RouterProcess(`router-${i + 1}`, plan, clock, { ...shared, cacheStore })
     })
@@ -225,10 +223,10 @@ export class SimWorld {
   }
 
   /**
-   * The values that a router's primary shows now, for {@link isLetGo}. `undefined` if the router does not know the latest
-   * history: it must not drop positions of a later history than its own.
+   * The values that a router's primary shows now, for {@link isLetGo} and {@link isInDoubtElsewhere}. `undefined` if that is
+   * not the cluster's right primary: what an older history lacks excuses nothing.
    */
-  #tombstoneOf({ primary }: RouterProcess): Tombstone | undefined {
+  valuesOnRightPrimary({ primary }: RouterProcess): Tombstone | undefined {
     if (primary === undefined || primary !== this.cluster.primary?.id) return undefined
     return this.look(primary)?.values
   }

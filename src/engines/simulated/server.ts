@@ -18,6 +18,8 @@ export class Server extends ServerProcess {
   readonly system: string
   readonly context: ServerContext
   wal: Wal
+  /** The highest timeline that a promotion of this server has begun, also before a rebuild. */
+  promotedTo = 0
   /** The position up to which the log is on disk. A crash loses the rest. */
   flushed = 0
   /** How many records of the log a standby has applied to `data`. Does not change while the server is a primary. */
@@ -211,6 +213,7 @@ export class Server extends ServerProcess {
     this.#replaying = undefined
     this.recovering = false
     this.wal.branch(timeline)
+    this.promotedTo = Math.max(this.promotedTo, timeline)
     this.senders.switchTimeline()
     this.checkpoint()
   }
