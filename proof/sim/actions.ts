@@ -9,7 +9,7 @@ import { allWrites, isTokenless } from '../../src/core/token/history.js'
 import type { Simulation } from '../../src/engines/simulated/simulation.js'
 import type { Row } from '../../src/engines/simulated/statements.js'
 import type { SimulatedTransaction } from '../../src/engines/simulated/transaction.js'
-import type { ReadValue, WrittenValue } from '../../src/testing/history/record.js'
+import type { AskedGuarantee, ReadValue, WrittenValue } from '../../src/testing/history/record.js'
 import type { AppSession } from './app-session.js'
 import type { Noted, Trusted } from './recorder.js'
 import type { ActionPlan, RouterPlan } from './schedule.js'
@@ -46,7 +46,7 @@ export interface ActionContext {
   /** The replicas that a pin waits for, and those of them that lack the position. `undefined` if a pin is not possible now. */
   readonly replicas: (needed: Position) => { readonly who: string; readonly lacking: readonly string[] } | undefined
   readonly watchNewest: (brought: Position) => Overlooked
-  readonly watchTrusted: () => Trusted
+  readonly watchTrusted: (asked: AskedGuarantee) => Trusted
   /** Whether a read with the guarantee `latest` needs only the commits to its own keys. */
   readonly byTable: boolean
   /** Called immediately after a write was acknowledged. */
@@ -110,7 +110,7 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
   const strategy = plan.ladder ?? context.strategy
   const before = certain && pinsFirst(strategy) ? context.replicas(needed) : undefined
   const options = { scope: plan.scoped ? plan.keys : undefined, ladder, signal }
-  const trusted = context.watchTrusted()
+  const trusted = context.watchTrusted(noted.asked)
   const snapshot = (transaction: SimulatedTransaction) => {
     // A transaction cannot move to another server once the application has it.
     noted.trusted = trusted()
@@ -201,7 +201,7 @@ async function transaction(
 /** Reads through the shared cache. */
 async function cached(plan: ActionPlan, noted: Noted, context: ActionContext): Promise<void> {
   const { session, cache, strategy, tally } = context
-  const trusted = context.watchTrusted()
+  const trusted = context.watchTrusted(noted.asked)
   const [key] = plan.keys as [string]
   let outcome: Outcome | undefined
   const load = async (reader: AppSession) => {

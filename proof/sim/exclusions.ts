@@ -181,7 +181,7 @@ export function isOfLostWrite({ rule, records }: Violation, truth: Truth, rivals
  * This excludes a write only if the router that set a later tombstone could not find it. `tombstones` has the values that the
  * router's primary showed at each of these times.
  */
-export function isLetGo([key, value]: WrittenValue, tombstones: readonly Tombstone[], truth: Truth): boolean {
+export function isLetGo([key, value]: WrittenValue, tombstones: readonly Values[], truth: Truth): boolean {
   return tombstones.some(shown => !truth.includes(key, shown.get(key) ?? null, value))
 }
 
@@ -208,9 +208,6 @@ export function isMixedOnServer({ rule, records, key }: Violation, truth: Truth,
       mixed === key && truth.includes(key, shown, arriving) && missed.some(([, value]) => truth.includes(key, held, value)),
   )
 }
-
-/** The value of every key at the time of the tombstone. */
-export type Tombstone = ReadonlyMap<string, string>
 
 function seenIn({ reads = [], writes = [] }: Pick<OperationRecord, 'reads' | 'writes'>): readonly (readonly [string, string])[] {
   return [...writes, ...reads].flatMap(([key, value]) => (value === null ? [] : [[key, value] as const]))

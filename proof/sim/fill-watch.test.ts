@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import type { Tombstone } from './exclusions.js'
 import { FillWatch } from './fill-watch.js'
 import { Violations } from './own-rules.js'
+import type { Values } from './recorder.js'
 import { Truth } from './truth.js'
 
 const [OLD, NEW] = ['k', 'l']
@@ -29,11 +29,7 @@ const WITHOUT_OLD = JSON.stringify({
 })
 
 /** Invalidates k.1, then k.2, each time with some data on the router's primary. Then a value without k.1 enters the cache. */
-async function rulesBroken(
-  first: Tombstone | undefined,
-  second: Tombstone | undefined,
-  rivals = true,
-): Promise<readonly string[]> {
+async function rulesBroken(first: Values | undefined, second: Values | undefined, rivals = true): Promise<readonly string[]> {
   let shown = first
   const watch = new FillWatch()
   const store = watch.watch({ get: async () => undefined, compareAndSet: async () => true }, () => shown)

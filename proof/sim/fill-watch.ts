@@ -1,8 +1,9 @@
 /** Watches the values that enter the shared cache, for the rule `fills-stay-behind`. */
 import type { CacheStore } from '../../src/core/cache/cache-store.js'
 import type { ReadValue, WrittenValue } from '../../src/testing/history/record.js'
-import { isLetGo, type Tombstone } from './exclusions.js'
+import { isLetGo } from './exclusions.js'
 import type { Violations } from './own-rules.js'
+import type { Values } from './recorder.js'
 import type { Truth } from './truth.js'
 
 interface Fill {
@@ -25,13 +26,13 @@ export class FillWatch {
   readonly #invalidated = new Map<string, Invalidated[]>()
   readonly #fills: Fill[] = []
   /** The tombstones of each key, in order. */
-  readonly #tombstones = new Map<string, Tombstone[]>()
+  readonly #tombstones = new Map<string, Values[]>()
 
   /**
    * Wraps a router's store, and records every value that is set. `look` returns the servers' values for a tombstone, if the
    * router may drop positions.
    */
-  watch(store: CacheStore, look: () => Tombstone | undefined): CacheStore {
+  watch(store: CacheStore, look: () => Values | undefined): CacheStore {
     return {
       get: key => store.get(key),
       compareAndSet: async (key, expected, text, ttlMs) => {

@@ -85,7 +85,7 @@ export async function readSessionless(step: SessionlessReadStep, world: SimWorld
   const noted = beginOutside('reader', world)
   if (step.hasCommitWait) noted.asked = 'commit-wait'
   noted.deadlineMs = LONGEST_MS
-  const trusted = world.watchTrusted(running)
+  const trusted = world.watchTrusted(running, noted.asked)
   try {
     const rows = await running.db[step.hasCommitWait ? 'readWithCommitWait' : 'readLatest'](step.keys, {
       ladder: step.ladder && ladderOf(step.ladder),

@@ -7,6 +7,7 @@ import type { Position } from '../../src/core/position/position.js'
 import type { Guarantee } from '../../src/core/token/history.js'
 import { isMark, listItems, TOKEN_HEADER } from '../../src/http/carrier.js'
 import type { HeaderReader } from '../../src/http/headers.js'
+import type { AskedGuarantee } from '../../src/testing/history/record.js'
 import { act, type Overlooked } from './actions.js'
 import type { Device } from './device.js'
 import { forge } from './forged-token.js'
@@ -91,7 +92,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     strategy: router.plan.strategy,
     travelMs: step.responseMs,
     watchNewest: (brought: Position) => watchNewest(brought, router, running, world),
-    watchTrusted: () => world.watchTrusted(running),
+    watchTrusted: (asked: AskedGuarantee) => world.watchTrusted(running, asked),
     byTable: world.plan.latest?.byTable === true,
     written: () => {
       // The router may have become idle again while the store saved the position. So check the whole time.
@@ -172,7 +173,7 @@ function watchNewest(brought: Position, router: RouterProcess, running: Running,
     if (router.running !== running) return false
     // The router used the new primary, until another process decided for the old one. `watchPrimary` checks that.
     if (used && router.changes !== changes) return false
-    return (knew || (isBrought && router.overlooks(newest, since))) && world.lacks(newest.id, writes)
+    return (knew || (isBrought && router.overlooks(newest, since))) && world.lacks(newest.lineage, writes)
   }
 }
 

@@ -3,17 +3,17 @@ import type { Outcome } from '../../src/core/events/outcome.js'
 import { lineageOf } from '../../src/core/position/lineage.js'
 import { memoryTokenStore } from '../../src/core/session/token-store.js'
 import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
+import type { Server } from '../../src/engines/simulated/server.js'
 import { Simulation } from '../../src/engines/simulated/simulation.js'
 import { TOKEN_HEADER } from '../../src/http/carrier.js'
-import type { GaugeRecord, WrittenValue } from '../../src/testing/history/record.js'
+import type { AskedGuarantee, GaugeRecord, WrittenValue } from '../../src/testing/history/record.js'
 import type { ServerLook } from './actions.js'
 import { Device } from './device.js'
-import type { Tombstone } from './exclusions.js'
 import { FillWatch } from './fill-watch.js'
 import { Flakiness, ForgetfulCacheStore, flakyCacheStore, flakyTokenStore, SLOW_GET_MS } from './flaky-stores.js'
 import type { IssuedToken } from './forged-token.js'
 import { OWN_RULES, Violations } from './own-rules.js'
-import { Recorder, type Trusted } from './recorder.js'
+import { Recorder, type Trusted, type Values } from './recorder.js'
 import { isNumbered, lineageOf as numberedLineageOf, ReusedNumbers } from './reused-numbers.js'
 import { MAX_WAITING, type Newest, READERS, RouterProcess, type Running } from './router-process.js'
 import type { Death, DevicePlan, Schedule, World } from './schedule.js'
@@ -75,6 +75,8 @@ export class SimWorld {
   rivalHistories = false
   /** The outcome of the read that was served last. A read without a session has no other way to its outcome. */
   lastOutcome: Outcome | undefined
+  /** Each end of a server that took writes, with its last values. */
+  readonly #endedWriters: { readonly id: string; readonly at: number; readonly values: Values }[] = []
   readonly #forgetful: ForgetfulCacheStore
   readonly #newDevice: (plan: DevicePlan) => Device
   #newDevices = 0
@@ -97,7 +99,13 @@ export class SimWorld {
     })
     const reused = new ReusedNumbers(this)
     this.reused = reused
-    this.cluster.onServer = server => isNumbered(server) && reused.watchServer(server)
+    this.cluster.onServer = server => {
+      const { id } = server
+      server.onEnd = () => {
+        if (!server.recovering) this.#endedWriters.push({ id, at: now(), values: this.look(id)!.values })
+      }
+      if (isNumbered(server)) reused.watchServer(server)
+    }
     for (const id of this.cluster.ids) this.cluster.onServer(this.cluster.server(id))
     this.cluster.balance(READERS, this.members.slice(1))
     const createStore = () => memoryTokenStore({ now, maxUsers: MAX_KEPT })
@@ -178,24 +186,19 @@ export class SimWorld {
    * that the router takes for the primary, for {@link excludeMisledReads}. A router that has changed its primary meanwhile is
    * bound by the new one.
    *
-   * A server misleads only while it takes writes: a standby or a dead server excuses nothing. But it may have answered, and
-   * then died or been rebuilt. So if its life has changed during the read, its values from before count, too.
+   * A server misleads only if it took writes at a time that the read may stand for: a standby, or a server that had died
+   * before, excuses nothing. A read with commit wait may use what the primary told up to one bound before the read began.
    */
-  watchTrusted({ db }: Running): Trusted {
+  watchTrusted({ db }: Running, asked: AskedGuarantee): Trusted {
     if (this.plan.latest === undefined && !(this.joinsDevices && this.rivalHistories)) return () => []
     const first = db.core.cluster.primary?.id
-    const lookAt = (id: string) => {
-      const { state, recovering } = this.cluster.server(id)
-      return { ...this.look(id)!, isWriting: state === 'running' && !recovering }
-    }
-    const before = new Map(this.cluster.ids.map(id => [id, lookAt(id)]))
+    const since = this.simulation.now() - (asked === 'commit-wait' ? this.plan.commitWait!.seenAfterMs : 0)
     return () => {
       const id = db.core.cluster.primary?.id ?? first
       if (id === undefined) return []
-      const [earlier, now] = [before.get(id), lookAt(id)]
-      // A rival may even have begun to take writes, and ended, within this read.
-      const hasEnded = earlier !== undefined && earlier.life !== now.life && (earlier.isWriting || this.rivalHistories)
-      return [...(hasEnded ? [earlier.values] : []), ...(now.isWriting ? [now.values] : [])]
+      const { state, recovering } = this.cluster.server(id)
+      const ended = this.#endedWriters.filter(each => each.id === id && each.at >= since).map(({ values }) => values)
+      return state === 'running' && !recovering ? [...ended, this.look(id)!.values] : ended
     }
   }
 
@@ -205,28 +208,28 @@ export class SimWorld {
     const { latestTimeline, primary } = cluster
     const isLatest = primary && cluster.ids.every(id => cluster.server(id).wal.timeline <= primary.wal.timeline)
     if (!isLatest) return undefined
-    return {
-      id: primary.id,
-      lineage: isNumbered(primary)
-        ? numberedLineageOf(primary)
-        : lineageOf(primary.system, primary.epochOf(primary.wal.timeline)),
-      life: primary.lifeId,
-      latestTimeline,
-    }
+    return { id: primary.id, lineage: lineageWrittenBy(primary), life: primary.lifeId, latestTimeline }
   }
 
-  /** Whether the server's log lacks some of these new values. */
-  lacks(id: string, writes: readonly WrittenValue[]): boolean {
-    const { records } = this.cluster.server(id).wal
-    const has = (value: string) => records.findLast(({ versions }) => versions.some(each => each.value === value)) !== undefined
-    return !writes.every(([, value]) => has(value))
+  /**
+   * Whether no primary of this history has all these new values in its log. Two promotions may begin timelines of one number.
+   * Until a router renumbers one, neither is the older, and a standby or a token speaks for both.
+   */
+  lacks(lineage: string, writes: readonly WrittenValue[]): boolean {
+    const has = ({ wal }: Server, value: string) =>
+      wal.records.some(({ versions }) => versions.some(each => each.value === value))
+    return !this.cluster.ids
+      .map(id => this.cluster.server(id))
+      .some(
+        server => !server.recovering && lineageWrittenBy(server) === lineage && writes.every(([, value]) => has(server, value)),
+      )
   }
 
   /**
    * The values that a router's primary shows now, for {@link isLetGo} and {@link isInDoubtElsewhere}. `undefined` if that is
    * not the cluster's right primary: what an older history lacks excuses nothing.
    */
-  valuesOnRightPrimary({ primary }: RouterProcess): Tombstone | undefined {
+  valuesOnRightPrimary({ primary }: RouterProcess): Values | undefined {
     if (primary === undefined || primary !== this.cluster.primary?.id) return undefined
     return this.look(primary)?.values
   }
@@ -250,4 +253,8 @@ export class SimWorld {
   }
 
   readonly invalidated = (key: string, written: readonly WrittenValue[]): void => this.fills.invalidated(key, written)
+}
+
+function lineageWrittenBy(server: Server): string {
+  return isNumbered(server) ? numberedLineageOf(server) : lineageOf(server.system, server.epochOf(server.wal.timeline))
 }

@@ -57,6 +57,8 @@ export abstract class ServerProcess implements Host {
   readonly data = new Map<string, Version>()
   readonly backends = new Set<ServerBackend>()
   readonly locks: RowLocks
+  /** Called when the running server ends, while it still has its data. */
+  onEnd: () => void = () => {}
   readonly #simulation: Simulation
   readonly #times: ServerTimes
   #life = 0
@@ -165,6 +167,7 @@ export abstract class ServerProcess implements Host {
     const wasRunning = this.state === 'running'
     this.state = state
     if (!wasRunning) return
+    this.onEnd()
     this.#nextLife()
     this.#frozen = false
     this.#backlog.length = 0
