@@ -18,7 +18,7 @@ export function observeEvents(world: SimWorld): () => void {
   const listeners: { readonly [K in keyof Events]?: (event: Events[K]) => void } = {
     'tidemark:read': outcome => {
       const { rung, guarantee } = outcome
-      world.lastOutcome = outcome
+      world.served(outcome)
       tally.add(named('rung', rung))
       tally.add(named('guarantee', guarantee))
     },

@@ -94,7 +94,7 @@ export async function readSessionless(step: SessionlessReadStep, world: SimWorld
     noted.status = 'ok'
     noted.trusted = trusted()
     noted.mixes = mixesIn(world.cluster)
-    noteOutcome(noted, world.lastOutcome, step.ladder ?? router.plan.strategy)
+    noteOutcome(noted, world.outcomeFor(noted.asked), step.ladder ?? router.plan.strategy)
   } catch (error) {
     noted.status = 'failed'
     noted.error = error instanceof TidemarkError ? error.code : 'other'

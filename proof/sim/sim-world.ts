@@ -73,8 +73,8 @@ export class SimWorld {
   hasLostTail = false
   /** Whether two servers have written at the same time. */
   rivalHistories = false
-  /** The outcome of the read that was served last. A read without a session has no other way to its outcome. */
-  lastOutcome: Outcome | undefined
+  /** The outcomes of the reads that were served at the latest such moment. */
+  #served: { readonly at: number; readonly outcomes: Outcome[] } | undefined
   /** Each end of a server that took writes, with its last values. */
   readonly #endedWriters: { readonly id: string; readonly at: number; readonly values: Values }[] = []
   readonly #forgetful: ForgetfulCacheStore
@@ -238,6 +238,21 @@ export class SimWorld {
   shows(writes: readonly WrittenValue[] = []): boolean {
     const shown = new Set(this.cluster.ids.flatMap(id => [...this.cluster.server(id).data.values()].map(({ value }) => value)))
     return writes.every(([, value]) => shown.has(value))
+  }
+
+  served(outcome: Outcome): void {
+    const at = this.simulation.now()
+    if (this.#served?.at === at) this.#served.outcomes.push(outcome)
+    else this.#served = { at, outcomes: [outcome] }
+  }
+
+  /**
+   * The outcome of a read without a session that has just been served. Only an event tells it, and events name no read. If one
+   * cause has ended several reads at this moment, the guarantee tells them apart.
+   */
+  outcomeFor(asked: AskedGuarantee): Outcome | undefined {
+    const outcomes = this.#served?.outcomes ?? []
+    return outcomes.findLast(({ guarantee }) => guarantee === asked) ?? outcomes.at(-1)
   }
 
   note(text: string): void {
