@@ -280,7 +280,10 @@ describe('rule 8: there is one primary', () => {
       const cluster = clusterAt(100, 80, 70)
       promote(cluster, 'r1', answer('primary', 85, 10, { epoch: 2 }))
       promote(cluster, 'r2', answer('primary', 75, 20, { epoch: 2 }))
-      expect([cluster.primary?.id, cluster.decision]).toMatchObject(['r1', { node: { id: 'r2' }, number: 2, epoch: 2.001 }])
+      expect([cluster.primary?.id, cluster.decision]).toMatchObject([undefined, { node: { id: 'r2' }, number: 2, epoch: 2.001 }])
+      // The old primary gets no writes meanwhile, also if it answers again.
+      cluster.observe(cluster.node('p'), answer('primary', 100, 22))
+      expect([cluster.primary, cluster.node('p').problem?.reason]).toEqual([undefined, expect.stringContaining('r2 was chosen')])
       cluster.leftDecision(cluster.decision!, isLeft)
       // If the server refuses the number, the server is used all the same. The two histories cannot be told apart then.
       if (isLeft) cluster.observe(cluster.node('r2'), answer('primary', 76, 25, { epoch: 2.001, decided: 2 }))

@@ -307,7 +307,8 @@ export class Cluster extends ClusterPositions {
     const decided = this.#succession.decide(this.nodes)
     this.dispute = typeof decided === 'string' ? decided : undefined
     if (typeof decided === 'object') this.#accept(decided)
-    else if (decided !== undefined) this.primary = undefined
+    // While the chosen server's history gets its new number, the old primary gets no writes: the chosen one would lack them.
+    else if (decided !== undefined || this.#succession.toRenumber !== undefined) this.primary = undefined
     if (this.reign !== undefined) this.#compareReplicas(this.numbering!)
     this.namesakes.enter(typeof decided === 'object' ? decided : undefined, this.nodes, node => this.#succession.claimOf(node))
     for (const { stray, primary } of this.#succession.takeStrays()) {

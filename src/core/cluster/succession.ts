@@ -106,7 +106,10 @@ export class Succession {
   /** The choice of an authority, or of the operator. No other node may be the primary. */
   appointed: Node | undefined
   #isOperators = false
-  /** A server that becomes the primary as soon as its history has got the new number `epoch`. Its old number is not unique. */
+  /**
+   * A server that becomes the primary as soon as its history has got the new number `epoch`. Its old number is not unique.
+   * Until then, no server is the primary.
+   */
   toRenumber: { readonly claim: Claim; readonly epoch: number } | undefined
   /** Whether this process has asked no server for a time, and the primary in use has not answered since. */
   #hasRested = false

@@ -7,7 +7,8 @@ type Choice = Pick<Succession, 'held' | 'appointed' | 'toRenumber'>
 /** Why a server that takes writes is not used as the primary, in words for an operator. */
 export function whyRefused({ node, epoch, isStray }: Claim, { held, appointed, toRenumber }: Choice): string {
   if (toRenumber?.claim.node === node) return 'was promoted, and is about to be used'
-  if (appointed !== undefined) return `takes writes, and ${appointed.id} was chosen as the primary. It gets nothing.`
+  const chosen = appointed ?? toRenumber?.claim.node
+  if (chosen !== undefined) return `takes writes, and ${chosen.id} was chosen as the primary. It gets nothing.`
   if (held === undefined) return 'takes writes, but it is not known yet whether it is the primary'
   if (node.executed !== undefined && (isStray || epoch <= held.epoch)) {
     const what = isStray ? 'is a stray: it was promoted while' : 'takes writes, as an old primary would, although'
