@@ -267,7 +267,8 @@ async function split(fault: Extract<Fault, { name: 'split' }>, world: SimWorld, 
   world.rivalHistories = true
   followAll(promoted, cluster, fault.loyal)
   // If no standby follows the promoted server, the operator also keeps the old primary.
-  if (!cluster.ids.some(id => cluster.server(id).receiver.upstream === promoted)) cluster.strays.add(promoted)
+  const standbys = cluster.ids.map(id => cluster.server(id)).filter(({ recovering }) => recovering)
+  if (!standbys.some(({ receiver }) => receiver.upstream === promoted)) cluster.strays.add(promoted)
   await simulation.sleep(fault.ms)
   for (const router of blind) cluster.heal(router, promoted)
   await simulation.sleep(fault.ms)
