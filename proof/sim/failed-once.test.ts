@@ -45,6 +45,7 @@ test.each([
   [846990, 'one reset ends two reads without a session at the same moment'],
   [849521, "an old primary comes back while the new one's timeline gets another number"],
   [863490, 'an old primary is rebuilt and promoted by mistake, and no standby is left to follow it'],
+  [884044, 'a new primary is rebuilt and promoted to the same timeline between two polls'],
   [1002455, 'a crash leaves a gap in the commits that a new primary has inherited'],
   [1010370, "a replica that was ahead at a failover lays the new primary's commit over a part of a transaction"],
   [1011195, 'a frozen server is promoted when the old primary is back'],

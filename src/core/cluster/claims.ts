@@ -12,6 +12,10 @@
  * the decision that it is the primary. From then on all processes treat the history as an ordinary later one. (A
  * process that has seen only the second history cannot know of the problem, until a server tells it the new number.)
  *
+ * **One server can begin both**, if it is rebuilt and promoted again between two polls. That looks like a restart, unless the
+ * server tells of another promotion, or lacks the decision that it had stored. The decision alone is not enough: a process
+ * that sees only the second history may store one with the same number.
+ *
  * **A claim belongs to a server, not to an address.** If the same life of a server answers at another address, its claim
  * moves there. Otherwise the one promotion would look like two.
  */
@@ -68,9 +72,7 @@ export class Claims {
     const { receivedAt, incarnation } = seen
     const { decided = known?.left ?? 0 } = seen
     const hasRestarted = known !== undefined && known.seen.incarnation !== incarnation
-    // If the server has lost its stored decision on who is the primary, the server has been rebuilt and promoted again
-    // meanwhile.
-    const isRebuilt = hasRestarted && known.lineage === lineage && decided < known.left
+    const isRebuilt = hasRestarted && known.lineage === lineage && (decided < known.left || isPromotedAgain(seen, known))
     if (known?.lineage === lineage && !isRebuilt) {
       if (hasRestarted) known.restartedAt = receivedAt
       known.seen = seen
@@ -134,4 +136,8 @@ export class Claims {
     while (this.#firstWith.has(epoch) || epoch <= after) epoch = renumbered(epoch)
     return epoch
   }
+}
+
+function isPromotedAgain({ promotion }: Observation, known: Claim): boolean {
+  return promotion !== undefined && promotion !== known.seen.promotion
 }

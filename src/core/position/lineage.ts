@@ -41,6 +41,11 @@ export interface Observation {
    * it. No two servers have the same. Within one incarnation the applied position only grows. So a remembered position is a safe lower bound.
    */
   readonly incarnation: string
+  /**
+   * Names the promotion that has made the node a primary, if the node has not restarted since. It tells a second promotion
+   * to the same `epoch` from a mere restart. Default: none, or not known.
+   */
+  readonly promotion?: string | undefined
   /** In the history `epoch` of `system`: the offset up to which readers of this node see all writes. `undefined`: not known. */
   readonly applied: bigint | undefined
   /**

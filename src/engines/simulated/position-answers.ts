@@ -39,6 +39,7 @@ export function observationOf(
     role,
     system,
     incarnation,
+    promotion: row.recovering || row.received === null ? undefined : incarnation,
     epoch: row.timeline ?? undefined,
     record: identity.record,
     decided: row.decided,

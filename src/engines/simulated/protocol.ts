@@ -68,7 +68,7 @@ export interface PositionRow {
   /** The commits of a server that numbers them. Clients of such a server use no position in its log, and no timeline. */
   readonly executed?: Executed
   readonly recovering: boolean
-  /** How far a standby has received the log. `null` on a primary. */
+  /** How far a standby has received the log. After a promotion the value stays, until a restart makes it `null`. */
   readonly received: bigint | null
   /** How far a standby has applied the log. On a primary: where the next record will begin (`Wal.insertPosition`). */
   readonly applied: bigint

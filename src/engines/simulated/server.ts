@@ -38,6 +38,8 @@ export class Server extends ServerProcess {
   #positionAt = 0
   /** How many of its own commits this server has shown to readers. */
   #shownCommits = 0
+  /** How far it had received the log when it was promoted. `null`: it has not been promoted since its start. */
+  #receivedAtPromotion: bigint | null = null
 
   constructor(context: ServerContext, spec: SimulatedServerSpec, system: string, wal: Wal, recovering: boolean) {
     super(context, spec)
@@ -187,6 +189,7 @@ export class Server extends ServerProcess {
     this.origins.clear()
     this.applied = this.decided = 0
     this.#positionAt = 0
+    this.#receivedAtPromotion = null
     const open = this.recovering ? Math.min(consistent, this.wal.records.length) : this.wal.records.length
     while (this.applied < open) this.#redo()
     if (this.recovering) {
@@ -212,6 +215,7 @@ export class Server extends ServerProcess {
     this.#replaying?.cancel()
     this.#replaying = undefined
     this.recovering = false
+    this.#receivedAtPromotion = this.wal.lsn(this.wal.end)
     this.wal.branch(timeline)
     this.promotedTo = Math.max(this.promotedTo, timeline)
     this.senders.switchTimeline()
@@ -262,7 +266,7 @@ export class Server extends ServerProcess {
     const timeline = recovering ? this.receiver.timeline : wal.timeline
     return {
       recovering,
-      received: recovering ? wal.lsn(wal.end) : null,
+      received: recovering ? wal.lsn(wal.end) : this.#receivedAtPromotion,
       applied: wal.lsn(recovering ? this.replayPosition : wal.insertPosition),
       timeline: timeline === null ? null : this.epochOf(timeline),
     }

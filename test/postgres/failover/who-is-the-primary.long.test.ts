@@ -257,3 +257,33 @@ test('two failovers in a row, and the second new primary never followed the firs
   }
   await started.close()
 })
+
+test('one server is promoted to timeline 2, rebuilt, and promoted to timeline 2 again: the writes in between are reported as lost', async () => {
+  const promote = () => cluster.query('replica-1', 'SELECT pg_promote()')
+  const isBack = () => until(() => statusOf('replica-1').usable, 'the server is used')
+  const unseen = async (change: () => Promise<unknown>) => {
+    await cluster.cut('replica-1')
+    await until(() => !statusOf('replica-1').usable, 'the server is missed')
+    await change()
+    await cluster.heal('replica-1')
+    await isBack()
+    // Its log grows beyond the position of the first write.
+    await cluster.query('replica-1', 'SELECT pg_switch_wal()')
+    for (let i = 0; i < 5; i++) await save('later')
+  }
+  await db.close()
+  await promote()
+  // With a single server there is no choice, and so no stored decision that a rebuild would remove.
+  db = await openWaiting(cluster, { ...FAST, nodes: [{ name: 'replica-1', url: cluster.url('replica-1') }] })
+  const writeAndRead = async (body: string, change: () => Promise<unknown>) => {
+    const session = db.session()
+    await settled(session.query(SAVE, [body]), 'a write')
+    await unseen(change)
+    const { rows } = await settled(session.query('SELECT body FROM notes WHERE body = $1', [body]), 'a read')
+    return [rows.length, session.lastOutcome!.possiblyLost]
+  }
+  expect(await writeAndRead('kept', () => cluster.restart('replica-1'))).toEqual([1, false])
+  expect(await writeAndRead('lost', () => cluster.rejoin('replica-1').then(promote))).toEqual([0, true])
+  const [{ file }] = await cluster.query('replica-1', 'SELECT pg_walfile_name(pg_current_wal_lsn()) AS file')
+  expect(file).toMatch(/^00000002/)
+})

@@ -10,6 +10,7 @@ import { endOfLastRecord, parseLsn, type WalGeometry } from './lsn.js'
 
 export interface PositionRow extends Partial<Answerer> {
   readonly recovering: boolean
+  /** How far the WAL receiver has got. After a promotion the value stays, until the server restarts. */
   readonly received: string | null
   readonly applied: string | null
   readonly timeline: string | null
@@ -131,6 +132,8 @@ export function observationOf(
     role: row.recovering ? 'replica' : 'primary',
     system: identity.system,
     incarnation: identity.incarnation,
+    // The postmaster's start: the rest of an incarnation depends on the role's rights.
+    promotion: !row.recovering && row.received ? String(startOf(identity.incarnation).startedAt) : undefined,
     refusal: identity.refusal,
     epoch:
       row.timeline === null ? undefined : epochOf(identity.incarnation, parseTimeline(row.timeline, row.recovering ? 10 : 16)),

@@ -94,7 +94,7 @@ const byFunction = (schema: FunctionSchema): RestrictedFacts => ({
 })
 
 const POSITION = `(SELECT pg_catalog.pg_is_in_recovery() AS recovering,
-         CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_receive_lsn() END AS received,
+         pg_catalog.pg_last_wal_receive_lsn() AS received,
          CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn()
               ELSE pg_catalog.pg_current_wal_insert_lsn() END AS applied
        OFFSET 0) p`
