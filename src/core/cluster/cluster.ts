@@ -193,6 +193,11 @@ export class Cluster extends ClusterPositions {
     return this.#succession.isOpen
   }
 
+  /** Whether a server is chosen as the primary, and is used as soon as its history has a new number (`claims.ts`). */
+  get isRenumbering(): boolean {
+    return this.#succession.toRenumber !== undefined
+  }
+
   /**
    * Whether to ask `node` for its stored decisions on which server is the primary. They matter in these cases:
    *
@@ -308,7 +313,7 @@ export class Cluster extends ClusterPositions {
     this.dispute = typeof decided === 'string' ? decided : undefined
     if (typeof decided === 'object') this.#accept(decided)
     // While the chosen server's history gets its new number, the old primary gets no writes: the chosen one would lack them.
-    else if (decided !== undefined || this.#succession.toRenumber !== undefined) this.primary = undefined
+    else if (decided !== undefined || this.isRenumbering) this.primary = undefined
     if (this.reign !== undefined) this.#compareReplicas(this.numbering!)
     this.namesakes.enter(typeof decided === 'object' ? decided : undefined, this.nodes, node => this.#succession.claimOf(node))
     for (const { stray, primary } of this.#succession.takeStrays()) {

@@ -48,9 +48,10 @@ const MEANING: Readonly<Record<Verdict, string>> = {
 /** There is no node to write to. */
 export class NoPrimaryError extends TidemarkError {
   declare readonly code: 'TIDEMARK_NO_PRIMARY'
-  constructor({ nodes, dispute }: Pick<Cluster, 'nodes' | 'dispute'>) {
+  constructor({ nodes, dispute, isRenumbering }: Pick<Cluster, 'nodes' | 'dispute'> & { readonly isRenumbering?: boolean }) {
     const said = nodes.map(node => `${node.id}: ${node.problem?.reason ?? node.role ?? 'not heard of yet'}`).join('; ')
-    let message = `no primary is known, so there is nowhere to write. ${said}. Promote a standby or start the primary.`
+    const advice = isRenumbering ? 'Try again in a moment.' : 'Promote a standby or start the primary.'
+    let message = `no primary is known, so there is nowhere to write. ${said}. ${advice}`
     if (dispute !== undefined) message = `no server is used as the primary, so there is nowhere to write. ${dispute}`
     super('TIDEMARK_NO_PRIMARY', message)
   }

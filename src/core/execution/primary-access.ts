@@ -4,7 +4,9 @@
  */
 
 import type { Node } from '../cluster/node.js'
+import type { Unsubscribe } from '../cluster/node-list.js'
 import type { Session } from '../session/session.js'
+import { settleWithin } from '../support/settle-within.js'
 import { untilAborted } from '../support/until-aborted.js'
 import type { EngineNode, Lease } from './engine.js'
 import { NoPrimaryError } from './errors.js'
@@ -18,6 +20,7 @@ const MAX_TRIES = 3
 export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
   readonly #inFlight: InFlight<L>
+  #renumbering: Promise<unknown> | undefined
 
   constructor(context: ExecutionContext<L, N>, inFlight: InFlight<L>) {
     this.#context = context
@@ -48,6 +51,10 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
     for (let tries = 0; tries < MAX_TRIES + Number(hasReconnected); tries++) {
       const atHand = this.take()
       if (atHand !== undefined) return atHand
+      if (cluster.isRenumbering) {
+        await untilAborted(this.#renumbered(), signal)
+        continue
+      }
       const node = cluster.primary ?? this.#declared()
       if (node === undefined) {
         const asking = hasReconnected ? undefined : monitor.reconnect()
@@ -86,6 +93,21 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
    */
   #begin({ writes }: L): Promise<void> | undefined {
     return writes === undefined ? undefined : this.#context.regions?.ownLog.begin(writes)
+  }
+
+  /** Resolves when the chosen server's history has its new number, or after a poll's time-out. All callers share one wait. */
+  #renumbered(): Promise<unknown> {
+    const { cluster, clock, pollTimeoutMs } = this.#context
+    let stop: Unsubscribe | undefined
+    const done = () =>
+      new Promise<void>(resolve => {
+        stop = cluster.onChange(() => cluster.isRenumbering || resolve())
+      })
+    this.#renumbering ??= settleWithin(clock, pollTimeoutMs, done).finally(() => {
+      stop?.()
+      this.#renumbering = undefined
+    })
+    return this.#renumbering
   }
 
   #declared(): Node | undefined {
