@@ -90,6 +90,9 @@ export async function promoteStray({ cluster, dialect, injected }: Scene, { hold
 
 /**
  * Two failovers in a row. The second new primary never heard of the first one, so both histories have the same timeline number.
+ *
+ * The second one stops receiving first. If it were ahead, it would bring back writes that the first failover has lost. The
+ * checker counts those as never lost, and would blame the reads and writes in between. The simulator plays that case.
  */
 export async function promoteTwice(
   { cluster, routers, injected, witnessed }: Scene,
@@ -97,6 +100,8 @@ export async function promoteTwice(
 ): Promise<void> {
   const old = cluster.primary
   const promoted = inTurn(cluster, variant)
+  await cluster.pauseReceiver(promoted[1])
+  await cluster.caughtUp(promoted[0])
   let dead = old
   for (const next of promoted) {
     await cluster.kill(dead)
