@@ -3,6 +3,7 @@ import { checkHistory } from '../../src/testing/history/check-history.js'
 import { isOfOneMoment, isUnheard } from './exclusions.js'
 import { judgeOwnCaches, Violations } from './own-rules.js'
 import { type Noted, recordOf } from './recorder.js'
+import { SimWorld } from './sim-world.js'
 
 const BASE = { session: 'ada', user: 'ada', device: 'ada-1', asked: 'read-your-writes' } as const
 /** Another user writes a value. She reads it, but the response is lost. Later her cache serves the value. */
@@ -88,4 +89,13 @@ test('if two requests of a user write one key at the same time, the session cach
   expect(await isExcused({ ...other, end: 1 }, own, read)).toBe(false)
   expect(await isExcused({ ...other, user: 'bob' }, own, read)).toBe(false)
   expect(await isExcused({ ...other, device: own.device }, own, read)).toBe(true)
+})
+
+test('`newest-primary` excuses a write only if a primary with the newest timeline’s number has it', () => {
+  const lacks = (timeline: number, recovering: boolean) => {
+    const wal = { timeline, records: [{ versions: [{ value: 'k.1' }] }] }
+    const cluster = { ids: ['a'], server: () => ({ system: '7', epochOf: (epoch: number) => epoch, wal, recovering }) }
+    return SimWorld.prototype.lacks.call({ cluster } as never, '7/2', [['k', 'k.1']])
+  }
+  expect([lacks(2, false), lacks(1, false), lacks(3, false), lacks(2, true)]).toEqual([false, true, true, true])
 })

@@ -265,26 +265,27 @@ describe('monotonic reads', () => {
   })
   test('a standby that cannot name its timeline serves them only while there is no primary', async () => {
     const toPrimary = await tcpProxy(portOf(cluster.url('primary')))
-    const db = await open({
-      nodes: [
-        { name: 'primary', url: withPort(cluster.url('primary'), toPrimary.port) },
-        { name: 'replica-1', url: cluster.url('replica-1') },
-      ],
-    })
-    const servedBy = async (guarantee: 'read-your-writes' | 'monotonic-reads') => {
-      const session = db.session(undefined, { guarantee })
+    const nodes = [
+      { name: 'primary', url: withPort(cluster.url('primary'), toPrimary.port) },
+      { name: 'replica-1', url: cluster.url('replica-1') },
+    ]
+    const [db, replicasOnly] = [await open({ nodes }), await open({ nodes, ladder: [replica()] })]
+    const servedBy = async (guarantee: 'read-your-writes' | 'monotonic-reads', through = db) => {
+      const session = through.session(undefined, { guarantee })
       await session.query(LATEST, ['nobody'])
       return session.lastOutcome!.node
     }
     try {
-      expect(await servedBy('monotonic-reads')).toBe('replica-1')
+      for (const each of [db, replicasOnly]) expect(await servedBy('monotonic-reads', each)).toBe('replica-1')
       await cluster.pauseReceiver('replica-1')
       expect([await servedBy('monotonic-reads'), await servedBy('read-your-writes')]).toEqual(['primary', 'replica-1'])
+      await expect(servedBy('monotonic-reads', replicasOnly)).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
       await toPrimary.close()
       await until(() => db.status()[0]!.usable === false)
       expect(await servedBy('monotonic-reads')).toBe('replica-1')
     } finally {
       await db.close()
+      await replicasOnly.close()
       await toPrimary.close()
       await cluster.resumeReceiver('replica-1')
       await cluster.caughtUp()
