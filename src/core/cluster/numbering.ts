@@ -140,7 +140,8 @@ export class Numbering {
     const reign = this.reign!
     const renamed = reign.renamed(lineage)
     const origin = reign.origins.get(renamed)
-    if (offset === 0n) return { lineage: renamed === lineage ? lineage : reign.lineage, offset }
+    // A former primary that never committed has left no origin. No replica would ever report one of its name.
+    if (offset === 0n) return { lineage: renamed === lineage && origin !== undefined ? lineage : reign.lineage, offset }
     if (origin === undefined || !this.#isEverywhere(origin, offset)) return { lineage: renamed, offset }
     // A commit of this reign stands for the inherited ones. So a later failover that loses them is still noticed.
     const next = numberIn(reign.first.executed.highest, reign.origins.get(reign.lineage)!) + 1n
