@@ -105,10 +105,15 @@ export function isOfTransaction(
 export function isUnknownToDevice({ rule, records, key }: Violation, truth: Truth, operations: readonly Noted[]): boolean {
   if (rule !== 'read-your-writes' && rule !== 'monotonic-reads') return false
   const [read, earlier] = (records as readonly OperationRecord[]).map(({ id }) => operations.find(each => each.id === id))
-  if (read?.unaided !== true || earlier === undefined || earlier.device === read.device) return false
-  const lacks = (values: Values, value: string) => !truth.includes(key!, values.get(key!) ?? null, value)
-  const missed = seenIn(earlier).filter(each => each[0] === key)
-  return missed.some(([, value]) => !truth.isKept(key!, value) || read.trusted?.some(values => lacks(values, value)) === true)
+  if (read === undefined || earlier === undefined) return false
+  return seenIn(earlier).some(each => each[0] === key && isUnknownTo(read, earlier, each, truth))
+}
+
+/** {@link isUnknownToDevice} for one value that `earlier` wrote or read. The rule `fence-true` asks this, too. */
+export function isUnknownTo(read: Noted, earlier: Noted, [key, value]: readonly [string, string], truth: Truth): boolean {
+  if (read.unaided !== true || earlier.device === read.device) return false
+  const lacks = (values: Values) => !truth.includes(key, values.get(key) ?? null, value)
+  return !truth.isKept(key, value) || read.trusted?.some(lacks) === true
 }
 
 /**

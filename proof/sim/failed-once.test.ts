@@ -46,6 +46,8 @@ test.each([
   [849521, "an old primary comes back while the new one's timeline gets another number"],
   [863490, 'an old primary is rebuilt and promoted by mistake, and no standby is left to follow it'],
   [884044, 'a new primary is rebuilt and promoted to the same timeline between two polls'],
+  [910930, "the token store hangs, and a read waits for the one of two promoted servers that lacks another device's write"],
+  [910965, 'a monotonic read names a new primary that never commits, and its replica is promoted'],
   [1002455, 'a crash leaves a gap in the commits that a new primary has inherited'],
   [1010370, "a replica that was ahead at a failover lays the new primary's commit over a part of a transaction"],
   [1011195, 'a frozen server is promoted when the old primary is back'],

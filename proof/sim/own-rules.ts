@@ -2,7 +2,7 @@
  * The simulator's own rules. The checker cannot judge them, since clients cannot see the necessary facts. So they use the state
  * of the simulated servers. Their names and texts are printed like those of the checker's rules.
  */
-import { isInDoubtElsewhere, isUnderWay } from './exclusions.js'
+import { isInDoubtElsewhere, isUnderWay, isUnknownTo } from './exclusions.js'
 import type { Noted } from './recorder.js'
 import type { Violation } from './seed-report.js'
 import type { Truth } from './truth.js'
@@ -134,7 +134,8 @@ export function judgeServers(operations: readonly Noted[], truth: Truth, violati
     writes.push(write)
     kept.set(by.session, writes)
   }
-  for (const { id, session, start, end = start, served, achieved } of operations) {
+  for (const read of operations) {
+    const { id, session, start, end = start, served, achieved } = read
     if (served === undefined || achieved === 'eventual') continue
     // After a report of a loss, a session drops the write's position, even if the write comes back later.
     const wasTold = ({ by }: Write) =>
@@ -142,7 +143,7 @@ export function judgeServers(operations: readonly Noted[], truth: Truth, violati
     const lacks = (write: Write) => {
       const { by, key, value } = write
       if (by.end! > start || truth.includes(key, served.get(key) ?? null, value)) return false
-      return !wasTold(write)
+      return !wasTold(write) && !isUnknownTo(read, by, [key, value], truth)
     }
     const missing = kept.get(session)?.find(lacks)
     if (missing === undefined) continue

@@ -190,12 +190,12 @@ export class SimWorld {
    * before, excuses nothing. A read with commit wait may use what the primary told up to one bound before the read began.
    */
   watchTrusted({ db }: Running, asked: AskedGuarantee): Trusted {
-    if (this.plan.latest === undefined && !(this.joinsDevices && this.rivalHistories)) return () => []
     const first = db.core.cluster.primary?.id
     const since = this.simulation.now() - (asked === 'commit-wait' ? this.plan.commitWait!.seenAfterMs : 0)
     return () => {
       const id = db.core.cluster.primary?.id ?? first
-      if (id === undefined) return []
+      // The second primary may appear while the read waits.
+      if (id === undefined || (this.plan.latest === undefined && !(this.joinsDevices && this.rivalHistories))) return []
       const { state, recovering } = this.cluster.server(id)
       const ended = this.#endedWriters.filter(each => each.id === id && each.at >= since).map(({ values }) => values)
       return state === 'running' && !recovering ? [...ended, this.look(id)!.values] : ended
