@@ -22,6 +22,7 @@ import { publish } from '../events/events.js'
 import type { Position } from '../position/position.js'
 import { COMMITTED, type WritePolicy } from '../routing/write-policy.js'
 import type { LastWrite } from '../session/last-write.js'
+import type { Session } from '../session/session.js'
 import { settleWithin } from '../support/settle-within.js'
 import type { AcknowledgementContext } from './acknowledgement.js'
 
@@ -58,11 +59,17 @@ export class CommitWait {
    * Resolves when a commit may be acknowledged. Call it after the primary's answer has arrived, also if that is an error:
    * a duplicate key tells of somebody's row. `position` must include the commit. Without it the primary is asked, by a
    * query that is sent after this call. `undefined`: there is no other server to wait for. Never rejects.
+   *
+   * Without `position`, the commit is in doubt for its `authors`, and the hold's end makes them uncertain again. The server may
+   * finish the commit during the hold, after a parallel read has settled the first doubt.
    */
-  hold(position?: Position): Promise<LastWrite> | undefined {
+  hold(position?: Position, authors: readonly Session[] = []): Promise<LastWrite> | undefined {
     const { nodes, primary } = this.#context.cluster
     if (nodes.length === 1 && nodes[0] === primary) return undefined
-    const hold = this.#hold(position).finally(() => this.#holds.delete(hold))
+    const hold = this.#hold(position).finally(() => {
+      this.#holds.delete(hold)
+      if (position === undefined) for (const author of authors) author.doubt()
+    })
     this.#holds.add(hold)
     return hold
   }

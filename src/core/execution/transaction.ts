@@ -262,7 +262,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     const position = enters || bounds ? await answer.position(bounds || isUndone ? 'shown' : 'commit') : undefined
     // Nothing else is held inside a transaction: it has locks.
     const waits = this.onPrimary && record.mustWait && (!isOpen || (step.mayCommit ?? mayHaveCommitted(statement, false)))
-    const held = waits ? this.#hold(enters ? position : undefined) : undefined
+    const held = waits ? this.#hold(enters ? position : undefined, enters ? [...record.sessions] : []) : undefined
     const putStaged = isUndone || !isOpen ? record.takeStaged() : undefined
     const authors = isUndone || isOpen ? undefined : [...record.sessions]
     const { policy } = record
@@ -292,8 +292,8 @@ export class Transaction<L extends Lease, K extends L = L> {
     this.keepsSnapshot = undefined
   }
 
-  #hold(position: Position | undefined): Promise<LastWrite> | undefined {
-    const held = this.#host.commitWait?.hold(position)
+  #hold(position: Position | undefined, authors?: readonly Session[]): Promise<LastWrite> | undefined {
+    const held = this.#host.commitWait?.hold(position, authors)
     this.held = held
     void held?.then(() => {
       if (this.held === held) this.held = undefined

@@ -129,7 +129,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     if (sent === undefined) return this.write(scope, options, send)
 
     const { captured, error } = sent
-    const held = commitWait?.hold(captured)
+    const held = commitWait?.hold(captured, session && [session])
     if (error !== undefined) noteError(error, node, false, this.#context)
     else if (isRead) {
       const { fallback, reason, reroutes } = options
