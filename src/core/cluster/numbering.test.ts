@@ -199,3 +199,16 @@ test('a diverged server stays refused at another address', () => {
   cluster.observe(cluster.node('c'), { ...seen, sentAt: now(), receivedAt: now() })
   expect(cluster.node('c').problem?.reason).toContain('has diverged')
 })
+
+test('a commit in doubt may be of a later primary while the former one runs, and not when it has died', () => {
+  const { cluster, says, dies } = servers()
+  says('a', { a: 7 })
+  const inDoubt = { lineage: cluster.lineage!, offset: 0n }
+  const mayBeLater = (offset = 0n) => cluster.numbering!.mayBeLater({ ...inDoubt, offset })
+  expect(mayBeLater()).toBe(false)
+  says('a', { a: 7 }, 'b')
+  says('b', { a: 7 })
+  expect([cluster.primary?.id, mayBeLater(), mayBeLater(7n), mayBeLater(8n)]).toEqual(['b', true, false, true])
+  dies('a')
+  expect(mayBeLater()).toBe(false)
+})

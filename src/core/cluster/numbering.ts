@@ -119,6 +119,18 @@ export class Numbering {
     return this.reign === undefined ? 'unknown' : this.#former.verdict(lineage, offset, this.reign)
   }
 
+  /**
+   * Whether a position may come from a later primary than the present one. Lives of servers have no order, so that holds for
+   * every position that is not known to be preserved. The number 0 is always preserved, but may stand for a commit in doubt.
+   * So it counts while its server still answers in that life: it may have been promoted since it was asked.
+   */
+  mayBeLater({ lineage, offset }: PositionEntry): boolean {
+    if (this.verdict(lineage, offset) !== 'preserved') return true
+    const life = lifePart(lineage)
+    if (offset !== 0n || life === this.reign!.life) return false
+    return this.#nodes.some(({ reachable, incarnation }) => reachable && lifePart(lineageIn('', incarnation!)) === life)
+  }
+
   /** Up to which number the primary has the commits of an earlier lineage. `undefined`: not known. */
   keptOf(lineage: string): bigint | undefined {
     return this.reign && this.#former.keptOf(lineage, this.reign)

@@ -86,12 +86,11 @@ export class Judge {
     return this.#monitor.refresh()
   }
 
-  /** Lives of servers have no order. So every position that is not known to be preserved may come from a later primary. */
   #askAgain(history: History, numbering: Numbering): Promise<void> | undefined {
     const cluster = this.#cluster
     if (!someLineage(history, each => !cluster.isWritten(each))) return undefined
     const position = allWrites(history).join(history.reads)
-    if (position.entries.every(({ lineage, offset }) => cluster.verdict(lineage, offset) === 'preserved')) return undefined
+    if (!position.entries.some(entry => numbering.mayBeLater(entry))) return undefined
     const since = this.#clock.now()
     return this.#monitor.refresh().then(() => numbering.confirm(position, since))
   }
