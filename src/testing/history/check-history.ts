@@ -35,7 +35,8 @@ export const CHECK_DEFAULTS = Object.freeze({ maxViolationsPerRule: 5 })
  * the session guarantees (Terry et al. 1994) and the other rules in `RULE_NAMES`. The check knows nothing of routing.
  * Its time and memory grow linearly with the history.
  *
- * Each reported violation is certain. If the history does not prove or rule out a violation, the case is counted as
+ * Each reported violation is certain, unless a second failover has brought a lost write back.
+ * If the history does not prove or rule out a violation, the case is counted as
  * undecided. docs/testing.md lists what the checker cannot detect.
  *
  * Throws `HistoryError` if the history contradicts itself: by a duplicate id, by two writes of the same value to a
