@@ -127,6 +127,8 @@ test('nor does the old primary get any if it comes back after a failover, and a 
     await cluster.heal('primary')
     await until(() => statusOf('primary').usable, 'the old primary is back')
     await cluster.heal('replica-1')
+    // Before replica-1 has answered, this process knows only of the old primary, and rightly writes there.
+    await until(() => statusOf('replica-1').role === 'primary', 'this process has heard of the promotion')
     // Neither process may take the others back to the old primary, now or a moment later. Until it is clear, writes may fail.
     for (let i = 0; i < 20; i++) {
       for (const each of [db, other])
