@@ -176,7 +176,7 @@ describe('on a cluster that was there before', () => {
   })
 
   test('uses the present lag, changes nothing, and names the paths that it skips', LONG, async () => {
-    await cluster.lag('replica-1', 100)
+    await cluster.lag('replica-1', 1_000)
     const running = cli.run(['verify', ...urls(), '--duration', '4', '--json'])
     await until(async () => (await schemas()).length > 0, 'the run is under way', HANGS_MS)
     const delays = new Set<string>()
@@ -192,7 +192,7 @@ describe('on a cluster that was there before', () => {
     const finished = await running
     await cluster.lag('replica-1', 0)
     expect([finished.code, finished.stderr]).toEqual([0, ''])
-    expect(delays).toEqual(new Set(['100']))
+    expect(delays).toEqual(new Set(['1000']))
     const report = json(finished)
     expect(report).toMatchObject({ conclusive: true, violations: 0, lag: 'found' })
     expect(report.skipped.map(({ path }) => path)).toEqual(['balanced address', 'after promotion'])

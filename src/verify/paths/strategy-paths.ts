@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { NotReadyError, notReady, stale } from '../../core/routing/degrade.js'
 import type { Ladder } from '../../core/routing/ladder.js'
+import { NotServedError } from '../../core/routing/not-served-error.js'
 import { primary } from '../../core/routing/primary.js'
 import { quorum } from '../../core/routing/quorum.js'
 import { replica } from '../../core/routing/replica.js'
@@ -18,7 +19,7 @@ import { sessionClient } from './session-client.js'
 const MAX_WAIT_MS = 1_000
 const MAX_STALE_MS = 60_000
 
-const UNREADY = [replica(), notReady({ retryAfterMs: 50 })]
+const RETRY_AFTER_MS = 50
 const MAX_RETRIES = 20
 
 export function strategyPaths({ routers, scratch, target }: PathContext): Path[] {
@@ -32,9 +33,14 @@ export function strategyPaths({ routers, scratch, target }: PathContext): Path[]
     const { cached, ...rest } = options
     return { name, ...rest, client: () => sessionClient(db.session(undefined, { ladder }), scratch, cached) }
   }
+  const patientPath = (name: string, ladder: Ladder): Path => ({
+    name,
+    client: () => patient(sessionClient(shared.session(undefined, { ladder }), scratch)),
+  })
   const replicas = target.nodes.filter(({ name }) => !routers.isPrimary(name))
   return [
-    ...replicas.map(({ name }) => path(`replica ${name}`, shared, singleReplica(name, MAX_WAIT_MS))),
+    // `wait()` gives up at once if it expects the replica to be late. Without retries, that replica might never be tested.
+    ...replicas.map(({ name }) => patientPath(`replica ${name}`, singleReplica(name, MAX_WAIT_MS))),
     path('rung replica', shared, [replica(), primary()]),
     path('rung wait', shared, [replica(), wait({ budgetMs: MAX_WAIT_MS }), primary()]),
     path('rung primary', shared, [primary()]),
@@ -43,19 +49,19 @@ export function strategyPaths({ routers, scratch, target }: PathContext): Path[]
     path('rung quorum', routers.of('quorum'), [quorum()]),
     path('rung sessionCache', shared, [replica(), sessionCache(), primary()], { cached: true }),
     path('rung stale', shared, [replica(), stale({ maxLagMs: MAX_STALE_MS })], { mayDegrade: true }),
-    { name: 'rung notReady', client: () => patient(sessionClient(shared.session(undefined, { ladder: UNREADY }), scratch)) },
+    patientPath('rung notReady', [replica(), notReady({ retryAfterMs: RETRY_AFTER_MS })]),
     ...PRESET_NAMES.map(name => path(`preset ${name}`, routers.of(name), undefined, { cached: name === 'write-through-cache' })),
   ]
 }
 
-/** A client that repeats a read after `retryAfterMs` when it gets a `NotReadyError`. */
+/** A client that repeats a read that no server could serve yet. */
 function patient(client: Client): Client {
   const read = async (key: string, retries: number): Promise<Seen> => {
     try {
       return await client.read(key)
     } catch (error) {
-      if (!(error instanceof NotReadyError) || retries === 0) throw error
-      await sleep(error.retryAfterMs)
+      if (!(error instanceof NotReadyError || error instanceof NotServedError) || retries === 0) throw error
+      await sleep(RETRY_AFTER_MS)
       return read(key, retries - 1)
     }
   }
