@@ -93,7 +93,8 @@ describe('bounds', () => {
     expect(db.pool.totalCount - db.pool.idleCount).toBe(0)
     expect(db.pool.waitingCount).toBe(0)
     const pollers = `SELECT count(*)::int AS n FROM pg_stat_activity WHERE application_name = 'tidemark' AND query LIKE '%received_tli%'`
-    expect(await cluster.query('replica-1', pollers)).toEqual([{ n: 1 }])
+    // The view shows only a connection's last query, and the monitor asks for the settings between its polls.
+    await expect.poll(() => cluster.query('replica-1', pollers)).toEqual([{ n: 1 }])
     expect(served).toBe(0)
     await cluster.resume('replica-1')
     await Promise.all(reads)
