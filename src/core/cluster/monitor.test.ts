@@ -376,6 +376,27 @@ test('a node is not asked any more when the process is idle, until the next star
   expect((await world.askedWithin('r1', 2_000)).length).toBeGreaterThan(2)
 })
 
+test('all nodes rest together, also if the last poll of one finds a reason to go on', async () => {
+  let isIdle = false
+  const rested: string[] = []
+  const goesOn = () => !isIdle || !world.cluster.node('r1').reachable
+  const world = new World(2, { goesOn, onRest: ({ id }) => void rested.push(id) })
+  await world.start()
+  isIdle = true
+  world.down.add('r1')
+  await world.clock.advance(1_000)
+  expect(world.cluster.node('r1').reachable).toBe(false)
+  expect([rested.sort(), world.clock.pendingTimers]).toEqual([['p', 'r1', 'r2'], 0])
+})
+
+test('a nudge after a rest asks for a new start, and polls no node', async () => {
+  let wakes = 0
+  const world = new World(1, { goesOn: () => false, wake: () => void wakes++ })
+  await world.start()
+  world.monitor.nudge()
+  expect([wakes, world.clock.pendingTimers]).toEqual([1, 0])
+})
+
 test('start gives a server that answered before the full time-out, and a silent one a short one', async () => {
   const world = new World(2, { goesOn: () => false })
   await world.start()

@@ -12,6 +12,10 @@
  *
  * A node that does not answer counts as unreachable. It is still asked again and again, and is used again after its
  * first answer.
+ *
+ * **All nodes are polled, or none.** After a rest, polling begins only with `start`. A process that polled just the
+ * standbys would see a promotion, and miss that the primary was silent. Then the old primary's next answer would make the
+ * new one a stray (`succession.ts`), and the writes there would be lost.
  */
 
 import { publish } from '../events/events.js'
@@ -27,13 +31,12 @@ export interface MonitorOptions {
   readonly pollIntervalMs?: number
   /** A node that has not answered a poll for this long counts as unreachable. Default 1 000. */
   readonly pollTimeoutMs?: number
-  /** Called after each poll. Returns whether to poll that node again. Default: always true. */
+  /** Called after each poll. If it returns false, the monitor rests until the next `start`. Default: always true. */
   readonly goesOn?: () => boolean
-  /**
-   * Called when the monitor stops polling a node, because `goesOn` has returned false. Polling begins again with
-   * `start`, or when a request needs the node's position.
-   */
+  /** Called for each node when the monitor rests, after that node's last poll. */
   readonly onRest?: (node: Node) => void
+  /** Called for a nudge while the monitor rests. It should call `start`. */
+  readonly wake?: () => void
   /** The engine's access to a node, for new connections: see `renewal.ts`. Default: the monitor never asks for one. */
   readonly accessTo?: (node: Node) => { renewProbe?(): void } | undefined
 }
@@ -76,7 +79,8 @@ export class Monitor {
   isStopped = false
   readonly #pollers: Poller[]
   readonly #context: PollerContext
-  #isStarted = false
+  readonly #wake: (() => void) | undefined
+  #state: 'new' | 'polling' | 'resting' = 'new'
   #refreshing: Promise<void> | undefined
   #nextRefresh: Promise<void> | undefined
   #reconnecting: Promise<unknown> | undefined
@@ -89,16 +93,25 @@ export class Monitor {
       clock,
       pollIntervalMs: options.pollIntervalMs ?? 500,
       pollTimeoutMs: options.pollTimeoutMs ?? 1_000,
-      goesOn: options.goesOn ?? (() => true),
+      goesOn: () => this.#goesOn(options.goesOn),
       onRest: options.onRest ?? (() => {}),
       accessTo: options.accessTo ?? (() => undefined),
     }
     this.#context = context
+    this.#wake = options.wake
     this.#pollers = cluster.nodes.map(node => new Poller(node, context))
     waitingRoom.onNeeded = () => this.nudge()
     cluster.onChange(() => {
-      if (cluster.isContested || cluster.numbering?.awaitsPrimary) this.nudge()
+      if (this.#state === 'polling' && (cluster.isContested || cluster.numbering?.awaitsPrimary)) this.nudge()
     })
+  }
+
+  #goesOn(isWanted: MonitorOptions['goesOn']): boolean {
+    if (this.#state !== 'resting' && isWanted?.() === false) {
+      this.#state = 'resting'
+      for (const poller of this.#pollers) poller.cancelNextPoll()
+    }
+    return this.#state !== 'resting'
   }
 
   /**
@@ -109,7 +122,7 @@ export class Monitor {
    * says which database system this cluster replicates (`belonging.ts`).
    */
   async start(): Promise<void> {
-    this.#isStarted = true
+    this.#state = 'polling'
     const asked = this.#pollers.map(async poller => ({ poller, answer: await poller.askAnew() }))
     const answered = await Promise.all(asked)
     const rank = ({ poller, answer }: (typeof answered)[number]) =>
@@ -129,8 +142,8 @@ export class Monitor {
    * broke. Cheap: several calls cause one question to each node. Does nothing before {@link start}.
    */
   nudge(): void {
-    if (!this.#isStarted) return
-    for (const poller of this.#pollers) poller.nudge()
+    if (this.#state === 'resting') this.#wake?.()
+    else if (this.#state === 'polling') for (const poller of this.#pollers) poller.nudge()
   }
 
   /**
@@ -199,7 +212,7 @@ export class Monitor {
   }
 }
 
-interface PollerContext extends Required<MonitorOptions> {
+interface PollerContext extends Required<Omit<MonitorOptions, 'wake'>> {
   readonly cluster: Cluster
   readonly waitingRoom: WaitingRoom
   readonly probe: Probe
@@ -239,6 +252,14 @@ class Poller {
     // The pause also keeps a stream of commits from causing one poll each.
     const pauseMs = this.#pauseMs()
     if (this.#dueAt > clock.now() + pauseMs) this.#schedule(pauseMs)
+  }
+
+  /** Lets the node rest, if it waits for its next poll. Otherwise {@link goOn} does that. */
+  cancelNextPoll(): void {
+    if (this.#dueAt === Number.POSITIVE_INFINITY || this.#stopped) return
+    this.#timer?.cancel()
+    this.#dueAt = Number.POSITIVE_INFINITY
+    this.#context.onRest(this.node)
   }
 
   stop(): void {

@@ -114,6 +114,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       pollTimeoutMs,
       goesOn: () => this.#watch.goesOn(),
       onRest: node => this.#byNode.get(node)?.rest?.(),
+      wake: () => void this.#watch.begin(),
       accessTo: node => this.#byNode.get(node),
     })
     this.#membership = new Membership({
@@ -171,7 +172,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
    */
   get #needsWatch(): boolean {
     const isUsed = this.#waitingRoom.size > 0 || this.executor.isBusy
-    const isChoicePending = this.#authority === undefined && this.cluster.appointed !== undefined
+    const isChoicePending = this.cluster.isContested || (this.#authority === undefined && this.cluster.appointed !== undefined)
     return isUsed || this.#notices.isPending || isChoicePending || this.#decisions.isPending
   }
 

@@ -1,0 +1,32 @@
+import { expect, test } from 'vitest'
+import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { SimulatedCluster } from './cluster.js'
+import { simulatedDatabase } from './simulated-database.js'
+
+/** A process whose first poll is its last one. The primary is `a`. */
+async function opened() {
+  const world = simulatedWorld(simulation => new SimulatedCluster(simulation))
+  const config = { from: 'app', clock: world.simulation.clock('app'), secret: 'a secret for simulated tokens', idleAfterMs: 100 }
+  const warnings: string[] = []
+  const logger = { warn: (message: string) => void warnings.push(message) }
+  const { core } = await world.during(() => simulatedDatabase(world.cluster, { ...config, logger }))
+  return { ...world, core, warnings }
+}
+
+test('a request that needs a position after the process became idle has all servers watched again', async () => {
+  const { core, pass } = await opened()
+  await pass(1_000)
+  expect(core.isIdle).toBe(true)
+  core.executor.context.monitor.nudge()
+  await pass(50)
+  expect(core.isIdle).toBe(false)
+})
+
+test('a process that has seen a promotion becomes idle only after the primary has answered', async () => {
+  const { cluster, core, pass, warnings } = await opened()
+  cluster.delay('a', 'app', 100)
+  cluster.promote('b')
+  await pass(2_000)
+  expect(warnings).toEqual([expect.stringMatching(/^b is a stray/)])
+  expect(core.isIdle).toBe(true)
+})
