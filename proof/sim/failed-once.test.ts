@@ -50,6 +50,7 @@ test.each([
   [910965, 'a monotonic read names a new primary that never commits, and its replica is promoted'],
   [933842, 'a commit in doubt ends while commit wait holds its error, after a parallel read has settled the doubt'],
   [940810, 'a token names a new primary without commits, which the router has known as a replica in the same life'],
+  [972761, 'a server becomes the primary beside a stray, and restarts before its next poll'],
   [1002455, 'a crash leaves a gap in the commits that a new primary has inherited'],
   [1010370, "a replica that was ahead at a failover lays the new primary's commit over a part of a transaction"],
   [1011195, 'a frozen server is promoted when the old primary is back'],

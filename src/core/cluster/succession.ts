@@ -231,6 +231,8 @@ export class Succession {
       this.#follow(decided)
       this.appoint(undefined, false)
     }
+    // Its last answer is evidence like every later one: it may fall silent before the next.
+    if (decided.node !== previous?.node) this.answered(decided.seen.sentAt, nodes)
     return decided
   }
 
