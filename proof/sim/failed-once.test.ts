@@ -51,6 +51,7 @@ test.each([
   [933842, 'a commit in doubt ends while commit wait holds its error, after a parallel read has settled the doubt'],
   [940810, 'a token names a new primary without commits, which the router has known as a replica in the same life'],
   [972761, 'a server becomes the primary beside a stray, and restarts before its next poll'],
+  [980057, 'broken connections to a restarted primary put the report of a loss off until the last final read'],
   [1002455, 'a crash leaves a gap in the commits that a new primary has inherited'],
   [1010370, "a replica that was ahead at a failover lays the new primary's commit over a part of a transaction"],
   [1011195, 'a frozen server is promoted when the old primary is back'],

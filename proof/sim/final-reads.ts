@@ -64,15 +64,18 @@ async function readBesideOpenTransaction(world: SimWorld, judge: (look: Look) =>
  * Checks that replicas serve all sessions now. All replicas have everything, so a fence that does not open now would never open.
  *
  * A read may find a broken connection, and is then served by another node. So each device may repeat its read, once more than
- * there are connections.
+ * there are connections. Broken connections may also have put off the report of a loss, which the primary serves. That earns
+ * one more repetition, and no second one.
  */
 async function judgeRest(look: Look, { recorder, simulation, violations }: SimWorld): Promise<void> {
-  for (let left = MAX_CONNECTIONS; ; left--) {
+  let isLossReported = false
+  for (let failed = 1; ; failed++) {
     const index = recorder.noted.length
     await look()
     const read = recorder.noted[index]
     if (read === undefined || (read.status === 'ok' && read.path === 'replica')) return
-    if (left > 0) await simulation.sleep(REST_MS)
+    isLossReported ||= read.reportsLoss === true
+    if (failed <= MAX_CONNECTIONS + Number(isLossReported)) await simulation.sleep(REST_MS)
     else {
       const came = read.status === 'ok' ? `was served by ${read.path}` : `failed with ${read.error}`
       violations.add('fences-open', `${OWN_RULES['fences-open']}; but operation ${read.id} of ${read.session} ${came}`, [read.id])
