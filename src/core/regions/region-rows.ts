@@ -15,7 +15,8 @@
  * A further failover ends that doubt, although the writes are still missing. Only `synchronized_standby_slots` prevents
  * the skip itself.
  */
-import type { Position } from '../position/position.js'
+import { Position, type PositionEntry } from '../position/position.js'
+import { allWrites, type History } from '../token/history.js'
 
 /** The writes of other regions that have arrived in this region. */
 export interface Arrived {
@@ -23,6 +24,15 @@ export interface Arrived {
   readonly logs: Position
   /** A position of this region that includes all writes in `logs`. A replica here that has reached it shows them, too. */
   readonly here: Position
+}
+
+/**
+ * The answer of a primary that has shown the rows `logs` to an uncertain session. `history` is the session's after that
+ * read. The primary may have died before it told its position. Then the session is still uncertain, and its positions
+ * only name the log. So `here` is zero, which lies in no history and proves no arrival.
+ */
+export function arrivedOf(logs: readonly PositionEntry[], history: History): Arrived {
+  return { logs: Position.of(logs), here: history.uncertain ? Position.zero : allWrites(history) }
 }
 
 /** Access to the table of positions, on this region's primary. */

@@ -4,10 +4,8 @@
  */
 import type { Database } from '../../core/database/database.js'
 import { NoPrimaryError } from '../../core/execution/errors.js'
-import { Position } from '../../core/position/position.js'
-import type { RegionRows } from '../../core/regions/region-rows.js'
+import { arrivedOf, type RegionRows } from '../../core/regions/region-rows.js'
 import type { Session } from '../../core/session/session.js'
-import { allWrites } from '../../core/token/history.js'
 import type { SimulatedLease } from './connection-pool.js'
 import type { Row } from './protocol.js'
 import type { SimulatedNode, SimulatedNodeSpec } from './simulated-node.js'
@@ -72,7 +70,7 @@ export function regionTable(
       // A history whose first row is missing counts for nothing.
       const begun = rows.filter(({ offset }) => offset === FIRST)
       const logs = begun.map(({ lineage }) => ({ lineage, offset: lastOf(rows, lineage)! }))
-      return { logs: Position.of(logs), here: allWrites(session.history) }
+      return arrivedOf(logs, session.history)
     },
   }
 }

@@ -2,9 +2,7 @@
  * The table `tidemark_regions`. In its rows, the regions tell each other their positions: see
  * `core/regions/region-rows.ts`.
  */
-import { Position } from '../../../core/position/position.js'
-import type { RegionRows } from '../../../core/regions/region-rows.js'
-import { allWrites } from '../../../core/token/history.js'
+import { arrivedOf, type RegionRows } from '../../../core/regions/region-rows.js'
 import { formatLsn, parseLsn } from '../server/lsn.js'
 import type { PostgresSession } from '../session.js'
 import type { PrimaryQuery } from '../tables/postgres-token-store.js'
@@ -77,7 +75,7 @@ export function regionTable(query: PrimaryQuery, openSession: () => PostgresSess
         signal: AbortSignal.timeout(ANSWER_MS),
       })
       const logs = rows.map(({ lineage, position }) => ({ lineage, offset: parseLsn(position) }))
-      return { logs: Position.of(logs), here: allWrites(session.history) }
+      return arrivedOf(logs, session.history)
     },
   }
 }
