@@ -56,14 +56,14 @@ export function covers(checked: Observation | undefined, fence: Fence, cluster?:
  * Whether a monotonic read must run again on another node, because nobody can say which history it has shown.
  *
  * A standby names its history only while it follows a primary. Since the last poll it may have followed a rival of this
- * process's primary, and lost it again. The session would note the read in the history of that poll. Then the primary
- * would show older data, and no loss would be reported.
+ * process's primary, and lost it again. The session would note the read in the history of that poll, or in none. Then
+ * the primary would show older data, and no loss would be reported.
  *
  * While there is no primary the answer counts all the same: otherwise every outage would end all monotonic reads at once.
  * Numbered commits name their origin, so they need no such guess.
  */
-export function isOfUnknownHistory<R>({ form, lineage }: SentRead, answer: ReadAnswer<R>, node: Node, cluster: Cluster): boolean {
-  if (form !== 'bounded' || answer.bound !== undefined || lineage === undefined) return false
+export function isOfUnknownHistory<R>({ form }: SentRead, answer: ReadAnswer<R>, node: Node, cluster: Cluster): boolean {
+  if (form !== 'bounded' || answer.bound !== undefined) return false
   return node !== cluster.primary && cluster.writable && cluster.numbering === undefined
 }
 
