@@ -52,6 +52,8 @@ test.each([
   [940810, 'a token names a new primary without commits, which the router has known as a replica in the same life'],
   [972761, 'a server becomes the primary beside a stray, and restarts before its next poll'],
   [980057, 'broken connections to a restarted primary put the report of a loss off until the last final read'],
+  [991110, 'one answer shows that an old primary is a replica, and ends a dispute; then it is promoted again'],
+  [993342, 'a standby restarts with a lost write and without a timeline, and gets a monotonic read'],
   [1002455, 'a crash leaves a gap in the commits that a new primary has inherited'],
   [1010370, "a replica that was ahead at a failover lays the new primary's commit over a part of a transaction"],
   [1011195, 'a frozen server is promoted when the old primary is back'],
@@ -75,6 +77,11 @@ test('seed 314956: a region fails over while a request waits for it, and the nex
   const { violations, records } = await playRegions(STORED.find(each => each.seed === 314956))
   expect(violations).toEqual([])
   expect(records.filter(each => each.type === 'op' && each.session === 't1' && each.reportsLoss)).toHaveLength(2)
+})
+
+test('seed 997192: a primary tells which writes have arrived, and dies before it tells its position', async () => {
+  const { violations, operations } = await playRegions(STORED.find(each => each.seed === 997192))
+  expect([violations, operations]).toEqual([[], 22])
 })
 
 test('seed 2100977: a new device cannot ask a region, goes there, and comes back to write', async () => {

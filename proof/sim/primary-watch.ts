@@ -30,11 +30,6 @@ export function watchPrimary(cluster: Cluster, clock: Clock, broken: (how: strin
 
   const noteStrays = () => {
     for (const node of cluster.nodes) {
-      // The server is a standby now, so its earlier role no longer counts.
-      if (node.role === 'replica') {
-        for (const names of [beside, strays])
-          for (const name of names.keys()) if (name.startsWith(`${node.id} `)) names.delete(name)
-      }
       if (node === primary || node.role !== 'primary' || !node.reachable) continue
       const since = beside.get(nameOf(node)) ?? clock.now()
       beside.set(nameOf(node), since)
@@ -51,6 +46,11 @@ export function watchPrimary(cluster: Cluster, clock: Clock, broken: (how: strin
       const since = known === undefined ? Number.NEGATIVE_INFINITY : clock.now()
       if (known?.life !== node.incarnation) lives.set(node, { life: node.incarnation, since })
       if (node.role === 'replica' || (node.role === 'primary' && !standbyUntil.has(node))) standbyUntil.set(node, node.observedAt)
+      // The server is a standby now, so its earlier role no longer counts.
+      if (node.role === 'replica') {
+        for (const names of [beside, strays])
+          for (const name of names.keys()) if (name.startsWith(`${node.id} `)) names.delete(name)
+      }
     }
     if (chosen === undefined || chosen === primary) return noteStrays()
     const decidedBefore = primary?.decided ?? 0
