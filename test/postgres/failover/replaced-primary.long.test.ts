@@ -10,7 +10,9 @@ import { type TcpProxy, tcpProxy } from '../../support/tcp-proxy.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
 const COUNT = 'SELECT count(*)::int AS n FROM notes WHERE body = $1'
-const UNKNOWN = { code: 'TIDEMARK_OUTCOME_UNKNOWN', node: 'primary', successor: 'replica-1' }
+/** If a poll finds the other standby in the new timeline first, the old primary is left before its successor is known. */
+const SUCCESSOR = expect.stringMatching(/^(replica-1|another server)$/)
+const UNKNOWN = { code: 'TIDEMARK_OUTCOME_UNKNOWN', node: 'primary', successor: SUCCESSOR }
 
 let cluster: Cluster
 let db: Tidemark
