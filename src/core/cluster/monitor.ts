@@ -139,7 +139,8 @@ export class Monitor {
 
   /**
    * Asks all nodes for their positions soon. To be called when a read waits, a write was committed, or a connection
-   * broke. Cheap: several calls cause one question to each node. Does nothing before {@link start}.
+   * broke. Cheap: several calls cause one question to each node. Does nothing before {@link start}. While the
+   * monitor rests, it calls `wake` instead.
    */
   nudge(): void {
     if (this.#state === 'resting') this.#wake?.()
