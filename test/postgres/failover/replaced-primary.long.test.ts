@@ -44,7 +44,8 @@ async function start(): Promise<void> {
 test('a frozen primary is replaced: reads move on, everything else says that its outcome is unknown', async () => {
   await start()
   // No time-out is configured: nothing but the failover ends what is sent to the frozen server.
-  db = await openWaiting(cluster, { pool: { max: 20 } })
+  // The uncertain session waits for one poll of the primary. If no server has taken over by then, its read is refused.
+  db = await openWaiting(cluster, { pool: { max: 20 }, pollTimeoutMs: 7_000 })
   const [idle, busy, committing, reading] = await Promise.all([1, 2, 3, 4].map(() => db.pool.connect()))
   for (const client of [idle!, busy!, committing!, reading!]) await client.query('BEGIN')
   for (const client of [idle!, busy!, committing!]) await client.query(SAVE, ['in a transaction'])
