@@ -67,6 +67,7 @@ test.each([
   [3002357, 'two servers take writes in timelines of the same number, and nothing tells their order'],
   [4405267, 'a frozen server is being promoted when its time in the cluster ends'],
   [5152220, 'a reader without a session meets the rows of two primaries on one replica'],
+  [6005569, 'a stale read and a fenced one end at the same moment, both without a session'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])

@@ -16,9 +16,7 @@ function named(kind: string, what: string): string {
 export function observeEvents(world: SimWorld): () => void {
   const { tally } = world
   const listeners: { readonly [K in keyof Events]?: (event: Events[K]) => void } = {
-    'tidemark:read': outcome => {
-      const { rung, guarantee } = outcome
-      world.served(outcome)
+    'tidemark:read': ({ rung, guarantee }) => {
       tally.add(named('rung', rung))
       tally.add(named('guarantee', guarantee))
     },

@@ -89,12 +89,12 @@ export async function readSessionless(step: SessionlessReadStep, world: SimWorld
   try {
     const rows = await running.db[step.hasCommitWait ? 'readWithCommitWait' : 'readLatest'](step.keys, {
       ladder: step.ladder && ladderOf(step.ladder),
+      onServed: outcome => noteOutcome(noted, outcome, step.ladder ?? router.plan.strategy),
     })
     noted.reads = valuesOf(rows)
     noted.status = 'ok'
     noted.trusted = trusted()
     noted.mixes = mixesIn(world.cluster)
-    noteOutcome(noted, world.outcomeFor(noted.asked), step.ladder ?? router.plan.strategy)
   } catch (error) {
     noted.status = 'failed'
     noted.error = error instanceof TidemarkError ? error.code : 'other'

@@ -1,5 +1,4 @@
 /** The world in which a schedule runs: the simulation, the servers, routers and devices, and all records. */
-import type { Outcome } from '../../src/core/events/outcome.js'
 import { lineageOf } from '../../src/core/position/lineage.js'
 import { memoryTokenStore } from '../../src/core/session/token-store.js'
 import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
@@ -73,8 +72,6 @@ export class SimWorld {
   hasLostTail = false
   /** Whether two servers have written at the same time. */
   rivalHistories = false
-  /** The outcomes of the reads that were served at the latest such moment. */
-  #served: { readonly at: number; readonly outcomes: Outcome[] } | undefined
   /** Each end of a server that took writes, with its last values. */
   readonly #endedWriters: { readonly id: string; readonly at: number; readonly values: Values }[] = []
   readonly #forgetful: ForgetfulCacheStore
@@ -238,21 +235,6 @@ export class SimWorld {
   shows(writes: readonly WrittenValue[] = []): boolean {
     const shown = new Set(this.cluster.ids.flatMap(id => [...this.cluster.server(id).data.values()].map(({ value }) => value)))
     return writes.every(([, value]) => shown.has(value))
-  }
-
-  served(outcome: Outcome): void {
-    const at = this.simulation.now()
-    if (this.#served?.at === at) this.#served.outcomes.push(outcome)
-    else this.#served = { at, outcomes: [outcome] }
-  }
-
-  /**
-   * The outcome of a read without a session that has just been served. Only an event tells it, and events name no read. If one
-   * cause has ended several reads at this moment, the guarantee tells them apart.
-   */
-  outcomeFor(asked: AskedGuarantee): Outcome | undefined {
-    const outcomes = this.#served?.outcomes ?? []
-    return outcomes.findLast(({ guarantee }) => guarantee === asked) ?? outcomes.at(-1)
   }
 
   note(text: string): void {

@@ -1,4 +1,5 @@
 /** Sessions on simulated servers, with their reads, writes and transactions. */
+import type { Outcome } from '../../core/events/outcome.js'
 import { type ReadScope, tokenlessOf } from '../../core/execution/execution-context.js'
 import type { Executor } from '../../core/execution/executor.js'
 import type { OwnValue } from '../../core/execution/own-values.js'
@@ -6,7 +7,7 @@ import { readSoonest } from '../../core/regions/read-soonest.js'
 import type { Ladder } from '../../core/routing/ladder.js'
 import type { WritePolicy } from '../../core/routing/write-policy.js'
 import { Session, type SessionContext, type SessionOptions, type Tokens } from '../../core/session/session.js'
-import { FLAG, LADDER, oneOf, SCOPE, SIGNAL, TEXT, WRITE_POLICY } from '../../core/support/kinds.js'
+import { CALLBACK, FLAG, LADDER, oneOf, SCOPE, SIGNAL, TEXT, WRITE_POLICY } from '../../core/support/kinds.js'
 import { checkOptions, type Kinds } from '../../core/support/options.js'
 import { scopeIds } from '../../core/token/scope.js'
 import type { SimulatedLease } from './connection-pool.js'
@@ -26,9 +27,11 @@ export interface ReadOptions {
   readonly guarantee?: 'latest' | undefined
   /** Ends the statement early. */
   readonly signal?: AbortSignal | undefined
+  /** @internal Gets the outcome of this read. Events name no read, and a read without a session has no `lastOutcome`. */
+  readonly onServed?: ((outcome: Outcome) => void) | undefined
 }
 
-export interface WriteOptions extends Omit<ReadOptions, 'ladder' | 'guarantee'> {
+export interface WriteOptions extends Omit<ReadOptions, 'ladder' | 'guarantee' | 'onServed'> {
   /** Which nodes must have applied this write before it counts as done. Default: the policy of the database. */
   readonly writePolicy?: WritePolicy | undefined
   /** Commits as with `synchronous_commit = off`. Default false. */
@@ -36,7 +39,7 @@ export interface WriteOptions extends Omit<ReadOptions, 'ladder' | 'guarantee'> 
 }
 
 const COMMON_OPTIONS = { scope: SCOPE, cache: TEXT, signal: SIGNAL }
-const READ_OPTIONS: Kinds<ReadOptions> = { ...COMMON_OPTIONS, ladder: LADDER, guarantee: oneOf('latest') }
+const READ_OPTIONS: Kinds<ReadOptions> = { ...COMMON_OPTIONS, ladder: LADDER, guarantee: oneOf('latest'), onServed: CALLBACK }
 const WRITE_OPTIONS: Kinds<WriteOptions> = { ...COMMON_OPTIONS, writePolicy: WRITE_POLICY, asyncCommit: FLAG }
 
 /** The parts of a database that its sessions use. */
@@ -99,11 +102,11 @@ export function readKeys(
   options: ReadOptions,
 ): Promise<readonly Row[]> {
   checkOptions('read()', options, READ_OPTIONS)
-  const { scope: scopes, cache, ladder, signal, guarantee } = options
+  const { scope: scopes, cache, ladder, signal, guarantee, onServed } = options
   const tables = () => keys.map(tableOf)
   return executor.read(
     scope,
-    { ladder, signal, guarantee, tables, scopes: scopeIds(scopes), own: ownRows(cache) },
+    { ladder, signal, guarantee, onServed, tables, scopes: scopeIds(scopes), own: ownRows(cache) },
     (lease, node, form) => sendRead({ lease, target: executor.targetOf(node), signal }, keys, form),
   )
 }
