@@ -68,6 +68,7 @@ test.each([
   [4405267, 'a frozen server is being promoted when its time in the cluster ends'],
   [5152220, 'a reader without a session meets the rows of two primaries on one replica'],
   [6005569, 'a stale read and a fenced one end at the same moment, both without a session'],
+  [6013045, 'a failover keeps a commit of one domain, and loses an earlier one of another domain'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])

@@ -58,7 +58,7 @@ export async function judgeWorld(world: SimWorld): Promise<readonly HistoryRecor
   }
   // After the checker: if both find a violation, the checker's rules explain it better.
   judgeServers(operations, truth, violations)
-  if (plan.numbered !== undefined && !rivals) judgeDiverged(operations, truth, violations)
+  if (plan.numbered !== undefined && !rivals) judgeDiverged(operations, truth, world.endedWriters, violations)
   return records
 }
 

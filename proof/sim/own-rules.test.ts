@@ -1,9 +1,10 @@
 import { expect, test } from 'vitest'
 import { checkHistory } from '../../src/testing/history/check-history.js'
 import { isOfOneMoment, isUnheard } from './exclusions.js'
-import { judgeOwnCaches, Violations } from './own-rules.js'
+import { judgeDiverged, judgeOwnCaches, Violations } from './own-rules.js'
 import { type Noted, recordOf } from './recorder.js'
 import { SimWorld } from './sim-world.js'
+import { Truth } from './truth.js'
 
 const BASE = { session: 'ada', user: 'ada', device: 'ada-1', asked: 'read-your-writes' } as const
 /** Another user writes a value. She reads it, but the response is lost. Later her cache serves the value. */
@@ -98,4 +99,33 @@ test('`newest-primary` excuses a write only if a primary with the newest timelin
     return SimWorld.prototype.lacks.call({ cluster } as never, '7/2', [['k', 'k.1']])
   }
   expect([lacks(2, false), lacks(1, false), lacks(3, false), lacks(2, true)]).toEqual([false, true, true, true])
+})
+
+test('a lost write may be shown to a session that wrote before the loss, and not to one that wrote after it', () => {
+  const truth = new Truth(
+    [
+      { type: 'version', key: 'a', value: 'lost', prev: null },
+      { type: 'version', key: 'b', value: 'kept', prev: null },
+    ],
+    [{ type: 'final', key: 'b', value: 'kept' }],
+    new Map([
+      ['a lost', 1],
+      ['b kept', 5],
+    ]),
+  )
+  const values = new Map([['a', 'lost']])
+  const operations: Noted[] = [
+    { ...BASE, id: 1, start: 2, end: 6, status: 'ok', writes: [['b', 'kept', null]] },
+    { ...BASE, id: 2, start: 7, end: 8, status: 'ok', reads: [['a', 'lost']], served: values },
+  ]
+  const broken = (...ends: number[]) => {
+    const violations = new Violations()
+    const ended = ends.map(at => ({ id: 'db-1', at, values }))
+    judgeDiverged(operations, truth, ended, violations)
+    return violations.all.map(({ rule }) => rule)
+  }
+  expect(broken(3)).toEqual(['lost-stays-lost'])
+  expect(broken(9)).toEqual([])
+  // The first failover has kept the write.
+  expect(broken(3, 9)).toEqual([])
 })

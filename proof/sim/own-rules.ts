@@ -5,6 +5,7 @@
 import { isInDoubtElsewhere, isUnderWay, isUnknownTo } from './exclusions.js'
 import type { Noted } from './recorder.js'
 import type { Violation } from './seed-report.js'
+import type { EndedWriter } from './sim-world.js'
 import type { Truth } from './truth.js'
 
 export const OWN_RULES = Object.freeze({
@@ -152,13 +153,27 @@ export function judgeServers(operations: readonly Noted[], truth: Truth, violati
   }
 }
 
-/** Checks that no replica shows a lost write beside a later one. Only for worlds in which one server writes at a time. */
-export function judgeDiverged(operations: readonly Noted[], truth: Truth, violations: Violations): void {
+/**
+ * Checks that no replica shows a lost write to a session that has written after the loss. Only for worlds in which one server
+ * writes at a time.
+ *
+ * A write is lost when the last primary that has it ends. A later commit that survives does not prove that this time has come:
+ * replicas apply domains independently, so a failover can keep that commit and lose the earlier one.
+ */
+export function judgeDiverged(
+  operations: readonly Noted[],
+  truth: Truth,
+  ended: readonly EndedWriter[],
+  violations: Violations,
+): void {
+  const lostAt = (key: string, value: string) =>
+    ended.findLast(({ values }) => truth.includes(key, values.get(key) ?? null, value))?.at ?? truth.shownAt(key, value)
   const kept = writesOf(operations).filter(({ by, key, value }) => by.status === 'ok' && truth.isKept(key, value))
   for (const { id, session, start, served, achieved, reads = [] } of operations) {
     const lost = reads.find(([key, value]) => value !== null && !truth.isKept(key, value))
     if (lost === undefined || served === undefined || achieved === 'eventual') continue
-    const isLater = ({ by }: Write) => by.session === session && by.end! <= start && by.start > truth.shownAt(lost[0], lost[1]!)
+    const since = lostAt(lost[0], lost[1]!)
+    const isLater = ({ by, key, value }: Write) => by.session === session && by.end! <= start && truth.shownAt(key, value) > since
     const later = kept.find(isLater)
     if (later === undefined) continue
     const words = `${OWN_RULES['lost-stays-lost']}; but operation ${id} shows ${lost[1]}, after operation ${later.by.id} had written`

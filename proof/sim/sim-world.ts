@@ -26,6 +26,13 @@ export interface WorldEvent {
   readonly text: string
 }
 
+/** An end of a server that took writes, with its last values. */
+export interface EndedWriter {
+  readonly id: string
+  readonly at: number
+  readonly values: Values
+}
+
 /** The most genuine tokens to keep for forgeries. */
 const MAX_ISSUED = 16
 /** The capacity of stores and caches. It is a little larger than the number of users and keys. */
@@ -72,8 +79,8 @@ export class SimWorld {
   hasLostTail = false
   /** Whether two servers have written at the same time. */
   rivalHistories = false
-  /** Each end of a server that took writes, with its last values. */
-  readonly #endedWriters: { readonly id: string; readonly at: number; readonly values: Values }[] = []
+  /** In the order of their ends. */
+  readonly endedWriters: EndedWriter[] = []
   readonly #forgetful: ForgetfulCacheStore
   readonly #newDevice: (plan: DevicePlan) => Device
   #newDevices = 0
@@ -99,7 +106,7 @@ export class SimWorld {
     this.cluster.onServer = server => {
       const { id } = server
       server.onEnd = () => {
-        if (!server.recovering) this.#endedWriters.push({ id, at: now(), values: this.look(id)!.values })
+        if (!server.recovering) this.endedWriters.push({ id, at: now(), values: this.look(id)!.values })
       }
       if (isNumbered(server)) reused.watchServer(server)
     }
@@ -194,7 +201,7 @@ export class SimWorld {
       // The second primary may appear while the read waits.
       if (id === undefined || (this.plan.latest === undefined && !(this.joinsDevices && this.rivalHistories))) return []
       const { state, recovering } = this.cluster.server(id)
-      const ended = this.#endedWriters.filter(each => each.id === id && each.at >= since).map(({ values }) => values)
+      const ended = this.endedWriters.filter(each => each.id === id && each.at >= since).map(({ values }) => values)
       return state === 'running' && !recovering ? [...ended, this.look(id)!.values] : ended
     }
   }
