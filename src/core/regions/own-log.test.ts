@@ -62,7 +62,7 @@ test('a row that cannot be written is tried about once a second', async () => {
   expect(tries).toBeLessThan(15)
 })
 
-test('a first row that could not be written follows later, so that the positions count again', async () => {
+test.each(['a write', 'a waiting request'])('a first row that could not be written for %s follows later', async who => {
   const clock = new VirtualClock()
   let mayWrite = false
   const written: string[] = []
@@ -77,8 +77,9 @@ test('a first row that could not be written follows later, so that the positions
     arrived: () => Promise.reject(new Error('not asked here')),
   }
   const log = new OwnLog(rows, clock, () => {})
-  await log.begin('eu/1')
-  log.wrote({ lineage: 'eu/1', offset: 5n })
+  const entry = { lineage: 'eu/1', offset: 5n }
+  if (who === 'a write') await log.begin('eu/1')?.then(() => log.wrote(entry))
+  else log.announce(entry)
   await clock.advance(3_000)
   expect(written).toEqual([])
   mayWrite = true

@@ -26,7 +26,7 @@ export class OwnLog {
   readonly #begun = new Map<string, Promise<void>>()
   /** This region's histories to which writes may go. */
   readonly #open = new Set<string>()
-  /** Those of them whose first row could not be written yet. */
+  /** The histories whose first row must be written before the next row with a position. */
   readonly #withoutFirstRow = new Set<string>()
   /** The newest write. */
   #newest: PositionEntry | undefined
@@ -65,18 +65,13 @@ export class OwnLog {
     this.#timer = this.#clock.setTimer(() => void inBackground(() => this.#mark(entry)), waitMs, { keepAlive: true })
   }
 
-  /** Makes sure that a row with the position `entry`, or a later one, will be written soon. Returns at once. */
+  /**
+   * Makes sure that a row with the position `entry`, or a later one, will be written soon. Returns at once. A row that
+   * cannot be written is tried again, since a request waits for it.
+   */
   announce(entry: PositionEntry): void {
-    const { lineage } = entry
-    const begun = this.#open.has(lineage) ? Promise.resolve() : this.#rows.begin(lineage)
-    begun.then(
-      () => {
-        this.#open.add(lineage)
-        this.wrote(entry)
-      },
-      // The next call of `announce` tries again to write the row.
-      () => {},
-    )
+    if (!this.#open.has(entry.lineage)) this.#withoutFirstRow.add(entry.lineage)
+    this.wrote(entry)
   }
 
   close(): void {
@@ -122,6 +117,7 @@ export class OwnLog {
     if (this.#withoutFirstRow.has(lineage)) {
       await this.#rows.begin(lineage)
       this.#withoutFirstRow.delete(lineage)
+      this.#open.add(lineage)
     }
     return this.#rows.mark(lineage, offset)
   }
