@@ -69,6 +69,7 @@ test.each([
   [5152220, 'a reader without a session meets the rows of two primaries on one replica'],
   [6005569, 'a stale read and a fenced one end at the same moment, both without a session'],
   [6013045, 'a failover keeps a commit of one domain, and loses an earlier one of another domain'],
+  [6022619, 'one of two primaries with one timeline number commits a write, and is rebuilt while the answer is held'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])
@@ -84,6 +85,11 @@ test('seed 314956: a region fails over while a request waits for it, and the nex
 test('seed 997192: a primary tells which writes have arrived, and dies before it tells its position', async () => {
   const { violations, operations } = await playRegions(STORED.find(each => each.seed === 997192))
   expect([violations, operations]).toEqual([[], 22])
+})
+
+test('seed 6021532: a primary crashes while another region writes its first row', async () => {
+  const { violations, operations } = await playRegions(STORED.find(each => each.seed === 6021532))
+  expect([violations, operations]).toEqual([[], 11])
 })
 
 test('seed 2100977: a new device cannot ask a region, goes there, and comes back to write', async () => {

@@ -164,6 +164,7 @@ function watchNewest(brought: Position, router: RouterProcess, running: Running,
   const { changes } = router
   const used = running.db.core.cluster.primary?.id === newest.id
   const isBrought = brought.offsetIn(newest.lineage) !== undefined
+  const lacks = world.watchLacks(newest.lineage)
   return writes => {
     const now = world.newest
     // Meanwhile, a stray may have taken over and gone again while the primary was silent.
@@ -173,7 +174,7 @@ function watchNewest(brought: Position, router: RouterProcess, running: Running,
     if (router.running !== running) return false
     // The router used the new primary, until another process decided for the old one. `watchPrimary` checks that.
     if (used && router.changes !== changes) return false
-    return (knew || (isBrought && router.overlooks(newest, since))) && world.lacks(newest.lineage, writes)
+    return (knew || (isBrought && router.overlooks(newest, since))) && lacks(writes)
   }
 }
 

@@ -216,17 +216,20 @@ export class SimWorld {
   }
 
   /**
-   * Whether no primary of this history has all these new values in its log. Two promotions may begin timelines of one number.
-   * Until a router renumbers one, neither is the older, and a standby or a token speaks for both.
+   * Call this when a write begins. The returned function tells whether no primary of this history has logged all its values. Two
+   * promotions may begin timelines of one number. Until a router renumbers one, neither is the older, and a standby or a token
+   * speaks for both. One of them may be rebuilt before the write's answer arrives, so its log is kept.
    */
-  lacks(lineage: string, writes: readonly WrittenValue[]): boolean {
-    const has = ({ wal }: Server, value: string) =>
-      wal.records.some(({ versions }) => versions.some(each => each.value === value))
-    return !this.cluster.ids
-      .map(id => this.cluster.server(id))
-      .some(
-        server => !server.recovering && lineageWrittenBy(server) === lineage && writes.every(([, value]) => has(server, value)),
-      )
+  watchLacks(lineage: string): (writes: readonly WrittenValue[]) => boolean {
+    const logs = () =>
+      this.cluster.ids
+        .map(id => this.cluster.server(id))
+        .filter(server => !server.recovering && lineageWrittenBy(server) === lineage)
+        .map(({ wal }) => wal)
+    const has = ({ records }: Server['wal'], value: string) =>
+      records.some(({ versions }) => versions.some(each => each.value === value))
+    const earlier = logs()
+    return writes => ![...earlier, ...logs()].some(wal => writes.every(([, value]) => has(wal, value)))
   }
 
   /**
