@@ -517,8 +517,24 @@ describe('rule 8: there is one primary', () => {
         cluster.observe(cluster.node('r1'), promoted(10, 0))
         cluster.observe(cluster.node('r2'), answer('replica', 90, 20, { epoch: 2, decided: told }))
         expect(primaryOf(cluster)).toEqual(['r1', T2])
+        fallSilent(cluster, 'r1')
         cluster.observe(cluster.node('p'), old(30, 2))
         expect(primaryOf(cluster)[0]).toBe(primary)
+      }
+    })
+
+    test.each([
+      ['with the same number is outbid', 1, ['r1', ['r1', 2]]],
+      ['with a greater number is outbid', 2, ['r1', ['r1', 3]]],
+      ['of the operator is obeyed', 1_000, ['p', undefined]],
+    ])('while a standby follows the newer history, one for the older history %s', (_, decided, expected) => {
+      const cluster = clusterAt(100, 80, 100, 100)
+      for (const at of [10, 20]) {
+        cluster.observe(cluster.node('r1'), promoted(at, 1))
+        cluster.observe(cluster.node('r2'), answer('replica', 90, at, { epoch: 2, decided: 1 }))
+        cluster.observe(cluster.node('r3'), answer('replica', 100, at))
+        cluster.observe(cluster.node('p'), old(at, decided))
+        expect([primaryOf(cluster)[0], decisionOf(cluster)]).toEqual(expected)
       }
     })
 

@@ -10,7 +10,8 @@
  *
  * 1. An authority has chosen: the operator, or whatever chooses the primary in this installation. Tidemark follows it.
  * 2. A stored decision for another server is newer than that for the primary in use. See "Decisions" below.
- * 3. A standby follows a newer history. Somebody has set this up, so that history is meant to go on.
+ * 3. A standby follows a newer history. Somebody has set this up, so that history is meant to go on. Against this, only
+ *    a decision of the operator counts.
  * 4. The primary in use answers. It stays the primary. A server that was promoted beside it is a *stray*, and remains
  *    one when the primary falls silent later.
  * 5. The primary in use has restarted, and a standby still follows it. It stays the primary. A server that was
@@ -210,7 +211,7 @@ export class Succession {
     const previous = this.held
     this.toRenumber = undefined
     this.#isTied = false
-    const decided = this.appointed === undefined ? this.#judge(live, nodes) : this.#obey(this.appointed, live)
+    const decided = this.appointed === undefined ? this.#weigh(live, nodes) : this.#obey(this.appointed, live)
     if (typeof decided !== 'object') return decided
     if (decided.node === previous?.node) decided.decided = Math.max(decided.decided, previous.decided)
     const rivals = previous === undefined ? live : [...live, previous]
@@ -247,6 +248,26 @@ export class Succession {
     return `${appointed.id} was chosen as the primary, and ${state}: until it takes writes, nothing is written anywhere. Promote or start it, or choose another one.`
   }
 
+  /**
+   * A standby of a newer history also counts against a server that a decision has just chosen. Otherwise the next answer would
+   * undo the choice: writes in between would be lost, and processes could outbid each other for a long time.
+   */
+  #weigh(live: readonly Claim[], nodes: readonly Node[]): Claim | string | undefined {
+    const judged = this.#judge(live, nodes)
+    if (typeof judged !== 'object') return judged
+    const followed = this.#followedAfter(judged, live, nodes)
+    if (typeof followed === 'object') this.#outbid(followed, [judged])
+    return followed ?? judged
+  }
+
+  /** The server with a newer history than `older` that a standby follows, unless the operator has decided against it. */
+  #followedAfter(older: Claim, live: readonly Claim[], nodes: readonly Node[]): Claim | string | undefined {
+    // If two histories have the same number, the followers are not those of the stray.
+    const isLater = ({ epoch, decided }: Claim) => epoch > older.epoch && operatorRankOf(decided) >= operatorRankOf(older.decided)
+    const followed = live.filter(claim => isLater(claim) && isFollowed(claim, nodes))
+    return followed.length === 0 ? undefined : this.#noteTie(meantOf(followed))
+  }
+
   #judge(live: readonly Claim[], nodes: readonly Node[]): Claim | string | undefined {
     // The primary follows another server now: it has been replaced, or will be a standby of the next primary.
     if (this.held?.node.reachable && this.held.node.role !== 'primary') this.held = undefined
@@ -263,10 +284,8 @@ export class Succession {
     const isOpen = (claim: Claim) => own !== undefined && this.#isHeir(claim) && !this.#isOperatorsChoice(claim)
     const later = others.filter(claim => outranks(claim, held, nodes) && !isOpen(claim))
     if (later.length > 0) return this.#follow(newestOf(later, ({ decided }) => decided)!)
-    // If two histories have the same number, the followers are not those of the stray.
-    const isLater = (claim: Claim) => claim.epoch > held.epoch && operatorRankOf(claim.decided) >= operatorRankOf(held.decided)
-    const followed = live.filter(claim => isLater(claim) && isFollowed(claim, nodes))
-    if (followed.length > 0) return this.#noteTie(meantOf(followed))
+    const followed = this.#followedAfter(held, live, nodes)
+    if (followed !== undefined) return followed
     const pointedAt = others.find(claim => claim.decided >= held.decided && isPointedAt(claim, held, nodes))
     if (pointedAt !== undefined) return this.#follow(pointedAt)
     const isSilent = own === undefined && held.node.unanswered >= SILENT_AFTER
