@@ -71,6 +71,7 @@ test.each([
   [6013045, 'a failover keeps a commit of one domain, and loses an earlier one of another domain'],
   [6022619, 'one of two primaries with one timeline number commits a write, and is rebuilt while the answer is held'],
   [6030708, 'processes decide for different primaries at the same time, and a standby follows each'],
+  [6047263, 'a standby is removed while the primary is asked for its history, and would be asked next'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])

@@ -136,8 +136,11 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     const router = new Router(cluster, this.#waitingRoom, clock)
     const connected = () => this.#regions
     router.writeQuorum = () => this.acknowledgedBy
-    const readHistory = async (node: Node, epoch: number) =>
-      this.#engine.history?.(this.#byNode.get(node)!, epoch, HISTORY_TIMEOUT_MS)
+    const readHistory = async (node: Node, epoch: number) => {
+      // The node may have been removed while another one was asked.
+      const target = this.#byNode.get(node)
+      return target && this.#engine.history?.(target, epoch, HISTORY_TIMEOUT_MS)
+    }
     return new Executor({
       engine: this.#engine,
       cluster,
