@@ -4,7 +4,6 @@ import type { Connection } from '../../src/engines/simulated/connection.js'
 import type { Server } from '../../src/engines/simulated/server.js'
 import type { Row } from '../../src/engines/simulated/statements.js'
 import { LONGEST_MS, noteOutcome, valuesOf, writtenOf } from './actions.js'
-import { mixesIn } from './mixes.js'
 import type { Noted } from './recorder.js'
 import type { OutsideWriteStep, SessionlessReadStep } from './schedule.js'
 import type { SimWorld } from './sim-world.js'
@@ -94,7 +93,7 @@ export async function readSessionless(step: SessionlessReadStep, world: SimWorld
     noted.reads = valuesOf(rows)
     noted.status = 'ok'
     noted.trusted = trusted()
-    noted.mixes = mixesIn(world.cluster)
+    noted.mixes = world.mixesSince(noted.start)
   } catch (error) {
     noted.status = 'failed'
     noted.error = error instanceof TidemarkError ? error.code : 'other'

@@ -11,7 +11,6 @@ import type { AskedGuarantee } from '../../src/testing/history/record.js'
 import { act, type Overlooked } from './actions.js'
 import type { Device } from './device.js'
 import { forge } from './forged-token.js'
-import { mixesIn } from './mixes.js'
 import { OWN_RULES } from './own-rules.js'
 import type { Noted } from './recorder.js'
 import type { RouterProcess, Running } from './router-process.js'
@@ -125,7 +124,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
         if (each.doubted) each.doubted = world.shows(each.writes)
         if (isTokenless && !isAmbiguous()) each.tokenless = true
         if (isUnaided) each.unaided = true
-        if (each.reads !== undefined) each.mixes = mixesIn(world.cluster)
+        if (each.reads !== undefined) each.mixes = world.mixesSince(each.start)
         if (wasAstray || isAstray()) each.astray = true
         each.onRightPrimary = [before, world.valuesOnRightPrimary(router)].filter(values => values !== undefined)
       }),

@@ -11,6 +11,7 @@ import { Device } from './device.js'
 import { FillWatch } from './fill-watch.js'
 import { Flakiness, ForgetfulCacheStore, flakyCacheStore, flakyTokenStore, SLOW_GET_MS } from './flaky-stores.js'
 import type { IssuedToken } from './forged-token.js'
+import { type Mix, mixesIn } from './mixes.js'
 import { OWN_RULES, Violations } from './own-rules.js'
 import { Recorder, type Trusted, type Values } from './recorder.js'
 import { isNumbered, lineageOf as numberedLineageOf, ReusedNumbers } from './reused-numbers.js'
@@ -81,6 +82,8 @@ export class SimWorld {
   rivalHistories = false
   /** In the order of their ends. */
   readonly endedWriters: EndedWriter[] = []
+  /** The mixes on the replicas at each end of a server. */
+  readonly #endedMixes: { readonly at: number; readonly mixes: readonly Mix[] }[] = []
   readonly #forgetful: ForgetfulCacheStore
   readonly #newDevice: (plan: DevicePlan) => Device
   #newDevices = 0
@@ -106,6 +109,7 @@ export class SimWorld {
     this.cluster.onServer = server => {
       const { id } = server
       server.onEnd = () => {
+        this.#endedMixes.push({ at: now(), mixes: mixesIn(this.cluster) })
         if (!server.recovering) this.endedWriters.push({ id, at: now(), values: this.look(id)!.values })
       }
       if (isNumbered(server)) reused.watchServer(server)
@@ -245,6 +249,11 @@ export class SimWorld {
   shows(writes: readonly WrittenValue[] = []): boolean {
     const shown = new Set(this.cluster.ids.flatMap(id => [...this.cluster.server(id).data.values()].map(({ value }) => value)))
     return writes.every(([, value]) => shown.has(value))
+  }
+
+  /** The mixes that a read can have met, if it began at `start` and ends now. A rebuild may have ended one in between. */
+  mixesSince(start: number): readonly Mix[] {
+    return [...this.#endedMixes.filter(({ at }) => at >= start).flatMap(({ mixes }) => mixes), ...mixesIn(this.cluster)]
   }
 
   note(text: string): void {
