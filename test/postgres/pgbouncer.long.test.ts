@@ -335,7 +335,8 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
     // As with a plain pool: the documentation says so.
     ['transaction', 'stays with the pooler', 'a'],
   ])('pool_mode = %s: a setting %s', async (pool_mode, _, left) => {
-    await open({ pool: { max: 1 } }, { pool_mode })
+    // With a second server connection, a poll could hold the one with the setting while the query runs.
+    await open({ pool: { max: 1 } }, { pool_mode, default_pool_size: pool_mode === 'transaction' ? 1 : 3 })
     const client = await db.pool.connect()
     await client.query("SET app.tenant = 'a'")
     client.release()
