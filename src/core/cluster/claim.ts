@@ -163,11 +163,19 @@ export function splitBrain(writers: string, why: string, node: Node): string {
   return `${writers} take writes, and ${why}: nothing here tells which is the primary, so none is used (split brain). Stop the wrong one, ${repoint}or ${howToChoose(node)}`
 }
 
+/** The server with a newer history than `older` that a standby follows, unless the operator has decided against it. */
+export function followedAfter(older: Claim, live: readonly Claim[], nodes: readonly Node[]): Claim | string | undefined {
+  // If two histories have the same number, the followers are not those of the stray.
+  const isLater = ({ epoch, decided }: Claim) => epoch > older.epoch && operatorRankOf(decided) >= operatorRankOf(older.decided)
+  const followed = live.filter(claim => isLater(claim) && isFollowed(claim, nodes))
+  return followed.length === 0 ? undefined : meantOf(followed)
+}
+
 /**
  * Chooses among servers in whose histories standbys are. A stray comes last. A standby tells only the number of its
  * history. So if two of these servers write a history with that number, the result is a text that names both.
  */
-export function meantOf(followed: readonly Claim[]): Claim | string {
+function meantOf(followed: readonly Claim[]): Claim | string {
   const first = followed.find(({ isStray }) => !isStray) ?? followed[0]!
   const equals = followed.filter(({ lineage, isStray }) => lineage === first.lineage && isStray === first.isStray)
   return soleOf(equals, 'standbys may follow either')!

@@ -65,6 +65,7 @@ import {
   type Claim,
   countsAsEvidence,
   FIRST_EPOCH,
+  followedAfter,
   howToChoose,
   isFollowed,
   isLive,
@@ -72,7 +73,6 @@ import {
   isStillPrimary,
   type KnownBefore,
   lastPromotedOf,
-  meantOf,
   nameOf,
   newerElsewhere,
   newestOf,
@@ -255,17 +255,9 @@ export class Succession {
   #weigh(live: readonly Claim[], nodes: readonly Node[]): Claim | string | undefined {
     const judged = this.#judge(live, nodes)
     if (typeof judged !== 'object') return judged
-    const followed = this.#followedAfter(judged, live, nodes)
+    const followed = this.#noteTie(followedAfter(judged, live, nodes))
     if (typeof followed === 'object') this.#outbid(followed, [judged])
     return followed ?? judged
-  }
-
-  /** The server with a newer history than `older` that a standby follows, unless the operator has decided against it. */
-  #followedAfter(older: Claim, live: readonly Claim[], nodes: readonly Node[]): Claim | string | undefined {
-    // If two histories have the same number, the followers are not those of the stray.
-    const isLater = ({ epoch, decided }: Claim) => epoch > older.epoch && operatorRankOf(decided) >= operatorRankOf(older.decided)
-    const followed = live.filter(claim => isLater(claim) && isFollowed(claim, nodes))
-    return followed.length === 0 ? undefined : this.#noteTie(meantOf(followed))
   }
 
   #judge(live: readonly Claim[], nodes: readonly Node[]): Claim | string | undefined {
@@ -284,8 +276,8 @@ export class Succession {
     const isOpen = (claim: Claim) => own !== undefined && this.#isHeir(claim) && !this.#isOperatorsChoice(claim)
     const later = others.filter(claim => outranks(claim, held, nodes) && !isOpen(claim))
     if (later.length > 0) return this.#follow(newestOf(later, ({ decided }) => decided)!)
-    const followed = this.#followedAfter(held, live, nodes)
-    if (followed !== undefined) return followed
+    const followed = followedAfter(held, live, nodes)
+    if (followed !== undefined) return this.#noteTie(followed)
     const pointedAt = others.find(claim => claim.decided >= held.decided && isPointedAt(claim, held, nodes))
     if (pointedAt !== undefined) return this.#follow(pointedAt)
     const isSilent = own === undefined && held.node.unanswered >= SILENT_AFTER

@@ -67,7 +67,7 @@ export class OwnLog {
 
   /**
    * Makes sure that a row with the position `entry`, or a later one, will be written soon. Returns at once. A row that
-   * cannot be written is tried again, since a request waits for it.
+   * cannot be written is tried again once a second, until `close`.
    */
   announce(entry: PositionEntry): void {
     if (!this.#open.has(entry.lineage)) this.#withoutFirstRow.add(entry.lineage)
