@@ -12,7 +12,7 @@ import { DEADLINE_MS } from './protocol.js'
 import { runRegionsCommand } from './regions/command.js'
 import { REGION_FAULTS } from './regions/faults.js'
 import { describe, describeViolations } from './report.js'
-import { type ChaosOptions, runChaos } from './run-chaos.js'
+import { type ChaosOptions, type ChaosRun, RoundError, runChaos } from './run-chaos.js'
 import { FAULT_KINDS } from './schedule.js'
 import type { Trace } from './trace.js'
 import { holds, judge, missing } from './verdict.js'
@@ -93,20 +93,30 @@ function faultsOf<T extends string>(list: string | undefined, known: readonly T[
 }
 
 async function run(settings: Settings, terminal: Terminal): Promise<number> {
-  const chaos = await runChaos({
-    ...settings,
-    signal: terminal.signal,
-    onProgress: ({ elapsedMs, operations, doing }) =>
-      terminal.progress(`${duration(elapsedMs)}, ${operations} requests: ${doing}`),
-  })
+  const fail = async (trace: Trace) => {
+    for (const path of await keep(trace, nameOf(settings))) terminal.fail(`the history is in ${path}`)
+    return EXIT.FAILED
+  }
+  let chaos: ChaosRun
+  try {
+    chaos = await runChaos({
+      ...settings,
+      signal: terminal.signal,
+      onProgress: ({ elapsedMs, operations, doing }) =>
+        terminal.progress(`${duration(elapsedMs)}, ${operations} requests: ${doing}`),
+    })
+  } catch (error) {
+    if (!(error instanceof RoundError)) throw error
+    for (const line of `chaos: ${error.message}`.split('\n')) terminal.fail(line)
+    return fail(error.trace)
+  }
   terminal.progress('checking the history')
   const judged = await judge(chaos)
   const { verdict } = judged
   terminal.print(...(settings.json ? [JSON.stringify(verdict)] : describe(judged, DEADLINE_MS, terminal.paint)))
   if (!holds(verdict)) {
     if (settings.json) terminal.warn(describeViolations(judged).join('\n'))
-    for (const path of await keep(chaos.trace, nameOf(settings))) terminal.fail(`the history is in ${path}`)
-    return EXIT.FAILED
+    return fail(chaos.trace)
   }
   if (verdict.replicaReads === 0) {
     terminal.warn('nothing is proved, since no replica served a read with a guarantee')

@@ -132,6 +132,11 @@ export async function untilRouters(
   await until(holds, { timeoutMs, describe: () => `${what}; the routers said ${last.map(describeStatus).join(' | ')}` })
 }
 
+/** What each router says of the nodes now. */
+export async function describeRouters(routers: readonly Router[]): Promise<string> {
+  return (await Promise.all(routers.map(router => router.status().then(describeStatus, String)))).join(' | ')
+}
+
 function describeStatus(status: readonly ToolNodeStatus[] | undefined): string {
   if (status === undefined) return 'nothing'
   return status.map(({ node, role, usable, problem }) => `${node} ${usable ? role : `unusable (${problem})`}`).join(', ')

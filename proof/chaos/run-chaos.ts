@@ -1,6 +1,7 @@
 /** One run: starts a cluster, routers and clients, injects faults until the time is over, and then checks the history. */
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { describeError } from '../../src/cli/errors.js'
 import type { Cluster } from '../../src/testing/index.js'
 import { until } from '../../src/testing/until.js'
 import type { ToolEngine } from '../../src/verify/engines/tool-engine.js'
@@ -13,7 +14,7 @@ import { FAULTS } from './faults.js'
 import { HttpClient } from './http-client.js'
 import { KEYS, Load } from './load.js'
 import { versionsOn } from './promotion.js'
-import { type Router, startRouters, stopRouters, untilRouters } from './routers.js'
+import { describeRouters, type Router, startRouters, stopRouters, untilRouters } from './routers.js'
 import type { CountedFault, Scene } from './scene.js'
 import { FAULT_KINDS, type FaultKind, type Round, schedule } from './schedule.js'
 import { Trace } from './trace.js'
@@ -44,6 +45,17 @@ export interface ChaosRun {
   readonly faults: Readonly<Record<string, number>>
   readonly trace: Trace
   readonly proxy: boolean
+}
+
+/** A round of faults has failed. The message says what the routers and the clients saw. */
+export class RoundError extends Error {
+  /** The history up to then. */
+  readonly trace: Trace
+
+  constructor(message: string, trace: Trace) {
+    super(message)
+    this.trace = trace
+  }
 }
 
 const WHOLE_TIMEOUT_MS = 60_000
@@ -106,10 +118,22 @@ async function playRounds(scene: Scene, rounds: Iterator<Round, never>, trace: T
   await sleep(QUIET_MS, undefined, { signal })
   for (let played = 0; 'ms' in length ? elapsedMs() < length.ms : played < length.rounds; played++) {
     const round = rounds.next().value
-    say(round.map(({ kind, target }) => `${kind} ${target}`).join(', '))
-    await playRound(round, plan => FAULTS[plan.kind](scene, plan))
-    say('until the cluster is whole')
-    await untilWhole(scene)
+    const faults = round.map(({ kind, target }) => `${kind} ${target}`).join(', ')
+    const began = performance.now()
+    say(faults)
+    try {
+      await playRound(round, plan => FAULTS[plan.kind](scene, plan))
+      say('until the cluster is whole')
+      await untilWhole(scene)
+    } catch (error) {
+      const lines = [
+        `round ${played + 1} (${faults}) has failed: ${describeError(error)}`,
+        `The routers say: ${await describeRouters(scene.routers)}`,
+        'The writes of this round:',
+        ...trace.writesSince(began).map(([outcome, count]) => `  ${count} × ${outcome}`),
+      ]
+      throw new RoundError(lines.join('\n'), trace)
+    }
     say('quiet')
     await sleep(QUIET_MS, undefined, { signal })
   }

@@ -43,6 +43,17 @@ export class Trace {
     )
   }
 
+  /** How the writes that began at this time or later have ended, and how many in each way. The most frequent way comes first. */
+  writesSince(time: number): [outcome: string, count: number][] {
+    const counts = new Map<string, number>()
+    for (const { operation } of this.#noted) {
+      if (operation.start < time || operation.writes === undefined) continue
+      const outcome = operation.status === 'ok' ? 'acknowledged' : (operation.error ?? 'no answer')
+      counts.set(outcome, (counts.get(outcome) ?? 0) + 1)
+    }
+    return [...counts].sort((a, b) => b[1] - a[1])
+  }
+
   /** The longest wait of any request. */
   get worstStallMs(): number {
     return this.#noted.reduce((worst, { circumstances: { waitedMs = 0 } }) => Math.max(worst, waitedMs), 0)
