@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import mysql from 'mysql2/promise'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { describeEachFlavor, MYSQL_START_MS } from '../../../test/support/mysql-flavors.js'
 import { type Cluster, startMysqlCluster } from '../index.js'
 import { allProcesses, commandLine } from '../process-info.js'
@@ -119,6 +119,34 @@ describeEachFlavor('a test cluster', flavor => {
     await cluster.caughtUp()
     expect(await ids('replica-1')).toEqual(await ids('primary'))
   })
+
+  test(
+    'a replica that has received half a transaction can be paused, pointed elsewhere and promoted',
+    async () => {
+      const own = await startMysqlCluster({ flavor, replicas: 2 })
+      onTestFinished(() => own.close())
+      await own.query('primary', 'CREATE TABLE pages (body longtext)')
+      await own.caughtUp()
+      for (const node of own.replicas) {
+        await own.pauseReceiver(node)
+        await own.query(node, `SET GLOBAL ${flavor === 'mysql' ? 'replica' : 'slave'}_max_allowed_packet = 65536`)
+        await own.resumeReceiver(node)
+      }
+      // Each row is an event of its own. The second one is too large, so the receivers stop after the first.
+      await own.query('primary', "INSERT INTO pages VALUES (REPEAT('a', 20000)), (REPEAT('b', 200000))")
+      const errorOf = async (node: string) =>
+        (await own.query<{ Last_IO_Errno: number }>(node, 'SHOW REPLICA STATUS'))[0]!.Last_IO_Errno
+      for (const node of own.replicas) await expect.poll(() => errorOf(node)).not.toBe(0)
+      await own.kill('primary')
+      await own.pause('replica-2')
+      await own.promote('replica-1')
+      await own.resume('replica-2')
+      await own.query('replica-1', "INSERT INTO pages VALUES ('whole')")
+      await own.caughtUp()
+      expect(await own.query('replica-2', 'SELECT body FROM pages')).toEqual([{ body: 'whole' }])
+    },
+    MYSQL_START_MS,
+  )
 
   test('close removes all processes and files, also of a frozen node', async () => {
     const [row] = await cluster.query<{ data: string }>('primary', 'SELECT @@datadir AS data')

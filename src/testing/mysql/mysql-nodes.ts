@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { ClusterNodes, type ClusterParts, type Replication } from '../cluster-nodes.js'
 import { ClusterTimeoutError } from '../errors.js'
@@ -10,6 +11,9 @@ import { cloneRunning } from './mysql-files.js'
 import { DATABASE, type MysqlEnvironment, MysqlServer, REPLICATION_USER } from './mysql-server.js'
 
 type Status = Readonly<Record<string, string | number | undefined>>
+
+/** How long a replica may take to stop before it is helped. */
+const STOP_MS = 1_000
 
 /** The nodes of a MySQL or MariaDB test cluster. */
 export class MysqlNodes extends ClusterNodes<MysqlServer> {
@@ -44,7 +48,7 @@ export class MysqlNodes extends ClusterNodes<MysqlServer> {
         async query<Row extends object>(sql: string, values: readonly unknown[] = []) {
           const [rows] = await connection.query({ sql, timeout: timeoutMs }, [...values]).catch(error => {
             if (error.code !== 'PROTOCOL_SEQUENCE_TIMEOUT') throw error
-            throw new ClusterTimeoutError(`"${server.name}" had answered`, timeoutMs)
+            throw new ClusterTimeoutError(`"${server.name}" had answered ${sql.trim().split(/\s+/, 2).join(' ')}`, timeoutMs)
           })
           return (Array.isArray(rows) ? rows : []) as Row[]
         },
@@ -69,7 +73,7 @@ export class MysqlNodes extends ClusterNodes<MysqlServer> {
       const replication = this.replicas.get(server.name)
       if (!replication) return
       const port = server.relay?.port ?? replication.upstream.port
-      if (port !== server.sourcePort) await this.#changeSource(server, connection, port)
+      if (port !== server.sourcePort) await this.#changeSource(server, connection, port, timeoutMs)
       if (!server.paused) await connection.query('START REPLICA SQL_THREAD')
       await connection.query(`${replication.receiving ? 'START' : 'STOP'} REPLICA IO_THREAD`)
     })
@@ -98,7 +102,7 @@ export class MysqlNodes extends ClusterNodes<MysqlServer> {
 
   async pause(replica: MysqlServer, timeoutMs: number): Promise<void> {
     replica.paused = true
-    await this.connected(replica, timeoutMs, connection => connection.query('STOP REPLICA SQL_THREAD'))
+    await this.connected(replica, timeoutMs, connection => this.#stop(replica, connection, 'SQL_THREAD', timeoutMs))
   }
 
   async resume(replica: MysqlServer, timeoutMs: number): Promise<void> {
@@ -143,7 +147,8 @@ export class MysqlNodes extends ClusterNodes<MysqlServer> {
       await connection.query('STOP REPLICA IO_THREAD')
       const received = (await statusOf(connection))[this.#flavor.columns.received]
       await this.#untilApplied(replica.name, connection, String(received), timeoutMs)
-      for (const sql of ['STOP REPLICA', 'RESET REPLICA ALL', 'SET GLOBAL read_only = OFF']) await connection.query(sql)
+      await this.#stop(replica, connection, '', timeoutMs)
+      for (const sql of ['RESET REPLICA ALL', 'SET GLOBAL read_only = OFF']) await connection.query(sql)
     })
     replica.readOnly = false
     await replica.forgetSource()
@@ -160,9 +165,27 @@ export class MysqlNodes extends ClusterNodes<MysqlServer> {
     await this.takeRole(server, timeoutMs)
   }
 
-  async #changeSource(server: MysqlServer, connection: AdminConnection, port: number): Promise<void> {
+  /**
+   * Stops the replica's applier, and without `thread` its receiver, too. If the receiver has stopped inside a transaction, MySQL
+   * waits a minute for the rest, and then rolls it back. Ending an idle worker has the same effect at once.
+   */
+  async #stop(server: MysqlServer, connection: AdminConnection, thread: 'SQL_THREAD' | '', timeoutMs: number): Promise<void> {
+    const stopped = connection.query(`STOP REPLICA ${thread}`)
+    while (!(await Promise.race([stopped, sleep(STOP_MS, false, { ref: false })]))) {
+      await this.connected(server, timeoutMs, async other => {
+        const threads = await other.query<{ Id: number; State: string | null }>('SHOW PROCESSLIST')
+        const worker = threads.find(({ State }) => State === 'Waiting for an event from Coordinator')
+        if (worker === undefined || !threads.some(({ State }) => State?.includes('has read all relay log'))) return
+        // The worker may have ended by now.
+        await other.query(`KILL ${worker.Id}`).catch(() => {})
+      })
+    }
+  }
+
+  async #changeSource(server: MysqlServer, connection: AdminConnection, port: number, timeoutMs: number): Promise<void> {
     const { readOnly, continueOwnLog, changeSource } = this.#flavor
-    const first = server.sourcePort === undefined ? [`SET GLOBAL ${readOnly} = ON`, ...continueOwnLog] : ['STOP REPLICA']
+    if (server.sourcePort !== undefined) await this.#stop(server, connection, '', timeoutMs)
+    const first = server.sourcePort === undefined ? [`SET GLOBAL ${readOnly} = ON`, ...continueOwnLog] : []
     const login = { user: REPLICATION_USER, password: this.#environment.replicationPassword }
     for (const sql of [...first, changeSource({ ...login, port, gtids: this.#gtids })]) await connection.query(sql)
     server.sourcePort = port
