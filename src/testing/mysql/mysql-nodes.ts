@@ -12,7 +12,7 @@ import { DATABASE, type MysqlEnvironment, MysqlServer, REPLICATION_USER } from '
 
 type Status = Readonly<Record<string, string | number | undefined>>
 
-/** How long a replica may take to stop before it is helped. */
+/** After this time, `STOP REPLICA` may be waiting for the rest of a transaction. */
 const STOP_MS = 1_000
 
 /** The nodes of a MySQL or MariaDB test cluster. */
@@ -176,8 +176,10 @@ export class MysqlNodes extends ClusterNodes<MysqlServer> {
         const threads = await other.query<{ Id: number; State: string | null }>('SHOW PROCESSLIST')
         const worker = threads.find(({ State }) => State === 'Waiting for an event from Coordinator')
         if (worker === undefined || !threads.some(({ State }) => State?.includes('has read all relay log'))) return
-        // The worker may have ended by now.
-        await other.query(`KILL ${worker.Id}`).catch(() => {})
+        await other.query(`KILL ${worker.Id}`).catch(error => {
+          // The worker may have ended by now.
+          if (error.code !== 'ER_NO_SUCH_THREAD') throw error
+        })
       })
     }
   }
