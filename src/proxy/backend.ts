@@ -35,7 +35,7 @@ import { Refusal } from './wire/index.js'
 export const BACKEND_DEFAULTS = Object.freeze({ deferBegin: true, waitMs: 10, maxMessageBytes: 256 * 2 ** 20 })
 
 type Shared = 'name' | 'authority' | 'monitor' | 'logger' | 'latestByTable' | 'waitForCatalog' | 'commitWaitMs' | 'secret'
-type Limits = 'pollIntervalMs' | 'pollTimeoutMs' | 'connectTimeoutMs'
+type Limits = 'pollIntervalMs' | 'pollTimeoutMs' | 'connectTimeoutMs' | 'idleAfterMs'
 
 export interface ServerUrls {
   /** The servers' URLs, in any order. */

@@ -1,5 +1,6 @@
 /** Puts the proxy together: the listener logs clients in, and the backend routes their statements. */
 import { ConfigurationError } from '../core/support/errors.js'
+import { MAX_TIMER_MS } from '../core/support/kinds.js'
 import { withDefaults } from '../core/support/options.js'
 import { type Backend, type BackendOptions, openBackend } from './backend.js'
 import { AuthQuery } from './frontend/auth-query.js'
@@ -74,7 +75,9 @@ export async function startProxy(options: ProxyOptions): Promise<RunningProxy> {
   current.useUsers()
   const authority = typeof routing.authority === 'string' && { authority: withLibpqModes(routing.authority) }
   const { nodes, balanced, all } = current.urls
-  const backend = await openBackend({ ...routing, nodes, balanced, ...authority }).catch(error => {
+  // Logins may depend on the monitor's connection (`backend/secrets.ts`), so an idle proxy keeps it.
+  const awake = authQuery !== undefined && { idleAfterMs: MAX_TIMER_MS }
+  const backend = await openBackend({ ...routing, nodes, balanced, ...authority, ...awake }).catch(error => {
     throw explained(error, all)
   })
   const { connect, warn } = backend

@@ -162,6 +162,21 @@ describe('--auth-query', () => {
     expect(rights).toEqual([{ may: false }])
   })
 
+  test.each([
+    ['a new password', "password 'new'"],
+    ['no connection left', 'connection limit 0'],
+  ])("users log in while the proxy's own role has %s", async (_, change) => {
+    const nodes = cluster.urls.map(url => urlAt(portOf(url), 'proxy'))
+    const proxy = await proxyOf({ nodes, authQuery: AUTH_QUERY, idleAfterMs: 1, pollIntervalMs: 20 })
+    // Without the query, this proxy would have closed its connections after one poll.
+    const polls = "select from pg_stat_activity where usename = 'proxy' and query_start > backend_start + '0.5 s'"
+    await expect.poll(() => onPrimary(polls)).not.toEqual([])
+    await onPrimary(`alter role proxy ${change}`)
+    onTestFinished(() => onPrimary("alter role proxy password 'pw' connection limit -1").then(() => cluster.caughtUp()))
+    await (await clientOf(urlAt(proxy.port, 'ann'))).query('select from notes')
+    await expect(clientOf(urlAt(proxy.port, 'ann', 'wrong'))).rejects.toMatchObject({ code: '28P01' })
+  })
+
   test('if the query fails, the log says why, and listed users still log in', async () => {
     const proxy = await start('select usename, passwd from pg_shadow where usename = $1')
     for (const user of ['ann', 'nobody']) await expect(clientOf(urlAt(proxy.port, user))).rejects.toMatchObject({ code: '57P03' })

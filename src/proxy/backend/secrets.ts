@@ -1,10 +1,19 @@
-/** Runs the operator's `--auth-query` on the primary, on one connection of the proxy's own. */
+/**
+ * Runs the operator's `--auth-query` on the primary, on one connection of the proxy's own.
+ *
+ * The primary may refuse that connection: the proxy's role has a new password, or has reached its limit. That must not
+ * lock other users out, so the monitor's open connection serves then. It is only the second choice, because a slow query
+ * would delay the polls. Remembered secrets would not do: they lack new users, and keep revoked passwords.
+ */
 import { setTimeout as pause } from 'node:timers/promises'
+import type pg from 'pg'
+import { OWN_TYPES } from '../../engines/postgres/driver/driver.js'
 import { codeOf } from '../../engines/postgres/driver/driver-errors.js'
 import type { ProxyDatabase } from './connector.js'
 import type { KeptConnection } from './kept-connection.js'
 
 const RETRY_MS = 100
+const LOGIN_REFUSED = new Set(['28000', '28P01', '53300'])
 
 export class Secrets {
   readonly #database: ProxyDatabase
@@ -24,7 +33,7 @@ export class Secrets {
     for (; ; await pause(RETRY_MS)) {
       await this.#database.wake()
       try {
-        const [row] = await this.#connection().ask<unknown[]>({ text, values: [user], rowMode: 'array' }, this.#timeoutMs)
+        const [row] = await this.#rowsOf({ text, values: [user], rowMode: 'array', types: OWN_TYPES })
         if (row !== undefined && row.length < 2) throw new RangeError('expected two columns: the user and the secret')
         return typeof row?.[1] === 'string' ? row[1] : undefined
       } catch (error) {
@@ -39,6 +48,17 @@ export class Secrets {
   close(): void {
     this.#isClosed = true
     void this.#kept?.connection.close()
+  }
+
+  async #rowsOf(query: pg.QueryArrayConfig): Promise<unknown[][]> {
+    try {
+      return await this.#connection().ask(query, this.#timeoutMs)
+    } catch (error) {
+      const client = LOGIN_REFUSED.has(codeOf(error)) ? await this.#primary?.own.monitorClient() : undefined
+      if (client === undefined) throw error
+      // The next poll's deadline bounds this query, too.
+      return (await client.query(query)).rows
+    }
   }
 
   get #primary() {

@@ -229,6 +229,11 @@ export class PostgresNode implements EngineNode<Lease> {
     })
   }
 
+  /** The monitor's open connection, for a quick query with values. `undefined`: it has none. */
+  async monitorClient(): Promise<pg.Client | undefined> {
+    return (await this.#monitor.whenOpen())?.client
+  }
+
   /** Resets each of the application's connections before its next user gets it. */
   resetConnections(): void {
     this.#connections.resetAll()
