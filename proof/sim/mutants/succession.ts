@@ -1,7 +1,7 @@
 /** Mutants of the decision which server is the primary. */
 import type { Mutant } from './mutant.js'
 
-const FILE = 'src/core/cluster/succession.js'
+const FILE = 'src/core/cluster/choose-primary.js'
 
 const WATCH = 'src/core/database/watch.js'
 
@@ -15,13 +15,19 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'newest-writer-taken',
     breaks: 'a standby that is promoted while the primary answers takes over',
-    edits: [{ file: FILE, find: '(isSilent || this.#isSuccessor(claim))', replace: 'true' }],
+    edits: [{ file: FILE, find: 'isSilent || isPromotedInDowntime(claim, now)', replace: 'true' }],
     focus: { faults: ['stray'] },
   },
   {
     name: 'stray-forgotten',
     breaks: 'a stray takes over when the primary becomes silent later',
-    edits: [{ file: FILE, find: 'claim.node === held.node || claim.isStray', replace: 'claim.node === held.node' }],
+    edits: [
+      {
+        file: 'src/core/cluster/evidence.js',
+        find: 'claim.node === held.node || claim.isStray',
+        replace: 'claim.node === held.node',
+      },
+    ],
     focus: { faults: ['stray'] },
   },
   {
@@ -34,14 +40,14 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
     name: 'newer-record-overlooked',
     breaks: 'an old primary is used, although a standby knows a newer one',
     edits: [
-      { file: 'src/core/cluster/claim.js', find: 'return knows &&', replace: 'return undefined &&' },
-      { file: FILE, find: 'claim.decided >= knows.decided', replace: 'true' },
+      { file: 'src/core/cluster/claim.js', find: '&& knowsBetter(each, claim)', replace: '&& false' },
+      { file: FILE, find: 'claim.decided >= witness.decided', replace: 'true' },
     ],
     focus: { faults: ['failover', 'router-restart'] },
   },
   {
     name: 'not-renumbered',
-    breaks: 'of two histories with the same number, the later one counts as the earlier one',
+    breaks: 'of two timelines with the same number, the later one counts as the earlier one',
     edits: [{ file: 'src/core/cluster/claims.js', find: 'claim.keepsEpoch ||', replace: 'true ||' }],
     focus: { faults: ['failover'] },
   },

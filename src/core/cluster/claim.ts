@@ -1,11 +1,11 @@
 /**
  * Describes a *claim*: a server says that it takes writes, so it may be the primary. Compares two claims.
- * `succession.ts` decides which server is the primary.
+ * `choose-primary.ts` decides which server is the primary.
  */
 import { type Observation, parseLineage } from '../position/lineage.js'
 import type { Node } from './node.js'
 
-/** The number of a database system's first history (PostgreSQL: timeline 1). Each promotion begins one with a higher number. */
+/** The number of a database system's first timeline. Each promotion begins one with a higher number. */
 export const FIRST_EPOCH = 1
 
 /**
@@ -46,11 +46,11 @@ export interface Claim {
   /** The address at which the server answers. */
   node: Node
   readonly epoch: number
-  /** The history that the server writes. If its commits are numbered: the server's own name, by which replicas follow it. */
+  /** The timeline that the server writes. With GTIDs: the server's own name, by which replicas follow it. */
   readonly lineage: string
-  /** What was known of the node before it was first seen to take writes in the history `lineage`. */
+  /** What was known of the node before it was first seen to take writes in the timeline `lineage`. */
   readonly before: KnownBefore
-  /** When the server first answered that it writes this history. */
+  /** When the server first answered that it writes this timeline. */
   readonly since: number
   /** When the server last answered as a standby, before it took writes. `undefined`: it was not seen as a standby. */
   readonly standbyUntil: number | undefined
@@ -62,7 +62,7 @@ export interface Claim {
   isStray: boolean
   /** This server was promoted by mistake, and the decision that the other server stays the primary is still due. */
   isToOutbid: boolean
-  /** The server has refused to store a new number for its history, so the history keeps the old one. */
+  /** The server has refused to store a new number for its timeline, so the timeline keeps the old one. */
   keepsEpoch: boolean
   /**
    * The number of the newest decision that this server is the primary, even if the server has not stored it yet. If
@@ -70,7 +70,7 @@ export interface Claim {
    */
   decided: number
   /** The number of the newest decision on who is the primary, as this server itself has stored it. */
-  left: number
+  stored: number
 }
 
 /**
@@ -92,23 +92,18 @@ export function isPromotedAfter({ node, standbyUntil }: Claim, other: Claim): bo
 }
 
 /**
- * The server with the newest history. Of two with one number, it is the one that is known to have been promoted later. If
- * that is not known, the result is a text that names both.
+ * The server with the newest timeline. Of two with one number, it is the one that is known to have been promoted later. If
+ * that is not known, the result has both.
  */
-export function lastPromotedOf(claims: readonly Claim[]): Claim | string | undefined {
+export function lastPromotedOf(claims: readonly Claim[]): readonly Claim[] {
   const newest = claims.filter(({ epoch }) => claims.every(other => other.epoch <= epoch))
-  const last = newest.filter(claim => !newest.some(other => isPromotedAfter(other, claim)))
-  return soleOf(last, 'no standby follows either')
-}
-
-function soleOf(equals: readonly Claim[], why: string): Claim | string | undefined {
-  return equals.length > 1 ? splitBrain(equals.map(nameOf).join(' and '), why, equals[0]!.node) : equals[0]
+  return newest.filter(claim => !newest.some(other => isPromotedAfter(other, claim)))
 }
 
 /**
  * Whether `one` should be the primary rather than `other`, because a newer decision says so. Two Tidemark processes
  * may decide at the same time, and give their decisions the same number. Then the server that standbys follow wins,
- * or else the server with the older history.
+ * or else the server with the older timeline.
  */
 export function outranks(one: Claim, other: Claim, nodes: readonly Node[]): boolean {
   const [decidedOne, decidedOther] = [decisionFor(one, nodes), decisionFor(other, nodes)]
@@ -126,25 +121,21 @@ function decisionFor({ decided, lineage, node }: Claim, nodes: readonly Node[]):
   return Math.max(decided, ...nodes.filter(tellsMore).map(standby => standby.decided))
 }
 
-/**
- * Says why writes to this server would be lost: a standby knows of a newer primary, which cannot be reached.
- * `undefined`: no standby knows of one.
- */
-export function whyOutdated(claim: Claim, nodes: readonly Node[]): string | undefined {
-  const knows = nodes.find(each => countsAsEvidence(each) && each.role === 'replica' && knowsBetter(each, claim))
-  return knows && newerElsewhere(`${claim.node.id} (timeline ${claim.epoch})`, knows)
+/** A standby that knows of a newer primary. If there is one, writes to this server would be lost. */
+export function witnessAgainst(claim: Claim, nodes: readonly Node[]): Node | undefined {
+  return nodes.find(each => countsAsEvidence(each) && each.role === 'replica' && knowsBetter(each, claim))
 }
 
 /**
  * Whether the standby proves that this server is an outdated primary. No proof counts if an operator has chosen this
  * server, and the standby does not know it yet. Otherwise one of these proofs is enough:
  *
- * - The standby follows a newer history than this server writes. Somebody has made it follow another primary.
+ * - The standby follows a newer timeline than this server writes. Somebody has made it follow another primary.
  * - The standby has a newer decision on who is the primary, copied from the server that it follows. This counts only
  *   if this server was asked after the standby. Otherwise it may have the same decision by now.
- * - The standby does not follow a newer history, but has a record of one. That newer history may belong to a server
+ * - The standby does not follow a newer timeline, but has a record of one. That newer timeline may belong to a server
  *   that was promoted by mistake. So the record counts only if there is no decision for this server. A process that
- *   decided for this server knew of that history.
+ *   decided for this server knew of that timeline.
  */
 function knowsBetter(standby: Node, { node, epoch, decided }: Claim): boolean {
   if (operatorRankOf(decided) > operatorRankOf(standby.decided)) return false
@@ -154,40 +145,22 @@ function knowsBetter(standby: Node, { node, epoch, decided }: Claim): boolean {
   return decided === 0 && Math.floor(standby.record ?? 0) > epoch
 }
 
-export function newerElsewhere(writers: string, knows: Node): string {
-  return `${writers} can be written to, but ${knows.id} knows of a newer primary, which cannot be reached: what is written now would be lost. Start that one, or ${howToChoose(knows)}`
-}
-
-export function splitBrain(writers: string, why: string, node: Node): string {
-  const repoint = node.executed ? '' : 'point the standbys at the right one, '
-  return `${writers} take writes, and ${why}: nothing here tells which is the primary, so none is used (split brain). Stop the wrong one, ${repoint}or ${howToChoose(node)}`
-}
-
-/** The server with a newer history than `older` that a standby follows, unless the operator has decided against it. */
-export function followedAfter(older: Claim, live: readonly Claim[], nodes: readonly Node[]): Claim | string | undefined {
-  // If two histories have the same number, the followers are not those of the stray.
+/**
+ * The server with a later timeline than `older` that a standby follows, unless the operator has decided against it.
+ * A standby tells only the number of its timeline. If two servers write that number, a stray comes last, and so does one
+ * of `newStrays`. If that leaves two, the result has both.
+ */
+export function followedAfter(
+  older: Claim,
+  live: readonly Claim[],
+  nodes: readonly Node[],
+  newStrays: readonly Claim[] = [],
+): readonly Claim[] {
   const isLater = ({ epoch, decided }: Claim) => epoch > older.epoch && operatorRankOf(decided) >= operatorRankOf(older.decided)
   const followed = live.filter(claim => isLater(claim) && isFollowed(claim, nodes))
-  return followed.length === 0 ? undefined : meantOf(followed)
-}
-
-/**
- * Chooses among servers in whose histories standbys are. A stray comes last. A standby tells only the number of its
- * history. So if two of these servers write a history with that number, the result is a text that names both.
- */
-function meantOf(followed: readonly Claim[]): Claim | string {
-  const first = followed.find(({ isStray }) => !isStray) ?? followed[0]!
-  const equals = followed.filter(({ lineage, isStray }) => lineage === first.lineage && isStray === first.isStray)
-  return soleOf(equals, 'standbys may follow either')!
-}
-
-/** How an operator makes a server the primary. */
-export function howToChoose({ executed }: Node): string {
-  return executed === undefined ? 'run: npx tidemark use-primary NAME URL…' : 'point the replicas at the new primary'
-}
-
-export function nameOf({ node, epoch }: Claim): string {
-  return node.executed === undefined ? `${node.id} (timeline ${epoch})` : node.id
+  const meant = followed.filter(claim => !claim.isStray && !newStrays.includes(claim))
+  const best = meant.length > 0 ? meant : followed
+  return best.filter(({ lineage }) => lineage === best[0]!.lineage)
 }
 
 export function newestOf<T>(all: readonly T[], numberOf: (one: T) => number): T | undefined {
@@ -207,7 +180,7 @@ export function isLive({ node }: Claim): boolean {
 /**
  * Whether a standby follows this server. A standby that does not answer counts, too: as far as is known, it still follows.
  *
- * With numbered commits, a replica names its source, and no history. The source may have been a primary before. So an answer
+ * With GTIDs, a replica names its source, and no timeline. The source may have been a primary before. So an answer
  * from before its present promotion says nothing about that promotion.
  */
 export function isFollowed({ lineage, node, before }: Claim, nodes: readonly Node[]): boolean {
@@ -236,5 +209,5 @@ export function isStillPrimary(own: Claim, promoted: readonly Claim[], nodes: re
   if (asked.some(({ observedAt }) => promoted.some(({ since }) => observedAt < since))) return undefined
   // Unlike `isFollowed`, this counts only standbys that have answered since the promotion.
   const hasFollower = standbys.some(standby => upstreamOf(standby) === own.lineage)
-  return hasFollower && promoted.every(({ decided }) => decided <= own.decided) && whyOutdated(own, nodes) === undefined
+  return hasFollower && promoted.every(({ decided }) => decided <= own.decided) && witnessAgainst(own, nodes) === undefined
 }

@@ -1,20 +1,20 @@
 /**
  * Keeps a claim for each server that takes writes (a claim: what is known of such a server). Also remembers, for each
- * number of a history, which server used it first.
+ * number of a timeline, which server used it first.
  *
- * **Two histories with one number.** Two promotions can begin histories with the same number:
+ * **Two timelines with one number.** Two promotions can begin timelines with the same number:
  *
- * 1. The primary dies. A standby is promoted, and begins history 2.
- * 2. That server dies, too. Another standby is promoted, which never followed it. So it also begins a history 2.
+ * 1. The primary dies. A standby is promoted, and begins timeline 2.
+ * 2. That server dies, too. Another standby is promoted, which never followed it. So it also begins a timeline 2.
  *
- * The writes of the first history 2 are lost, but their positions would seem to lie in the second one. So Tidemark
- * gives the second history a new number before it uses that server. That server stores the new number, together with
- * the decision that it is the primary. From then on all processes treat the history as an ordinary later one. (A
- * process that has seen only the second history cannot know of the problem, until a server tells it the new number.)
+ * The writes of the first timeline 2 are lost, but their positions would seem to lie in the second one. So Tidemark
+ * gives the second timeline a new number before it uses that server. That server stores the new number, together with
+ * the decision that it is the primary. From then on all processes treat the timeline as an ordinary later one. (A
+ * process that has seen only the second timeline cannot know of the problem, until a server tells it the new number.)
  *
  * **One server can begin both**, if it is rebuilt and promoted again between two polls. That looks like a restart, unless the
  * server tells of another promotion, or lacks the decision that it had stored. The decision alone is not enough: a process
- * that sees only the second history may store one with the same number.
+ * that sees only the second timeline may store one with the same number.
  *
  * **A claim belongs to a server, not to an address.** If the same life of a server answers at another address, its claim
  * moves there. Otherwise the one promotion would look like two.
@@ -30,8 +30,8 @@ const MAX_LIVES = 64
 export class Claims {
   readonly #byNode = new Map<Node, Claim>()
   /**
-   * For each number of a history, the server that was first seen to write a history with it. `undefined`: that server
-   * has been rebuilt since, or takes no writes any more. If it writes a history with this number again, that is
+   * For each number of a timeline, the server that was first seen to write a timeline with it. `undefined`: that server
+   * has been rebuilt since, or takes no writes any more. If it writes a timeline with this number again, that is
    * another one.
    */
   readonly #firstWith = new Map<number, Node | undefined>()
@@ -47,8 +47,8 @@ export class Claims {
   }
 
   /**
-   * Updates the claim of a node which has answered that it takes writes. `lineage` is the name of the history that it
-   * writes, and `epoch` is the number of that history.
+   * Updates the claim of a node which has answered that it takes writes. `lineage` is the name of the timeline that it
+   * writes, and `epoch` is the number of that timeline.
    */
   enter(node: Node, epoch: number, lineage: string, seen: Observation, before: KnownBefore): void {
     this.#moveTo(node, lineage, seen.incarnation)
@@ -70,13 +70,13 @@ export class Claims {
   #update(node: Node, epoch: number, lineage: string, seen: Observation, before: KnownBefore): void {
     const known = this.#byNode.get(node)
     const { receivedAt, incarnation } = seen
-    const { decided = known?.left ?? 0 } = seen
+    const { decided = known?.stored ?? 0 } = seen
     const hasRestarted = known !== undefined && known.seen.incarnation !== incarnation
-    const isRebuilt = hasRestarted && known.lineage === lineage && (decided < known.left || isPromotedAgain(seen, known))
+    const isRebuilt = hasRestarted && known.lineage === lineage && (decided < known.stored || isPromotedAgain(seen, known))
     if (known?.lineage === lineage && !isRebuilt) {
       if (hasRestarted) known.restartedAt = receivedAt
       known.seen = seen
-      known.left = decided
+      known.stored = decided
       known.decided = Math.max(known.decided, decided)
       return
     }
@@ -95,7 +95,7 @@ export class Claims {
       isToOutbid: false,
       keepsEpoch: seen.executed !== undefined,
       decided,
-      left: decided,
+      stored: decided,
     })
   }
 
@@ -114,21 +114,21 @@ export class Claims {
     this.#byNode.delete(node)
     for (const [epoch, first] of this.#firstWith) {
       if (first !== node) continue
-      // The node may join again with the same history, unless another server has that number by then.
+      // The node may join again with the same timeline, unless another server has that number by then.
       if (this.all.some(claim => claim.epoch === epoch)) this.#firstWith.set(epoch, undefined)
       else this.#firstWith.delete(epoch)
     }
   }
 
-  /** Whether this server was the first that was seen to write a history with this number. */
+  /** Whether this server was the first that was seen to write a timeline with this number. */
   isFirst({ node, epoch }: Claim): boolean {
     return this.#firstWith.get(epoch) === node
   }
 
   /**
-   * Returns a new number for the server's history. The history needs one if another history has had the same number,
-   * or if its number is not above `after`, the number of the previous primary's history. The server is not used as
-   * the primary before it has stored the new number. `undefined`: the history keeps its number.
+   * Returns a new number for the server's timeline. The timeline needs one if another timeline has had the same number,
+   * or if its number is not above `after`, the number of the previous primary's timeline. The server is not used as
+   * the primary before it has stored the new number. `undefined`: the timeline keeps its number.
    */
   newEpochFor(claim: Claim, after: number): number | undefined {
     let { epoch } = claim

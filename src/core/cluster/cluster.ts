@@ -2,13 +2,14 @@
  * Takes in what this process learns of the cluster, and decides which nodes are used, and which one is the primary.
  *
  * The knowledge comes from answers of nodes (`observe`), from missing answers (`lose`), and from the positions of
- * commits (`primaryAt`). If several servers take writes, `succession.ts` decides which one is the primary.
+ * commits (`primaryAt`). If several servers take writes, `choose-primary.ts` decides which one is the primary.
  */
 
 import { DEFAULT_NAME, publish } from '../events/events.js'
 import { Ancestry } from '../position/failover-verdict.js'
 import { lineageOf, type Observation, parseLineage } from '../position/lineage.js'
 import { Belonging } from './belonging.js'
+import type { Choice } from './choice.js'
 import { type Claim, FIRST_EPOCH, isFromBeforePromotion, type KnownBefore } from './claim.js'
 import { ClusterPositions } from './cluster-positions.js'
 import { leftBehind } from './left-behind.js'
@@ -19,7 +20,7 @@ import { isLook } from './reign.js'
 import { learnLag } from './replay-lag.js'
 import { Succession } from './succession.js'
 import { settleTwins, twinProblemOf } from './twins.js'
-import { whyRefused } from './why-refused.js'
+import { whyNoPrimary, whyRefused } from './why-refused.js'
 
 export interface ClusterOptions {
   /** The cluster's name in events, for processes with several clusters. Default {@link DEFAULT_NAME}. */
@@ -52,7 +53,7 @@ export class Cluster extends ClusterPositions {
   #lastPrimary: Node | undefined
   /** Why none of the servers that take writes is used as the primary. `undefined`: one is used, or none takes writes. */
   dispute: string | undefined
-  #succession = new Succession()
+  #succession = new Succession(this.nodes)
   /** Whether {@link resume} is recording the answers of all nodes. The primary is chosen after the last one. */
   #isEntering = false
 
@@ -80,7 +81,7 @@ export class Cluster extends ClusterPositions {
   observe(node: Node, seen: Observation): void {
     // A node that has left the cluster may still answer an earlier question for its position.
     if (seen.sentAt < node.observedAt || !this.nodes.includes(node)) return
-    if (isFromBeforePromotion(seen, this.#succession.claimOf(node))) return
+    if (isFromBeforePromotion(seen, this.#succession.claims.of(node))) return
     const { observedAt: at, applied, lineage: previous, incarnation, role } = node
     const before: KnownBefore = { at, applied, lineage: previous, incarnation, role }
     node.observedAt = seen.sentAt
@@ -185,7 +186,12 @@ export class Cluster extends ClusterPositions {
 
   /** The operator's or the authority's choice, if there is one. */
   get appointed(): Node | undefined {
-    return this.#succession.appointed
+    return this.#succession.appointed?.node
+  }
+
+  /** @internal The last choice of the primary, with its rule. */
+  get choice(): Choice {
+    return this.#succession.choice
   }
 
   /** Whether a server was promoted, and it is not known yet whether it replaces the primary. */
@@ -195,7 +201,7 @@ export class Cluster extends ClusterPositions {
 
   /** Whether a server is chosen as the primary, and is used as soon as its history has a new number (`claims.ts`). */
   get isRenumbering(): boolean {
-    return this.#succession.toRenumber !== undefined
+    return this.choice.action === 'renumber'
   }
 
   /**
@@ -205,7 +211,11 @@ export class Cluster extends ClusterPositions {
    * - Another process may have given the node's history a new number, because another history has the same one.
    */
   needsDecisions({ lineage, observedAt, toldAt }: Node): boolean {
-    if (this.#succession.hasRivals || !this.writable || this.nodes.some(({ decided }) => decided > this.primary!.decided))
+    if (
+      this.#succession.claims.all.length > 1 ||
+      !this.writable ||
+      this.nodes.some(({ decided }) => decided > this.primary!.decided)
+    )
       return true
     const epoch = lineage === undefined ? undefined : parseLineage(lineage)?.epoch
     const isOfOthers = this.lineage !== lineage && epoch === Math.floor(parseLineage(this.lineage!)?.epoch ?? 0)
@@ -217,11 +227,8 @@ export class Cluster extends ClusterPositions {
    * on that server, and so choose the same primary. `undefined`: there is nothing to store.
    */
   get decision(): Decision | undefined {
-    const { toRenumber, held } = this.#succession
-    if (toRenumber !== undefined) {
-      const { claim, epoch } = toRenumber
-      return { node: claim.node, number: claim.decided, epoch }
-    }
+    const { choice, held } = this.#succession
+    if (choice.action === 'renumber') return { node: choice.claim.node, number: choice.claim.decided, epoch: choice.epoch }
     if (held === undefined || held.node !== this.primary || !held.node.usable || held.decided <= held.node.decided)
       return undefined
     return { node: held.node, number: held.decided }
@@ -229,10 +236,10 @@ export class Cluster extends ClusterPositions {
 
   /** Records whether the server has stored the decision that it is the primary (`isLeft`), or has refused to. */
   leftDecision({ node, number, epoch }: Decision, isLeft: boolean): void {
-    const claim = this.#succession.claimOf(node)
+    const claim = this.#succession.claims.of(node)
     if (isLeft) {
       node.decided = Math.max(node.decided, number)
-      if (claim !== undefined) claim.left = node.decided
+      if (claim !== undefined) claim.stored = node.decided
     } else if (epoch !== undefined && claim !== undefined) {
       claim.keepsEpoch = true
       this.#choose()
@@ -247,7 +254,7 @@ export class Cluster extends ClusterPositions {
 
   #settleTwins(node: Node): void {
     const { appointed, held } = this.#succession
-    const displaced = settleTwins(node, this.nodes, appointed ?? held?.node)
+    const displaced = settleTwins(node, this.nodes, (appointed ?? held)?.node)
     if (displaced === undefined) return
     this.setProblem(displaced, twinProblemOf(displaced))
     this.#succession.withdraw(displaced)
@@ -270,8 +277,8 @@ export class Cluster extends ClusterPositions {
 
   /** Forgets the primary and its history, because the answer of `node` has shown that this is another system. */
   #leaveAssumedSystem(node: Node): void {
-    const { appointed } = this.#succession
-    this.#succession = new Succession()
+    const { appointed } = this
+    this.#succession = new Succession(this.nodes)
     this.#succession.appoint(appointed, false)
     this.primary = this.#lastPrimary = this.lineage = this.ancestry = this.numbering = undefined
     this.log.clear()
@@ -297,37 +304,34 @@ export class Cluster extends ClusterPositions {
       if (this.primary === node) this.primary = undefined
       return
     }
-    if (isLook(seen)) this.#succession.claimUnnumbered(node, seen, before)
+    if (isLook(seen)) this.#succession.claimWithGtids(node, seen, before)
     else {
       // Without a position in this very answer, an older one must not be recorded as the primary's present position.
       if (seen.applied === undefined && seen.refusal === undefined) return
       if (seen.epoch === undefined || node.lineage === undefined) return
       this.#succession.claim(node, seen.epoch, node.lineage, seen, before)
     }
-    if (node === this.#succession.held?.node) this.#succession.answered(seen.sentAt, this.nodes)
+    if (node === this.#succession.held?.node) this.#succession.answered(seen.sentAt)
   }
 
   #choose(): void {
     if (this.#isEntering) return
-    const decided = this.#succession.decide(this.nodes)
-    this.dispute = typeof decided === 'string' ? decided : undefined
-    if (typeof decided === 'object') this.#accept(decided)
+    const choice = this.#succession.decide()
+    const chosen = choice.action === 'use' ? choice.claim : undefined
+    this.dispute = choice.action === 'refuse' ? whyNoPrimary(choice.refusal) : undefined
+    if (chosen !== undefined) this.#accept(chosen)
     // While the chosen server's history gets its new number, the old primary gets no writes: the chosen one would lack them.
-    else if (decided !== undefined || this.isRenumbering) this.primary = undefined
+    else if (choice.action !== 'keep') this.primary = undefined
     if (this.reign !== undefined) this.#compareReplicas(this.numbering!)
-    this.namesakes.enter(typeof decided === 'object' ? decided : undefined, this.nodes, node => this.#succession.claimOf(node))
+    this.namesakes.enter(chosen, this.nodes, node => this.#succession.claims.of(node))
     for (const { stray, primary } of this.#succession.takeStrays()) {
       publish('tidemark:stray', () => ({ db: this.name, node: stray.node.id, primary: primary.id, lineage: stray.lineage }))
     }
     for (const node of this.nodes) {
       if (node.usable) this.setProblem(node, this.namesakes.problemOf(node))
-      const claim = this.#succession.claimOf(node)
+      const claim = this.#succession.claims.of(node)
       if (claim === undefined || !node.reachable) continue
-      if (claim === decided) this.setProblem(node, undefined)
-      else
-        this.setProblem(node, {
-          reason: typeof decided === 'string' ? `is not used as the primary: ${decided}` : whyRefused(claim, this.#succession),
-        })
+      this.setProblem(node, claim === chosen ? undefined : { reason: whyRefused(claim, choice, this.#succession) })
     }
   }
 

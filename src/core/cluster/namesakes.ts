@@ -42,7 +42,7 @@ export class Namesakes {
       if (claim === own || claim?.lineage !== own.lineage) continue
       this.#isWriting = true
       if (this.#rival === undefined) this.#earlier = nodes.filter(node => isIn(own, node)).map(node => node.incarnation)
-      if (this.#rival === undefined || claim.left > this.#rival.left) this.#rival = claim
+      if (this.#rival === undefined || claim.stored > this.#rival.stored) this.#rival = claim
     }
   }
 
@@ -50,8 +50,8 @@ export class Namesakes {
   problemOf(node: Node): NodeProblem | undefined {
     const own = this.#own
     const rival = this.#rival
-    if (own === undefined || rival === undefined || !isIn(own, node) || node.decided > rival.left) return undefined
-    if (own.left <= rival.left && (!this.#isWriting || this.#earlier.includes(node.incarnation))) return undefined
+    if (own === undefined || rival === undefined || !isIn(own, node) || node.decided > rival.stored) return undefined
+    if (own.stored <= rival.stored && (!this.#isWriting || this.#earlier.includes(node.incarnation))) return undefined
     return {
       reason: `may follow ${rival.node.id}, whose timeline has the same number (${own.epoch}) as the primary's. If this lasts, rebuild it as a standby of the primary.`,
     }

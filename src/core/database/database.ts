@@ -4,10 +4,10 @@
  * its query language.
  */
 import type { AuthorityFollower, AuthorityStatus } from '../cluster/authority.js'
+import { SILENT_AFTER } from '../cluster/choose-primary.js'
 import { Cluster } from '../cluster/cluster.js'
 import { Monitor } from '../cluster/monitor.js'
 import type { Node } from '../cluster/node.js'
-import { SILENT_AFTER } from '../cluster/succession.js'
 import { WaitingRoom } from '../cluster/waiting-room.js'
 import { type Stats, StatsCollector } from '../events/stats.js'
 import type { Engine, EngineNode, Lease, NodeSpec, WaitSetting } from '../execution/engine.js'

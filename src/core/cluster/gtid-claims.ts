@@ -1,5 +1,5 @@
 /**
- * The evidence for `succession.ts` where servers do not number their histories, and store no decisions (MySQL).
+ * The evidence for `choose-primary.ts` on servers with GTIDs. They have no timelines, and store no decisions.
  *
  * This process numbers the promotions itself, in the order in which it sees them. A server keeps its number when it
  * restarts. So an old primary that comes back and takes writes is older than the primary in use.
@@ -47,11 +47,11 @@ export function followsElsewhere(claim: Claim, nodes: readonly Node[]): Node | u
  * read-only looks like that, where Tidemark may not ask whom it follows. A server without any commit of the configured
  * primary's is of another cluster, and does not count either.
  */
-export function soleAuthor(writers: readonly Claim[]): readonly Claim[] {
+export function soleAuthor(writers: readonly Claim[]): Claim | undefined {
   const isIdle = ({ seen: { executed }, epoch }: Claim) =>
     epoch === FIRST_EPOCH && executed?.own.every(origin => numberIn(executed.highest, origin) === 0n) === true
   const known = [...(writers.find(({ node }) => node.definesCluster)?.seen.executed?.highest.keys() ?? [])]
   const isStranger = ({ seen: { executed } }: Claim) => known.length > 0 && !known.some(origin => executed?.highest.has(origin))
   const authors = writers.filter(claim => claim.node.definesCluster || !(isIdle(claim) || isStranger(claim)))
-  return authors.length === 1 && authors[0]!.node.definesCluster ? authors : []
+  return authors.length === 1 && authors[0]!.node.definesCluster ? authors[0] : undefined
 }

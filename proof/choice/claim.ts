@@ -1,0 +1,241 @@
+/**
+ * Describes a *claim*: a server says that it takes writes, so it may be the primary. Compares two claims.
+ * `succession.ts` decides which server is the primary.
+ */
+
+import type { Node } from '../../src/core/cluster/node.js'
+import { type Observation, parseLineage } from '../../src/core/position/lineage.js'
+
+/** The number of a database system's first history (PostgreSQL: timeline 1). Each promotion begins one with a higher number. */
+export const FIRST_EPOCH = 1
+
+/**
+ * A decision that some server is the primary has a number, and the greatest number wins. An operator's decisions are
+ * multiples of this constant. Decisions that Tidemark makes by itself lie in between, so they never outbid an
+ * operator.
+ */
+const OPERATORS = 1_000
+
+/**
+ * How many times operators had chosen a primary, up to the decision with this number. The decision with the greater
+ * count wins.
+ */
+export function operatorRankOf(decision: number): number {
+  return Math.floor(decision / OPERATORS)
+}
+
+/**
+ * The number for an operator's next decision on which server is the primary. It is greater than `decision`, so the new
+ * decision wins.
+ */
+export function nextOperatorDecision(decision: number): number {
+  return (operatorRankOf(decision) + 1) * OPERATORS
+}
+
+/** What was known of a node before one of its answers. */
+export interface KnownBefore {
+  /** When the node had been asked. */
+  readonly at: number
+  readonly applied: bigint | undefined
+  readonly lineage: string | undefined
+  readonly incarnation: string | undefined
+  readonly role: Node['role']
+}
+
+/** What is known of a server that says that it takes writes. All times are on this process's monotonic clock. */
+export interface Claim {
+  /** The address at which the server answers. */
+  node: Node
+  readonly epoch: number
+  /** The history that the server writes. If its commits are numbered: the server's own name, by which replicas follow it. */
+  readonly lineage: string
+  /** What was known of the node before it was first seen to take writes in the history `lineage`. */
+  readonly before: KnownBefore
+  /** When the server first answered that it writes this history. */
+  readonly since: number
+  /** When the server last answered as a standby, before it took writes. `undefined`: it was not seen as a standby. */
+  readonly standbyUntil: number | undefined
+  /** The newest answer. */
+  seen: Observation
+  /** When the server gave its first answer after its last restart. Minus infinity: no restart was seen. */
+  restartedAt: number
+  /** Whether this server is a stray: somebody promoted it although the primary was still working. */
+  isStray: boolean
+  /** This server was promoted by mistake, and the decision that the other server stays the primary is still due. */
+  isToOutbid: boolean
+  /** The server has refused to store a new number for its history, so the history keeps the old one. */
+  keepsEpoch: boolean
+  /**
+   * The number of the newest decision that this server is the primary, even if the server has not stored it yet. If
+   * there is no decision, 0.
+   */
+  decided: number
+  /** The number of the newest decision on who is the primary, as this server itself has stored it. */
+  stored: number
+}
+
+/**
+ * Whether the answer "I am a standby" is late, and describes the server before its promotion.
+ *
+ * Two connections may ask a server at the same time. The question that was sent first may be answered last. So the times
+ * of sending do not tell which answer is newer. If Tidemark believed the late answer, the next poll would look like a
+ * second promotion. Then all writes since the real one would be reported as possibly lost.
+ *
+ * A question that was sent after the promotion was known cannot have such an answer. So a real demotion is noticed.
+ */
+export function isFromBeforePromotion({ role, incarnation, sentAt }: Observation, claim: Claim | undefined): boolean {
+  return role === 'replica' && claim?.seen.incarnation === incarnation && sentAt < claim.since
+}
+
+/** Whether this server was promoted after `other`: it was still a standby when `other` took writes already. */
+export function isPromotedAfter({ node, standbyUntil }: Claim, other: Claim): boolean {
+  return node !== other.node && standbyUntil !== undefined && standbyUntil >= other.since
+}
+
+/**
+ * The server with the newest history. Of two with one number, it is the one that is known to have been promoted later. If
+ * that is not known, the result is a text that names both.
+ */
+export function lastPromotedOf(claims: readonly Claim[]): Claim | string | undefined {
+  const newest = claims.filter(({ epoch }) => claims.every(other => other.epoch <= epoch))
+  const last = newest.filter(claim => !newest.some(other => isPromotedAfter(other, claim)))
+  return soleOf(last, 'no standby follows either')
+}
+
+function soleOf(equals: readonly Claim[], why: string): Claim | string | undefined {
+  return equals.length > 1 ? splitBrain(equals.map(nameOf).join(' and '), why, equals[0]!.node) : equals[0]
+}
+
+/**
+ * Whether `one` should be the primary rather than `other`, because a newer decision says so. Two Tidemark processes
+ * may decide at the same time, and give their decisions the same number. Then the server that standbys follow wins,
+ * or else the server with the older history.
+ */
+export function outranks(one: Claim, other: Claim, nodes: readonly Node[]): boolean {
+  const [decidedOne, decidedOther] = [decisionFor(one, nodes), decisionFor(other, nodes)]
+  if (decidedOne !== decidedOther || decidedOne === 0) return decidedOne > decidedOther
+  const [isFollowedOne, isFollowedOther] = [isFollowed(one, nodes), isFollowed(other, nodes)]
+  return isFollowedOne === isFollowedOther ? one.epoch < other.epoch : isFollowedOne
+}
+
+/**
+ * When Tidemark chooses a primary, it stores a numbered decision on that server. Returns this server's greatest number.
+ * Its standbys count, too: they replicate the decisions, and their last answer may be newer than the server's own.
+ */
+function decisionFor({ decided, lineage, node }: Claim, nodes: readonly Node[]): number {
+  const tellsMore = (other: Node) => other.role === 'replica' && other.lineage === lineage && other.toldAt > node.toldAt
+  return Math.max(decided, ...nodes.filter(tellsMore).map(standby => standby.decided))
+}
+
+/**
+ * Says why writes to this server would be lost: a standby knows of a newer primary, which cannot be reached.
+ * `undefined`: no standby knows of one.
+ */
+export function whyOutdated(claim: Claim, nodes: readonly Node[]): string | undefined {
+  const knows = nodes.find(each => countsAsEvidence(each) && each.role === 'replica' && knowsBetter(each, claim))
+  return knows && newerElsewhere(`${claim.node.id} (timeline ${claim.epoch})`, knows)
+}
+
+/**
+ * Whether the standby proves that this server is an outdated primary. No proof counts if an operator has chosen this
+ * server, and the standby does not know it yet. Otherwise one of these proofs is enough:
+ *
+ * - The standby follows a newer history than this server writes. Somebody has made it follow another primary.
+ * - The standby has a newer decision on who is the primary, copied from the server that it follows. This counts only
+ *   if this server was asked after the standby. Otherwise it may have the same decision by now.
+ * - The standby does not follow a newer history, but has a record of one. That newer history may belong to a server
+ *   that was promoted by mistake. So the record counts only if there is no decision for this server. A process that
+ *   decided for this server knew of that history.
+ */
+function knowsBetter(standby: Node, { node, epoch, decided }: Claim): boolean {
+  if (operatorRankOf(decided) > operatorRankOf(standby.decided)) return false
+  const followed = standby.lineage === undefined ? undefined : parseLineage(standby.lineage)?.epoch
+  if (Math.floor(followed ?? 0) > epoch) return true
+  if (standby.decided > decided && node.toldAt >= standby.toldAt) return true
+  return decided === 0 && Math.floor(standby.record ?? 0) > epoch
+}
+
+export function newerElsewhere(writers: string, knows: Node): string {
+  return `${writers} can be written to, but ${knows.id} knows of a newer primary, which cannot be reached: what is written now would be lost. Start that one, or ${howToChoose(knows)}`
+}
+
+export function splitBrain(writers: string, why: string, node: Node): string {
+  const repoint = node.executed ? '' : 'point the standbys at the right one, '
+  return `${writers} take writes, and ${why}: nothing here tells which is the primary, so none is used (split brain). Stop the wrong one, ${repoint}or ${howToChoose(node)}`
+}
+
+/** The server with a newer history than `older` that a standby follows, unless the operator has decided against it. */
+export function followedAfter(older: Claim, live: readonly Claim[], nodes: readonly Node[]): Claim | string | undefined {
+  // If two histories have the same number, the followers are not those of the stray.
+  const isLater = ({ epoch, decided }: Claim) => epoch > older.epoch && operatorRankOf(decided) >= operatorRankOf(older.decided)
+  const followed = live.filter(claim => isLater(claim) && isFollowed(claim, nodes))
+  return followed.length === 0 ? undefined : meantOf(followed)
+}
+
+/**
+ * Chooses among servers in whose histories standbys are. A stray comes last. A standby tells only the number of its
+ * history. So if two of these servers write a history with that number, the result is a text that names both.
+ */
+function meantOf(followed: readonly Claim[]): Claim | string {
+  const first = followed.find(({ isStray }) => !isStray) ?? followed[0]!
+  const equals = followed.filter(({ lineage, isStray }) => lineage === first.lineage && isStray === first.isStray)
+  return soleOf(equals, 'standbys may follow either')!
+}
+
+/** How an operator makes a server the primary. */
+export function howToChoose({ executed }: Node): string {
+  return executed === undefined ? 'run: npx tidemark use-primary NAME URL…' : 'point the replicas at the new primary'
+}
+
+export function nameOf({ node, epoch }: Claim): string {
+  return node.executed === undefined ? `${node.id} (timeline ${epoch})` : node.id
+}
+
+export function newestOf<T>(all: readonly T[], numberOf: (one: T) => number): T | undefined {
+  return [...all].sort((a, b) => numberOf(b) - numberOf(a))[0]
+}
+
+/** Whether to believe what the node tells of decisions on the primary: it must answer, and belong to this cluster. */
+export function countsAsEvidence({ reachable, usable, role }: Node): boolean {
+  return reachable && (usable || role === 'primary')
+}
+
+/** Whether the server answers, and takes writes now. */
+export function isLive({ node }: Claim): boolean {
+  return node.reachable && node.role === 'primary'
+}
+
+/**
+ * Whether a standby follows this server. A standby that does not answer counts, too: as far as is known, it still follows.
+ *
+ * With numbered commits, a replica names its source, and no history. The source may have been a primary before. So an answer
+ * from before its present promotion says nothing about that promotion.
+ */
+export function isFollowed({ lineage, node, before }: Claim, nodes: readonly Node[]): boolean {
+  const isRecent = ({ executed, observedAt }: Node) => executed === undefined || observedAt >= before.at
+  return nodes.some(other => other !== node && other.role === 'replica' && upstreamOf(other) === lineage && isRecent(other))
+}
+
+function upstreamOf({ executed, lineage }: Node): string | undefined {
+  return executed === undefined ? lineage : executed.source
+}
+
+/** The standbys that have answered when they were last asked for their position. */
+export function standbysOf(nodes: readonly Node[]): readonly Node[] {
+  return nodes.filter(({ role, reachable }) => reachable && role === 'replica')
+}
+
+/**
+ * Whether a primary that has restarted is still the primary, although the servers `promoted` were promoted at about
+ * that time. It is if a standby follows it, and if there is neither a decision nor a record of a standby against it.
+ * `undefined`: the nodes must first be asked again, since these answers may be older than the promotion.
+ */
+export function isStillPrimary(own: Claim, promoted: readonly Claim[], nodes: readonly Node[]): boolean | undefined {
+  const standbys = standbysOf(nodes)
+  if (standbys.length === 0) return false
+  const asked = [...standbys, ...promoted.map(({ node }) => node)]
+  if (asked.some(({ observedAt }) => promoted.some(({ since }) => observedAt < since))) return undefined
+  // Unlike `isFollowed`, this counts only standbys that have answered since the promotion.
+  const hasFollower = standbys.some(standby => upstreamOf(standby) === own.lineage)
+  return hasFollower && promoted.every(({ decided }) => decided <= own.decided) && whyOutdated(own, nodes) === undefined
+}
