@@ -1,11 +1,12 @@
 // Joins the compiled modules into the few files that the package ships. Node loads each module by several system calls, and a
 // process that starts for one request pays for all of them.
 // `node scripts/bundle.mjs [compiled]`: reads what tsc has compiled, by default dist, and writes its folder `bundle`.
-import { chmodSync, readdirSync, readFileSync } from 'node:fs'
-import { createRequire } from 'node:module'
+import { chmodSync, readdirSync, readFileSync, realpathSync } from 'node:fs'
+import { builtinModules, createRequire } from 'node:module'
 import { basename, join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { build } from 'rolldown'
+import { esmExternalRequirePlugin } from 'rolldown/plugins'
 
 const root = fileURLToPath(new URL('..', import.meta.url))
 const compiled = resolve(root, process.argv[2] ?? 'dist')
@@ -23,10 +24,21 @@ for (const [subpath, { types, default: target }] of Object.entries(exports)) {
   input[name] = join(compiled, types.replace('./dist/', '').replace(/\.d\.ts$/, '.js'))
 }
 
+const BUILT_IN_PG = './built-in-pg.js'
+const withBuiltInPg = {
+  name: 'with-built-in-pg',
+  resolveId: id => (id === BUILT_IN_PG ? { id, external: true } : null),
+  load: id =>
+    id === realpathSync(join(compiled, 'proxy/own-driver.js'))
+      ? `import pg from '${BUILT_IN_PG}'; export const ownDriver = () => pg`
+      : null,
+}
+
 // One build for all entry points: a module that several of them use goes into a shared file. So each class, and each table of a
 // module, exists once, and `instanceof` works across entry points.
 await build({
   input,
+  plugins: [withBuiltInPg],
   platform: 'node',
   external: id => packages.some(name => id === name || id.startsWith(`${name}/`)),
   output: {
@@ -42,15 +54,30 @@ await build({
 })
 chmodSync(join(compiled, 'bundle', basename(bin.tidemark)), 0o755)
 
-// The command uses these copies where the peers are not installed. As dependencies they would burden every user of the library.
-for (const peer of ['pg', 'prom-client']) {
-  await build({
+// The command and the proxy use these copies, whatever is installed. As dependencies they would burden every user of the library.
+await copy('prom-client', 'built-in-prom-client.cjs', 'cjs')
+// An ES module that needs nothing but Node, so that an application's bundler can take it along.
+await copy('pg', BUILT_IN_PG, 'esm', {
+  transform: { define: { 'process.env.NODE_PG_FORCE_NATIVE': 'undefined' } },
+  plugins: [
+    esmExternalRequirePlugin({ external: [/^node:/, ...builtinModules] }),
+    {
+      name: 'without-other-runtimes',
+      resolveId: id => (['pg-native', 'pg-cloudflare'].includes(id) ? '\0absent' : null),
+      load: id => (id === '\0absent' ? 'module.exports = {}' : null),
+    },
+  ],
+})
+
+function copy(peer, file, format, options) {
+  return build({
     input: createRequire(import.meta.url).resolve(peer),
     platform: 'node',
-    external: ['pg-native', 'pg-cloudflare'],
+    ...options,
     output: {
-      file: join(compiled, 'bundle', `built-in-${peer}.cjs`),
-      format: 'cjs',
+      file: join(compiled, 'bundle', file),
+      format,
+      polyfillRequire: false,
       comments: { legal: true, annotation: false, jsdoc: false },
       banner: ({ moduleIds }) => `/*!\n${licencesOf(moduleIds).replaceAll('*/', '* /')}\n*/`,
     },

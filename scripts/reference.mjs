@@ -17,6 +17,7 @@ const PAGES = {
     first: ['tidemark', 'Tidemark', 'PostgresSession'],
   },
   mysql: { title: 'MySQL and MariaDB', subpaths: ['mysql'], first: ['tidemark', 'Tidemark', 'MysqlSession'] },
+  proxy: { title: 'The proxy within a Node process', subpaths: ['proxy'], first: ['startProxy'] },
   strategies: { title: 'Rungs, write policies, caches, stores and errors', subpaths: ['.'] },
   http: { title: 'HTTP', subpaths: ['express', 'fastify', 'hono', 'koa', 'next', 'node', 'fetch', 'websocket', 'http'] },
   'redis-stores': { title: 'Stores in Redis', subpaths: ['redis-stores'] },

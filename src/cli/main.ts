@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { constants } from 'node:os'
 import { builtInPeers } from '../core/support/require-peer.js'
+import { ownDriver } from '../proxy/own-driver.js'
 import { EXIT } from './command.js'
 import { runCommandLine } from './command-line.js'
 import { Terminal } from './terminal.js'
@@ -23,10 +24,10 @@ function interruption(): AbortSignal {
   return controller.signal
 }
 
-// `scripts/bundle.mjs` puts these copies beside the bundled command.
-for (const peer of ['pg', 'prom-client']) {
-  const file = `./built-in-${peer}.cjs`
-  if (existsSync(new URL(file, import.meta.url))) builtInPeers.set(peer, () => createRequire(import.meta.url)(file))
+// `scripts/bundle.mjs` puts copies beside the bundled command. An application's own versions may be too old for it.
+const METRICS = './built-in-prom-client.cjs'
+if (existsSync(new URL(METRICS, import.meta.url))) {
+  builtInPeers.set('pg', ownDriver).set('prom-client', () => createRequire(import.meta.url)(METRICS))
 }
 
 // The reader of a pipe may stop early (`| head`). That is no error.

@@ -4,7 +4,7 @@ import { type Events, listen } from '../core/events/events.js'
 import { BUCKETS_MS } from '../core/events/histogram.js'
 import { FLAG, having } from '../core/support/kinds.js'
 import { checkOptions } from '../core/support/options.js'
-import { requirePeer } from '../core/support/require-peer.js'
+import { oldPeerError, requirePeer } from '../core/support/require-peer.js'
 import { Exported } from './exported.js'
 import { ADDED_LATENCY, MEASURES, snapshotOf } from './measures.js'
 import type { Exporter } from './prometheus.js'
@@ -31,7 +31,8 @@ const exported = new Exported<Meter>('meter')
 export async function openTelemetry(db: Observed, options: OpenTelemetryOptions = {}): Promise<Exporter> {
   checkOptions('openTelemetry()', options, { meter: having('a meter of OpenTelemetry', 'createHistogram'), spans: FLAG })
   const api = await loadApi()
-  const meter = options.meter ?? api.metrics.getMeter('tidemark')
+  const meter = options.meter ?? api.metrics?.getMeter('tidemark')
+  if (meter === undefined) throw oldPeerError('@opentelemetry/api', '1.9', 'openTelemetry()')
   const leave = exported.add(meter, db)
   const common: Attributes = { 'db.system.name': db.system, 'tidemark.db': db.name, db: db.name }
   const stopMetrics = observeMeasures(db, meter, common)

@@ -4,7 +4,7 @@ import { listen } from '../core/events/events.js'
 import { BUCKETS_MS } from '../core/events/histogram.js'
 import { having } from '../core/support/kinds.js'
 import { checkOptions } from '../core/support/options.js'
-import { requirePeer } from '../core/support/require-peer.js'
+import { builtInPeers, oldPeerError, requirePeer } from '../core/support/require-peer.js'
 import { Exported } from './exported.js'
 import { ADDED_LATENCY, MEASURES, type Measure, type Snapshot, snapshotOf } from './measures.js'
 
@@ -30,6 +30,8 @@ const exported = new Exported<Registry>('registry')
 export async function prometheus(db: Observed, options: PrometheusOptions = {}): Promise<Exporter> {
   checkOptions('prometheus()', options, { register: having('a registry of prom-client', 'registerMetric') })
   const client = await loadClient()
+  // Versions that collect without promises ignore `collect()`, and would export no values.
+  if (typeof new client.Registry().metrics() === 'string') throw oldPeerError('prom-client', '15', 'prometheus()')
   const register = options.register ?? client.register
   const isNew = exported.of(register) === undefined
   const snapshots = snapshotsOf(register)
@@ -60,6 +62,7 @@ export async function prometheus(db: Observed, options: PrometheusOptions = {}):
 }
 
 async function loadClient(): Promise<typeof import('prom-client')> {
+  if (builtInPeers.has('prom-client')) return requirePeer('prom-client', 'tidemark')
   // Bundlers accept a missing package if its import is within a `try`.
   try {
     return await import('prom-client')

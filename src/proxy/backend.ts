@@ -13,7 +13,6 @@ import { keepAliveFor } from '../core/support/keep-alive.js'
 import { withDefaults } from '../core/support/options.js'
 import type { TokenlessGuarantee } from '../core/token/history.js'
 import { DEFAULTS, type TidemarkConfig } from '../engines/postgres/config.js'
-import { loadDriver } from '../engines/postgres/driver/driver.js'
 import { nodeSpecs } from '../engines/postgres/node-specs.js'
 import { postgresEngine } from '../engines/postgres/postgres-engine.js'
 import { statusOf } from '../engines/postgres/server/status.js'
@@ -30,11 +29,21 @@ import { ServerSettings } from './backend/server-settings.js'
 import { watchUnusedReplicas } from './backend/unused-replicas.js'
 import { ClientSession } from './client/client-session.js'
 import type { Login } from './login/open-server.js'
+import { ownDriver } from './own-driver.js'
 import { Refusal } from './wire/index.js'
 
 export const BACKEND_DEFAULTS = Object.freeze({ deferBegin: true, waitMs: 10, maxMessageBytes: 256 * 2 ** 20 })
 
-type Shared = 'name' | 'authority' | 'monitor' | 'logger' | 'latestByTable' | 'waitForCatalog' | 'commitWaitMs' | 'secret'
+type Shared =
+  | 'primary'
+  | 'name'
+  | 'authority'
+  | 'monitor'
+  | 'logger'
+  | 'latestByTable'
+  | 'waitForCatalog'
+  | 'commitWaitMs'
+  | 'secret'
 type Limits = 'pollIntervalMs' | 'pollTimeoutMs' | 'connectTimeoutMs' | 'idleAfterMs'
 
 export interface ServerUrls {
@@ -88,7 +97,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     BACKEND_DEFAULTS,
     options,
   )
-  const driver = await loadDriver()
+  const driver = ownDriver()
   const { guarantee = 'latest' } = options
   const ladder = options.waitMs === undefined ? [fastest()] : [replica(), wait({ budgetMs: waitMs }), primary()]
   const config: TidemarkConfig = { ...shared, guarantee, ladder }

@@ -36,6 +36,8 @@ export interface ProxyOptions extends BackendOptions {
   readonly maxClients?: number | undefined
   /** The time for a login, with the connection to the primary. Default 15 000. */
   readonly loginTimeoutMs?: number | undefined
+  /** For `in-process.ts`: the clients get the URL's options, and the port does not keep the process alive. Default false. */
+  readonly isInProcess?: boolean
 }
 
 export type Reloadable = Pick<ProxyOptions, 'nodes' | 'balanced' | 'users' | 'tls'>
@@ -67,6 +69,7 @@ export async function startProxy(options: ProxyOptions): Promise<RunningProxy> {
     allowPlaintext,
     maxClients,
     loginTimeoutMs,
+    isInProcess,
     ...routing
   } = withDefaults(PROXY_DEFAULTS, options)
   const users = new Users()
@@ -81,7 +84,7 @@ export async function startProxy(options: ProxyOptions): Promise<RunningProxy> {
     throw explained(error, all)
   })
   const { connect, warn } = backend
-  if (current.warning !== undefined) warn(current.warning)
+  if (current.warning !== undefined && !isInProcess) warn(current.warning)
   if (authQuery !== undefined) users.query = new AuthQuery(user => backend.secretOf(authQuery, user), warn)
   const certificate = () => current.certificate
   const listener = new Listener({ users, certificate, allowPlaintext, maxClients, loginTimeoutMs, connect, warn })
@@ -89,6 +92,7 @@ export async function startProxy(options: ProxyOptions): Promise<RunningProxy> {
     await backend.close()
     throw new Error(`cannot listen on port ${port} of ${host} (${error.code}); choose another address with --listen`)
   })
+  if (isInProcess) listener.unref()
   const { user, password, database } = destinationOf(nodes[0]!)
   const shown = address.family === 'IPv6' ? `[${address.address}]` : address.address
   const login = [user, ...(password === undefined ? [] : [password])].map(encodeURIComponent).join(':')

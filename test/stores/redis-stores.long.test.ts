@@ -1,5 +1,7 @@
 import { Redis } from 'ioredis'
-import { createClient, createCluster, createSentinel } from 'redis'
+import { Redis as Redis6 } from 'ioredis6'
+import * as redis5 from 'redis'
+import * as redis6 from 'redis6'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.js'
 import { userKey } from '../../src/core/session/user-key.js'
@@ -21,18 +23,14 @@ interface Connected {
 }
 
 const CLIENTS: Record<string, (url: string) => Promise<Connected>> = {
-  async redis(url) {
-    const client = createClient({ url })
-    client.on('error', () => {})
-    await client.connect()
-    return { client, close: () => client.destroy() }
-  },
-  async ioredis(url) {
-    const client = new Redis(url)
-    client.on('error', () => {})
-    return { client, close: () => client.disconnect() }
-  },
+  'redis 5': async url => ofRedis(await redis5.createClient({ url }).on('error', ignore).connect()),
+  'redis 6': async url => ofRedis(await redis6.createClient({ url }).on('error', ignore).connect()),
+  'ioredis 5': async url => ofIoredis(new Redis(url).on('error', ignore)),
+  'ioredis 6': async url => ofIoredis(new Redis6(url).on('error', ignore)),
 }
+const ignore = () => {}
+const ofRedis = (client: RedisClient & { destroy(): void }) => ({ client, close: () => client.destroy() })
+const ofIoredis = (client: Redis | Redis6) => ({ client, close: () => client.disconnect() })
 
 test.each(['', '{', 'a}b'])('the prefix %j is refused', prefix => {
   const client = { sendCommand: async () => undefined }
@@ -119,7 +117,8 @@ describe.skipIf(redisMissing !== undefined)(`on a real server${redisMissing === 
     })
   }
 
-  test('redis: createSentinel() and createCluster() work as they are', async () => {
+  test.each([5, 6])('redis %i: createSentinel() and createCluster() work as they are', async version => {
+    const { createSentinel, createCluster } = (version === 5 ? redis5 : redis6) as typeof redis6
     const sentinel = keep(await startSentinel('main', server))
     const clients = [
       createSentinel({ name: 'main', sentinelRootNodes: [{ host: '127.0.0.1', port: sentinel.port }] }),

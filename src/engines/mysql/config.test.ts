@@ -102,7 +102,15 @@ test('a library’s request for TLS is refused unless the pool has it', async ()
   expect(asDriver(encrypted.pool).createPool({ ssl: {} }).config).toBeDefined()
 })
 
-test('a driver without connection.reset() is refused by name', () => {
+test('an old driver is refused, with the version that is needed', () => {
   expect(checkedDriver(mysql)).toBe(mysql)
-  expect(() => checkedDriver({ ...mysql, Connection: class {} as never })).toThrow(/mysql2 is too old.*connection\.reset/)
+  expect(() => checkedDriver({ ...mysql, Connection: class {} as never })).toThrow(/mysql2 is too old.*3\.27/)
+  const ofVersion = (version: string) => ({
+    ...mysql,
+    ConnectionConfig: class {
+      connectAttributes = { _client_version: version }
+    },
+  })
+  for (const old of ['3.9.0', '3.26.6']) expect(() => checkedDriver(ofVersion(old))).toThrow('npm install mysql2@latest')
+  for (const good of ['3.27.0', '3.100.0', '4.0.0']) expect(() => checkedDriver(ofVersion(good))).not.toThrow()
 })

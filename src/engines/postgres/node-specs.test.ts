@@ -129,6 +129,13 @@ describe('a driver that lacks what Tidemark relies on is refused by name', () =>
     static Query = class extends pg.Query {}
   }
   Object.assign(Renamed.Query.prototype, { handleEmptyQuery: undefined })
+  class Sharing extends pg.Client {
+    static Query = class extends pg.Query {
+      constructor(config: pg.QueryConfig, values: unknown[]) {
+        super(Object.assign(config, { values }))
+      }
+    }
+  }
   // The native client cannot be loaded without libpq, but its class for queries can.
   class Native extends pg.Client {
     static Query = createRequire(import.meta.url)('pg/lib/native/query.js')
@@ -137,6 +144,7 @@ describe('a driver that lacks what Tidemark relies on is refused by name', () =>
   test.each([
     [Old, /too old.*lacks Client\.getTransactionStatus, so.*npm install pg@latest/],
     [Renamed, /lacks Query\.handleEmptyQuery, so/],
+    [Sharing, /lacks a copy of each query's options.*pg 8\.23\.1.*tidemark\/proxy/],
     [Native, /uses pg-native/],
   ])('%o', (Client, message) => {
     expect(() => nodeSpecs({ primary: new pg.Pool({ Client }) })).toThrow(message)

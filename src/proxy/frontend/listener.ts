@@ -92,6 +92,11 @@ export class Listener {
     return this.#server.address() as AddressInfo
   }
 
+  /** From now on, only clients keep the process alive. */
+  unref(): void {
+    this.#server.unref()
+  }
+
   /**
    * Takes no more clients. Ends each one once it is outside a transaction, and all after `drainMs`. The port stays open
    * until then: a cancel request comes on a new connection.

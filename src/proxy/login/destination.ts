@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { type ConnectionOptions, createSecureContext } from 'node:tls'
 import { LRUCache } from 'lru-cache'
 import { ConfigurationError } from '../../core/support/errors.js'
-import { requireDriver } from '../../engines/postgres/driver/driver.js'
+import { ownDriver } from '../own-driver.js'
 
 /** How a server's URL is reached, and whom it names. */
 export interface Destination {
@@ -46,7 +46,7 @@ export const destinationOf = (url: string): Destination => known.memo(url)
 export const forgetDestinations = (): void => known.clear()
 
 function read(url: string): Destination {
-  const { Client } = requireDriver()
+  const { Client } = ownDriver()
   try {
     const { host, port, user = '', password, database = user, ssl } = new Client({ connectionString: url })
     const isSocket = host.startsWith('/')

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { dashboard } from 'tidemark/dashboard'
 import { prometheus } from 'tidemark/observe'
 import { Tidemark, tidemark } from 'tidemark/postgres'
+import { startProxy } from 'tidemark/proxy'
 
 const config = { nodes: process.argv.slice(2), secret: 'of this check only', waitForCatalog: true }
 
@@ -23,6 +24,10 @@ async function main() {
   const db = Tidemark.open(config)
   await db.ready
   await run(db)
+  const [primary, ...replicas] = config.nodes
+  const proxy = await startProxy({ primary, replicas })
+  assert.equal(proxy.db.status()[0].role, 'primary')
+  await proxy.close()
 }
 
 main().catch(error => {

@@ -1,11 +1,10 @@
 /** Loads mysql2 when a database is opened, so that programs for other engines need not install it. */
 import type * as mysql from 'mysql2'
-import { ConfigurationError } from '../../../core/support/errors.js'
-import { requirePeer } from '../../../core/support/require-peer.js'
+import { oldPeerError, requirePeer } from '../../../core/support/require-peer.js'
 
 export type Driver = Omit<typeof mysql, 'default'>
 
-/** Rejects with `MissingPeerError` when mysql2 is not installed, and with {@link ConfigurationError} when it is too old. */
+/** Rejects with `MissingPeerError` when mysql2 is not installed, and with `ConfigurationError` when it is too old. */
 export function loadDriver(): Promise<Driver> {
   return import('mysql2').then(loaded => checkedDriver(loaded.default), requireDriver)
 }
@@ -22,9 +21,14 @@ export function requireDriver(): Driver {
   return checkedDriver(driver)
 }
 
+const OLDEST = '3.27'
+
+/** The driver tells its version to each server. Its `package.json` would be missing in a bundle. */
 export function checkedDriver(driver: Driver): Driver {
-  if (typeof driver.Connection?.prototype.reset === 'function') return driver
-  throw new ConfigurationError(
-    'the installed mysql2 is too old for tidemark/mysql: it has no connection.reset(), which keeps the users of a connection apart. Run: npm install mysql2@latest',
-  )
+  const Config = Reflect.get(driver, 'ConnectionConfig')
+  const version: string = (Config && new Config({}).connectAttributes?._client_version) ?? OLDEST
+  // `reset()` keeps the users of a connection apart. The oldest drivers lack it, and tell no version.
+  const canReset = typeof driver.Connection?.prototype.reset === 'function'
+  if (canReset && version.localeCompare(OLDEST, 'en', { numeric: true }) >= 0) return driver
+  throw oldPeerError('mysql2', OLDEST, 'tidemark/mysql')
 }

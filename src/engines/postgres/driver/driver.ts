@@ -1,7 +1,7 @@
 /** Loads the `pg` driver, and sends statements on its connections. */
 import { createRequire } from 'node:module'
 import type pg from 'pg'
-import { requirePeer } from '../../../core/support/require-peer.js'
+import { builtInPeers, requirePeer } from '../../../core/support/require-peer.js'
 import { type Connection, type QueryInput, queryClassOf } from './driver-query.js'
 import { timeoutOf } from './query-timeout.js'
 import { withSettings } from './with-settings.js'
@@ -11,6 +11,7 @@ export type Driver = typeof pg
 
 /** Loads `pg`, an optional peer dependency. Throws `MissingPeerError` when it is not installed. */
 export async function loadDriver(): Promise<Driver> {
+  if (builtInPeers.has('pg')) return requireDriver()
   try {
     return (await import('pg')).default
   } catch {
@@ -20,6 +21,7 @@ export async function loadDriver(): Promise<Driver> {
 
 /** Loads `pg` at once, without a promise. Throws `MissingPeerError` when it is not installed. */
 export function requireDriver(): Driver {
+  if (builtInPeers.has('pg')) return requirePeer('pg', 'tidemark')
   try {
     // In a bundle this finds the bundled driver. Node's own ES modules have no `require`.
     return require('pg')

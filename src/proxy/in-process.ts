@@ -1,0 +1,91 @@
+/** `tidemark/proxy`: the proxy within the application's process, for any driver that takes a URL. */
+import { randomBytes } from 'node:crypto'
+import { DATABASE_OPTIONS, type DatabaseConfig } from '../core/database/database-config.js'
+import type { Observed } from '../core/database/observed.js'
+import { ConfigurationError } from '../core/support/errors.js'
+import { inBackground } from '../core/support/in-background.js'
+import { FLAG, oneOf, TEXT, text } from '../core/support/kinds.js'
+import { checkOptions, type Kinds } from '../core/support/options.js'
+import { splitUrls } from '../engines/postgres/split-urls.js'
+import { unquoted } from '../engines/sql/config.js'
+import { startProxy as start } from './index.js'
+import { destinationOf, withLibpqModes } from './login/destination.js'
+
+/** Options of {@link startProxy}. */
+export interface ProxyConfig extends Pick<DatabaseConfig, 'name' | 'commitWaitMs' | 'logger'> {
+  /** The primary's URL. `sslmode` means what it means to libpq. `PGPASSWORD` is read, and `.pgpass` is not. */
+  readonly primary: string
+  /** The replicas' URLs, in a list or with commas between them. Empty and `undefined` entries are left out. Default none. */
+  readonly replicas?: readonly (string | undefined)[] | string | undefined
+  /** As `replicas`, for addresses that lead to several replicas each, such as a reader endpoint. Default none. */
+  readonly balanced?: readonly (string | undefined)[] | string | undefined
+  /** `latest`: each read asks the primary for its position. `commit-wait`: writes wait for replicas. Default `latest`. */
+  readonly guarantee?: 'latest' | 'commit-wait' | undefined
+  /** The URLs of Patroni's REST API, or one of an address that always leads to the primary. Default: Tidemark chooses. */
+  readonly authority?: string
+  /** Whether a table's first read waits until it can use a replica. For scripts and tests. Default false. */
+  readonly waitForCatalog?: boolean
+}
+
+/** A proxy that runs in this process. Without clients, it does not keep the process alive. */
+export interface LocalProxy {
+  /** Takes the place of the primary's URL, and has its user, database and session options. It holds a password. */
+  readonly url: string
+  /** For `prometheus()`, `openTelemetry()` and `dashboard()`. */
+  readonly db: Observed
+  /** Ends each client once it is outside a transaction, and all after ten seconds. Then closes all connections. Idempotent. */
+  close(): Promise<void>
+  [Symbol.asyncDispose](): Promise<void>
+}
+
+const DRAIN_MS = 10_000
+/** Options of a URL that say how to reach the server, and so do not hold for the way to the proxy. */
+const OF_THE_WAY = /^(ssl\w*|uselibpqcompat|channel_binding|gssencmode|host|hostaddr|port|user|password|db|dbname)(=|$)/
+
+const URLS = unquoted({
+  expected: 'a URL or a list of URLs',
+  fits: value => [value].flat().every(each => each === undefined || typeof each === 'string'),
+})
+const OPTIONS: Kinds<ProxyConfig> = {
+  primary: unquoted({ ...TEXT, expected: 'a URL such as postgres://user:password@host/database' }),
+  replicas: URLS,
+  balanced: URLS,
+  guarantee: oneOf('latest', 'commit-wait'),
+  authority: unquoted(text('a URL')),
+  waitForCatalog: FLAG,
+  name: DATABASE_OPTIONS.name,
+  commitWaitMs: DATABASE_OPTIONS.commitWaitMs,
+  logger: DATABASE_OPTIONS.logger,
+}
+
+/**
+ * Starts the proxy on a free port of 127.0.0.1. It needs no `pg`. It does not pool: each connection of the driver has one
+ * to the primary. Rejects with `ConfigurationError` for options that cannot work, and when no server answers.
+ *
+ * ```ts
+ * const proxy = await startProxy({ primary, replicas, guarantee: 'commit-wait' })
+ * const sql = postgres(proxy.url)
+ * ```
+ */
+export async function startProxy(config: ProxyConfig): Promise<LocalProxy> {
+  checkOptions('startProxy()', config, OPTIONS, 'primary')
+  const { primary, replicas, balanced, ...shared } = config
+  const primaries = urlsIn(primary)
+  const [first] = primaries
+  if (first === undefined) throw new ConfigurationError("the primary's URL is empty; check the variable that should hold it")
+  // A server may let this process in without a password. Other users of the machine must not borrow that.
+  const { user, password = randomBytes(24).toString('base64url') } = destinationOf(first)
+  const servers = { primary: primaries.join(' '), nodes: [...primaries, ...urlsIn(replicas)], balanced: urlsIn(balanced) }
+  const users = new Map([[user, password]])
+  const proxy = await inBackground(() => start({ ...shared, ...servers, users, port: 0, isInProcess: true }))
+  const options = (/\?(.*)/s.exec(first)?.[1] ?? '').split('&').filter(each => each !== '' && !OF_THE_WAY.test(each))
+  // Without `sslmode`, the driver would follow PGSSLMODE, which is meant for the servers.
+  const search = [...options, 'sslmode=disable'].join('&')
+  const { href: url } = Object.assign(new URL(proxy.url), { password: encodeURIComponent(password), search })
+  const close = () => proxy.close({ drainMs: DRAIN_MS })
+  return { url, db: proxy.db, close, [Symbol.asyncDispose]: close }
+}
+
+function urlsIn(texts: ProxyConfig['replicas']): string[] {
+  return [texts].flat().flatMap(each => splitUrls(each ?? '').map(withLibpqModes))
+}
