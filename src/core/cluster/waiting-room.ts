@@ -45,6 +45,8 @@ export class WaitingRoom {
    * faster than usual.
    */
   onNeeded: () => void = () => {}
+  /** Called with each position that replicas should get soon. `isAwaited`: a caller waits for it. `Executor` sets this function. */
+  onWanted: (lineage: string, offset: bigint, isAwaited: boolean) => void = () => {}
 
   constructor(cluster: Cluster, clock: Clock, options: WaitingRoomOptions = {}) {
     this.#cluster = cluster
@@ -65,6 +67,7 @@ export class WaitingRoom {
   wait(lineage: string, offset: bigint, budgetMs: number, signal?: AbortSignal, target: Target = ANY_REPLICA): Promise<Woken> {
     if (signal?.aborted) return Promise.reject(signal.reason)
     if (this.#waits.size >= this.#maxWaiting || budgetMs <= 0) return Promise.resolve('timed-out')
+    this.onWanted(lineage, offset, true)
     return new Promise((resolve, reject) => {
       const end = (how: Woken) => {
         leave()
@@ -99,9 +102,10 @@ export class WaitingRoom {
 
   /**
    * Reports that the primary serves a read because no replica is known to have the user's write. The monitor then asks
-   * the replicas soon, since the user will often read again.
+   * the replicas soon, since the user will often read again. `missed`: the read's fence, if it is a position.
    */
-  passedBy(): void {
+  passedBy(missed?: PositionEntry): void {
+    if (missed !== undefined) this.onWanted(missed.lineage, missed.offset, false)
     for (const node of this.#cluster.nodes) node.isMissed = node.role === 'replica'
     this.onNeeded()
   }

@@ -89,6 +89,13 @@ export interface EngineNode<L extends Lease = Lease> {
    * not wait behind the application's statements. Settles within `timeoutMs`. Without this method, `probe` is used.
    */
   latest?(timeoutMs: number): Promise<LatestAnswer>
+  /**
+   * Makes the primary flush its whole log, unless that is on disk up to `offset`. Resolves to whether it had to. It is called
+   * for one flush at a time, and settles within `timeoutMs`. Not needed if replicas get every position without it.
+   */
+  flush?(offset: bigint, timeoutMs: number): Promise<boolean>
+  /** Whether earlier answers show that `offset` needs no {@link flush}. Default false. */
+  isFlushed?(offset: bigint): boolean
   /** Closes the connection that `probe` keeps open, because the process is idle. Without this method, it stays open. */
   rest?(): void
   /**

@@ -23,6 +23,7 @@ import { type ExecutionContext, type NodeLease, type ReadScope, type Scope, toke
 import { Fences } from './fences.js'
 import { InFlight } from './in-flight.js'
 import { LatestFences } from './latest-fences.js'
+import { LogFlusher } from './log-flusher.js'
 import { keepWritten } from './own-values.js'
 import { PrimaryAccess } from './primary-access.js'
 import { checkArrived, PrimaryReplaced } from './primary-replaced.js'
@@ -64,6 +65,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     this.commitWait = commitWaitMs === undefined ? undefined : new CommitWait(commitWaitMs, context, () => this.latestPosition())
     this.#commits = new Commits(context)
     this.#reads = new Reads(context, this.#fences, this.#latest, this.inFlight)
+    context.router.waitingRoom.onWanted = new LogFlusher(context).want
     this.#writes = new Writes(context, this.#fences, this.#primary, this.inFlight, this.#commits, this.commitWait)
   }
 

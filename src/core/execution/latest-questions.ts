@@ -135,6 +135,7 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
     if (isSameLog && ended !== undefined && ended === known.ended) return known
     for (const entry of position.entries) cluster.primaryAt(entry.lineage, entry.offset, seen.sentAt)
     const offset = position.offsetIn(lineage)!
+    this.#context.router.waitingRoom.onWanted(lineage, offset, false)
     const others = position.entries.length === 1 ? undefined : position.without(Position.at(lineage, offset))
     this.#known = { lineage, offset, others, incarnation, ended }
     return this.#known

@@ -228,7 +228,7 @@ export class Router {
   #enter(node: Node, rung: Rung, walk: Walk): Leave {
     const onPrimary = node === this.cluster.primary
     if (!onPrimary) walk.leavePlace()
-    else if (couldUseReplica(walk)) this.waitingRoom.passedBy()
+    else if (couldUseReplica(walk)) this.waitingRoom.passedBy(walk.request.fence.kind === 'at' ? walk.request.fence : undefined)
     const place = onPrimary ? (walk.place ?? this.#turns.enter(callerOf(walk.request))) : undefined
     walk.place = undefined
     node.inFlight++

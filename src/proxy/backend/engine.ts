@@ -130,6 +130,14 @@ export class ProxyNode implements EngineNode<SocketLease> {
     return this.own.latest(timeoutMs)
   }
 
+  flush(offset: bigint, timeoutMs: number): Promise<boolean> {
+    return this.own.flush(offset, timeoutMs)
+  }
+
+  isFlushed(offset: bigint): boolean {
+    return this.own.isFlushed(offset)
+  }
+
   decide(decision: Omit<Decision, 'node'>, timeoutMs: number): Promise<boolean> {
     return this.own.decide(decision, timeoutMs)
   }

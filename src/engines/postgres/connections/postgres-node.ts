@@ -12,10 +12,12 @@ import { type Driver, destroy, OWN_TYPES, processIdOf, send, sendAndWait } from 
 import { connectTimedOut } from '../driver/driver-errors.js'
 import { type OwnQueryOptions, onOwnConnection } from '../driver/own-connection.js'
 import { requestCancel } from '../driver/request-cancel.js'
+import { isFlushed } from '../server/flushed-lsn.js'
 import { observationOf, type PositionRow } from '../server/position-query.js'
 import type { AskCatalog, CatalogQuery } from '../statement/index.js'
 import { Connections } from './connections.js'
 import { DecisionKeeper } from './decision-keeper.js'
+import { flushWal } from './flush-wal.js'
 import { type AsMonitor, Identifier } from './identifier.js'
 import { lastRows, withKeptPlan } from './kept-plan.js'
 import { askLatest, withinOn } from './latest-question.js'
@@ -147,6 +149,16 @@ export class PostgresNode implements EngineNode<Lease> {
 
   latest(timeoutMs: number): Promise<LatestAnswer> {
     return this.forLatest(timeoutMs, lease => askLatest(lease, this.#clock))
+  }
+
+  async flush(offset: bigint, timeoutMs: number): Promise<boolean> {
+    const answer = await this.forLatest(timeoutMs, lease => flushWal(lease, offset))
+    if (typeof answer !== 'boolean') throw answer
+    return answer
+  }
+
+  isFlushed(offset: bigint): boolean {
+    return isFlushed(this.node.incarnation ?? '', offset)
   }
 
   /** Runs `work` on the connection for the guarantee `latest`, as the monitor's user. Rejects after `timeoutMs`. */

@@ -10,6 +10,7 @@ import { queryClassOf } from '../driver/driver-query.js'
 import { type Given, sendPlan } from '../driver/send-plan.js'
 import type { Plan, Reply } from '../driver/steps.js'
 import { ServerReplacedError } from '../server/answerer.js'
+import { noteFlushed } from '../server/flushed-lsn.js'
 import { endOfLastRecord, parseLsn } from '../server/lsn.js'
 import { type CheckRow, identityOf, observationOf, type PositionRow } from '../server/position-query.js'
 import { boundIn } from '../server/read-bound.js'
@@ -120,6 +121,7 @@ export function commitIn(answer: unknown, { writes, identity }: Lease): Position
   const row = answer as Partial<PositionRow> | undefined
   if (row?.applied == null || row.recovering || writes === undefined) return undefined
   try {
+    noteFlushed(identity.incarnation, row.flushed)
     return Position.at(writes, endOfLastRecord(parseLsn(row.applied), identity))
   } catch {
     return undefined

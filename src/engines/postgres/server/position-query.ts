@@ -5,6 +5,7 @@ import type { SearchPath } from '../statement/index.js'
 import { type Answerer, isSameLife, ServerReplacedError } from './answerer.js'
 import type { ViewRow } from './connection-view.js'
 import { epochOf, learnEpochs, newestDecision } from './decisions.js'
+import { noteFlushed } from './flushed-lsn.js'
 import type { FunctionSchema } from './grants.js'
 import { endOfLastRecord, parseLsn, type WalGeometry } from './lsn.js'
 
@@ -14,6 +15,8 @@ export interface PositionRow extends Partial<Answerer> {
   readonly received: string | null
   readonly applied: string | null
   readonly timeline: string | null
+  /** A primary's flush LSN. */
+  readonly flushed?: string | null
   /**
    * The decisions on who is the primary that the server has stored (`decisions.ts`). Only the query `Questions.check`
    * reads them: on a new connection, and in polls while `Cluster.needsDecisions`.
@@ -125,6 +128,7 @@ export function observationOf(
   receivedAt: number,
 ): PostgresObservation {
   if (row.incarnation !== undefined && !isSameLife(row.incarnation, identity.incarnation)) throw new ServerReplacedError()
+  noteFlushed(identity.incarnation, row.flushed)
   const applied = row.applied === null ? undefined : parseLsn(row.applied)
   return {
     sentAt,

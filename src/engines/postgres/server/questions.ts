@@ -99,12 +99,18 @@ const POSITION = `(SELECT pg_catalog.pg_is_in_recovery() AS recovering,
               ELSE pg_catalog.pg_current_wal_insert_lsn() END AS applied
        OFFSET 0) p`
 
-const WHERE_COLUMNS = [{ name: 'recovering', dataTypeID: BOOL }, { name: 'received' }, { name: 'applied' }, { name: 'timeline' }]
+const WHERE_COLUMNS = [
+  { name: 'recovering', dataTypeID: BOOL },
+  { name: 'received' },
+  { name: 'applied' },
+  { name: 'timeline' },
+  { name: 'flushed' },
+]
 
 const CAPTURE: Question = {
   name: 'tidemark_capture',
-  text: 'SELECT pg_catalog.pg_current_wal_insert_lsn() AS applied',
-  columns: [{ name: 'applied' }],
+  text: 'SELECT pg_catalog.pg_current_wal_insert_lsn() AS applied, pg_catalog.pg_current_wal_flush_lsn() AS flushed',
+  columns: [{ name: 'applied' }, { name: 'flushed' }],
   types: OWN_TYPES,
 }
 
@@ -120,7 +126,8 @@ const NOTED = `CASE WHEN pg_catalog.current_setting('${NOTE}', true) OPERATOR(pg
 function questionsOf({ received, checkpointer, record, maySee }: RestrictedFacts, isPooled: boolean): Questions {
   const question = (text: string): Question => ({ text, types: OWN_TYPES })
   const where = `p.recovering, p.received::text, p.applied::text,
-       CASE WHEN p.recovering THEN (${received})::text ELSE pg_catalog.left(pg_catalog.pg_walfile_name(p.applied), 8) END AS timeline`
+       CASE WHEN p.recovering THEN (${received})::text ELSE pg_catalog.left(pg_catalog.pg_walfile_name(p.applied), 8) END AS timeline,
+       CASE WHEN NOT p.recovering THEN pg_catalog.pg_current_wal_flush_lsn()::text END AS flushed`
   const incarnation = `pg_catalog.concat_ws('/', (SELECT system_identifier FROM pg_catalog.pg_control_system()),
          extract(epoch FROM pg_catalog.pg_postmaster_start_time()), extract(epoch FROM (${checkpointer})))`
   const pid = 'pg_catalog.pg_backend_pid() AS pid'
