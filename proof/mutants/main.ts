@@ -1,6 +1,7 @@
 /**
  * `npm run mutants [-- NAME…]`: breaks the safety rules of the real code one at a time. A mutant is caught only if its
- * test passes without it, and fails with it. Run it in the project's root.
+ * test passes without it, and fails with it: at the first try, and not by a time-out, which a busy machine causes, too.
+ * Run it in the project's root.
  */
 import { readFileSync } from 'node:fs'
 import { patched } from '../sim/mutants/mutated-tree.js'
@@ -8,8 +9,7 @@ import { MUTANTS } from './index.js'
 import type { SourceMutant } from './mutant.js'
 import { MutatingVitest } from './mutating-vitest.js'
 
-/** A broken rule does harm only if it wins a race, as the simulator's mutants need the right seed. Each miss is printed. */
-const MAX_RUNS = 3
+const VERDICTS = { failed: 'caught', passed: 'SURVIVED', late: 'TIME-OUT' }
 
 /** Resolves to the number of mutants that were caught. They all have their tests in `file`. */
 async function playFile(vitest: MutatingVitest, file: string, mutants: readonly SourceMutant[]): Promise<number> {
@@ -26,14 +26,10 @@ async function playFile(vitest: MutatingVitest, file: string, mutants: readonly 
       say('NO TEST', `it does not pass in ${file} without the mutant. ${control.errors.join('; ')}`)
       continue
     }
-    let played = await vitest.play(file, [test], mutant)
-    for (let run = 1; run < MAX_RUNS && played.states.get(test) === 'passed'; run++) {
-      say('missed', `run ${run} of ${MAX_RUNS}`)
-      played = await vitest.play(file, [test], mutant)
-    }
+    const played = await vitest.play(file, [test], mutant)
     const state = played.states.get(test)
     if (state === 'failed') caught++
-    say(state === 'failed' ? 'caught' : state === 'passed' ? 'SURVIVED' : 'NOT RUN', played.errors[0]?.slice(0, 120) ?? file)
+    say(state === undefined ? 'NOT RUN' : VERDICTS[state], played.errors[0]?.slice(0, 120) ?? file)
   }
   return caught
 }

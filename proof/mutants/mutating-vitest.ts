@@ -4,14 +4,18 @@ import { createVitest, type TestCase, type Vitest } from 'vitest/node'
 import { patched } from '../sim/mutants/mutated-tree.js'
 import type { SourceMutant } from './mutant.js'
 
+/** `late`: the test has failed only by running out of time. */
+type State = 'passed' | 'failed' | 'late'
+
 export interface Played {
   /** Nothing for a test that did not run: its file has no such test, or a hook has failed. */
-  readonly states: ReadonlyMap<string, 'passed' | 'failed'>
+  readonly states: ReadonlyMap<string, State>
   /** The first line of each error. */
   readonly errors: readonly string[]
 }
 
 const escaped = (text: string) => text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')
+const isTimeOut = ({ message }: { message: string }) => /^(Test|Hook) timed out/.test(message)
 const nameOf = (test: TestCase) => test.fullName.replaceAll(' > ', ' ')
 
 export class MutatingVitest {
@@ -48,11 +52,12 @@ export class MutatingVitest {
     vitest.setGlobalTestNamePattern(new RegExp(`^(${tests.map(escaped).join('|')})$`))
     const { testModules } = await vitest.runTestSpecifications([vitest.getRootProject().createSpecification(resolve(file))])
     const module = testModules.find(({ moduleId }) => moduleId === resolve(file))!
-    const states = new Map<string, 'passed' | 'failed'>()
+    const states = new Map<string, State>()
     const errors = [...module.errors()]
     for (const test of module.children.allTests()) {
       const result = test.result()
-      if (result.state === 'passed' || result.state === 'failed') states.set(nameOf(test), result.state)
+      if (result.state === 'passed') states.set(nameOf(test), 'passed')
+      if (result.state === 'failed') states.set(nameOf(test), result.errors.every(isTimeOut) ? 'late' : 'failed')
       errors.push(...(result.errors ?? []))
     }
     if (mutant !== undefined && !this.#isLoaded) throw new Error(`${file} has not loaded ${mutant.file}`)

@@ -42,7 +42,7 @@ test('a write without a session is logged once for each place, when the process 
   }
   client.release()
   const beginning = /^a write without a session \(insert into notes …\)/
-  const placed = new RegExp(String.raw`${beginning.source} at \S+without-session\.test\.ts:\d+:\d+: `)
+  const placed = new RegExp(String.raw`${beginning.source} at .+without-session\.test\.ts:\d+:\d+: `)
   // Drizzle starts a query from its `then`, where the stack has no frame of the application.
   expect(lines).toEqual([placed, placed, beginning].map(line => expect.stringMatching(line)))
 })

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { runCommandLine } from '../../src/cli/command-line.js'
+import { COMMANDS, runCommandLine } from '../../src/cli/command-line.js'
 import { presetOption } from '../../src/cli/demo/presets.js'
 import { Terminal } from '../../src/cli/terminal.js'
 
@@ -34,19 +34,21 @@ test('every released export, member, option and value is still there', { timeout
   expect(output.trim().split('\n')).toEqual([...CONTROLS, expect.stringMatching(/^6 of \d{4,} released names are gone$/)])
 })
 
-/** The released commands, with their flags. */
-const FLAGS = {
-  check: ['json'],
-  dashboard: ['port', 'host', 'name'],
-  demo: ['regions', 'port', 'host', 'lag', 'replicas', 'preset', 'once', 'rounds', 'json'],
-  grants: [],
-  status: ['authority', 'watch', 'json'],
-  token: ['secret-env', 'user', 'json'],
-  'use-primary': ['json'],
-  verify: ['embedded', 'regions', 'primary', 'replica', 'balanced', 'inject', 'duration', 'rate', 'sessions', 'json'],
-}
+/** Each command with each flag of its help, as `proxy --listen`. */
+const offered = COMMANDS.flatMap(({ name, help }) =>
+  [...help.matchAll(/^ {2,6}(?:-\w, )?(--(?!help)[\w-]+)/gm)].map(([, flag]) => `${name} ${flag}`),
+)
+const FLAGS_FILE = join(import.meta.dirname, 'flags.txt')
+const allFlags = [...new Set([...readFileSync(FLAGS_FILE, 'utf8').split(/\r?\n/), ...offered])].filter(Boolean).sort()
 
-test.each(Object.entries(FLAGS))('tidemark %s still takes its flags', async (command, flags) => {
+// The list only grows: a flag that has left its command stays in it, and fails below.
+test('flags.txt has every flag; run this test with --update to add new ones', async () => {
+  expect(new Set(offered.map(line => line.split(' ')[0])).size).toBe(COMMANDS.length)
+  await expect(`${allFlags.join('\n')}\n`).toMatchFileSnapshot(FLAGS_FILE)
+})
+
+test.each([...new Set(allFlags.map(line => line.split(' ')[0]!))])('tidemark %s still takes its flags', async command => {
+  const flags = allFlags.filter(line => line.startsWith(`${command} `)).map(line => line.split(' --')[1])
   for (const flag of flags) {
     // The first flag that a command does not know ends it, before it does anything.
     const message = await errorOf([command, `--${flag}=1`, '--never-released'])
