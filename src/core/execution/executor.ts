@@ -16,6 +16,7 @@ import type { Clock } from '../support/clock.js'
 import { untilAborted } from '../support/until-aborted.js'
 import { allWrites, isTokenless } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
+import type { Callers } from './callers.js'
 import { CommitWait } from './commit-wait.js'
 import { Commits, type SentCommit } from './commits.js'
 import type { EngineNode, Lease } from './engine.js'
@@ -46,6 +47,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   readonly inFlight: InFlight<L>
   /** Holds the answers to commits. `undefined`: commit wait is not configured. */
   readonly commitWait: CommitWait | undefined
+  /** @internal Keeps each caller's reads from going backwards. */
+  readonly callers: Callers
   readonly #admission: Admission
   readonly #fences: Fences<L, N>
   readonly #latest: LatestFences<L, N>
@@ -63,10 +66,11 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     this.#latest = new LatestFences(context, this.#fences)
     const { commitWaitMs } = context
     this.commitWait = commitWaitMs === undefined ? undefined : new CommitWait(commitWaitMs, context, () => this.latestPosition())
+    this.callers = this.#latest.callers
     this.#commits = new Commits(context)
     this.#reads = new Reads(context, this.#fences, this.#latest, this.inFlight)
     context.router.waitingRoom.onWanted = new LogFlusher(context).want
-    this.#writes = new Writes(context, this.#fences, this.#primary, this.inFlight, this.#commits, this.commitWait)
+    this.#writes = new Writes(context, this.#fences, this.#primary, this.inFlight, this.#commits, this.commitWait, this.callers)
   }
 
   get clock(): Clock {
@@ -169,6 +173,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
       return new Transaction(this, link, { lease, node })
     })
     result.reads.routed(outcome)
+    result.bookmark = options.bookmark ?? session?.bookmark
     result.needsLatest = isTokenless(outcome.guarantee) && !result.onPrimary
     result.isRecentEnough = outcome.guarantee === 'commit-wait'
     return result

@@ -12,6 +12,7 @@ import { replicaTarget } from '../routing/single-replica.js'
 import type { Session } from '../session/session.js'
 import { untilAborted } from '../support/until-aborted.js'
 import type { ScopeId } from '../token/scope.js'
+import { Callers } from './callers.js'
 import type { EngineNode, Lease } from './engine.js'
 import type { ExecutionContext } from './execution-context.js'
 import type { Fences } from './fences.js'
@@ -32,6 +33,7 @@ interface LatestRead {
 const FOLLOW_MS = 50
 
 export class LatestFences<L extends Lease, N extends EngineNode<L>> {
+  readonly callers: Callers
   readonly #context: ExecutionContext<L, N>
   readonly #fences: Fences<L, N>
   readonly #questions: LatestQuestions<L, N>
@@ -41,6 +43,7 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
     this.#context = context
     this.#fences = fences
     this.#questions = new LatestQuestions(context)
+    this.callers = new Callers(context, this.#questions)
     const { commitWaitMs } = context
     this.#recent = commitWaitMs === undefined ? undefined : new RecentFences(commitWaitMs, context, this.#questions)
   }

@@ -17,6 +17,7 @@
 import type { Node } from '../cluster/node.js'
 import { writesOf } from '../position/executed.js'
 import { Position } from '../position/position.js'
+import type { Ceiling } from '../session/bookmark.js'
 import { inBackground } from '../support/in-background.js'
 import type { EngineNode, LatestAnswer, Lease } from './engine.js'
 import type { ExecutionContext } from './execution-context.js'
@@ -35,6 +36,8 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
   askedAt = Number.NEGATIVE_INFINITY
   /** Called just before each question is sent. The function that it returns gets the position, if the answer counts. */
   onSend: (() => (position: Latest) => void) | undefined
+  /** Gets the answer to the next question that is sent. */
+  upcoming: Ceiling = {}
   #known: Known | undefined
   /** The question that is under way. */
   #sent: Promise<Latest | undefined> | undefined
@@ -89,6 +92,8 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
   async #send(): Promise<Latest | undefined> {
     const { clock, cluster, monitor, warn } = this.#context
     this.askedAt = clock.now()
+    const ceiling = this.upcoming
+    this.upcoming = {}
     const { primary } = cluster
     if (primary?.usable !== true) return undefined
     try {
@@ -96,6 +101,7 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
       const answer = await this.#answerOf(primary)
       this.#isFailing = false
       const position = answer && this.#enter(primary, answer)
+      ceiling.position = position
       if (position !== undefined) onAnswer?.(position)
       if (position === undefined) monitor.nudge()
       else if (this.log !== undefined) await this.log.follow(primary, answer!, position)

@@ -7,10 +7,12 @@ import type { CacheEntry, Gather, Ladder, Rung } from '../routing/ladder.js'
 import { isQuorum } from '../routing/quorum.js'
 import { Reroute } from '../routing/reroute.js'
 import { type ReadRequest, Walk } from '../routing/walk.js'
+import { type Bookmark, type Source, sourceOf } from '../session/bookmark.js'
 import type { Session } from '../session/session.js'
 import { untilAborted } from '../support/until-aborted.js'
 import type { TokenlessGuarantee } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
+import { BehindCaller, type Visit } from './callers.js'
 import type { EngineNode, Lease } from './engine.js'
 import type { ExecutionContext } from './execution-context.js'
 import type { Fences } from './fences.js'
@@ -43,6 +45,12 @@ export interface RouteOptions {
   readonly scopes?: readonly ScopeId[] | undefined
   /** Called when the read has been served and counted. Must not throw. */
   readonly onServed?: ((outcome: Outcome) => void) | undefined
+  /** @internal The caller whose reads must not go backwards (`callers.ts`). Default: the session, if it has commit wait. */
+  readonly bookmark?: Bookmark | undefined
+  /** @internal Rows reach the caller before the answer is whole. */
+  readonly isStream?: boolean | undefined
+  /** @internal For a caller with sockets of its own: the server that its socket to a balanced address leads to. */
+  readonly serverBehind?: ((node: Node) => Source) | undefined
 }
 
 export interface ReadOptions<R> extends RouteOptions {
@@ -72,6 +80,8 @@ interface Read<L extends Lease, R> {
   readonly isUncounted?: boolean
   /** Set when the read has been served. */
   outcome?: Outcome
+  /** Set when the read begins, if it has a caller. */
+  visit?: Visit | undefined
 }
 
 export class Reads<L extends Lease, N extends EngineNode<L>> {
@@ -92,7 +102,8 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
    *
    * 1. Compute the fence: the position that the server must have reached.
    * 2. Walk down the ladder, which chooses a node.
-   * 3. Get a connection to that node, and check that the node may still serve the read.
+   * 3. Get a connection to that node, and check that the node may still serve the read. If it may lack something that
+   *    the caller has seen, the read starts again with a higher fence.
    * 4. Send the read. If the server cannot answer, the read goes on down its ladder.
    *
    * `cached`: the user's own value from the session cache, which a `sessionCache` rung may serve.
@@ -100,9 +111,12 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
   async read<R>(read: Read<L, R>, cached?: CacheEntry): Promise<R> {
     const { session, options } = read
     const { cluster, nodes, router } = this.#context
+    const visit = this.#visitOf(read)
+    read.visit = visit
     // Promises are the greater part of what a read costs here. So each step is awaited only if it has to wait.
     const judged = this.#fenceOf(read)
-    const fence = judged instanceof Promise ? await untilAborted(judged, options.signal) : judged
+    let fence = judged instanceof Promise ? await untilAborted(judged, options.signal) : judged
+    if (visit !== undefined) this.#latest.callers.prepare(visit, fence)
     const walk = new Walk(this.#requestOf(read, fence, cached))
     for (;;) {
       const next = router.next(walk)
@@ -115,12 +129,15 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
         else if (to.kind === 'gather') ({ node, result } = await this.#fromFreshest(read, to, rung, fence))
         else {
           node = to
+          // At once, so that the caller's parallel reads choose the same replica.
+          if (visit !== undefined && node.role === 'replica') visit.bookmark.replica = node
           const lease = nodes.get(node)!.take() ?? (await this.#connect(node, options.signal))
           if (!stillServes(cluster, node, lease, rung, fence)) throw this.#changed(lease)
           result = await this.#ask(read, node, lease, fence, rung)
         }
       } catch (error) {
-        router.failed(walk, stop, error)
+        if (error instanceof BehindCaller) fence = await this.#raise(read, walk, error.source)
+        else router.failed(walk, stop, error)
         continue
       } finally {
         stop.leave()
@@ -146,6 +163,26 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     return readOwn(session, own, scopes, this.#context, read, signal, isAlone)
   }
 
+  #visitOf<R>({ session, options, tokenless }: Read<L, R>): Visit | undefined {
+    const bookmark = options.bookmark ?? session?.bookmark
+    const isBound = tokenless === 'commit-wait' || (tokenless === undefined && options.bookmark !== undefined)
+    return bookmark && this.#latest.callers.visit(bookmark, isBound)
+  }
+
+  /** Puts the read back on its first rung, with a fence that includes what its caller has seen. Returns that fence. */
+  async #raise<R>({ session, options, visit }: Read<L, R>, walk: Walk, source: Source): Promise<Fence> {
+    const { clock } = this.#context
+    const { request } = walk
+    const startedAt = clock.now()
+    const raised = await this.#latest.callers.raise(visit!, source, request.fence, options.signal)
+    walk.waitedMs += clock.now() - startedAt
+    const fence =
+      raised ?? (await untilAborted(Promise.resolve(this.#latest.of(session, options, request.ladder)), options.signal))
+    walk.request = { ...request, fence }
+    walk.index = 0
+    return fence
+  }
+
   #fenceOf<R>(read: Read<L, R>): Fence | Promise<Fence> {
     const { session, options } = read
     if (read.tokenless === 'commit-wait') return this.#latest.recent(session, options, this.#ladderOf(read))
@@ -165,6 +202,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
       guarantee: read.tokenless ?? session?.guarantee,
       signal: options.signal,
       by: session,
+      prefers: read.visit?.bookmark,
       quiet: session?.quiet,
       isUncounted: read.isUncounted,
       cached,
@@ -212,11 +250,18 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** Sends the read on its connection. Then the session remembers the position that the read has seen. */
-  async #ask<R>({ session, send, attempt }: Read<L, R>, node: Node, lease: L, fence: Fence, rung: Rung): Promise<R> {
+  async #ask<R>(read: Read<L, R>, node: Node, lease: L, fence: Fence, rung: Rung): Promise<R> {
+    const { session, options, send, attempt, visit } = read
+    const { callers } = this.#latest
     const { clock, cluster } = this.#context
     if (rung.fenced && isOvertaken(fence, cluster, node)) {
       lease.release()
       throw new Reroute('not-caught-up')
+    }
+    const source = (node.balanced && options.serverBehind?.(node)) || sourceOf(node, lease)
+    if (rung.fenced && visit !== undefined && !callers.allows(visit, source)) {
+      lease.release()
+      throw new BehindCaller(source)
     }
     if (send === undefined) return attempt!(lease, node, fence)
     // Taken before the read is sent: the read need not have seen what the node applies later.
@@ -227,11 +272,13 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     const sent = { form, fence, doubts, lineage: node.lineage }
     const use = this.#inFlight.enter(node, lease, true)
     try {
-      const answer = await send(lease, node, form, fence)
+      const sending = send(lease, node, form, fence)
+      const answer = await (options.isStream ? callers.stream(visit?.bookmark, source, sending) : sending)
       if (form === 'checked' && !covers(answer.checked, fence, cluster)) throw new Reroute('not-caught-up')
       if (isReplaced(fence, cluster, node)) throw new Reroute('not-caught-up')
       if (rung.fenced && isOvertaken(fence, cluster, node)) throw new Reroute('not-caught-up')
       if (rung.fenced && isOfUnknownHistory(sent, answer, node, cluster)) throw new Reroute('not-caught-up')
+      if (visit !== undefined) callers.saw(visit.bookmark, source)
       if (session !== undefined) {
         enterRead(session, sent, answer)
         session.readFrom(floor, staleMs)

@@ -48,6 +48,8 @@ export function takesSnapshot({ kind, takesSnapshot }: StatementFacts): boolean 
 
 /** One statement on a kept connection, before it is sent. */
 export interface Step {
+  /** @internal Rows reach the caller before the answer is whole. */
+  readonly isStream?: boolean | undefined
   readonly statement: StatementFacts
   /** Whether a replica could run it, because it writes nothing. */
   readonly standby: boolean

@@ -14,8 +14,10 @@ import type { Node } from '../cluster/node.js'
 import type { Outcome } from '../events/outcome.js'
 import type { Position } from '../position/position.js'
 import { NotServedError } from '../routing/not-served-error.js'
+import { type Bookmark, type Seen, type Source, sourceOf } from '../session/bookmark.js'
 import type { LastWrite } from '../session/last-write.js'
 import type { Session } from '../session/session.js'
+import type { Callers } from './callers.js'
 import type { CommitWait } from './commit-wait.js'
 import type { Commits } from './commits.js'
 import type { EngineNode, Lease } from './engine.js'
@@ -40,6 +42,7 @@ interface TransactionContext<L extends Lease> extends Pick<Commits<L, EngineNode
   readonly context: ExecutionContext<L, EngineNode<L>>
   readonly inFlight: InFlight<L>
   readonly commitWait: CommitWait | undefined
+  readonly callers: Callers
   waitForOtherRegions(session: Session, mayWrite: boolean, signal: AbortSignal | undefined): Promise<void> | undefined
   reachesLatest(node: Node, lease: L, budgetMs: number, signal?: AbortSignal, isRecentEnough?: boolean): Promise<boolean>
 }
@@ -49,6 +52,9 @@ interface Turn {
   readonly step: Step
   readonly expectsEnd: boolean
   readonly sentAt: number
+  /** Of the statement's caller, and what that had seen when the statement was sent. */
+  readonly bookmark: Bookmark | undefined
+  readonly seen: Seen | undefined
   /** The outcome of a stream. It is counted when it begins, since its rows reach the application from then on. */
   readonly served?: Outcome | undefined
 }
@@ -70,6 +76,8 @@ export class Transaction<L extends Lease, K extends L = L> {
   needsLatest = false
   /** @internal Whether those reads have commit wait, so that a recent position of the primary is enough. */
   isRecentEnough = false
+  /** @internal Of the caller that has begun a read-only transaction. */
+  bookmark: Bookmark | undefined
   /**
    * Resolves when commit wait lets the last statement be acknowledged. The answer to a later statement would tell of that
    * commit, too, so send none before. `undefined`: nothing is held. Never rejects.
@@ -82,6 +90,7 @@ export class Transaction<L extends Lease, K extends L = L> {
   readonly #host: TransactionContext<L>
   readonly #link: TransactionLink<L, K>
   readonly #use: Use<L>
+  readonly #source: Source
   readonly #record: TransactionRecord<L>
   #isFresh = true
   #isLost = false
@@ -94,6 +103,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     this.#link = link
     this.node = node
     this.lease = lease
+    this.#source = sourceOf(node, lease)
     this.kept = link.keep(lease)
     this.#record = new TransactionRecord(host.context)
     this.reads = new TransactionReads(host.context, node)
@@ -161,10 +171,11 @@ export class Transaction<L extends Lease, K extends L = L> {
     const { policy, mayHaveWritten } = this.#record
     const { inFlight } = this.#host
     const use = step.canMove ? inFlight.enter(this.node, this.kept, true) : undefined
-    const sent = await send({
+    const sending = send({
       asks: (turn.expectsEnd && this.#needsEndPosition) || needsBound(step, false),
       policy: turn.expectsEnd && mayHaveWritten && this.isOpen ? policy : undefined,
     })
+    const sent = await (step.isStream ? this.#host.callers.stream(turn.bookmark, this.#source, sending) : sending)
     if (use !== undefined) inFlight.leave(use)
     const replaced = this.#replaced()
     const answer: StepAnswer<R> = replaced === undefined ? sent : { error: replaced, isLost: true, position: () => undefined }
@@ -184,9 +195,10 @@ export class Transaction<L extends Lease, K extends L = L> {
     const replaced = this.#replaced()
     if (replaced !== undefined) throw replaced
     const turn = { ...this.#begin(step), served: this.reads.count(step) }
-    const answer = await send(() => {
+    const sending = send(() => {
       if (!this.isOpen && this.#needsEndPosition) this.#record.doubt(this.lease)
     })
+    const answer = await this.#host.callers.stream(turn.bookmark, this.#source, sending)
     const outcome = await this.#end(turn, answer, true)
     await this.held
     return outcome
@@ -211,7 +223,10 @@ export class Transaction<L extends Lease, K extends L = L> {
     const { clock } = this.#host.context
     const startedAt = clock.now()
     const budgetMs = !canMove ? FIXED_WAIT_MS : this.#holdsLocks ? 0 : MOVABLE_WAIT_MS
-    const hasLatest = await this.#host.reachesLatest(this.node, this.lease, budgetMs, signal, this.isRecentEnough)
+    const { callers } = this.#host
+    // Meanwhile the caller may have read on another connection.
+    const hasSeenMore = this.bookmark !== undefined && !callers.allows(callers.visit(this.bookmark, true), this.#source)
+    const hasLatest = await this.#host.reachesLatest(this.node, this.lease, budgetMs, signal, this.isRecentEnough && !hasSeenMore)
     if (hasLatest || canMove) return hasLatest
     const why = `${this.node.id} runs this read-only transaction, and is not known to have that commit`
     throw new NotServedError('the latest commit', [why], clock.now() - startedAt)
@@ -241,7 +256,8 @@ export class Transaction<L extends Lease, K extends L = L> {
       if (this.onPrimary && session.lacksAbroad && statement.kind !== 'read') noteLackingRead(session, this.node, cluster)
     }
     const expectsEnd = isOpen ? statement.transactionAfter === 'closed' : statement.transactionAfter !== 'open'
-    return { step, expectsEnd, sentAt: clock.now() }
+    const bookmark = session?.bookmark ?? this.bookmark
+    return { step, expectsEnd, sentAt: clock.now(), bookmark, seen: bookmark?.seen }
   }
 
   /** Tells the sessions which position the statement has committed, and how new the data is that it has shown. */
@@ -260,6 +276,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     // A ROLLBACK TO a savepoint may have undone the statement of a staged value. So it drops all staged values, too.
     const isUndone = error !== undefined || answer.isRolledBack === true
     const position = enters || bounds ? await answer.position(bounds || isUndone ? 'shown' : 'commit') : undefined
+    if (enters || showsData(statement) || hasRows) this.#noteSeen(turn, enters ? position : undefined)
     // Nothing else is held inside a transaction: it has locks.
     const waits = this.onPrimary && record.mustWait && (!isOpen || (step.mayCommit ?? mayHaveCommitted(statement, false)))
     const held = waits ? this.#hold(enters ? position : undefined, enters ? [...record.sessions] : []) : undefined
@@ -283,6 +300,13 @@ export class Transaction<L extends Lease, K extends L = L> {
         ? (signal?: AbortSignal) => this.#host.acknowledged(authors, position, policy, signal, held)
         : held && (async () => void (await held))
     return { result, error, isOpen, served, authors, acknowledge }
+  }
+
+  #noteSeen({ bookmark, seen }: Turn, commit: Position | undefined): void {
+    if (bookmark === undefined) return
+    // A read-only transaction did not need the primary, even if the ladder has sent it there.
+    if (this.bookmark !== undefined && commit === undefined) this.#host.callers.saw(bookmark, this.#source)
+    else this.#host.callers.sawPrimary(bookmark, this.#source, commit, seen)
   }
 
   #clear(): void {

@@ -13,9 +13,11 @@ import { isLater } from '../position/lineage.js'
 import { Position } from '../position/position.js'
 import { type Fence, NO_FENCE } from '../routing/fence.js'
 import type { WritePolicy } from '../routing/write-policy.js'
+import { type Bookmark, sourceOf } from '../session/bookmark.js'
 import type { Session } from '../session/session.js'
 import { untilAborted } from '../support/until-aborted.js'
 import type { ScopeId } from '../token/scope.js'
+import type { Callers } from './callers.js'
 import { type CommitWait, waitsWith } from './commit-wait.js'
 import type { Commits } from './commits.js'
 import type { EngineNode, Lease } from './engine.js'
@@ -67,6 +69,10 @@ export interface WriteOptions<R, L extends Lease = Lease> {
   readonly reroutes?: number
   /** Puts the rows that the write returns into the session cache, for the same user's next reads. For sessions only. */
   readonly own?: OwnValue<R> | undefined
+  /** @internal See `RouteOptions.bookmark`. */
+  readonly bookmark?: Bookmark | undefined
+  /** @internal Rows reach the caller before the answer is whole. */
+  readonly isStream?: boolean | undefined
 }
 
 export interface WritePlan {
@@ -86,6 +92,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
   readonly #inFlight: InFlight<L>
   readonly #commits: Commits<L, N>
   readonly #commitWait: CommitWait | undefined
+  readonly #callers: Callers
 
   constructor(
     context: ExecutionContext<L, N>,
@@ -94,6 +101,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     inFlight: InFlight<L>,
     commits: Commits<L, N>,
     commitWait: CommitWait | undefined,
+    callers: Callers,
   ) {
     this.#context = context
     this.#fences = fences
@@ -101,6 +109,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     this.#inFlight = inFlight
     this.#commits = commits
     this.#commitWait = commitWait
+    this.#callers = callers
   }
 
   async write<R>(scope: Scope, options: WriteOptions<R, L>, send: SendWrite<L, R>): Promise<R> {
@@ -125,10 +134,15 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     const turn = keepsOwn ? caches.begin(session.author, own.key, cluster.reached) : undefined
     const sentAt = clock.now()
     const capture = (policy ?? commitWait) !== undefined || (session !== undefined && (mayWrite || needsPosition(session, fence)))
-    const sent = await this.#send(send, { lease, node }, { capture, policy }, !mayWrite && options.on === undefined, signal)
+    const bookmark = options.bookmark ?? session?.bookmark
+    const seen = bookmark?.seen
+    const source = sourceOf(node, lease)
+    const sending = this.#send(send, { lease, node }, { capture, policy }, !mayWrite && options.on === undefined, signal)
+    const sent = await (options.isStream ? this.#callers.stream(bookmark, source, sending) : sending)
     if (sent === undefined) return this.write(scope, options, send)
 
     const { captured, error } = sent
+    if (bookmark !== undefined) this.#callers.sawPrimary(bookmark, source, captured, seen)
     const held = commitWait?.hold(captured, session && [session])
     if (error !== undefined) noteError(error, node, false, this.#context)
     else if (isRead) {

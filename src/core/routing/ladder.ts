@@ -66,6 +66,8 @@ export interface Situation {
   readonly cached: CacheEntry | undefined
   /** @deprecated Never set: each read has a connection to itself. */
   readonly quick?: QuickKind | undefined
+  /** The replica that the read's session or client stays with. Another one may cost a position query and a wait. */
+  readonly preferred?: Node | undefined
   /** A number that changes from read to read. It spreads reads over nodes that are otherwise equal. */
   readonly turn: number
 }

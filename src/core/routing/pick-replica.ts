@@ -18,7 +18,7 @@ export interface Choice {
 
 /** The best replica that satisfies the fence now, or `undefined`. */
 export function pickReplica(
-  { cluster, excluded, turn }: Situation,
+  { cluster, excluded, turn, preferred }: Situation,
   fence: Fence,
   { region, maxLagMs = Number.POSITIVE_INFINITY }: Choice = {},
 ): Node | undefined {
@@ -34,13 +34,13 @@ export function pickReplica(
     if (node.balanced) {
       // Several servers share this address, so no position is known in advance. The engine checks the server on
       // the connection that carries the read.
-      unproven ??= node
+      if (unproven === undefined || node === preferred) unproven = node
       continue
     }
     if (!opens(fence, node)) continue
     if (isTooOld(node, maxLagMs, cluster)) {
       if (freshest === undefined || node.lagMs < freshest.lagMs) freshest = node
-    } else if (best === undefined || isBetter(node, best, cluster.region)) best = node
+    } else if (best === undefined || isBetter(node, best, cluster.region, preferred)) best = node
   }
   return best ?? unproven ?? freshest
 }
@@ -59,11 +59,13 @@ export function isTooOld(node: Node, maxLagMs: number, cluster: Cluster): boolea
  * Whether `a` should serve rather than `b`, when both can. The criteria, in this order:
  *
  * 1. It is in the router's own region.
- * 2. It is less busy, relative to its weight.
- * 3. It is nearer, by the measured round trip.
+ * 2. The caller stays with it.
+ * 3. It is less busy, relative to its weight.
+ * 4. It is nearer, by the measured round trip.
  */
-export function isBetter(a: Node, b: Node, region: string | undefined): boolean {
+export function isBetter(a: Node, b: Node, region: string | undefined, preferred?: Node): boolean {
   if (region !== undefined && (a.region === region) !== (b.region === region)) return a.region === region
+  if (a === preferred || b === preferred) return a === preferred
   const loadA = (a.inFlight + 1) / a.weight
   const loadB = (b.inFlight + 1) / b.weight
   if (loadA !== loadB) return loadA < loadB

@@ -23,10 +23,11 @@ export const REPLICA_OPTIONS: Kinds<ReplicaOptions> = { maxLagMs: number({ min: 
  * Serves from a replica that satisfies the fence. Among several it prefers, in this order:
  *
  * 1. one in the router's own region
- * 2. the one with the fewest reads in progress, relative to its weight
- * 3. the nearest by measured round trip
+ * 2. the one that has served the same session or client last
+ * 3. the one with the fewest reads in progress, relative to its weight
+ * 4. the nearest by measured round trip
  *
- * Replicas that are equal in all three take turns.
+ * Replicas that are equal in all four take turns.
  */
 export function replica(options: ReplicaOptions & PlaceOptions = {}): Rung {
   checkOptions('replica()', options, { ...REPLICA_OPTIONS, region: PLACE })

@@ -66,7 +66,8 @@ export class Router {
     const { request } = walk
     if (request.signal?.aborted) walk.leavePlace()
     request.signal?.throwIfAborted()
-    walk.turn ??= this.#turn++
+    // A caller that stays takes no turn. Otherwise pages of two reads would all begin on the same one of two replicas.
+    walk.turn ??= request.prefers?.replica === undefined ? this.#turn++ : this.#turn
     const [rung, step] = this.#choose(walk, this.situation(request, walk, walk.turn))
     if (step.kind === 'node') return { rung, to: step, leave: this.#enter(step, rung, walk) }
     // The read may have waited for a place on the primary. It goes elsewhere now, so it gives the place back.
@@ -146,6 +147,7 @@ export class Router {
       pinShare: this.#pinShare,
       writeQuorum: this.writeQuorum(),
       cached: request.cached,
+      preferred: request.prefers?.replica,
       turn,
     }
   }

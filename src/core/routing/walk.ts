@@ -16,6 +16,8 @@ export interface ReadRequest {
   readonly signal?: AbortSignal | undefined
   /** On whose behalf the read runs, for taking turns on the primary. All reads without a caller count as one caller. */
   readonly by?: { readonly caller: Caller } | undefined
+  /** @internal Names the replica that the read's caller stays with. */
+  readonly prefers?: { readonly replica: Node | undefined } | undefined
   /** Publish no event for this read. See `Session.quiet`. */
   readonly quiet?: boolean | undefined
   /** The request only chooses the node of a transaction. Each read in it is counted when it has run. */
@@ -26,7 +28,7 @@ export interface ReadRequest {
 
 /** Where a read stands on its ladder, and what has happened to it so far. */
 export class Walk {
-  readonly request: ReadRequest
+  request: ReadRequest
   /** The index of the current rung in the ladder. */
   index = 0
   /**

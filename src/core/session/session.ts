@@ -22,6 +22,7 @@ import {
 } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
 import { type AcceptedTokens, acceptTokens, openToken } from './accept-tokens.js'
+import { Bookmark } from './bookmark.js'
 import { SOMEWHERE } from './causal-history.js'
 import type { LastWrite } from './last-write.js'
 import { ServedReads } from './served-reads.js'
@@ -62,6 +63,8 @@ export class Session extends ServedReads {
   onWrite: ((isWrite: boolean) => void) | undefined
   /** @internal Whether the present work is not this session's, although it runs within `run`. Default: it always is. */
   isSuspended: (() => boolean) | undefined
+  /** @internal Where the session and its forks have read. No token carries it. */
+  readonly bookmark: Bookmark
   readonly #context: SessionContext
   #user: string | undefined
   #author: Author
@@ -87,6 +90,7 @@ export class Session extends ServedReads {
     super()
     checkOptions('session()', options, SESSION_OPTIONS)
     this.#context = context
+    this.bookmark = origin?.bookmark ?? new Bookmark()
     this.#user = origin === undefined ? options.user : origin.user
     // Tidemark's own sessions read back their own writes, and need no more.
     const inherited = options.quiet && isTokenless(context.guarantee) ? undefined : context.guarantee
@@ -257,6 +261,7 @@ export class Session extends ServedReads {
     const { codec } = this.#context
     for (const other of others) {
       if (other == null) continue
+      if (typeof other === 'object') this.bookmark.include(other.bookmark)
       const history =
         typeof other === 'object'
           ? other.history

@@ -23,12 +23,13 @@ import type { Scope } from '../../core/execution/execution-context.js'
 import { noteError } from '../../core/execution/node-errors.js'
 import { takesSnapshot } from '../../core/execution/transaction-steps.js'
 import { Reroute } from '../../core/routing/reroute.js'
+import { Bookmark } from '../../core/session/bookmark.js'
 import type { Session } from '../../core/session/session.js'
 import type { SqlClassified } from './classified.js'
 import { MovableTransaction } from './movable-transaction.js'
 import { NeedsPrimaryError } from './needs-primary-error.js'
 import { primaryReasonOf } from './primary-reason-of.js'
-import type { QueryOptions } from './query-options.js'
+import type { CallersOptions, QueryOptions } from './query-options.js'
 import type { Input, SqlTypes, Values } from './sql-types.js'
 import { StatementQueue } from './statement-queue.js'
 import type { SqlStatements } from './statements.js'
@@ -55,6 +56,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   readonly #options: SqlCheckoutOptions<T>
   /** The read-only transaction that runs on a replica, if any. */
   #movable: MovableTransaction<T> | undefined
+  /** What the client has seen with commit wait. After a statement of a session, it is that session's. */
+  #bookmark: Bookmark | undefined
   #released = false
   /** The client was released with an error: its running statements may fail. */
   #discarded = false
@@ -183,7 +186,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     if (opening !== undefined) await opening
     this.queue.throwIfAborted()
     const classified = statements.classify(text, options, this.tied?.transaction.kept)
-    let statement: ClientStatement<T> = { input, values, classified, scope, options }
+    let statement: ClientStatement<T> = { input, values, classified, scope, options: this.#asCaller(scope, options) }
     const wasOnPrimary = this.isOnPrimary
     if (this.tied === undefined) {
       const running = this.runUntied(statement)
@@ -241,7 +244,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   }
 
   protected async tie(scope: Scope, options: TieOptions = {}): Promise<C> {
-    const tied = await this.connectFor(scope, options)
+    const tied = await this.connectFor(scope, this.#asCaller(scope, options))
     try {
       const preparing = this.prepare(tied)
       if (preparing !== undefined) await preparing
@@ -253,6 +256,17 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     const telling = this.#keep(tied)
     if (telling !== undefined) await telling
     return tied
+  }
+
+  /** With commit wait, a client's reads never go backwards, whichever sessions they belong to. */
+  #asCaller<O extends QueryOptions>(scope: Scope, options: O): O & CallersOptions {
+    const session = sessionOf(scope)
+    if ((session?.guarantee ?? scope) !== 'commit-wait' || this.isOnPrimary) return options
+    const bookmark = session?.bookmark ?? this.#bookmark ?? new Bookmark()
+    if (this.#bookmark !== undefined) bookmark.include(this.#bookmark)
+    this.#bookmark = bookmark
+    if (this.tied !== undefined) this.tied.transaction.bookmark = bookmark
+    return { ...options, bookmark }
   }
 
   #keep(tied: C): Promise<void> | undefined {

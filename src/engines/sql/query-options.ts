@@ -1,6 +1,7 @@
 /** The options of a single statement. */
 import type { Ladder } from '../../core/routing/ladder.js'
 import type { WritePolicy } from '../../core/routing/write-policy.js'
+import type { Bookmark } from '../../core/session/bookmark.js'
 
 /** Options for one statement. */
 export interface QueryOptions {
@@ -33,3 +34,6 @@ export interface QueryOptions {
   /** The write policy for this write, in place of the database's. `COMMITTED` also skips commit wait. */
   readonly writePolicy?: WritePolicy | undefined
 }
+
+/** The options of a checked-out client's statement: see `RouteOptions.bookmark`. */
+export type CallersOptions = QueryOptions & { readonly bookmark?: Bookmark | undefined }

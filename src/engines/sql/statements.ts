@@ -17,7 +17,7 @@ import { type ScopeId, scopeIds } from '../../core/token/scope.js'
 import type { Classifier } from './classified.js'
 import type { Opening } from './opening.js'
 import { primaryReasonOf } from './primary-reason-of.js'
-import type { QueryOptions } from './query-options.js'
+import type { CallersOptions, QueryOptions } from './query-options.js'
 import type { Input, NodeOf, SqlTypes, Values } from './sql-types.js'
 
 /** Thrown by an engine when a replica cannot run a read, so that the primary runs it. */
@@ -222,6 +222,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
     const read = {
       guarantee: options.guarantee,
       ladder: options.ladder,
+      bookmark: (options as CallersOptions).bookmark,
+      isStream: isStream(statement.input),
       signal: options.signal,
       scopes: this.scopesOf(classified, options),
       tables: () => this.classifier.classify(text).scopes,
@@ -246,6 +248,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
       on,
       signal: options.signal,
       writePolicy: options.writePolicy,
+      bookmark: (options as CallersOptions).bookmark,
+      isStream: isStream(statement.input),
       // The caller declared this statement a read, but a replica refused it. So we do not know which tables it writes.
       scopes: fallback === 'needs-primary' ? undefined : this.scopesOf(classified, options),
       isRead,
@@ -259,6 +263,11 @@ export abstract class SqlStatements<T extends SqlTypes> {
       own: options.cache === undefined ? undefined : this.ownRows(options.cache),
     })
   }
+}
+
+/** Whether the application gets the rows of this input as they come, as with mysql2's events. */
+export function isStream(input: unknown): boolean {
+  return (input as { readonly isStream?: unknown } | undefined)?.isStream === true
 }
 
 /** A session of an SQL engine, here or in another region. */
