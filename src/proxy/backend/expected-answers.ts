@@ -26,6 +26,17 @@ export class ExpectedAnswers {
     return this.#lacksSync || this.#mode !== 'run'
   }
 
+  /** Whether the step has neither been answered nor skipped. */
+  includes(step: Step): boolean {
+    return this.#steps.includes(step, this.#at)
+  }
+
+  /** The server's statement of this name is not the client's any more. The next use replaces it. */
+  disown(name: string): void {
+    const known = this.prepared.get(name)
+    if (known !== undefined) this.prepared.set(name, { ...known })
+  }
+
   /** Call it for each step that is sent. */
   add(step: Step): void {
     const { type } = step

@@ -5,6 +5,7 @@ import * as wire from '../wire/index.js'
 import { BACK, type ErrorFields, Fields, FRONT, HEADER_BYTES, Refusal, STATUS } from '../wire/index.js'
 import type { SocketLease } from './engine.js'
 import { ExpectedAnswers } from './expected-answers.js'
+import { Outbox } from './outbox.js'
 import { type Prepared, type Question, Step } from './step.js'
 
 /** A longer row is forwarded in pieces. All other messages are forwarded whole, so that an error can follow at any time. */
@@ -20,7 +21,7 @@ export interface Receiver {
   /** Returns the status of the transaction that the client is to see. */
   onReady(status: number): number
   /** A statement that was prepared here has other columns than the client was told. */
-  onOtherColumns(): void
+  onOtherColumns?(): void
   /** Everything that has arrived has been handled. */
   onProgress(): void
   /** `refusal`: the server's last words. */
@@ -45,6 +46,7 @@ export class ServerConnection implements SocketLease {
   readonly node: Node
   readonly server: ServerSocket
   readonly expected = new ExpectedAnswers()
+  readonly outbox: Outbox
   /** Set by the check (`connector.ts`). */
   incarnation = ''
   writes: string | undefined
@@ -54,7 +56,7 @@ export class ServerConnection implements SocketLease {
   /** Without one, everything but the answers to {@link ask} is dropped. */
   receiver: Receiver | undefined
   /** Names of statements that are prepared here, and that the client has ended elsewhere. */
-  unwanted: string[] = []
+  readonly unwanted = new Set<string>()
   #refusal: Refusal | undefined
   #partial: Buffer[] = []
   /** How many bytes must still arrive before `#partial` can be read. */
@@ -63,10 +65,12 @@ export class ServerConnection implements SocketLease {
   #passing = 0
   #deallocated = 0
   #load = 0
+  #pings = 0
 
   constructor(node: Node, server: ServerSocket) {
     this.node = node
     this.server = server
+    this.outbox = new Outbox(server.socket, this.expected)
     server.socket.on('data', chunk => this.#receive(chunk))
     server.socket.on('close', () => this.#closed())
     server.socket.resume()
@@ -89,7 +93,14 @@ export class ServerConnection implements SocketLease {
   send(steps: readonly Step[]): void {
     for (const step of steps) this.expected.add(step)
     this.#noteLoad()
-    this.server.socket.write(steps.length === 1 ? steps[0]!.bytes : Buffer.concat(steps.map(({ bytes }) => bytes)))
+    this.outbox.send(steps)
+  }
+
+  /** Sends a Sync, if the server is idle. The connection stays quiet, so no request waits or is routed otherwise for it. */
+  ping(): void {
+    if (!this.isQuiet || this.expected.isOpen || !this.server.socket.writable) return
+    this.#pings++
+    this.server.socket.write(wire.SYNC)
   }
 
   /** Runs SQL of the proxy's own, and resolves to the rows of all its statements. Only between two requests. */
@@ -155,6 +166,7 @@ export class ServerConnection implements SocketLease {
     }
     try {
       this.#walk(bytes)
+      this.outbox.goOn()
     } catch {
       // The server does not speak the protocol.
       this.cut()
@@ -179,10 +191,14 @@ export class ServerConnection implements SocketLease {
         this.#lacking = length - left
         break
       } else if (!isRow) {
-        const isHeld = this.receiver?.mustHold?.(bytes, at, this.expected.first) === true
-        const isShown = this.#handle(type, bytes, at, at + length)
+        const isPong = type === BACK.readyForQuery && this.#pings > 0
+        if (isPong) this.#pings--
+        const error = type === BACK.error ? this.outbox.errorFor(this.expected.first) : undefined
+        const isHeld = !isPong && this.receiver?.mustHold?.(bytes, at, this.expected.first) === true
+        const isShown = !isPong && this.#handle(type, bytes, at, at + length) && error === undefined
         if (at > from && (isHeld || !isShown)) this.receiver?.write(bytes.subarray(from, at))
         if (isHeld) this.receiver?.hold?.()
+        if (error !== undefined) this.receiver?.write(error)
         from = !isShown ? at + length : isHeld ? at : from
       }
       at += Math.min(length, left)
@@ -257,13 +273,17 @@ export class ServerConnection implements SocketLease {
     return true
   }
 
-  #describe({ prepared, isHidden }: Step, bytes: Buffer, at: number): void {
+  #describe(step: Step, bytes: Buffer, at: number): void {
+    const { prepared, isHidden } = step
     if (prepared === undefined || (prepared.columns !== undefined && !isHidden)) return
     const fields = new Fields(bytes, at + HEADER_BYTES)
     // Without the table and the format: they do not change what the client must decode.
     const columns = Array.from({ length: fields.int16() }, () => fields.string() + fields.text(18).slice(6, 16)).join()
     prepared.columns ??= columns
-    if (prepared.columns !== columns) this.receiver?.onOtherColumns()
+    if (prepared.columns === columns) return
+    this.expected.disown(step.name!)
+    this.outbox.noteOtherColumns(step)
+    this.receiver?.onOtherColumns?.()
   }
 
   #noteTag(tag: string, step: Step | undefined): void {

@@ -39,6 +39,8 @@ export class Step {
   /** Whether the proxy has added it. Of its answer the client sees only an error, and with a `question` not even that. */
   isHidden = false
   question: Question | undefined
+  /** For the Describe of a copy: whether the next step must wait for its answer (`outbox.ts`). */
+  isGuard = false
   /** Set if it runs more than a plain read: whether the commit that follows is to wait for the replicas. */
   write: 'waits' | 'skips-wait' | undefined
 

@@ -11,6 +11,7 @@ import * as wire from '../wire/index.js'
 import { FRONT, Refusal, STATUS } from '../wire/index.js'
 import type { Client } from './client.js'
 import { CommitGate } from './commit-gate.js'
+import { Heartbeat } from './heartbeat.js'
 import { Output } from './output.js'
 import { PreparedStatements } from './prepared-statements.js'
 import { type Request, RequestReader } from './request-reader.js'
@@ -34,7 +35,6 @@ const LOST_WITH_STATE = new Refusal({
   message: 'the connection to the primary was lost, and with it the state of this session',
   hint: 'Connect again.',
 })
-const OTHER_COLUMNS = new Refusal({ code: '0A000', message: 'cached plan must not change result type', hint: 'Connect again.' })
 
 /**
  * - `routing`: the next request is routed when it arrives.
@@ -51,6 +51,7 @@ export class ClientSession implements Client, Receiver {
   readonly transaction = new Transaction()
   readonly tokens: Tokens
   readonly gate = new CommitGate()
+  readonly heartbeat: Heartbeat = new Heartbeat(this, () => this.#phase === 'busy' || this.held !== undefined)
   readonly onPrimary: PrimaryStatements
   output!: Output
   /** What ParameterStatus has told the client. */
@@ -146,6 +147,7 @@ export class ClientSession implements Client, Receiver {
     if (this.#socket !== undefined) this.output.end(refusal)
     this.#reconnecting?.abort()
     this.#router.close()
+    this.heartbeat.stop()
     this.servers.close()
     this.context.catalogs.leave(this.#database)
   }
@@ -177,6 +179,7 @@ export class ClientSession implements Client, Receiver {
   /** During COPY a client may write without reading, so a full socket to the client must not hold up its data. */
   get #isCongested(): boolean {
     const { primary } = this.servers
+    if (primary?.outbox.isWaiting) return true
     return primary?.server.socket.writableNeedDrain === true || (this.output.isFull && primary?.expected.isOpen !== true)
   }
 
@@ -200,6 +203,7 @@ export class ClientSession implements Client, Receiver {
     const left = this.#isEnded ? request : this.#router.route(request)
     this.#waiting = left instanceof Promise ? undefined : left
     if (left instanceof Promise) this.#await(left)
+    this.heartbeat.noteActivity()
     return left === undefined
   }
 
@@ -208,6 +212,7 @@ export class ClientSession implements Client, Receiver {
     const goOn = (left: Request | undefined) => {
       if (this.#phase === 'busy') this.#phase = 'routing'
       this.#waiting = left
+      this.heartbeat.noteActivity()
       this.#work()
     }
     work.then(goOn, error => this.#fail(error))
@@ -294,11 +299,6 @@ export class ClientSession implements Client, Receiver {
     return this.status
   }
 
-  /** The statement is running already, and its rows would be misread. */
-  onOtherColumns(): void {
-    this.end(OTHER_COLUMNS)
-  }
-
   onProgress(): void {
     this.gate.onProgress()
     if (this.#isIdle) this.state.onIdle()
@@ -318,12 +318,10 @@ export class ClientSession implements Client, Receiver {
     const { node } = this.servers.primary!
     const { connector, database } = this.context
     database.executor.context.monitor.nudge()
-    // The primary takes a client for idle while replicas serve it.
-    const isMistaken = refusal?.code === '57P05' && this.#router.isAway
     if (this.#phase === 'leaving') this.end()
     else if (!this.#isIdle) this.end(refusal ?? LOST_IN_USE)
     else if (!this.state.isPortable) this.end(refusal ?? LOST_WITH_STATE)
-    else if (refusal !== undefined && refusal.code !== '57P01' && !isMistaken) this.end(refusal)
+    else if (refusal !== undefined && refusal.code !== '57P01') this.end(refusal)
     this.servers.dropPrimary()
     if (this.#isEnded || refusal?.code !== '57P01') return
     // A shutdown and `pg_terminate_backend()` send the same error.

@@ -16,6 +16,7 @@ export interface Client {
   readonly state: SessionState
   readonly statements: PreparedStatements
   readonly transaction: Transaction
+  readonly heartbeat: { noteActivity(): void }
   readonly tokens: Tokens
   readonly gate: CommitGate
   readonly output: Output

@@ -44,6 +44,7 @@ export function runLocally(step: Step, client: Client, last: () => string): Resu
     return { tag: status === STATUS.failed ? 'ROLLBACK' : tag }
   }
   if (status === STATUS.failed) return undefined
+  if (tag === 'DEALLOCATE') return deallocate(step.shape!.deallocates[0]!, client)
   if (shows === TOKEN || token !== undefined) return runForToken(step, client)
   if (shows === REASONS)
     return { tag, rows: client.onPrimary.top().map(({ count, reason, text }) => [String(count), reason, text]) }
@@ -51,6 +52,14 @@ export function runLocally(step: Step, client: Client, last: () => string): Resu
   if (!context.deferBegin || status !== STATUS.idle || hasTimeLimit(client)) return undefined
   transaction.begin(text!)
   return { tag }
+}
+
+/** A transaction that is open on the primary sees the statement itself, if the primary can run it. */
+function deallocate(name: string, { statements, servers }: Client): Result | undefined {
+  const { status, expected } = servers.primary!
+  if (statements.get(name) === undefined || (status !== STATUS.idle && expected.prepared.has(name))) return undefined
+  statements.forget(name)
+  return { tag: 'DEALLOCATE' }
 }
 
 function runForToken(step: Step, { context, tokens, gate, servers }: Client): Result | Promise<Result> {

@@ -4,6 +4,7 @@ import type { Classified } from '../../engines/postgres/statement/classified.js'
 import type { Step } from '../backend/step.js'
 import { FRONT } from '../wire/index.js'
 import type { Client } from './client.js'
+import { mayPrepareAway, onlyPrepares } from './preparation.js'
 import { meansTheSame } from './prepared-statements.js'
 import type { Request } from './request-reader.js'
 
@@ -36,15 +37,19 @@ export function obstacleTo(request: Request, client: Client): Obstacle | string[
   const { context, state, transaction, servers } = client
   if (context.connector.isUnchecked(servers.primary!)) return because('connection-state', 'its user may not check a connection')
   if (servers.primary!.isPooled) return because('connection-state', 'a pooler stands before it')
-  if (!isWhole(request)) return because('not-understood', 'the request did not end with Sync')
+  const prepares = onlyPrepares(request)
+  if (prepares) {
+    if (!mayPrepareAway(request, client)) return NOT_UNDERSTOOD
+  } else if (!isWhole(request)) return because('not-understood', 'the request did not end with Sync')
   const names: string[] = []
   let readsTable = false
   for (const step of request) {
     const { type, shape, name, portal } = step
-    if (type === FRONT.sync || type === FRONT.close) continue
-    if (shape === undefined || (type === FRONT.parse && name)) return NOT_UNDERSTOOD
+    if (type === FRONT.sync || type === FRONT.flush || type === FRONT.close) continue
+    if (shape === undefined || (type === FRONT.parse && name && !prepares)) return NOT_UNDERSTOOD
     if (transaction.canMove && (portal || (step.isPartial && step !== request.at(-2)))) return OPEN_PORTAL
-    if (type === FRONT.describe || type === FRONT.execute) continue
+    if (prepares && !meansTheSame(step.prepared!, state.dialect)) return NOT_UNDERSTOOD
+    if ((type === FRONT.describe && !prepares) || type === FRONT.execute) continue
     const classified = state.classify(shape.text)
     const obstacle = obstacleIn(step, classified, client)
     if (obstacle !== undefined) return obstacle
@@ -96,7 +101,7 @@ function isWhole(request: Request): boolean {
 function runsAllPortals(request: Request): boolean {
   let open = 0
   for (const { type } of request) open += Number(type === FRONT.bind) - Number(type === FRONT.execute)
-  return open === 0 && request.some(({ type }) => type === FRONT.execute || type === FRONT.query)
+  return open === 0 && (request.some(({ type }) => type === FRONT.execute || type === FRONT.query) || onlyPrepares(request))
 }
 
 /** Whether the client may go on with a portal of the request, after the primary has run it. */

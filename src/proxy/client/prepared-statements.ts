@@ -4,15 +4,19 @@
  * **The danger.** PostgreSQL fixes a statement's parameter types and literals at its first Parse. After a migration or a
  * SET, the same Parse message means something else: a binary `bigint` is read as a `double precision`.
  *
- * **The rule.** The primary prepares every named statement first, and describes it. A copy on another server names those
- * parameter types, and must have those columns. A statement with literals is copied only while no setting has changed by
- * which they were read.
+ * **The rule.** The server that prepares a statement first describes it. A copy on another server names those parameter
+ * types, and must have those columns. A replica gets a copy of a statement with literals only while no setting has changed
+ * by which they were read.
+ *
+ * **The primary catches up before it runs anything.** Its next statement may change such a setting, or name a prepared
+ * statement in SQL. A read that a driver prepares, runs and closes before then never reaches the primary.
  */
 import type { ServerConnection } from '../backend/server-connection.js'
 import { type Prepared, Step } from '../backend/step.js'
 import * as wire from '../wire/index.js'
 import { FRONT } from '../wire/index.js'
 import type { Request } from './request-reader.js'
+import { DIALECT, type Values } from './settings.js'
 
 /** `null` is there for `transform_null_equals`. */
 const LITERAL = /'|\P{ASCII}|\bnull\b/iu
@@ -26,6 +30,10 @@ export function meansTheSame({ shape: { text }, dialect: then }: Prepared, diale
 export class PreparedStatements {
   /** By the answers that the client has got. */
   readonly #known = new Map<string, Prepared>()
+  /** Whether the client has sent PREPARE or EXECUTE, which share their names with the protocol. */
+  usesSql = false
+  /** The named statements that only replicas have, with the settings at their Parse. */
+  readonly #away = new Map<string, Values>()
   readonly #connections: () => Iterable<ServerConnection>
 
   constructor(connections: () => Iterable<ServerConnection>) {
@@ -36,8 +44,14 @@ export class PreparedStatements {
     return this.#known.get(name)
   }
 
-  /** Enters a step that makes or ends a statement, when the client gets its answer. */
-  change(step: Step, isDone: boolean): void {
+  /** Whether {@link handOver} must come before a statement on the primary. */
+  get isAhead(): boolean {
+    return this.#away.size > 0
+  }
+
+  /** Enters a step that makes or ends a statement, when the client gets its answer. `onReplica`: the settings there. */
+  change(step: Step, isDone: boolean, onReplica?: Values): void {
+    if (onReplica && isDone && step.type === FRONT.parse && step.name) this.#away.set(step.name, onReplica)
     if (step.type === FRONT.close && isDone) this.forget(step.name)
     else step.applyTo(this.#known, isDone)
   }
@@ -46,7 +60,8 @@ export class PreparedStatements {
   forget(name: string | undefined): void {
     for (const each of name === undefined ? [...this.#known.keys()].filter(Boolean) : [name]) {
       this.#known.delete(each)
-      for (const { expected, unwanted } of this.#connections()) if (expected.prepared.has(each)) unwanted.push(each)
+      this.#away.delete(each)
+      for (const { expected, unwanted } of this.#connections()) if (expected.prepared.has(each)) unwanted.add(each)
     }
   }
 
@@ -55,6 +70,7 @@ export class PreparedStatements {
     for (let at = 0; at < request.length; at++) {
       const step = request[at]!
       if (step.type === FRONT.parse) step.prepared!.dialect = dialect
+      this.usesSql ||= step.shape?.namesPrepared === true
       if (step.isChange || step.type === FRONT.close) continue
       const { name, portal } = step
       let source: Step | undefined
@@ -81,10 +97,10 @@ export class PreparedStatements {
   /** The steps to send to `connection`: the request, and hidden ones that give the server what the request needs. */
   stepsFor(connection: ServerConnection, request: Request): Request {
     if (request[0]!.isCopy) return request
-    const isPrimary = connection.writes !== undefined
     const steps: Step[] = []
-    if (connection.unwanted.length > 0 && !connection.expected.isOpen) {
-      for (const name of connection.unwanted.splice(0)) if (!this.#known.has(name)) this.#copy(steps, connection, name)
+    if (connection.unwanted.size > 0 && !connection.expected.isOpen) {
+      for (const name of connection.unwanted) if (!this.#known.has(name)) this.#copy(steps, connection, name)
+      connection.unwanted.clear()
     }
     let seen: string | Set<string> | undefined
     for (const [at, step] of request.entries()) {
@@ -92,7 +108,8 @@ export class PreparedStatements {
       if (name !== undefined && type !== FRONT.query && name !== seen && !(seen instanceof Set && seen.has(name))) {
         // Nearly every request has one name.
         seen = seen === undefined ? name : seen instanceof Set ? seen.add(name) : new Set([seen, name])
-        if (!step.isChange && (name === '' || !isPrimary)) this.#copy(steps, connection, name)
+        // A Parse must find its name free or taken, as the client has left it.
+        if (!step.isChange || (type === FRONT.parse && name !== '')) this.#copy(steps, connection, name, !step.isChange)
       }
       steps.push(step)
       if (type !== FRONT.parse) continue
@@ -103,8 +120,34 @@ export class PreparedStatements {
     return steps
   }
 
+  /**
+   * Gives the idle primary the statements that only replicas have. Never rejects. A migration may have broken a statement,
+   * or may lock its table. That must not fail or delay the client's other statements, so its next use tries again.
+   */
+  async handOver(primary: ServerConnection): Promise<void> {
+    const copies = [...this.#away].map(([name, values]) => {
+      const prepared = this.#known.get(name)!
+      const settings = LITERAL.test(prepared.shape.text!) ? DIALECT.map(each => [each, values.get(each)]) : []
+      const steps = locally({ ...Object.fromEntries(settings), lock_timeout: '1ms' })
+      return primary.perform([...steps, ...copyOf(name, prepared), Step.hidden(wire.SYNC)])
+    })
+    this.#away.clear()
+    await Promise.allSettled(copies)
+  }
+
+  /** Takes back what a replica has made of the request's statements, since the client does not get that answer. */
+  retract({ expected, unwanted }: ServerConnection, request: Request): void {
+    for (const { type, name, bytes, prepared } of request) {
+      if (type !== FRONT.parse) continue
+      Object.assign(prepared!, { bytes, columns: undefined, isDescribed: false })
+      expected.disown(name!)
+      unwanted.add(name!)
+    }
+  }
+
   /** Prepares all named statements on a new primary. Resolves to whether each means there what it meant. */
   async restore(primary: ServerConnection, dialect: number): Promise<boolean> {
+    this.#away.clear()
     const named = [...this.#known].filter(([name]) => name !== '')
     if (named.length === 0) return true
     if (!named.every(([, prepared]) => meansTheSame(prepared, dialect))) return false
@@ -118,17 +161,34 @@ export class PreparedStatements {
   }
 
   /** Makes the server's statement of this name the client's. */
-  #copy(steps: Step[], { expected }: ServerConnection, name: string): void {
+  #copy(steps: Step[], { expected, writes }: ServerConnection, name: string, isUsed = false): void {
     const prepared = this.#known.get(name)
     const changing = expected.changing.size === 0 ? undefined : expected.changing.get(name)
     // A hidden step that is under way may be skipped after an error. Then it must come again.
     if (changing === undefined ? expected.prepared.get(name) === prepared : !changing.isHidden) return
-    steps.push(Step.hidden(wire.close('S', name), name))
-    if (prepared === undefined) return
-    steps.push(Step.hidden(prepared.bytes, name, prepared))
-    // After a migration, PostgreSQL refuses a statement whose columns have changed. A new copy would run.
-    if (prepared.columns !== undefined) steps.push(Step.hidden(wire.describe('S', name), name, prepared))
+    steps.push(...copyOf(name, prepared))
+    // A replica's answer is held back, so nothing has to wait there.
+    steps.at(-1)!.isGuard = isUsed && writes !== undefined && prepared?.columns !== undefined
   }
+}
+
+function copyOf(name: string, prepared: Prepared | undefined): Step[] {
+  const steps = [Step.hidden(wire.close('S', name), name)]
+  if (prepared !== undefined) steps.push(Step.hidden(prepared.bytes, name, prepared))
+  // After a migration, PostgreSQL refuses a statement whose columns have changed. A new copy would run.
+  if (prepared?.columns !== undefined) steps.push(Step.hidden(wire.describe('S', name), name, prepared))
+  return steps
+}
+
+const SET_LOCALLY = `select pg_catalog.set_config(key, value, true) from pg_catalog.json_each_text($1)
+  where value operator(pg_catalog.<>) pg_catalog.current_setting(key)`
+
+/** Makes settings that last until the next Sync. By a name of its own, so the client's unnamed statement stays. */
+function locally(settings: object): Step[] {
+  const name = 'tidemark.settings'
+  const close = wire.close('S', name)
+  const run = [wire.parse(name, SET_LOCALLY), wire.bind('', name, [JSON.stringify(settings)]), wire.execute('')]
+  return [close, ...run, close].map(each => Step.hidden(each))
 }
 
 function clientsChange({ expected }: ServerConnection, name: string): Step | undefined {

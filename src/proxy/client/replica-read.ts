@@ -25,6 +25,7 @@ import * as wire from '../wire/index.js'
 import { type ErrorFields, FRONT, STATUS } from '../wire/index.js'
 import type { Client } from './client.js'
 import { because, tablesOf } from './obstacle.js'
+import { withSync } from './preparation.js'
 import { type Fallback, startsStatement } from './primary-request.js'
 import { askedGuarantee, scopeOf } from './read-scope.js'
 import { OtherSettingsError } from './replica-settings.js'
@@ -56,6 +57,8 @@ export class ReplicaRead implements Receiver {
   readonly #request: Request
   readonly #needs: Needs
   readonly #leavesPortal: boolean
+  /** Whether the client expects no ReadyForQuery. */
+  readonly #isFlushed: boolean
   #connection: ServerConnection | undefined
   #opening: AbortController | undefined
   #held: Held | undefined
@@ -72,7 +75,13 @@ export class ReplicaRead implements Receiver {
     this.#client = client
     this.#request = request
     this.#needs = needs
+    this.#isFlushed = request.at(-1)!.type === FRONT.flush
     this.#leavesPortal = client.transaction.canMove && request.at(-2)?.isPartial === true
+  }
+
+  /** Whether the answer that the client has got has an error. */
+  get hasError(): boolean {
+    return this.#hasError
   }
 
   /** Resolves to the replica that has answered, or else to the reason. Then the client has got no answer. Never rejects. */
@@ -153,7 +162,9 @@ export class ReplicaRead implements Receiver {
     this.#hasError = this.#isWhole = false
     this.#connection = connection
     connection.receiver = this
-    const steps = statements.stepsFor(connection, this.#request)
+    const copied = statements.stepsFor(connection, this.#request)
+    const steps = this.#isFlushed ? withSync(copied) : copied
+    if (this.#isFlushed) steps.at(-1)!.question = { ...ownQuestion(), settle: () => connection.isClosed || this.onReady() }
     const more = this.#leavesPortal ? Object.assign(Step.hidden(ONE_MORE_ROW), { question: ownQuestion() }) : undefined
     connection.send(more === undefined ? steps : [...steps.slice(0, -1), more, steps.at(-1)!])
     await this.#woken()
@@ -218,7 +229,8 @@ export class ReplicaRead implements Receiver {
       const message = wire.wireText(`the connection to the replica ${connection.node.id} was lost during the read`)
       // The code of a conflict with recovery: the connection is well, and another try may succeed.
       if (!this.#hasError) output.write(wire.errorResponse({ severity: 'ERROR', code: '40001', message, hint: 'Try again.' }))
-      output.write(wire.readyForQuery(this.#client.status))
+      this.#hasError = true
+      if (!this.#isFlushed) output.write(wire.readyForQuery(this.#client.status))
     }
     output.streamFrom(undefined)
   }
@@ -231,6 +243,7 @@ export class ReplicaRead implements Receiver {
     const connection = this.#connection
     if (connection === undefined) return
     connection.receiver = this.#connection = undefined
+    if (this.#held !== undefined) this.#client.statements.retract(connection, this.#request)
     if (!this.#isWhole) connection.cut()
   }
 
@@ -243,7 +256,7 @@ export class ReplicaRead implements Receiver {
   }
 
   onChange(step: Step, isDone: boolean): void {
-    if (this.#held === undefined) this.#client.statements.change(step, isDone)
+    if (this.#held === undefined) this.#client.statements.change(step, isDone, this.#needs.settings.values)
     else this.#held.changes.push([step, isDone])
   }
 
@@ -265,7 +278,6 @@ export class ReplicaRead implements Receiver {
   }
 
   onOtherColumns(): void {
-    this.#dropStatements()
     if (this.#held === undefined) this.cut()
     else
       this.#held.failure ??= new Reroute(
@@ -277,11 +289,7 @@ export class ReplicaRead implements Receiver {
 
   /** The server's own copies of the request's statements are of no more use. */
   #dropStatements(): void {
-    const { prepared } = this.#connection!.expected
-    for (const { name } of this.#request) {
-      const known = name === undefined ? undefined : prepared.get(name)
-      if (known !== undefined) prepared.set(name!, { ...known })
-    }
+    for (const { name } of this.#request) if (name !== undefined) this.#connection!.expected.disown(name)
   }
 
   onReady(): number {

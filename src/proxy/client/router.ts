@@ -14,6 +14,7 @@ import { FRONT, Refusal, STATUS } from '../wire/index.js'
 import type { Client } from './client.js'
 import { answerTo, leadingStatement, type Result, runLocally } from './local-answer.js'
 import { because, COMPUTED_NAME, type Obstacle, obstacleTo, PENDING } from './obstacle.js'
+import { onlyCloses, onlyPrepares, preparingSteps, withSync } from './preparation.js'
 import { type Fallback, noteOnPrimary, startsStatement } from './primary-request.js'
 import { askedGuarantee } from './read-scope.js'
 import { ReplicaRead } from './replica-read.js'
@@ -51,11 +52,6 @@ export class Router {
     this.#client = client
   }
 
-  /** Whether the last statement ran on a replica. */
-  get isAway(): boolean {
-    return this.#lastNode?.role === 'replica'
-  }
-
   route(request: Request): Routed {
     const client = this.#client
     const { primary } = client.servers
@@ -71,17 +67,22 @@ export class Router {
     if (isQuiet && request.length === 1 && last.type === FRONT.flush) return undefined
     const leading = leadingStatement(request)
     if (!isQuiet && (leading?.shape.shows ?? leading?.shape.token) !== undefined) return request
+    if (!isQuiet && leading?.shape.deallocates.some(name => client.statements.get(name) && !primary.expected.prepared.has(name)))
+      return request
     const result = leading && isQuiet ? runLocally(request[leading.length - 1]!, client, this.#describeLast) : undefined
     if (result instanceof Promise) return result.then(known => this.#answerPart(request, leading!.length, known))
     if (result !== undefined) return this.#answerPart(request, leading!.length, result)
     const { status, transaction } = client
     const canMove = status === STATUS.idle || (status === STATUS.inTransaction && transaction.canMove)
-    const prepares = status === STATUS.failed ? 0 : this.#preparingSteps(request, canMove)
-    if (prepares > 0 && isQuiet) return this.#prepare(request, prepares, primary)
+    const prepares = isQuiet ? preparingSteps(request, client, canMove) : 0
+    if (prepares > 0 && prepares < request.length) return this.#prepare(request, prepares, primary)
+    if (prepares > 0 && onlyCloses(request, client)) return this.#close(request)
+    const onPrimary = (why: Fallback) =>
+      prepares > 0 ? this.#prepare(request, prepares, primary) : this.#toPrimary(request, why)
     const obstacle = canMove ? obstacleTo(request, client) : IN_TRANSACTION
-    if (!Array.isArray(obstacle) && obstacle !== PENDING && obstacle !== COMPUTED_NAME) return this.#toPrimary(request, obstacle)
-    if (isQuiet) return this.#toReplica(request, primary, obstacle)
-    return Array.isArray(obstacle) || client.context.waitForCatalog ? request : this.#toPrimary(request, obstacle)
+    if (!Array.isArray(obstacle) && obstacle !== PENDING && obstacle !== COMPUTED_NAME) return onPrimary(obstacle)
+    if (isQuiet) return this.#toReplica(request, primary, obstacle, onPrimary)
+    return Array.isArray(obstacle) || client.context.waitForCatalog ? request : onPrimary(obstacle)
   }
 
   /** The client is about to see an error of the primary. */
@@ -108,7 +109,7 @@ export class Router {
   readonly #describeLast = (): string => {
     const node = this.#lastNode
     if (node === undefined) return 'none: no statement has run yet'
-    return `${this.isAway ? 'replica' : 'primary'} ${node.id}: ${this.#lastWords}`
+    return `${node.role === 'replica' ? 'replica' : 'primary'} ${node.id}: ${this.#lastWords}`
   }
 
   #answerPart(request: Request, length: number, result: Result): Routed {
@@ -147,36 +148,32 @@ export class Router {
     this.#flow = 'discarding'
   }
 
-  /**
-   * How many leading steps only prepare, and go to the primary as a request of their own. The primary gets each named
-   * statement first. If the rest of the request will run there anyway, it goes along.
-   */
-  #preparingSteps(request: Request, canMove: boolean): number {
-    const length = request.findIndex(({ type, name }) => name === undefined || type === FRONT.bind || type === FRONT.query)
-    const next = request[length]
-    if (next?.type === FRONT.sync || next?.type === FRONT.flush) return length === request.length - 1 ? request.length : 0
-    const parse = request.find((step, at) => at < length && step.type === FRONT.parse && step.name !== '')
-    if (parse === undefined || request.at(-1)!.type !== FRONT.sync) return 0
-    const { standby, isPending } = this.#client.state.classify(parse.shape!.text)
-    return parse.shape!.tag !== undefined || (canMove && (standby || (isPending && !parse.shape!.writes))) ? length : 0
+  /** Servers close their copies with their next request. */
+  #close(request: Request): undefined {
+    const closes = request.slice(0, -1)
+    for (const step of closes) this.#client.statements.change(step, true)
+    const answers = closes.map(() => wire.message(wire.BACK.closeComplete))
+    if (request.at(-1)!.isFinal) this.#finish(answers)
+    else this.#client.output.write(Buffer.concat(answers))
   }
 
   /** That needs no transaction. */
   #prepare(request: Request, length: number, primary: ServerConnection): Left {
     const { statements, transaction } = this.#client
     const head = request.slice(0, length)
-    let steps = statements.stepsFor(primary, head)
-    const { type } = head.at(-1)!
-    // asyncpg and postgres.js describe a statement with Flush. Without a Sync, its Bind would have to follow it here.
-    if (type !== FRONT.sync) {
-      steps = [...(type === FRONT.flush ? steps.slice(0, -1) : steps), Step.hidden(wire.SYNC)]
-      this.#flow = 'own-sync'
-    } else if (transaction.canMove || statements.mayOutlive(head, primary)) this.#flow = 'barrier'
+    const steps = withSync(statements.stepsFor(primary, head))
+    if (head.at(-1)!.type !== FRONT.sync) this.#flow = 'own-sync'
+    else if (transaction.canMove || statements.mayOutlive(head, primary)) this.#flow = 'barrier'
     primary.send(steps)
     return length === request.length ? undefined : request.slice(length)
   }
 
-  async #toReplica(request: Request, primary: ServerConnection, known: Obstacle | string[]): Promise<Left> {
+  async #toReplica(
+    request: Request,
+    primary: ServerConnection,
+    known: Obstacle | string[],
+    onPrimary: (why: Fallback) => Routed,
+  ): Promise<Left> {
     const client = this.#client
     const { context, state } = client
     this.#current = 'waiting'
@@ -192,17 +189,21 @@ export class Router {
         names: found,
         surprises: state.catalog.surprises,
       })
+      client.heartbeat.noteActivity()
       const served = await this.#read.run()
+      const { hasError } = this.#read
       this.#read = undefined
       if ('node' in served) {
+        this.#current = 'none'
+        if (hasError && !request.at(-1)!.isFinal) this.#flow = 'discarding'
+        if (onlyPrepares(request)) return undefined
         this.#lastNode = served.node
         this.#lastWords = served.words
-        this.#current = 'none'
         return undefined
       }
       why = served
     }
-    return this.#goOn(request, primary, why, () => this.#toPrimary(request, why as Fallback))
+    return this.#goOn(request, primary, why, () => onPrimary(why as Fallback))
   }
 
   /** Finds out what is missing to judge the request. Rejects as `SessionState.ask` does. */
@@ -237,8 +238,12 @@ export class Router {
   }
 
   #toPrimary(request: Request, why: Fallback): Routed {
-    const { context, servers, state, transaction } = this.#client
+    const { context, servers, state, statements, transaction } = this.#client
     const primary = servers.primary!
+    // A pooler's DISCARD ALL would only end the copies.
+    const discards = request.length === 1 && request[0]!.shape?.resets === 'all' && !transaction.isAhead
+    const catchesUp = statements.isAhead && !discards && primary.status === STATUS.idle && !primary.expected.isOpen
+    if (catchesUp && !primary.isQuiet) return request
     // A job that has turned commit wait off may have turned it on again.
     const asks =
       context.database.executor.commitWait !== undefined &&
@@ -247,9 +252,10 @@ export class Router {
       primary.isQuiet &&
       this.#client.status !== STATUS.failed &&
       request.some(({ shape }) => shape?.hasRows && !shape.pins && !shape.controls)
-    if (primary.expected.isOpen || !(asks || transaction.isAhead)) return this.#send(request, primary, why)
+    if (primary.expected.isOpen || !(asks || catchesUp || transaction.isAhead)) return this.#send(request, primary, why)
     this.#current = 'waiting'
     const work = async () => {
+      if (catchesUp) await statements.handOver(primary)
       if (transaction.isAhead) await transaction.handOver(primary, request)
       if (asks) await state.ask(primary)
     }
@@ -267,7 +273,8 @@ export class Router {
     }
     // A simple query ends a request only if no earlier step of that request fails.
     const mayBeSkipped = request.at(-1)!.type === FRONT.query && (request.length > 1 || primary.expected.isOpen)
-    const endsPrepared = statements.mayOutlive(request, primary) || request.some(({ shape }) => shape?.endsPrepared)
+    const endsPrepared =
+      statements.mayOutlive(request, primary) || request.some(({ shape }) => shape?.endsPrepared || shape?.namesPrepared)
     if (this.#flow === 'pipelined' && (mayBeSkipped || endsPrepared)) this.#flow = 'barrier'
     primary.send(steps)
   }

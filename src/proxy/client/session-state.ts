@@ -19,22 +19,23 @@ import type { ServerConnection } from '../backend/server-connection.js'
 import { COMMIT_WAIT, declaration, GUARANTEE } from '../sql/own-settings.js'
 import type { Shape } from '../sql/shape.js'
 import { Refusal, STATUS } from '../wire/index.js'
-import { askSettings, assignments, IDENTITY, ISOLATION, isPlainName, LOGIN_DEFAULTS, type Settings } from './settings.js'
+import {
+  askSettings,
+  assignments,
+  IDENTITY,
+  ISOLATION,
+  isPlainName,
+  LOGIN_DEFAULTS,
+  OTHER_DIALECT,
+  REPORTED_DIALECT,
+  type Settings,
+} from './settings.js'
 
 /** The limit for names of settings, and for statements that wait for the catalog. */
 const MAX_NAMES = 200
 /** How long a client whose settings could not be read stays on the primary. */
 const RETRY_MS = 5_000
-/** Parse fixes literals by these settings. The server reports a change of the first five by ParameterStatus. */
-const REPORTED_DIALECT = /^(TimeZone|DateStyle|IntervalStyle|client_encoding|standard_conforming_strings)$/
-const OTHER_DIALECT = [
-  'array_nulls',
-  'backslash_quote',
-  'lc_monetary',
-  'timezone_abbreviations',
-  'transform_null_equals',
-  'xmloption',
-]
+const NO_TIMEOUTS = Object.freeze({ sessionMs: 0, transactionMs: 0 })
 
 export class SessionState {
   readonly catalog: DatabaseCatalog
@@ -88,6 +89,11 @@ export class SessionState {
     return this.#setNames.has(name) || this.lastValue(name) !== ''
   }
 
+  /** As they were last known. */
+  get idleTimeouts(): Settings['idleTimeouts'] {
+    return this.#last?.idleTimeouts ?? NO_TIMEOUTS
+  }
+
   get hasUnlisted(): boolean {
     this.#review()
     return this.#unlisted !== 'nothing' || this.#suspects.size > 0
@@ -139,7 +145,7 @@ export class SessionState {
 
   /** The server has reported a new value. */
   noteParameter(name: string): void {
-    if (!REPORTED_DIALECT.test(name)) return
+    if (!REPORTED_DIALECT.includes(name.toLowerCase())) return
     this.dialect++
     this.#local = 'stale'
     if (!this.#isChanged) this.#isSessionStale = true

@@ -19,11 +19,24 @@ export interface Settings {
   readonly path: SearchPath
   /** Whether the client has a temporary object. It may hide a table of the same name. */
   readonly hasTemporary: boolean
+  /** `idle_session_timeout` and `idle_in_transaction_session_timeout`. 0: none. */
+  readonly idleTimeouts: { readonly sessionMs: number; readonly transactionMs: number }
 }
 
 /** They are set last and in this order, since each may take away the privilege to set others. */
 export const IDENTITY: readonly string[] = ['session_authorization', 'role']
 export const ISOLATION = 'default_transaction_isolation'
+/** Parse fixes literals by these settings. The server reports a change of the first five by ParameterStatus. */
+export const REPORTED_DIALECT = ['timezone', 'datestyle', 'intervalstyle', 'client_encoding', 'standard_conforming_strings']
+export const OTHER_DIALECT = [
+  'array_nulls',
+  'backslash_quote',
+  'lc_monetary',
+  'timezone_abbreviations',
+  'transform_null_equals',
+  'xmloption',
+]
+export const DIALECT = [...REPORTED_DIALECT, ...OTHER_DIALECT]
 /** Only such names stand in SQL of the proxy. */
 export const isPlainName = (name: string): boolean => /^[a-z_][\w.$]*$/.test(name)
 
@@ -41,7 +54,12 @@ const SESSION = [
   searchPath("pg_catalog.current_setting('search_path')"),
   "pg_catalog.current_setting('transaction_isolation')",
   'pg_catalog.pg_my_temp_schema()::pg_catalog.int8',
+  "pg_catalog.current_setting('idle_session_timeout', true)",
+  "pg_catalog.current_setting('idle_in_transaction_session_timeout')",
 ]
+const UNIT_MS: Record<string, number> = { s: 1_000, min: 60_000, h: 3_600_000, d: 86_400_000 }
+const msOf = (shown: string | null) =>
+  shown === null ? 0 : Number.parseInt(shown, 10) * (UNIT_MS[shown.replace(/\d+/, '')] ?? 1)
 const HAS_TEMPORARY = `select from pg_catalog.pg_depend where refobjid ${IS} pg_catalog.pg_my_temp_schema()
   and refclassid ${IS} 'pg_catalog.pg_namespace'::pg_catalog.regclass::pg_catalog.oid limit 1`
 
@@ -66,10 +84,14 @@ export async function askSettings(
 ): Promise<[Settings, string | null | undefined]> {
   const names = [...general, ...others]
   const [row] = await ask(`select ${asHexJson(valuesOf(names), ...SESSION)}${more === undefined ? '' : `, ${more}`}`)
-  const [list, path, isolation, temporarySchema] = fromHexJson(row![0])
+  const [list, path, isolation, temporarySchema, inSession, inTransaction] = fromHexJson(row![0])
   const hasTemporary = temporarySchema !== 0 && (await ask(HAS_TEMPORARY)).length > 0
+  const idleTimeouts = { sessionMs: msOf(inSession), transactionMs: msOf(inTransaction) }
   // A replica runs each read as a transaction of its own.
-  return [{ values: zipped(names, list).set(ISOLATION, isolation), general, isolation, path, hasTemporary }, row![1]]
+  return [
+    { values: zipped(names, list).set(ISOLATION, isolation), general, isolation, path, hasTemporary, idleTimeouts },
+    row![1],
+  ]
 }
 
 export async function askValues(connection: ServerConnection, names: readonly string[]): Promise<Values> {

@@ -61,6 +61,7 @@ export class Transaction {
   noteRead(request: Request, replica: ServerConnection): void {
     if (!this.canMove) return
     if (request.some(({ shape }) => shape?.statements.length)) this.lastRead = replica
+    if (!request.some(({ type }) => type === FRONT.bind || type === FRONT.query)) return
     this.#portal = request.at(-2)?.isPartial ? request.findLast(({ type }) => type === FRONT.bind) : undefined
   }
 

@@ -12,7 +12,7 @@ export class Shape {
   /** For the classifier. `undefined`: the text is not understood. */
   text: string | undefined
   /** If the proxy can answer the text itself: the tag of the answer. */
-  tag: 'BEGIN' | 'START TRANSACTION' | 'COMMIT' | 'ROLLBACK' | 'SHOW' | 'SET' | 'RESET' | undefined
+  tag: 'BEGIN' | 'START TRANSACTION' | 'COMMIT' | 'ROLLBACK' | 'SHOW' | 'SET' | 'RESET' | 'DEALLOCATE' | undefined
   /** The proxy's own setting, if the text is only a SHOW of it. */
   shows: OwnShow | undefined
   /** Its statements, for the classifier. Those that only control the transaction or release something are left out. */
@@ -35,6 +35,8 @@ export class Shape {
   asksForServer = false
   /** Whether it may end statements that the protocol has prepared. */
   endsPrepared = false
+  /** Whether it may have PREPARE or EXECUTE. */
+  namesPrepared = false
   /** The names behind DEALLOCATE, in their order. */
   readonly deallocates: string[] = []
   /** What it does last with `tidemark.token`. */
@@ -73,7 +75,8 @@ export function shapeOf(text: string, parameters: ReadonlyMap<string, string>): 
   if (shape === undefined) {
     // A copy, since a part of a string keeps all of it in memory, with its values.
     shape = read(Buffer.from(bare).toString())
-    shapes.set(shape.text!, shape)
+    // PDO numbers its statements. Their names would push all other texts out.
+    if (shape.tag !== 'DEALLOCATE') shapes.set(shape.text!, shape)
   }
   return shape
 }
@@ -129,6 +132,7 @@ function tagOf(sentence: string, { shows, token, resets, misuses }: Shape): Shap
   if (BEGIN.test(sentence)) return sentence.startsWith('begin') ? 'BEGIN' : 'START TRANSACTION'
   if (/^(commit|end)( work| transaction)?$/.test(sentence)) return 'COMMIT'
   if (/^(rollback|abort)( work| transaction)?$/.test(sentence)) return 'ROLLBACK'
+  if (/^deallocate (prepare )?(?!all$)([a-z_]\w*|"[^"]+")$/.test(sentence)) return 'DEALLOCATE'
   if (token !== undefined && (resets ?? misuses) === undefined) return sentence.startsWith('set') ? 'SET' : 'RESET'
   return shows !== undefined && shows !== GUARANTEE ? 'SHOW' : undefined
 }
@@ -141,6 +145,7 @@ function readStatement(shape: Shape, lexemes: readonly Lexeme[], sentence: strin
   shape.resets = sentence === 'discard all' ? 'all' : sentence === 'reset all' ? 'settings' : undefined
   shape.discards ||= head === 'discard'
   shape.endsPrepared ||= head === 'discard' || head === 'deallocate'
+  shape.namesPrepared ||= /^prepare (?!transaction ')/.test(sentence) || words.includes('execute')
   // Beside rows, the address tells who has served them.
   shape.asksForServer ||= words.some(word => OF_SERVER.test(word) || (word.startsWith('inet_server_') && !words.includes('from')))
   shape.usesRandom ||= words.some(word => /^(random\w*|array_(shuffle|sample))$/.test(word))
