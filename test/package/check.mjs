@@ -16,7 +16,7 @@ const PROJECT = dirname(dirname(HERE))
 const CONSUMER = join(HERE, 'consumer')
 /** What a project needs to compile and run `everything.ts` and `smoke.mjs`, besides the peers. */
 const TOOLS = ['@types/node', 'typescript', '@hono/node-server']
-/** The oldest versions that docs/start.md promises. */
+/** The oldest versions that the manual promises. */
 const OLDEST_PEERS = [
   '@opentelemetry/api@1.9.0',
   '@types/express@4.17.21',
