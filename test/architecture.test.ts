@@ -18,10 +18,13 @@ interface Import {
   readonly kind: 'static' | 'type' | 'lazy'
 }
 
-const files = readdirSync(SRC, { recursive: true, encoding: 'utf8' })
-  .map(file => file.split(sep).join('/'))
-  .filter(file => file.endsWith('.ts') && !file.endsWith('.test.ts') && !file.endsWith('.d.ts'))
-const imports = files.flatMap(file => importsOf(file, readFileSync(join(SRC, file), 'utf8')))
+const sourcesIn = (directory: string) =>
+  readdirSync(directory, { recursive: true, encoding: 'utf8' })
+    .map(file => file.split(sep).join('/'))
+    .filter(file => file.endsWith('.ts') && !file.endsWith('.test.ts') && !file.endsWith('.d.ts'))
+const importsIn = (file: string) => importsOf(file, readFileSync(join(SRC, file), 'utf8'))
+const files = sourcesIn(SRC)
+const imports = files.flatMap(importsIn)
 
 function importsOf(file: string, source: string): Import[] {
   const code = source.replace(/\/\*[\s\S]*?\*\//g, '').replace(/^\s*\/\/.*$/gm, '')
@@ -191,8 +194,9 @@ test('the stores know their clients by shape only', () => {
 })
 
 test('nothing is imported in a circle, not even types', () => {
+  const simulator = sourcesIn(join(ROOT, 'proof', 'sim')).map(file => `../proof/sim/${file}`)
   const graph = new Map<string, string[]>()
-  for (const { file, target } of imports) {
+  for (const { file, target } of [...imports, ...simulator.flatMap(importsIn)]) {
     if (isFile(target)) graph.set(file, [...(graph.get(file) ?? []), target])
   }
   const done = new Set<string>()
@@ -203,7 +207,7 @@ test('nothing is imported in a circle, not even types', () => {
     for (const next of graph.get(file) ?? []) visit(next, [...path, file])
     done.add(file)
   }
-  for (const file of files) visit(file, [])
+  for (const file of graph.keys()) visit(file, [])
   expect(circles).toEqual([])
 })
 

@@ -9,9 +9,9 @@ import { allWrites, isTokenless } from '../../src/core/token/history.js'
 import type { Simulation } from '../../src/engines/simulated/simulation.js'
 import type { Row } from '../../src/engines/simulated/statements.js'
 import type { SimulatedTransaction } from '../../src/engines/simulated/transaction.js'
-import type { AskedGuarantee, ReadValue, WrittenValue } from '../../src/testing/history/record.js'
+import type { ReadValue, WrittenValue } from '../../src/testing/history/record.js'
 import type { AppSession } from './app-session.js'
-import type { Noted, Trusted } from './recorder.js'
+import type { Noted } from './recorder.js'
 import type { ActionPlan, RouterPlan } from './schedule.js'
 import type { Tally } from './seed-report.js'
 import { ladderOf } from './strategies.js'
@@ -46,7 +46,6 @@ export interface ActionContext {
   /** The replicas that a pin waits for, and those of them that lack the position. `undefined` if a pin is not possible now. */
   readonly replicas: (needed: Position) => { readonly who: string; readonly lacking: readonly string[] } | undefined
   readonly watchNewest: (brought: Position) => Overlooked
-  readonly watchTrusted: (asked: AskedGuarantee) => Trusted
   /** Whether a read with the guarantee `latest` needs only the commits to its own keys. */
   readonly byTable: boolean
   /** Called immediately after a write was acknowledged. */
@@ -110,12 +109,7 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
   const strategy = plan.ladder ?? context.strategy
   const before = certain && pinsFirst(strategy) ? context.replicas(needed) : undefined
   const options = { scope: plan.scoped ? plan.keys : undefined, ladder, signal }
-  const trusted = context.watchTrusted(noted.asked)
-  const snapshot = (transaction: SimulatedTransaction) => {
-    // A transaction cannot move to another server once the application has it.
-    noted.trusted = trusted()
-    return transaction.read(plan.keys)
-  }
+  const snapshot = (transaction: SimulatedTransaction) => transaction.read(plan.keys)
   const rows =
     plan.action === 'snapshot'
       ? await session.transaction(snapshot, { readOnly: true, ...options })
@@ -126,7 +120,6 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
         })
   noted.reads = valuesOf(rows)
   const outcome = session.lastOutcome
-  noted.trusted = [...(noted.trusted ?? []), ...trusted()]
   noteOutcome(noted, outcome, strategy)
   const after = before && context.replicas(needed)
   const letGo =
@@ -201,7 +194,6 @@ async function transaction(
 /** Reads through the shared cache. */
 async function cached(plan: ActionPlan, noted: Noted, context: ActionContext): Promise<void> {
   const { session, cache, strategy, tally } = context
-  const trusted = context.watchTrusted(noted.asked)
   const [key] = plan.keys as [string]
   let outcome: Outcome | undefined
   const load = async (reader: AppSession) => {
@@ -210,7 +202,6 @@ async function cached(plan: ActionPlan, noted: Noted, context: ActionContext): P
     return valuesOf(rows)
   }
   noted.reads = await cache.get(session, key, load)
-  noted.trusted = trusted()
   if (outcome !== undefined) noteOutcome(noted, outcome, strategy)
   else tally.add('cached value served')
   noted.path = 'shared cache'

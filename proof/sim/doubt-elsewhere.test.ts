@@ -1,66 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { judgeOperations, Violations } from './own-rules.js'
 import { playSchedule } from './play-schedule.js'
-import type { Noted } from './recorder.js'
 import type { Fault, RequestStep, Schedule, Step } from './schedule.js'
-import { Truth } from './truth.js'
-
-describe('a device in doubt reads from a primary with an older history', () => {
-  // The write in doubt and another write both replace k.1. The history with the write in doubt survives.
-  const truth = new Truth(
-    [
-      { type: 'version', key: 'k', value: 'k.1', prev: null },
-      { type: 'version', key: 'k', value: 'doubt', prev: 'k.1' },
-      { type: 'version', key: 'k', value: 'other', prev: 'k.1' },
-      { type: 'version', key: 'l', value: 'kept', prev: null },
-    ],
-    [
-      { type: 'final', key: 'k', value: 'doubt' },
-      { type: 'final', key: 'l', value: 'kept' },
-    ],
-    new Map([['k doubt', 15]]),
-  )
-  const noted = (id: number, more: Partial<Noted>): Noted => {
-    const start = id * 10
-    return { id, session: 'd', user: 'u', device: 'd', start, end: start + 5, status: 'ok', asked: 'read-your-writes', ...more }
-  }
-  const doubted = noted(1, { status: 'unknown', doubted: true, writes: [['k', 'doubt']] })
-  const read = noted(3, { reads: [['k', 'k.1']] })
-  const broken = (operations: readonly Noted[], rivals = true) => {
-    const violations = new Violations()
-    judgeOperations(operations, truth, { quorums: false, rivals }, violations)
-    return violations.all.map(({ rule }) => rule)
-  }
-  const rule = ['doubt-settled']
-
-  test('a transaction whose own write is lost there may miss the write in doubt', () => {
-    const transaction: Noted = { ...read, path: 'transaction', writes: [['k', 'other', 'k.1']] }
-    expect(broken([doubted, transaction])).toEqual([])
-    expect(broken([doubted, transaction], false)).toEqual(rule)
-    expect(broken([doubted, { ...transaction, writes: [['l', 'kept', null]] }])).toEqual(rule)
-    expect(broken([doubted, { ...transaction, path: 'primary' }])).toEqual(rule)
-  })
-
-  test('a read may miss the write in doubt only if the right primary lacked it', () => {
-    const onPrimaryWith = (value: string): Noted => ({ ...read, onRightPrimary: [new Map([['k', value]])] })
-    expect(broken([doubted, onPrimaryWith('k.1')])).toEqual([])
-    expect(broken([doubted, onPrimaryWith('k.1')], false)).toEqual(rule)
-    expect(broken([doubted, onPrimaryWith('doubt')])).toEqual(rule)
-  })
-
-  test('after a report of a loss, a read may miss the write in doubt', () => {
-    const told = noted(2, { reportsLoss: true })
-    expect(broken([doubted, told, read])).toEqual([])
-    expect(broken([doubted, read])).toEqual(rule)
-    expect(broken([doubted, told, read], false)).toEqual(rule)
-    expect(broken([doubted, { ...told, device: 'e' }, read])).toEqual(rule)
-    // These reports do not count: before the doubt, after the read, or never received by the device.
-    expect(broken([noted(0, { reportsLoss: true }), doubted, read])).toEqual(rule)
-    expect(broken([doubted, read, noted(4, { reportsLoss: true })])).toEqual(rule)
-    const { end: _, ...unheard } = told
-    expect(broken([doubted, unheard, read])).toEqual(rule)
-  })
-})
 
 /** The new primary's answer is lost, and the other router knows only the old primary. */
 describe('a world with two primaries', () => {

@@ -104,7 +104,10 @@ function drawFault(random: Random, world: World, newHistories: number): Fault {
 }
 
 /** The possible faults of this world, with their weights. */
-function weightsOf({ store, quorums }: World): Record<Exclude<Fault['name'], 'lose-tail' | 'stop-process'>, number> {
+function weightsOf({
+  store,
+  quorums,
+}: World): Record<Exclude<Fault['name'], 'lose-tail' | 'stop-process' | 'authority-fails'>, number> {
   return {
     crash: 10,
     freeze: 6,

@@ -17,10 +17,11 @@ interface Drawn {
 
 export function drawNumbered(seed: number, random: Random, drawn: Drawn): Drawn {
   if (seed % EVERY !== 0) return drawn
+  const isInside = drawn.world.model !== undefined
   const numbered = {
     domains: random.chance(0.3) ? 2 : 1,
     retired: random.chance(0.3) ? RETIRED : 0,
-    gapChance: random.chance(0.3) ? 0.15 : 0,
+    gapChance: random.chance(0.3) && !isInside ? 0.15 : 0,
   }
   const { summary, latest, routers, quorums } = drawn.world
   const traits = [`numbered commits in ${numbered.domains} domains`, ...(numbered.gapChance > 0 ? ['gaps'] : [])]
@@ -32,7 +33,7 @@ export function drawNumbered(seed: number, random: Random, drawn: Drawn): Drawn 
     ...(latest && { latest: { byTable: false } }),
   }
   // A primary that loses what its replicas have applied is beyond what quorums protect against.
-  if (quorums || random.chance(0.6)) return { world, steps: drawn.steps }
+  if (isInside || quorums || random.chance(0.6)) return { world, steps: drawn.steps }
   const fault: Fault = { name: 'lose-tail', commits: random.int(1, 4), ms: random.int(20, 400) }
   return { world, steps: [...drawn.steps, { kind: 'fault', at: random.pick(drawn.steps).at, fault }] }
 }

@@ -1,9 +1,11 @@
 /** Draws a whole schedule: the requests of all devices, and the faults. */
+
 import { drawFaults } from './draw-faults.js'
 import { drawLatest } from './draw-latest.js'
 import { drawNumbered } from './draw-numbered.js'
 import { drawSituations } from './draw-situations.js'
 import { drawWorld } from './draw-world.js'
+import { drawModel, fitFaults } from './fault-model.js'
 import { FINAL_ROUNDS } from './final-rounds.js'
 import { Random } from './random.js'
 import type { ActionPlan, DevicePlan, Fate, RequestStep, Schedule, Step, World } from './schedule.js'
@@ -16,10 +18,10 @@ const QUIET_MS = 200
  */
 export function drawSchedule(seed: number, ops: number): Schedule {
   const random = new Random(Math.imul(seed, 0x9e3779b1))
-  const world = drawWorld(random)
+  const world = drawModel(seed, drawWorld(random))
   const requests = new RequestDrawer(random, world).draw(ops - FINAL_ROUNDS * world.devices.length)
   const endMs = requests.reduce((last, { at }) => Math.max(last, at), 0) + QUIET_MS
-  const drawn: Step[] = [...requests, ...drawFaults(random, world, QUIET_MS, endMs)]
+  const drawn: Step[] = [...requests, ...fitFaults(random, world, drawFaults(random, world, QUIET_MS, endMs))]
   const harder = drawSituations(new Random(Math.imul(seed, 0x85ebca6b)), world, drawn)
   const withLatest = drawLatest(new Random(Math.imul(seed, 0xc2b2ae35)), harder, endMs)
   const { steps, ...more } = drawNumbered(seed, new Random(Math.imul(seed, 0x27d4eb2f)), withLatest)

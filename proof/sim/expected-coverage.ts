@@ -58,6 +58,9 @@ export const EXPECTED: readonly string[] = [
   ...LATEST.map(each => `latest: ${each}`),
   ...COMMIT_WAIT,
   'fault stop-process',
+  'fault authority-fails',
+  'failover inside the model, with an authority',
+  'failover inside the model, without an authority',
   ...NUMBERED,
   ...REGIONS,
 ]

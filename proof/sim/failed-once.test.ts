@@ -2,16 +2,11 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import type { NumberedServer } from '../../src/engines/simulated/numbered-server.js'
-import type { Server } from '../../src/engines/simulated/server.js'
-import type { Violation } from '../../src/testing/history/report.js'
-import { isBehindLostPosition, isMixedOnServer, isUnknownToDevice } from './exclusions.js'
 import { playSchedule } from './play-schedule.js'
-import type { Noted } from './recorder.js'
 import { playRegions } from './regions/play-regions.js'
 import { ReusedNumbers } from './reused-numbers.js'
 import { SilentLosses } from './silent-losses.js'
 import type { SimWorld } from './sim-world.js'
-import { Truth } from './truth.js'
 
 const STORED = readFileSync(new URL('./failed-once.jsonl', import.meta.url), 'utf8')
   .trim()
@@ -106,24 +101,9 @@ test('seed 5201025: a failover loses what a user has only read, and he is told o
   expect(records.filter(each => each.type === 'op' && each.session === 't1' && each.reportsLoss)).toHaveLength(1)
 })
 
-test("without the store's position, a read may miss another device's write only if the primary lacked it", () => {
-  const versions = ['kept', 'lost'].map(value => ({ type: 'version' as const, key: 'k', value, prev: null }))
-  const truth = new Truth(versions, [{ type: 'final', key: 'k', value: 'kept' }], new Map())
-  const isExcused = (value: string, read: Partial<Noted> = {}) => {
-    const operations = [
-      { id: 2, device: 'phone', unaided: true, ...read },
-      { id: 1, device: 'laptop', writes: [['k', value]] },
-    ] as unknown as Noted[]
-    const violation = { rule: 'read-your-writes', key: 'k', records: operations } as unknown as Violation
-    return isUnknownToDevice(violation, truth, operations)
-  }
-  expect([isExcused('lost'), isExcused('kept', { trusted: [new Map()] })]).toEqual([true, true])
-  expect([
-    isExcused('kept'),
-    isExcused('kept', { trusted: [new Map([['k', 'kept']])] }),
-    isExcused('lost', { unaided: false }),
-    isExcused('lost', { device: 'laptop' }),
-  ]).toEqual([false, false, false, false])
+test("seed 9102088: a new device's first request fails, and a failover loses a write before the device has its position", async () => {
+  const { violations, operations } = await playRegions(STORED.find(each => each.seed === 9102088))
+  expect([violations, operations]).toEqual([[], 11])
 })
 
 test('of a lost tail, only the inherited commits count as untold', () => {
@@ -139,42 +119,4 @@ test('of a lost tail, only the inherited commits count as untold', () => {
   const [kept, inherited, own] = [commitOn('old', 1n), commitOn('old', 2n), commitOn('new', 1n)]
   reused.losesTail(own.server, [inherited.versions, own.versions])
   expect([kept, inherited, own].map(({ versions }) => losses.has('k', versions[0]!.value))).toEqual([false, true, false])
-})
-
-test('after a crash, only the session cache may miss a write, and only one at a position that was used before', () => {
-  const losses = new SilentLosses()
-  const records = ['kept', 'refill', 'beyond'].map((value, i) => ({ timeline: 1, end: i + 1, versions: [{ key: 'k', value }] }))
-  const server = (wal: object) =>
-    ({ id: 'p', wal: { timeline: 1, records: [], countUpTo: () => 0, ...wal } }) as unknown as Server
-  losses.crashes(server({ insertPosition: 2 }))
-  losses.comesBack(server({ end: 1 }))
-  losses.fill(server({ records, insertPosition: 3 }))
-  const isExcused = (value: string, path = 'sessionCache') => {
-    const violation = { rule: 'read-your-writes', key: 'k', records: [{ path }, { writes: [['k', value]] }] }
-    return isBehindLostPosition(violation as unknown as Violation, losses)
-  }
-  expect(isExcused('refill')).toBe(true)
-  expect([isExcused('kept'), isExcused('beyond'), isExcused('refill', 'replica')]).toEqual([false, false, false])
-})
-
-test('a read may miss a write only where a replica has laid the commit of a rival over it', () => {
-  const replaced = { old: null, own: 'old', rival: 'old' }
-  const versions = Object.entries(replaced).map(([value, prev]) => ({ type: 'version' as const, key: 'k', value, prev }))
-  const truth = new Truth(versions, [{ type: 'final', key: 'k', value: 'rival' }], new Map())
-  const mix = { key: 'k', held: 'own', arriving: 'rival' }
-  const isExcused = (shown: string | null, read: Partial<Noted> = {}) => {
-    const records = [
-      { id: 2, reads: [['k', shown]], mixes: [mix], ...read },
-      { id: 1, writes: [['k', 'own']] },
-    ] as unknown as Noted[]
-    return isMixedOnServer({ rule: 'read-your-writes', key: 'k', records } as unknown as Violation, truth, records)
-  }
-  expect(isExcused('rival')).toBe(true)
-  expect([
-    isExcused('old'),
-    isExcused(null),
-    isExcused('rival', { mixes: [] }),
-    isExcused('rival', { mixes: [{ ...mix, held: 'old' }] }),
-    isExcused('rival', { path: 'primary' }),
-  ]).toEqual([false, false, false, false, false])
 })

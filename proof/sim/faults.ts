@@ -5,7 +5,7 @@
 import type { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import { changeMembers } from './membership.js'
 import { isNumbered } from './reused-numbers.js'
-import { rebuildStandbys, tidyRoles } from './roles.js'
+import { hasLostCommit, rebuildStandbys, tidyRoles } from './roles.js'
 import type { Fault, Target } from './schedule.js'
 import type { SimWorld } from './sim-world.js'
 
@@ -141,10 +141,19 @@ export async function applyFault(fault: Fault, world: SimWorld): Promise<void> {
           world.cacheCalls.trouble = undefined
         },
       )
+    case 'authority-fails':
+      return lasts(
+        fault.ms,
+        () => {
+          world.manager!.trouble = fault.how
+        },
+        () => {
+          world.manager!.trouble = undefined
+        },
+      )
     case 'router-restart':
-      // Two histories have the same number. A router that starts now sees only the second one, and cannot tell them apart.
-      // The same holds for two commits with one number.
-      if (world.promotesInTurn || world.hasLostTail) return
+      if (world.promotesInTurn && world.excuse('no-start-between-timelines')) return
+      if (world.hasLostTail && world.excuse('no-start-after-lost-gtids')) return
       happens(router!.id)
       return router!.restart()
   }
@@ -202,6 +211,10 @@ async function failover(fault: Extract<Fault, { name: 'failover' }>, world: SimW
     // Also without a second standby: the old primary then returns, with the writes that the first promotion had lost.
     if (promoted !== undefined && (fault.inTurn || id !== undefined)) world.rivalHistories = true
     if (id === undefined) continue
+    const server = cluster.server(id)
+    const isDiverged = hasLostCommit(server, old)
+    if (world.plan.model !== undefined && (isDiverged || server.frozen || server.state !== 'running')) continue
+    world.rivalHistories ||= isDiverged
     world.note(`${id} is promoted`)
     cluster.promote(id, { archive: !fault.inTurn })
     promoted = id
@@ -296,7 +309,7 @@ async function rebuild(
   if (primary === undefined || primary.id === node) return
   happens(node, `from a copy ${ageMs} ms old`)
   if (ms > 0 && !detached) cluster.pauseReplay(node)
-  cluster.rebuild(node, { ageMs, from: primary.id })
+  cluster.rebuild(node, { ageMs, from: primary.id, isRenamed: world.plan.model !== undefined })
   if (ms === 0) return
   if (detached) cluster.detach(node)
   await simulation.sleep(ms)

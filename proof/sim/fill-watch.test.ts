@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
 import { FillWatch } from './fill-watch.js'
 import { Violations } from './own-rules.js'
-import type { Values } from './recorder.js'
 import { Truth } from './truth.js'
 
 const [OLD, NEW] = ['k', 'l']
+const [NOTHING, HAS_OLD] = ['an empty primary', 'a primary with k.1']
 /** The final data. The write that seemed lost is back. */
 const TRUTH = new Truth(
   [
@@ -16,9 +16,11 @@ const TRUTH = new Truth(
     { type: 'final', key: NEW, value: 'k.2' },
   ],
   new Map(),
+  [
+    { incarnation: NOTHING, endedAt: 0, values: new Map() },
+    { incarnation: HAS_OLD, endedAt: 0, values: new Map([[OLD, 'k.1']]) },
+  ],
 )
-const NOTHING = new Map<string, string>()
-const HAS_OLD = new Map([[OLD, 'k.1']])
 const TOMBSTONE = JSON.stringify({ at: [] })
 const WITHOUT_OLD = JSON.stringify({
   at: [],
@@ -29,7 +31,7 @@ const WITHOUT_OLD = JSON.stringify({
 })
 
 /** Invalidates k.1, then k.2, each time with some data on the router's primary. Then a value without k.1 enters the cache. */
-async function rulesBroken(first: Values | undefined, second: Values | undefined, rivals = true): Promise<readonly string[]> {
+async function rulesBroken(first: string | undefined, second: string | undefined, rivals = true): Promise<readonly string[]> {
   let shown = first
   const watch = new FillWatch()
   const store = watch.watch({ get: async () => undefined, compareAndSet: async () => true }, () => shown)
@@ -42,7 +44,7 @@ async function rulesBroken(first: Values | undefined, second: Values | undefined
   shown = NOTHING
   await set(WITHOUT_OLD)
   const violations = new Violations()
-  watch.judge(TRUTH, rivals, violations)
+  watch.judge({ operations: [], truth: TRUTH, excuse: () => rivals }, violations)
   return violations.all.map(({ rule }) => rule)
 }
 

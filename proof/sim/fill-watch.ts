@@ -1,10 +1,8 @@
 /** Watches the values that enter the shared cache, for the rule `fills-stay-behind`. */
 import type { CacheStore } from '../../src/core/cache/cache-store.js'
 import type { ReadValue, WrittenValue } from '../../src/testing/history/record.js'
-import { isLetGo } from './exclusions.js'
+import type { Facts } from './excuses.js'
 import type { Violations } from './own-rules.js'
-import type { Values } from './recorder.js'
-import type { Truth } from './truth.js'
 
 interface Fill {
   readonly key: string
@@ -25,21 +23,18 @@ interface Invalidated {
 export class FillWatch {
   readonly #invalidated = new Map<string, Invalidated[]>()
   readonly #fills: Fill[] = []
-  /** The tombstones of each key, in order. */
-  readonly #tombstones = new Map<string, Values[]>()
+  /** For each tombstone of each key, in order: the primary of the process that set it. */
+  readonly #tombstones = new Map<string, string[]>()
 
-  /**
-   * Wraps a router's store, and records every value that is set. `look` returns the servers' values for a tombstone, if the
-   * router may drop positions.
-   */
-  watch(store: CacheStore, look: () => Values | undefined): CacheStore {
+  /** Wraps a router's store, and records every value that is set. `primary` returns the incarnation of the router's primary. */
+  watch(store: CacheStore, primary: () => string | undefined): CacheStore {
     return {
       get: key => store.get(key),
       compareAndSet: async (key, expected, text, ttlMs) => {
         const set = await store.compareAndSet(key, expected, text, ttlMs)
         const { value } = JSON.parse(text) as { readonly value?: readonly ReadValue[] }
         if (set && value !== undefined) this.#fill(key, new Map(value))
-        const tombstone = set && value === undefined ? look() : undefined
+        const tombstone = set && value === undefined ? primary() : undefined
         if (tombstone !== undefined) listOf(this.#tombstones, key).push(tombstone)
         return set
       },
@@ -58,15 +53,16 @@ export class FillWatch {
   }
 
   /**
-   * Checks all fills. A value may lack writes that a failover has lost, and writes whose position was dropped ({@link isLetGo}).
-   * `rivals`: whether a lost write could come back in this world. That is known only at its end.
+   * Checks all fills. A value may lack writes that a failover has lost. A later tombstone drops the position of a write that its
+   * process's primary lacks: otherwise the key could never be cached again.
    */
-  judge(truth: Truth, rivals: boolean, violations: Violations): void {
+  judge({ truth, excuse }: Facts, violations: Violations): void {
     for (const { key, shown, after, tombstones } of this.#fills) {
       const isMissing = ({ written: [at, value] }: Invalidated) =>
         truth.isKept(at, value) && !truth.includes(at, shown.get(at) ?? null, value)
-      const since = (before: number) => (rivals ? (this.#tombstones.get(key)?.slice(before, tombstones) ?? []) : [])
-      const missing = after.find(each => isMissing(each) && !isLetGo(each.written, since(each.tombstones), truth))
+      const isDropped = ({ written: [at, value], tombstones: before }: Invalidated) =>
+        truth.lacked(this.#tombstones.get(key)?.slice(before, tombstones), at, value) && excuse('rival-timeline')
+      const missing = after.find(each => isMissing(each) && !isDropped(each))
       if (missing === undefined) continue
       const values = [...shown.values()].join()
       violations.add(

@@ -32,7 +32,8 @@ export async function finalReads(world: SimWorld): Promise<void> {
     world.routers[0]!.running?.db.core.usePrimary(primary.id)
   }
   await world.simulation.sleep(REST_MS)
-  const judge = primary !== undefined && hasGap(primary) ? (look: Look) => look() : (look: Look) => judgeRest(look, world)
+  const isClosed = primary !== undefined && hasGap(primary) && world.excuse('gap-on-primary')
+  const judge = (look: Look) => (isClosed ? look() : judgeRest(look, world))
   const routers = world.routers.length
   for (let round = 0; round < FINAL_ROUNDS; round++) {
     for (const [i, device] of [...world.devices.keys()].entries()) {

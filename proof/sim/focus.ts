@@ -6,7 +6,7 @@ export interface Focus {
   readonly regions?: boolean
   /** Only the worlds with commit wait are played. They need no other condition either. */
   readonly commitWait?: boolean
-  readonly world?: Partial<Pick<World, 'quorums' | 'asyncCommit'>>
+  readonly world?: Partial<Pick<World, 'quorums' | 'asyncCommit' | 'model'>>
   /** The servers number their commits. `gaps`: replicas also apply them out of order. Default: they have one log. */
   readonly numbered?: true | 'gaps'
   readonly nodes?: number

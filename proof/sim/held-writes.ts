@@ -2,13 +2,13 @@
 import { COMMITTED } from '../../src/core/routing/write-policy.js'
 import type { SimulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
 import { abortAfter, writtenOf } from './actions.js'
+import { type Facts, mayMiss } from './excuses.js'
 import { applyFault } from './faults.js'
 import { beginOutside, readSessionless } from './outsiders.js'
 import { OWN_RULES, type Violations } from './own-rules.js'
 import type { Noted } from './recorder.js'
 import type { HeldWriteStep } from './schedule.js'
 import type { SimWorld } from './sim-world.js'
-import type { Truth } from './truth.js'
 
 /** After this time a router has heard that its connections are broken. */
 const RESET_MS = 3
@@ -23,9 +23,9 @@ export async function writeAndLook(step: HeldWriteStep, world: SimWorld): Promis
   noted.writes = step.keys.map(key => [key, `${key}.${noted.id}`] as const)
   if (step.how === 'skipped') noted.seenAfterMs = world.plan.commitWait!.seenAfterMs
   const abort = abortAfter(step.abortMs, simulation)
-  // A commit that is still under way when its caller gives up is a known limit.
   abort?.signal.addEventListener('abort', () => {
     if (world.shows(noted.writes)) noted.met = noted.writes!
+    else world.excuse('commit-under-way')
   })
   try {
     await write(step, noted, db, abort?.signal)
@@ -67,15 +67,17 @@ async function write(step: HeldWriteStep, noted: Noted, db: SimulatedDatabase, s
 
 /**
  * Checks what the checker cannot: an error tells of rows, too. Those are the rows that a transaction has met before its
- * rollback, and the write's own if it was committed before the caller gave up. Only for worlds in which one server writes at a time.
+ * rollback, and the write's own if it was committed before the caller gave up.
  */
-export function judgeErrors(operations: readonly Noted[], truth: Truth, violations: Violations): void {
+export function judgeErrors(facts: Facts, violations: Violations): void {
+  const { operations, truth } = facts
   const reads = operations.filter(({ status, achieved }) => status === 'ok' && achieved === 'commit-wait')
-  for (const { id, status, end, met = [], seenAfterMs } of operations) {
+  for (const by of operations) {
+    const { id, status, end, met = [], seenAfterMs } = by
     if (status === 'ok' || seenAfterMs !== undefined) continue
     for (const [key, value] of met.filter(([key, value]) => truth.isKept(key, value))) {
       const misses = (read: Noted) => read.reads!.some(([each, shown]) => each === key && !truth.includes(key, shown, value))
-      const read = reads.find(each => each.start >= end! && misses(each))
+      const read = reads.find(each => each.start >= end! && misses(each) && !mayMiss(each, { by, key, value }, 'nothing', facts))
       if (read === undefined) continue
       const words = `${OWN_RULES['errors-wait']}; but operation ${read.id} lacks ${value}, which operation ${id} had told of`
       violations.add('errors-wait', words, [read.id, id])

@@ -1,19 +1,7 @@
 /** Checks everything that happened against the checker's rules and the simulator's own rules. */
 import { checkHistory } from '../../src/testing/history/check-history.js'
 import type { HistoryRecord } from '../../src/testing/history/record.js'
-import {
-  excludeMisledReads,
-  excludeSilentLosses,
-  isBehindLostPosition,
-  isMixedOnServer,
-  isOfLostWrite,
-  isOfOneMoment,
-  isOfTransaction,
-  isOutOfOrder,
-  isToldMeanwhile,
-  isUnheard,
-  isUnknownToDevice,
-} from './exclusions.js'
+import { isExcused, withoutSilentLosses } from './excuses.js'
 import { judgeErrors } from './held-writes.js'
 import { judgeDiverged, judgeOperations, judgeOwnCaches, judgeServers } from './own-rules.js'
 import { type Noted, recordOf } from './recorder.js'
@@ -22,21 +10,24 @@ import { Truth } from './truth.js'
 
 /** Judges the world. Returns the history that the checker got. */
 export async function judgeWorld(world: SimWorld): Promise<readonly HistoryRecord[]> {
-  const { cluster, losses, plan, recorder, rivalHistories: rivals, tally, violations } = world
+  const { cluster, losses, plan, recorder, excuse, tally, violations } = world
+  if (cluster.primary !== undefined) world.endTerm(cluster.primary)
   const final = cluster.finalValues()
   const truth = new Truth(
     cluster.versions.map(version => ({ type: 'version', ...version })),
     keysOf(world).map(key => ({ type: 'final', key, value: final.get(key) ?? null })),
     cluster.shownAt,
+    world.terms,
   )
   tally.add('loss by a commit that nobody can tell', losses.size)
   countWorld(world)
-  const operations = excludeMisledReads(excludeSilentLosses(recorder.noted, losses), truth)
+  const operations = withoutSilentLosses(recorder.noted, losses, excuse)
+  const facts = { operations, truth, excuse }
   if (plan.commitWait !== undefined) countCommitWait(world, operations)
   else if (plan.latest !== undefined) countLatest(world, operations)
-  if (plan.commitWait !== undefined && !rivals) judgeErrors(operations, truth, violations)
-  judgeOperations(operations, truth, { quorums: plan.quorums, rivals }, violations)
-  world.fills.judge(truth, rivals, violations)
+  if (plan.commitWait !== undefined) judgeErrors(facts, violations)
+  judgeOperations(facts, plan.quorums, violations)
+  world.fills.judge(facts, violations)
   judgeOwnCaches(operations, violations)
   const records: readonly HistoryRecord[] = [
     ...operations.map(noted => recordOf(noted, world.joinsDevices)),
@@ -44,21 +35,18 @@ export async function judgeWorld(world: SimWorld): Promise<readonly HistoryRecor
     ...truth.finals,
     ...world.gauges,
   ]
-  const report = await checkHistory(records)
+  // With a limit, excused violations would hide the others.
+  const report = await checkHistory(records, { maxViolationsPerRule: Number.POSITIVE_INFINITY })
   tally.add('loss reported', report.lostWrites.reported)
   for (const violation of report.violations) {
     const { rule, message, records: about } = violation
-    if (isOfLostWrite(violation, truth, rivals) || isOfTransaction(violation, truth, operations, rivals)) continue
-    if (isToldMeanwhile(violation, operations, rivals) || isUnheard(violation, operations)) continue
-    if (isOfOneMoment(violation, operations) || isOutOfOrder(violation, (plan.numbered?.gapChance ?? 0) > 0)) continue
-    if (isUnknownToDevice(violation, truth, operations) || isBehindLostPosition(violation, losses)) continue
-    if (isMixedOnServer(violation, truth, operations)) continue
+    if (isExcused(violation, facts, losses)) continue
     const ids = about.flatMap(record => (record.type === 'op' ? [record.id] : []))
     violations.add(rule, message, ids)
   }
   // After the checker: if both find a violation, the checker's rules explain it better.
-  judgeServers(operations, truth, violations)
-  if (plan.numbered !== undefined && !rivals) judgeDiverged(operations, truth, world.endedWriters, violations)
+  judgeServers(facts, violations)
+  if (plan.numbered !== undefined) judgeDiverged(facts, violations)
   return records
 }
 
@@ -68,15 +56,12 @@ function keysOf({ cluster }: SimWorld): readonly string[] {
 }
 
 /** Counts the reads that are held to the guarantee `latest`, for the coverage of a run. */
-function countLatest({ plan, recorder, tally, cluster }: SimWorld, operations: readonly Noted[]): void {
+function countLatest({ plan, tally, cluster }: SimWorld, operations: readonly Noted[]): void {
   tally.add('latest: worlds')
   if (plan.routers.some(({ isLatest }) => isLatest)) tally.add('latest: whole database')
   const guarantees = new Map(plan.devices.map(({ id, guarantee }) => [id, guarantee]))
-  for (const [i, { achieved, outside, device, path }] of operations.entries()) {
-    if (achieved !== 'latest') {
-      if (recorder.noted[i]!.achieved === 'latest') tally.add('latest: reads excused by two primaries')
-      continue
-    }
+  for (const { achieved, outside, device, path } of operations) {
+    if (achieved !== 'latest') continue
     tally.add('latest: reads')
     if (outside) tally.add('latest: read without a session')
     else tally.add(guarantees.get(device) === 'latest' ? 'latest: read of such a session' : 'latest: single read')
@@ -87,11 +72,11 @@ function countLatest({ plan, recorder, tally, cluster }: SimWorld, operations: r
 }
 
 /** Counts the reads that are held to commit wait, for the coverage of a run. */
-function countCommitWait({ recorder, tally, cluster, plan }: SimWorld, operations: readonly Noted[]): void {
+function countCommitWait({ tally, cluster, plan }: SimWorld, operations: readonly Noted[]): void {
   tally.add('commit wait: worlds')
-  for (const [i, { achieved, outside, path }] of operations.entries()) {
-    if (recorder.noted[i]!.achieved !== 'commit-wait') continue
-    tally.add(achieved === 'commit-wait' ? 'commit wait: reads' : 'commit wait: reads excused by two primaries')
+  for (const { achieved, outside, path } of operations) {
+    if (achieved !== 'commit-wait') continue
+    tally.add('commit wait: reads')
     if (path !== 'replica' && path !== 'wait') continue
     tally.add(outside ? 'commit wait: replica served' : 'commit wait: replica served a session')
     if (plan.numbered !== undefined) tally.add('commit wait: replica served, with numbered commits')
@@ -100,7 +85,8 @@ function countCommitWait({ recorder, tally, cluster, plan }: SimWorld, operation
 }
 
 /** Counts properties of the world and results of its operations, for the coverage of a run. */
-function countWorld({ plan, recorder, tally }: SimWorld): void {
+function countWorld({ plan, recorder, tally, cluster }: SimWorld): void {
+  if (plan.model !== undefined && cluster.latestTimeline > 1) tally.add(`failover inside the model, ${plan.model}`)
   if (plan.store !== undefined) tally.add(`token store fails: ${plan.store.fails}`)
   for (const { strategy } of plan.routers) if (typeof strategy === 'string') tally.add(`preset ${strategy}`)
   for (const { doubted, tokenless } of recorder.noted) {

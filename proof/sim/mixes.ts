@@ -3,7 +3,7 @@
  * lacks it. The replica applies the new primary's commits on top. PostgreSQL's standbys refuse that.
  */
 import type { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { isNumbered } from './reused-numbers.js'
+import { NumberedServer } from '../../src/engines/simulated/numbered-server.js'
 
 /** On a replica, the value `arriving` has replaced `held`. On its own primary, it had replaced another one. */
 export interface Mix {
@@ -17,7 +17,7 @@ export function mixesIn(cluster: SimulatedCluster): readonly Mix[] {
   const mixes: Mix[] = []
   for (const id of cluster.latestTimeline > 1 ? cluster.ids : []) {
     const server = cluster.server(id)
-    if (!isNumbered(server) || !server.recovering) continue
+    if (!(server instanceof NumberedServer) || !server.recovering) continue
     const values = new Map<string, string>()
     for (const { versions } of server.wal.records) {
       for (const { key, value, prev } of versions) {

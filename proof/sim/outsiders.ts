@@ -84,7 +84,6 @@ export async function readSessionless(step: SessionlessReadStep, world: SimWorld
   const noted = beginOutside('reader', world)
   if (step.hasCommitWait) noted.asked = 'commit-wait'
   noted.deadlineMs = LONGEST_MS
-  const trusted = world.watchTrusted(running, noted.asked)
   try {
     const rows = await running.db[step.hasCommitWait ? 'readWithCommitWait' : 'readLatest'](step.keys, {
       ladder: step.ladder && ladderOf(step.ladder),
@@ -92,7 +91,7 @@ export async function readSessionless(step: SessionlessReadStep, world: SimWorld
     })
     noted.reads = valuesOf(rows)
     noted.status = 'ok'
-    noted.trusted = trusted()
+    noted.primaries = running.primaries.slice(-1)
     noted.mixes = world.mixesSince(noted.start)
   } catch (error) {
     noted.status = 'failed'

@@ -2,10 +2,9 @@
  * The simulator's own rules. The checker cannot judge them, since clients cannot see the necessary facts. So they use the state
  * of the simulated servers. Their names and texts are printed like those of the checker's rules.
  */
-import { isInDoubtElsewhere, isUnderWay, isUnknownTo } from './exclusions.js'
-import type { Noted } from './recorder.js'
+import { type Facts, mayMiss } from './excuses.js'
+import { type Noted, type Write, writesOf } from './recorder.js'
 import type { Violation } from './seed-report.js'
-import type { EndedWriter } from './sim-world.js'
 import type { Truth } from './truth.js'
 
 export const OWN_RULES = Object.freeze({
@@ -48,33 +47,14 @@ export class Violations {
 
 const MAX_PER_RULE = 3
 
-interface Write {
-  readonly by: Noted
-  readonly key: string
-  readonly value: string
-}
-
-/** Properties of a world that the rules depend on. */
-export interface Circumstances {
-  /** Whether a quorum of nodes has every acknowledged write. */
-  readonly quorums: boolean
-  /** Whether two servers have written at the same time, each in its own history. */
-  readonly rivals: boolean
-}
-
-/** Judges the operations of all clients together. */
-export function judgeOperations(
-  operations: readonly Noted[],
-  truth: Truth,
-  { quorums, rivals }: Circumstances,
-  violations: Violations,
-): void {
+/** Judges the operations of all clients together. `quorums`: a quorum of nodes has every acknowledged write. */
+export function judgeOperations(facts: Facts, quorums: boolean, violations: Violations): void {
+  const { operations, truth, excuse } = facts
   const reads = operations.filter(({ status, reads }) => status === 'ok' && reads !== undefined)
   const kept = writesOf(operations).filter(({ key, value }) => truth.isKept(key, value))
   const acknowledged = kept.filter(({ by }) => by.status === 'ok' && by.end !== undefined)
-  const doubted = kept.filter(
-    write => write.by.doubted === true && write.by.end !== undefined && !isUnderWay(write, write.by, truth),
-  )
+  const doubted = kept.filter(({ by }) => by.doubted === true && by.end !== undefined)
+  const isUnderWay = ({ by, key, value }: Write) => truth.shownAt(key, value) > by.doubtedAt! && excuse('commit-under-way')
   for (const { id, session, overlooked } of operations) {
     if (!overlooked) continue
     const words = `${OWN_RULES['newest-primary']}; but an old primary acknowledged operation ${id} of ${session}`
@@ -82,7 +62,10 @@ export function judgeOperations(
   }
   for (const read of reads) {
     const expect = (rule: OwnRule, writes: readonly Write[], isOwed: (write: Write) => boolean) => {
-      const missing = writes.find(write => write.by.end! <= read.start && isOwed(write) && !shows(read, write, truth))
+      const isExcused = (write: Write) =>
+        write.by.doubted ? isUnderWay(write) || mayMiss(read, write, 'doubt', facts) : mayMiss(read, write, 'nothing', facts)
+      const isMissed = (write: Write) => write.by.end! <= read.start && isOwed(write) && !shows(read, write, truth)
+      const missing = writes.find(write => isMissed(write) && !isExcused(write))
       if (missing !== undefined) violations.add(rule, wordsOf(rule, read, missing), [read.id, missing.by.id])
     }
     if (read.unpinnedBehind !== undefined && read.unpinnedBehind.length > 0) {
@@ -92,10 +75,7 @@ export function judgeOperations(
     if (read.achieved === 'eventual') continue
     if (read.tokenless) expect('known-user-without-token', acknowledged, ({ by }) => by.user === read.user)
     // Only the device that got the error knows of the doubt. A store cannot keep it, since the write has no known position.
-    if (doubted.length > 0) {
-      const isOwed = ({ by }: Write) => by.device === read.device && !isInDoubtElsewhere(read, by, operations, truth, rivals)
-      expect('doubt-settled', doubted, isOwed)
-    }
+    expect('doubt-settled', doubted, ({ by }) => by.device === read.device)
     if (quorums && read.path === 'quorum(majority)')
       expect('quorums-meet', acknowledged, ({ by }) => by.error === undefined && !by.outside)
   }
@@ -125,8 +105,8 @@ export function judgeOwnCaches(operations: readonly Noted[], violations: Violati
  * Checks that servers had all writes of a session when they served its fenced reads: for all keys, not only for the ones that
  * were read.
  */
-export function judgeServers(operations: readonly Noted[], truth: Truth, violations: Violations): void {
-  const reports = operations.filter(({ reportsLoss }) => reportsLoss)
+export function judgeServers(facts: Facts, violations: Violations): void {
+  const { operations, truth } = facts
   const kept = new Map<string, Write[]>()
   for (const write of writesOf(operations)) {
     const { by, key, value } = write
@@ -136,15 +116,12 @@ export function judgeServers(operations: readonly Noted[], truth: Truth, violati
     kept.set(by.session, writes)
   }
   for (const read of operations) {
-    const { id, session, start, end = start, served, achieved } = read
+    const { id, session, start, served, achieved } = read
     if (served === undefined || achieved === 'eventual') continue
-    // After a report of a loss, a session drops the write's position, even if the write comes back later.
-    const wasTold = ({ by }: Write) =>
-      reports.some(report => report.session === session && report.start <= end && report.end! >= by.start)
     const lacks = (write: Write) => {
       const { by, key, value } = write
       if (by.end! > start || truth.includes(key, served.get(key) ?? null, value)) return false
-      return !wasTold(write) && !isUnknownTo(read, by, [key, value], truth)
+      return !mayMiss(read, write, 'position', facts)
     }
     const missing = kept.get(session)?.find(lacks)
     if (missing === undefined) continue
@@ -154,35 +131,27 @@ export function judgeServers(operations: readonly Noted[], truth: Truth, violati
 }
 
 /**
- * Checks that no replica shows a lost write to a session that has written after the loss. Only for worlds in which one server
- * writes at a time.
+ * Checks that no replica shows a lost write to a session that has written after the loss.
  *
  * A write is lost when the last primary that has it ends. A later commit that survives does not prove that this time has come:
  * replicas apply domains independently, so a failover can keep that commit and lose the earlier one.
  */
-export function judgeDiverged(
-  operations: readonly Noted[],
-  truth: Truth,
-  ended: readonly EndedWriter[],
-  violations: Violations,
-): void {
+export function judgeDiverged({ operations, truth, excuse }: Facts, violations: Violations): void {
   const lostAt = (key: string, value: string) =>
-    ended.findLast(({ values }) => truth.includes(key, values.get(key) ?? null, value))?.at ?? truth.shownAt(key, value)
+    truth.terms.findLast(({ values }) => truth.includes(key, values.get(key) ?? null, value))?.endedAt ??
+    truth.shownAt(key, value)
   const kept = writesOf(operations).filter(({ by, key, value }) => by.status === 'ok' && truth.isKept(key, value))
-  for (const { id, session, start, served, achieved, reads = [] } of operations) {
+  for (const { id, session, start, served, achieved, reads = [], primaries = [] } of operations) {
     const lost = reads.find(([key, value]) => value !== null && !truth.isKept(key, value))
     if (lost === undefined || served === undefined || achieved === 'eventual') continue
     const since = lostAt(lost[0], lost[1]!)
     const isLater = ({ by, key, value }: Write) => by.session === session && by.end! <= start && truth.shownAt(key, value) > since
     const later = kept.find(isLater)
     if (later === undefined) continue
+    if (primaries.some(each => !truth.lacked([each], lost[0], lost[1]!)) && excuse('rival-timeline')) continue
     const words = `${OWN_RULES['lost-stays-lost']}; but operation ${id} shows ${lost[1]}, after operation ${later.by.id} had written`
     violations.add('lost-stays-lost', words, [id, later.by.id])
   }
-}
-
-function writesOf(operations: readonly Noted[]): Write[] {
-  return operations.flatMap(by => (by.writes ?? []).map(([key, value]) => ({ by, key, value })))
 }
 
 function shows(read: Noted, { key, value }: Write, truth: Truth): boolean {

@@ -1,5 +1,7 @@
 /** Plays a schedule in virtual time, and judges the result. */
+
 import type { HistoryRecord } from '../../src/testing/history/record.js'
+import type { Assumption } from './fault-model.js'
 import { applyFault } from './faults.js'
 import { finalReads } from './final-reads.js'
 import { writeAndLook } from './held-writes.js'
@@ -18,6 +20,8 @@ export interface Played {
   /** Faults and their effects, as texts. */
   readonly events: readonly WorldEvent[]
   readonly violations: readonly Violation[]
+  /** The assumptions that the world has broken. None: it has stayed inside the fault model. */
+  readonly broken: readonly Assumption[]
   readonly coverage: Coverage
   readonly operations: number
 }
@@ -36,6 +40,7 @@ export async function playSchedule(schedule: Schedule): Promise<Played> {
       records,
       events: world.events,
       violations: world.violations.all,
+      broken: world.broken,
       coverage: world.tally.coverage,
       operations: world.recorder.noted.length + world.unserved,
     }

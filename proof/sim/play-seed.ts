@@ -3,7 +3,8 @@ import type { SeedWorld } from './seed-worlds.js'
 
 /** Plays one world of a seed, and judges the result. The same world gives the same report on every machine. */
 export async function playSeed(world: SeedWorld): Promise<SeedReport> {
-  const { violations, coverage, operations } = await world.play()
+  const { violations, coverage, operations, broken } = await world.play()
   const { seed, hasRegions, hasCommitWait } = world
-  return { seed, hasRegions, hasCommitWait, ops: operations, violations, coverage }
+  const place = broken.length === 0 ? 'worlds inside the model' : 'worlds outside the model'
+  return { seed, hasRegions, hasCommitWait, ops: operations, violations, broken, coverage: { ...coverage, [place]: 1 } }
 }

@@ -5,9 +5,6 @@ import type { Mix } from './mixes.js'
 /** The value of each key on one server. */
 export type Values = ReadonlyMap<string, string>
 
-/** Gives `Noted.trusted`. */
-export type Trusted = () => readonly Values[]
-
 /** An operation while it is running, with more facts than its record will have. */
 export interface Noted {
   readonly id: number
@@ -34,6 +31,8 @@ export interface Noted {
   error?: string
   /** The answer to the COMMIT was lost, and the client got an error that says so. */
   doubted?: boolean
+  /** When the application got that error. */
+  doubtedAt?: number
   /** The device had no token, and its user is known. */
   tokenless?: boolean
   /** The token store did not tell the user's position, so the primary's position stood for it. */
@@ -44,16 +43,23 @@ export interface Noted {
   unpinnedBehind?: readonly string[]
   /** An old primary acknowledged the write, although the router knew the new one or only had to ask it. */
   overlooked?: boolean
-  /** The router used a stray as its primary. The stray's history is discarded later. */
-  astray?: boolean
-  /** The values of the cluster's right primary when the operation began and ended, if the router used that server then. */
-  onRightPrimary?: readonly Values[]
   /** All values on the server that served an unscoped read, by key. Only for the simulator's own rules. */
   served?: Values
-  /** The values of the server that the read's router took for the primary, if it took writes. */
-  trusted?: readonly Values[]
+  /** The incarnations that the operation's process took for the primary meanwhile. */
+  primaries?: readonly string[]
   /** The client has no session. If it writes, it uses no router. */
   outside?: boolean
+}
+
+/** One value, and the operation that wrote it. */
+export interface Write {
+  readonly by: Noted
+  readonly key: string
+  readonly value: string
+}
+
+export function writesOf(operations: readonly Noted[]): Write[] {
+  return operations.flatMap(by => (by.writes ?? []).map(([key, value]) => ({ by, key, value })))
 }
 
 export class Recorder {
@@ -71,14 +77,13 @@ const UNTOLD: ReadonlySet<keyof Noted> = new Set([
   'user',
   'device',
   'doubted',
+  'doubtedAt',
   'tokenless',
   'unaided',
   'mixes',
   'served',
-  'trusted',
+  'primaries',
   'outside',
-  'astray',
-  'onRightPrimary',
   'unpinnedBehind',
   'overlooked',
   'unheard',

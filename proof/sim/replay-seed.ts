@@ -1,6 +1,7 @@
 import { EXIT } from '../../src/cli/command.js'
 import { UsageError } from '../../src/cli/errors.js'
 import type { Terminal } from '../../src/cli/terminal.js'
+import { placeOf } from './fault-model.js'
 import { parseIndices } from './index-list.js'
 import type { ReplaySettings } from './options.js'
 import { historyLines, printViolations } from './print-history.js'
@@ -31,7 +32,7 @@ async function replay(world: SeedWorld, { keep, json }: ReplaySettings, terminal
   else {
     terminal.print(`seed ${world.seed}: ${world.summary}`, ...historyLines(played))
     printViolations(played.violations, terminal)
-    terminal.print(`${played.operations} operations, ${played.violations.length} violations`)
+    terminal.print(`${played.operations} operations, ${played.violations.length} violations, ${placeOf(played.broken)}`)
   }
   return played.violations.length
 }

@@ -4,10 +4,9 @@
  */
 
 import type { Position } from '../../src/core/position/position.js'
-import type { Guarantee } from '../../src/core/token/history.js'
+import { type Guarantee, isTokenless } from '../../src/core/token/history.js'
 import { isMark, listItems, TOKEN_HEADER } from '../../src/http/carrier.js'
 import type { HeaderReader } from '../../src/http/headers.js'
-import type { AskedGuarantee } from '../../src/testing/history/record.js'
 import { act, type Overlooked } from './actions.js'
 import type { Device } from './device.js'
 import { forge } from './forged-token.js'
@@ -44,9 +43,8 @@ async function exchange(step: RequestStep, device: Device, world: SimWorld): Pro
     const served = await serve(step, device, world, { headers, response, sentAt, tokenless, forged })
     answered.push(...served)
   } else world.unserved += step.actions.length
-  // The network never loses a report of a lost write. The client would get it again only with its old token, and this is not the
-  // test's aim.
-  const lost = step.fate === 'response-lost' && !answered.some(({ reportsLoss }) => reportsLoss)
+  const isReport = answered.some(({ reportsLoss }) => reportsLoss)
+  const lost = step.fate === 'response-lost' && !(isReport && world.excuse('report-delivered'))
   if (lost) for (const noted of answered) forget(noted)
   await simulation.sleep(step.responseMs)
   if (lost) return
@@ -91,7 +89,6 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     strategy: router.plan.strategy,
     travelMs: step.responseMs,
     watchNewest: (brought: Position) => watchNewest(brought, router, running, world),
-    watchTrusted: (asked: AskedGuarantee) => world.watchTrusted(running, asked),
     byTable: world.plan.latest?.byTable === true,
     written: () => {
       // The router may have become idle again while the store saved the position. So check the whole time.
@@ -106,27 +103,20 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     isUnaided = session.history.uncertain
   })
   let start = arrived.sentAt
+  const firstPrimary = Math.max(0, running.primaries.length - 1)
   for (const plan of step.actions) {
     const asked = askedBy(plan, guarantee)
     const each = world.recorder.begin({ session: world.sessionOf(device.plan), user, device: id, start, asked })
-    // With two histories, a new device cannot know which primary is the right one. If the next promoted server may have a write that
-    // this one lacks, the device cannot know of the write either.
-    const isAmbiguous = () => world.rivalHistories || world.promotesInTurn
-    const isKnown = user !== undefined && world.plan.store === undefined && !isAmbiguous()
-    const isTokenless = arrived.tokenless && isKnown && start === arrived.sentAt
+    if (arrived.tokenless && user !== undefined && !world.joinsDevices && start === arrived.sentAt) each.tokenless = true
     noted.push(each)
-    const isAstray = () => router.primary !== undefined && world.cluster.strays.has(router.primary)
-    const [wasAstray, before] = [isAstray(), world.valuesOnRightPrimary(router)]
-    const done = act(plan, each, context)
-    // If the server commits only after the client got the error, a later read may rightly miss the write.
     underWay.push(
-      done.then(() => {
-        if (each.doubted) each.doubted = world.shows(each.writes)
-        if (isTokenless && !isAmbiguous()) each.tokenless = true
+      act(plan, each, context).then(() => {
         if (isUnaided) each.unaided = true
+        if (each.doubted) each.doubtedAt = simulation.now()
         if (each.reads !== undefined) each.mixes = world.mixesSince(each.start)
-        if (wasAstray || isAstray()) each.astray = true
-        each.onRightPrimary = [before, world.valuesOnRightPrimary(router)].filter(values => values !== undefined)
+        // A single read without a token begins anew when the primary changes. So the last primary binds it.
+        const isBoundByLast = plan.action === 'read' && isTokenless(each.achieved ?? asked)
+        each.primaries = running.primaries.slice(isBoundByLast ? -1 : firstPrimary)
       }),
     )
     if (plan.withNext) continue

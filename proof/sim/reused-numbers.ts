@@ -12,11 +12,26 @@ import type { Cluster } from '../../src/core/cluster/cluster.js'
 import { lineageIn } from '../../src/core/position/executed.js'
 import type { Executed } from '../../src/core/position/lineage.js'
 import type { Clock } from '../../src/core/support/clock.js'
+import type { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import { NumberedServer } from '../../src/engines/simulated/numbered-server.js'
 import { incarnationOf } from '../../src/engines/simulated/position-answers.js'
 import type { CommitNumber } from '../../src/engines/simulated/protocol.js'
 import type { Version } from '../../src/engines/simulated/wal.js'
-import type { SimWorld } from './sim-world.js'
+import type { Grant } from './excuses.js'
+import type { RouterProcess } from './router-process.js'
+import type { World } from './schedule.js'
+import type { Tally } from './seed-report.js'
+import type { SilentLosses } from './silent-losses.js'
+
+interface Surroundings {
+  readonly plan: World
+  readonly cluster: SimulatedCluster
+  readonly routers: readonly RouterProcess[]
+  readonly losses: SilentLosses
+  readonly tally: Tally
+  readonly excuse: Grant
+  hasFallen: boolean
+}
 
 interface Commit {
   readonly versions: readonly Version[]
@@ -31,12 +46,12 @@ interface Witness {
 }
 
 export class ReusedNumbers {
-  readonly #world: SimWorld
+  readonly #world: Surroundings
   readonly #commits = new Map<string, Commit[]>()
   readonly #witnesses = new WeakMap<Cluster, Witness>()
   readonly #replaced: Commit[] = []
 
-  constructor(world: SimWorld) {
+  constructor(world: Surroundings) {
     this.#world = world
   }
 
@@ -105,6 +120,7 @@ export class ReusedNumbers {
       (lineages.get(commits.at(-1)!.lineage)?.get(incarnationOf(replica.system, replica.lifeId))?.highest.get(origin) ?? 0n) >=
       number
     if (this.#replaced.includes(commits.at(-2)!) && this.#every(hasSeen)) return true
+    if (!this.#world.excuse('rebuilt-for-reused-gtid')) return true
     this.#world.cluster.rebuild(replica.id, { from: replica.receiver.upstream!, isRenamed: true })
     return false
   }

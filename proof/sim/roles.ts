@@ -8,14 +8,16 @@ import type { SimWorld } from './sim-world.js'
  * Repairs old primaries, standbys that follow them, and standbys that cannot follow the primary. The server with the latest
  * timeline is the primary, whatever its state: no operator goes back to an older history. Idempotent.
  */
-export function tidyRoles(world: Pick<SimWorld, 'cluster' | 'revive'>): void {
+export function tidyRoles(world: Pick<SimWorld, 'cluster' | 'revive'> & Partial<Pick<SimWorld, 'plan'>>): void {
   const { cluster } = world
+  // Under its old source UUID, a server that is promoted again would use its lost GTIDs a second time.
+  const isRenamed = world.plan?.model !== undefined
   const primary = latestPrimary(cluster)
   if (primary.state !== 'running') world.revive(primary.id)
   for (const id of cluster.ids) {
     const server = cluster.server(id)
     if (server === primary) continue
-    if (!server.recovering || hasLeft(server, primary)) cluster.rebuild(id, { from: primary.id })
+    if (!server.recovering || hasLeft(server, primary)) cluster.rebuild(id, { from: primary.id, isRenamed })
     else if (server.receiver.upstream !== primary.id) cluster.follow(id, primary.id)
   }
 }
@@ -48,4 +50,10 @@ function hasLeft(standby: Server, primary: Server): boolean {
   if (standby.wal.timeline > primary.wal.timeline) return true
   if (isNumbered(standby)) return standby.hasMoreThan(primary)
   return applied > 0 && standby.wal.records[applied - 1] !== primary.wal.records[applied - 1]
+}
+
+/** Whether a standby has received a commit that the primary lacks. Its promotion would bring an abandoned timeline back. */
+export function hasLostCommit(standby: Server, primary: Server): boolean {
+  const kept = new Set(primary.wal.records.map(({ versions }) => versions))
+  return standby.wal.records.some(({ versions }) => versions.length > 0 && !kept.has(versions))
 }

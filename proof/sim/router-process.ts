@@ -1,4 +1,5 @@
 /** One process of an application, with the real database, exchange and cache. A restart creates all of them again. */
+
 import type { CacheStore } from '../../src/core/cache/cache-store.js'
 import { type FencedCache, fencedCache } from '../../src/core/cache/fenced-cache.js'
 import type { Cluster } from '../../src/core/cluster/cluster.js'
@@ -12,6 +13,7 @@ import { type SimulatedDatabase, simulatedDatabase } from '../../src/engines/sim
 import type { SimulatedNodeSpec } from '../../src/engines/simulated/simulated-node.js'
 import { type HttpDatabase, tokenExchange } from '../../src/http/exchange.js'
 import type { AppSession } from './app-session.js'
+import type { FailoverManager } from './failover-manager.js'
 import type { Sleep } from './flaky-stores.js'
 import { watchPrimary } from './primary-watch.js'
 import type { RouterPlan } from './schedule.js'
@@ -25,6 +27,7 @@ export interface Shared {
   readonly secret: string
   readonly store: TokenStore | undefined
   readonly cacheStore: CacheStore
+  readonly manager: FailoverManager | undefined
   /** The servers that the process should use. */
   readonly members: () => readonly string[]
   readonly sleep: Sleep
@@ -58,6 +61,8 @@ export interface Running {
   /** One exchange for each guarantee. */
   readonly exchanges: Readonly<Record<Guarantee, ReturnType<typeof tokenExchange<AppSession>>>>
   readonly cache: FencedCache
+  /** The incarnations that the process has taken for the primary, in order. */
+  readonly primaries: readonly string[]
 }
 
 export class RouterProcess {
@@ -82,11 +87,13 @@ export class RouterProcess {
   async start(): Promise<void> {
     const { cluster, secret, store, cacheStore, members } = this.#shared
     const { strategy, writePolicy, lostWrites, pollIntervalMs, idleAfterMs, region, balanced, readsHistory } = this.plan
+    const authority = this.#shared.manager?.authority()
     const db = await simulatedDatabase(cluster, {
       from: this.id,
       clock: this.clock,
       nodes: [...members().map(id => this.#specOf(id)), ...(balanced ? [{ id: READERS, balanced: true }] : [])],
       secret,
+      authority,
       region,
       ...(typeof strategy === 'string' ? { preset: strategy } : { ladder: ladderOf(strategy) }),
       ...(writePolicy && { writePolicy: policyOf(writePolicy) }),
@@ -103,7 +110,9 @@ export class RouterProcess {
       ...(store && { store }),
       logger: { warn: () => {} },
     })
-    watchPrimary(db.core.cluster, this.clock, how => this.#shared.misled(`${this.id}: ${how}`))
+    const misled = (how: string) => this.#shared.misled(`${this.id}: ${how}`)
+    if (authority === undefined) watchPrimary(db.core.cluster, this.clock, misled)
+    else authority.watch(db.core.cluster, misled)
     this.#shared.reused.watchProcess(db.core.cluster, this.clock)
     let { primary } = db.core.cluster
     db.core.cluster.onChange(() => {
@@ -120,7 +129,12 @@ export class RouterProcess {
       'commit-wait': tokenExchange(http, { guarantee: 'commit-wait' }),
       latest: tokenExchange(http, this.plan.isLatest ? {} : { guarantee: 'latest' }),
     }
-    this.running = { db, exchanges, cache: fencedCache(cacheStore, { clock: this.clock }) }
+    this.running = {
+      db,
+      exchanges,
+      cache: fencedCache(cacheStore, { clock: this.clock }),
+      primaries: primariesOf(db.core.cluster),
+    }
   }
 
   /** Starts a new process, which takes over. The old process finishes its running requests. */
@@ -172,11 +186,6 @@ export class RouterProcess {
   overlooks({ id }: Newest, since: number): boolean {
     const node = this.running?.db.core.cluster.nodes.find(node => node.id === id)
     return node?.reachable === true && node.observedAt < since
-  }
-
-  /** The server that the router considers the primary. */
-  get primary(): string | undefined {
-    return this.running?.db.core.cluster.primary?.id
   }
 
   /** Records the highest number of waiting reads. */
@@ -235,4 +244,16 @@ export class RouterProcess {
     this.running = undefined
     await last?.db.close()
   }
+}
+
+/** Returns a list that grows with each new primary. */
+function primariesOf(cluster: Cluster): readonly string[] {
+  const primaries: string[] = []
+  const look = () => {
+    const { role, incarnation } = cluster.primary ?? {}
+    if (role === 'primary' && incarnation !== undefined && incarnation !== primaries.at(-1)) primaries.push(incarnation)
+  }
+  look()
+  cluster.onChange(look)
+  return primaries
 }

@@ -1,6 +1,8 @@
 import { EXIT } from '../../src/cli/command.js'
 import type { Terminal } from '../../src/cli/terminal.js'
+import { EXCUSES } from './excuses.js'
 import { neverHappened } from './expected-coverage.js'
+import { placeOf } from './fault-model.js'
 import type { RunSettings } from './options.js'
 import { historyLines, printViolations } from './print-history.js'
 import { type RunReport, runSeeds } from './run-seeds.js'
@@ -9,7 +11,7 @@ import { oneCluster, severalRegions, withCommitWait } from './seed-worlds.js'
 import { shrinkSeed } from './shrink-seed.js'
 
 /** After this many failed seeds, the run ends. More failures would tell nothing new. */
-const MAX_FAILURES = 20
+const MAX_FAILURES = 100
 /** The number of failures to shrink and print, and the time limit for each. */
 const EXPLAINED = 3
 const SHRINK_MS = 20_000
@@ -37,7 +39,7 @@ export async function runAndReport(settings: RunSettings, terminal: Terminal): P
   const never = seeds >= COVERAGE_SEEDS && report.failures.length === 0 ? neverHappened(report.coverage, focus) : []
   if (json) printJson(report, seconds, never, terminal)
   else {
-    for (const [what, times] of Object.entries(report.coverage)) terminal.print(`${String(times).padStart(12)}  ${what}`)
+    printCounts(report, terminal)
     const latest = report.coverage['latest: reads'] ?? 0
     const waited = report.coverage['commit wait: reads'] ?? 0
     terminal.print(
@@ -49,20 +51,45 @@ export async function runAndReport(settings: RunSettings, terminal: Terminal): P
   return report.failures.length === 0 && never.length === 0 ? EXIT.OK : EXIT.FAILED
 }
 
+/** Prints the events, the uses of each excuse, and the failures inside and outside the fault model. */
+function printCounts({ coverage, failures }: RunReport, terminal: Terminal): void {
+  const print = (times: number, what: string) => terminal.print(`${String(times).padStart(12)}  ${what}`)
+  for (const [what, times] of Object.entries(coverage)) if (!/^(excuse|worlds) /.test(what)) print(times, what)
+  for (const [name, needs] of Object.entries(EXCUSES))
+    print(coverage[`excuse ${name}`] ?? 0, `excuse ${name} (${needs === 'limit' ? 'in any world' : `without ${needs}`})`)
+  for (const { seed, hasRegions, hasCommitWait, broken, violations } of failures) {
+    const flag = hasRegions ? ' --regions' : hasCommitWait ? ' --commit-wait' : ''
+    terminal.print(`--seed ${seed}${flag} broke ${violations[0]!.rule}, ${placeOf(broken)}`)
+  }
+  for (const [place, { worlds, failed }] of Object.entries(countPlaces(coverage, failures)))
+    terminal.print(`${place} the model: ${failed} of ${worlds} worlds failed`)
+}
+
+function countPlaces(coverage: Coverage, failures: readonly SeedReport[]) {
+  const inside = failures.filter(({ broken }) => broken.length === 0).length
+  return {
+    inside: { worlds: coverage['worlds inside the model'] ?? 0, failed: inside },
+    outside: { worlds: coverage['worlds outside the model'] ?? 0, failed: failures.length - inside },
+  }
+}
+
 function printJson(
   { seeds, ops, failures, coverage }: RunReport,
   seconds: number,
   never: readonly string[],
   terminal: Terminal,
 ): void {
-  const failed = failures.map(({ seed, hasRegions, hasCommitWait, violations }) => ({
+  const failed = failures.map(({ seed, hasRegions, hasCommitWait, broken, violations }) => ({
     seed,
     hasRegions,
     hasCommitWait,
+    broken,
     rules: [...new Set(violations.map(({ rule }) => rule))],
   }))
   const violations = failures.reduce((sum, failure) => sum + failure.violations.length, 0)
-  terminal.print(JSON.stringify({ seeds, ops, violations, seconds, failed, never, regions: countRegions(coverage), coverage }))
+  const excuses = Object.fromEntries(Object.keys(EXCUSES).map(name => [name, coverage[`excuse ${name}`] ?? 0]))
+  const counts = { model: countPlaces(coverage, failures), excuses, regions: countRegions(coverage), coverage }
+  terminal.print(JSON.stringify({ seeds, ops, violations, seconds, failed, never, ...counts }))
 }
 
 /** The share of the worlds with several regions in the run. `told`: how many answers told of a possible loss. */

@@ -37,7 +37,11 @@ export interface World {
   readonly commitWait?: { readonly boundMs: number; readonly seenAfterMs: number }
   /** Set if the servers number their commits, as MySQL does. */
   readonly numbered?: Required<NumberingOptions>
+  /** Set if the world is kept inside the fault model. */
+  readonly model?: ModelPlan | undefined
 }
+
+export type ModelPlan = 'with an authority' | 'without an authority'
 
 export interface NodePlan {
   readonly id: string
@@ -261,5 +265,6 @@ export type Fault =
   | { readonly name: 'join'; readonly applyDelayMs: number; readonly ms: number }
   | { readonly name: 'leave'; readonly target: number; readonly ms: number }
   | { readonly name: 'store-fails'; readonly how: 'fails' | 'hangs' | 'slow'; readonly ms: number }
+  | { readonly name: 'authority-fails'; readonly how: 'fails' | 'hangs' | 'slow'; readonly ms: number }
   | { readonly name: 'cache-fails'; readonly how: 'fails' | 'hangs' | 'forgets'; readonly ms: number }
   | { readonly name: 'router-restart'; readonly router: number }

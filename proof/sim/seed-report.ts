@@ -1,5 +1,6 @@
-/** A violation in the result of one seed. */
+import type { Assumption } from './fault-model.js'
 
+/** A violation in the result of one seed. */
 export interface Violation {
   /** The name of the rule: one of the checker's rules or of the simulator's own rules. */
   readonly rule: string
@@ -20,6 +21,8 @@ export interface SeedReport {
   readonly hasCommitWait?: boolean | undefined
   readonly ops: number
   readonly violations: readonly Violation[]
+  /** The assumptions that the world has broken. None: it has stayed inside the fault model. */
+  readonly broken: readonly Assumption[]
   readonly coverage: Coverage
 }
 

@@ -1,37 +1,36 @@
 /** The world in which a schedule runs: the simulation, the servers, routers and devices, and all records. */
+
 import { lineageOf } from '../../src/core/position/lineage.js'
 import { memoryTokenStore } from '../../src/core/session/token-store.js'
 import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
+import { incarnationOf } from '../../src/engines/simulated/position-answers.js'
 import type { Server } from '../../src/engines/simulated/server.js'
 import { Simulation } from '../../src/engines/simulated/simulation.js'
 import { TOKEN_HEADER } from '../../src/http/carrier.js'
-import type { AskedGuarantee, GaugeRecord, WrittenValue } from '../../src/testing/history/record.js'
+import type { GaugeRecord, WrittenValue } from '../../src/testing/history/record.js'
 import type { ServerLook } from './actions.js'
 import { Device } from './device.js'
+import { grantOf } from './excuses.js'
+import { FailoverManager } from './failover-manager.js'
+import type { Assumption } from './fault-model.js'
 import { FillWatch } from './fill-watch.js'
 import { Flakiness, ForgetfulCacheStore, flakyCacheStore, flakyTokenStore, SLOW_GET_MS } from './flaky-stores.js'
 import type { IssuedToken } from './forged-token.js'
 import { type Mix, mixesIn } from './mixes.js'
 import { OWN_RULES, Violations } from './own-rules.js'
-import { Recorder, type Trusted, type Values } from './recorder.js'
+import { Recorder } from './recorder.js'
 import { isNumbered, lineageOf as numberedLineageOf, ReusedNumbers } from './reused-numbers.js'
-import { MAX_WAITING, type Newest, READERS, RouterProcess, type Running } from './router-process.js'
+import { MAX_WAITING, type Newest, READERS, RouterProcess } from './router-process.js'
 import type { Death, DevicePlan, Schedule, World } from './schedule.js'
 import { Tally } from './seed-report.js'
 import { SilentLosses } from './silent-losses.js'
 import type { ResponseHeaders } from './token-carrier.js'
+import type { Term } from './truth.js'
 
 /** An event that is not an operation, as text. */
 export interface WorldEvent {
   readonly at: number
   readonly text: string
-}
-
-/** An end of a server that took writes, with its last values. */
-export interface EndedWriter {
-  readonly id: string
-  readonly at: number
-  readonly values: Values
 }
 
 /** The most genuine tokens to keep for forgeries. */
@@ -54,6 +53,8 @@ export class SimWorld {
   readonly devices: ReadonlyMap<string, Device>
   readonly recorder = new Recorder()
   readonly tally = new Tally()
+  readonly excuse = grantOf(this.tally, () => this.broken)
+  readonly manager: FailoverManager | undefined
   readonly violations = new Violations()
   readonly events: WorldEvent[] = []
   readonly fills = new FillWatch()
@@ -78,10 +79,10 @@ export class SimWorld {
   promotesInTurn = false
   /** Whether replicas may have commits whose numbers the primary uses again. */
   hasLostTail = false
-  /** Whether two servers have written at the same time. */
+  /** Whether two servers have written at the same time, or an abandoned timeline has returned. */
   rivalHistories = false
   /** In the order of their ends. */
-  readonly endedWriters: EndedWriter[] = []
+  readonly terms: Term[] = []
   /** The mixes on the replicas at each end of a server. */
   readonly #endedMixes: { readonly at: number; readonly mixes: readonly Mix[] }[] = []
   readonly #forgetful: ForgetfulCacheStore
@@ -104,13 +105,13 @@ export class SimWorld {
       times,
       numbered: world.numbered,
     })
+    this.manager = world.model === 'with an authority' ? new FailoverManager(this.cluster) : undefined
     const reused = new ReusedNumbers(this)
     this.reused = reused
     this.cluster.onServer = server => {
-      const { id } = server
       server.onEnd = () => {
         this.#endedMixes.push({ at: now(), mixes: mixesIn(this.cluster) })
-        if (!server.recovering) this.endedWriters.push({ id, at: now(), values: this.look(id)!.values })
+        this.endTerm(server)
       }
       if (isNumbered(server)) reused.watchServer(server)
     }
@@ -123,13 +124,29 @@ export class SimWorld {
     const shared = { cluster: this.cluster, secret: SECRET, store, members: () => this.members, sleep, misled, reused }
     this.routers = world.routers.map((plan, i) => {
       const clock = this.simulation.clock(`router ${i + 1}`, { wallOffsetMs: plan.wallOffsetMs, rate: plan.rate })
-      const watched = this.fills.watch(this.#forgetful, () => this.valuesOnRightPrimary(this.routers[i]!))
+      const watched = this.fills.watch(this.#forgetful, () => this.routers[i]!.running?.primaries.at(-1))
       const cacheStore = flakyCacheStore(watched, this.cacheCalls)
-      return new RouterProcess(`router-${i + 1}`, plan, clock, { ...shared, cacheStore })
+      return new RouterProcess(`router-${i + 1}`, plan, clock, { ...shared, cacheStore, manager: this.manager })
     })
     const random = this.simulation.random('devices')
     this.#newDevice = plan => new Device(plan, () => random.next())
     this.devices = new Map(world.devices.map(plan => [plan.id, this.#newDevice(plan)]))
+  }
+
+  /** The assumptions of the fault model that this world has broken so far. A world that is kept inside can claim none. */
+  get broken(): readonly Assumption[] {
+    if (this.plan.model !== undefined) return []
+    const broken: Assumption[] = []
+    if (this.plan.asyncCommit || this.hasFallen) broken.push('durability')
+    if (this.rivalHistories || this.promotesInTurn) broken.push('one-timeline')
+    if (this.plan.numbered?.gapChance) broken.push('commit-order')
+    return broken
+  }
+
+  /** Records the last values of a server, if it takes writes. */
+  endTerm({ id, system, lifeId, recovering }: Server): void {
+    if (recovering) return
+    this.terms.push({ incarnation: incarnationOf(system, lifeId), endedAt: this.simulation.now(), values: this.look(id)!.values })
   }
 
   /** A new device of the same user, without tokens. */
@@ -189,27 +206,6 @@ export class SimWorld {
     return { life, values }
   }
 
-  /**
-   * Call this when a read begins, and the returned function when its server has answered. That gives the values of the server
-   * that the router takes for the primary, for {@link excludeMisledReads}. A router that has changed its primary meanwhile is
-   * bound by the new one.
-   *
-   * A server misleads only if it took writes at a time that the read may stand for: a standby, or a server that had died
-   * before, excuses nothing. A read with commit wait may use what the primary told up to one bound before the read began.
-   */
-  watchTrusted({ db }: Running, asked: AskedGuarantee): Trusted {
-    const first = db.core.cluster.primary?.id
-    const since = this.simulation.now() - (asked === 'commit-wait' ? this.plan.commitWait!.seenAfterMs : 0)
-    return () => {
-      const id = db.core.cluster.primary?.id ?? first
-      // The second primary may appear while the read waits.
-      if (id === undefined || (this.plan.latest === undefined && !(this.joinsDevices && this.rivalHistories))) return []
-      const { state, recovering } = this.cluster.server(id)
-      const ended = this.endedWriters.filter(each => each.id === id && each.at >= since).map(({ values }) => values)
-      return state === 'running' && !recovering ? [...ended, this.look(id)!.values] : ended
-    }
-  }
-
   /** The primary with the latest timeline. `undefined` while it is down: an older primary must not count as the newest then. */
   get newest(): Newest | undefined {
     const { cluster } = this
@@ -234,15 +230,6 @@ export class SimWorld {
       records.some(({ versions }) => versions.some(each => each.value === value))
     const earlier = logs()
     return writes => ![...earlier, ...logs()].some(wal => writes.every(([, value]) => has(wal, value)))
-  }
-
-  /**
-   * The values that a router's primary shows now, for {@link isLetGo} and {@link isInDoubtElsewhere}. `undefined` if that is
-   * not the cluster's right primary: what an older history lacks excuses nothing.
-   */
-  valuesOnRightPrimary({ primary }: RouterProcess): Values | undefined {
-    if (primary === undefined || primary !== this.cluster.primary?.id) return undefined
-    return this.look(primary)?.values
   }
 
   /** Whether these writes are visible now on some server. */

@@ -1,7 +1,18 @@
-/** The facts that only the simulated servers know: which value replaced which, and which writes survived. */
+/** The facts that only the simulated servers know: which value replaced which, which writes survived, and which primary had them. */
+
 import type { FinalRecord, VersionRecord } from '../../src/testing/history/record.js'
+import type { Values } from './recorder.js'
+
+/** An incarnation of a server that took writes: when it ended, and its last values. */
+export interface Term {
+  readonly incarnation: string
+  readonly endedAt: number
+  readonly values: Values
+}
 
 export class Truth {
+  /** In the order of their ends. */
+  readonly terms: readonly Term[]
   readonly versions: readonly VersionRecord[]
   readonly finals: readonly FinalRecord[]
   /** For each key, the value that each value replaced. */
@@ -11,7 +22,13 @@ export class Truth {
   /** When each value first became visible on the server that took the write, by key and value. */
   readonly #shownAt: ReadonlyMap<string, number>
 
-  constructor(versions: readonly VersionRecord[], finals: readonly FinalRecord[], shownAt: ReadonlyMap<string, number>) {
+  constructor(
+    versions: readonly VersionRecord[],
+    finals: readonly FinalRecord[],
+    shownAt: ReadonlyMap<string, number>,
+    terms: readonly Term[] = [],
+  ) {
+    this.terms = terms
     this.#shownAt = shownAt
     this.versions = versions
     this.finals = finals
@@ -43,6 +60,13 @@ export class Truth {
   /** When the write became visible on the server that took it. `Infinity`: never. */
   shownAt(key: string, value: string): number {
     return this.#shownAt.get(nameOf(key, value)) ?? Number.POSITIVE_INFINITY
+  }
+
+  /** Whether one of these primaries lacked the write. A primary gets no commits of others, so its last values tell. */
+  lacked(primaries: readonly string[] | undefined, key: string, value: string): boolean {
+    return this.terms.some(
+      ({ incarnation, values }) => primaries?.includes(incarnation) && !this.includes(key, values.get(key) ?? null, value),
+    )
   }
 
   /** Whether the key's final value includes the write. */

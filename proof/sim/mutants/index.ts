@@ -1,3 +1,4 @@
+import { AUTHORITY_MUTANTS } from './authority.js'
 import { COMMIT_WAIT_MUTANTS } from './commit-wait.js'
 import { ENGINE_MUTANTS } from './engine.js'
 import { LATEST_MUTANTS } from './latest.js'
@@ -12,6 +13,7 @@ import { TRANSACTION_MUTANTS } from './transactions.js'
 export const MUTANTS: readonly Mutant[] = [
   ...POSITION_MUTANTS,
   ...SUCCESSION_MUTANTS,
+  ...AUTHORITY_MUTANTS,
   ...SESSION_MUTANTS,
   ...REGION_MUTANTS,
   ...ENGINE_MUTANTS,

@@ -38,14 +38,16 @@ export function drawRegions(seed: number): RegionSchedule {
     steps.push({ kind: 'fault', at, fault })
     steps.push(...drawWitnesses(random, at, fault, travellers.length, regions.length))
   }
+  const authority = waitsForStandbys && random.chance(0.5) ? random.pick(['slow', 'fails', 'hangs'] as const) : undefined
   const summary = [
     `regions ${regions.map(({ name, servers }) => `${name} (${servers.length} servers)`).join(', ')}`,
     `${travellers.length} travellers`,
     waitsForStandbys ? 'other regions wait for standbys' : 'other regions may be ahead of standbys',
+    ...(authority ? ['with an authority'] : []),
   ].join('; ')
   return {
     seed,
-    world: { summary, regions, travellers, waitsForStandbys },
+    world: { summary, regions, travellers, waitsForStandbys, authority },
     steps: steps.sort((a, b) => a.at - b.at),
     endMs,
   }

@@ -56,7 +56,14 @@ export async function playRegions(schedule: RegionSchedule): Promise<Played> {
     }
   tally.add('regions: worlds')
   tally.add('regions: operations', records.length)
-  return { records, events, violations: violations.all, coverage: tally.coverage, operations: records.length }
+  return {
+    records,
+    events,
+    violations: violations.all,
+    broken: world.broken,
+    coverage: tally.coverage,
+    operations: records.length,
+  }
 }
 
 /** A last read of his own key in each region. */
@@ -69,12 +76,11 @@ async function readEverywhere(traveller: number, world: RegionsWorld): Promise<v
 function judgeRegions(world: RegionsWorld): void {
   const skipped = world.subscriptions.reduce((sum, subscription) => sum + subscription.skipped, 0)
   world.tally.add('regions: commits skipped', skipped)
-  if (world.mayMissRows) return
   for (const { id } of world.travellers) {
     const values = world.regions.map(
       ({ cluster, plan }) => `${cluster.primary!.data.get(id)?.value ?? 'nothing'} in ${plan.name}`,
     )
-    if (new Set(values.map(value => value.split(' ')[0])).size > 1)
+    if (new Set(values.map(value => value.split(' ')[0])).size > 1 && !world.excuse('region-ahead'))
       world.complain('regions-agree', `${id} has written ${values.join(', ')}`)
   }
 }

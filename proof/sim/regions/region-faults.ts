@@ -57,7 +57,7 @@ type RoleFault = Extract<RegionFault, { readonly name: 'crash' | 'failover' | 's
 
 async function changeRoles(fault: RoleFault, region: Region, world: RegionsWorld): Promise<void> {
   const { simulation } = world
-  const { cluster } = region
+  const { cluster, manager } = region
   const { id: old } = cluster.primary!
   const standbys = cluster.ids.filter(id => id !== old)
   if (fault.name === 'crash') {
@@ -75,12 +75,14 @@ async function changeRoles(fault: RoleFault, region: Region, world: RegionsWorld
     const end = (id: string) => cluster.server(id).wal.end
     const successor = standbys.reduce((best, id) => (end(id) > end(best) ? id : best))
     world.cutOff(region, old, successor)
+    if (manager) manager.trouble = world.plan.authority
     cluster.promote(successor)
     for (const id of standbys) {
       cluster.heal(old, id)
       if (id !== successor) cluster.follow(id, successor)
     }
     await simulation.sleep(fault.ms)
+    if (manager) manager.trouble = undefined
     tidyRoles({ cluster, revive: id => cluster.restart(id) })
   }
 }

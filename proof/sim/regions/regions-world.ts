@@ -8,11 +8,14 @@ import { Simulation } from '../../../src/engines/simulated/simulation.js'
 import { Subscription } from '../../../src/engines/simulated/subscription.js'
 import type { WalRecord } from '../../../src/engines/simulated/wal.js'
 import type { OperationRecord } from '../../../src/testing/history/record.js'
+import { grantOf } from '../excuses.js'
+import { FailoverManager } from '../failover-manager.js'
+import type { Assumption } from '../fault-model.js'
 import { Violations } from '../own-rules.js'
 import { Tally } from '../seed-report.js'
 import type { WorldEvent } from '../sim-world.js'
 import { REGION_RULES, type RegionRule } from './rules.js'
-import type { RegionPlan, RegionSchedule } from './schedule.js'
+import type { RegionPlan, RegionSchedule, RegionsPlan } from './schedule.js'
 import { type Surroundings, Traveller } from './traveller.js'
 
 /** All processes share this secret. Its value does not matter. */
@@ -25,6 +28,7 @@ export interface Region {
   /** The name of the process in the network. */
   readonly process: string
   readonly cluster: SimulatedCluster
+  readonly manager: FailoverManager | undefined
   readonly clock: ProcessClock
   /** `undefined` while the process starts. */
   db: SimulatedDatabase | undefined
@@ -40,6 +44,7 @@ export class RegionsWorld implements Surroundings {
   readonly records: OperationRecord[] = []
   readonly events: WorldEvent[] = []
   readonly tally = new Tally()
+  readonly excuse = grantOf(this.tally, () => this.broken)
   readonly violations = new Violations()
   /** Writes that a failover has cut off, as `key number`. */
   readonly #lost = new Set<string>()
@@ -47,7 +52,7 @@ export class RegionsWorld implements Surroundings {
   readonly #kept = new Map<Region, ReadonlySet<WalRecord>>()
   /** Commits that were made between two failovers of their region, and kept by the second. */
   readonly #betweenFailovers: WalRecord[] = []
-  readonly #waitsForStandbys: boolean
+  readonly plan: RegionsPlan
   /** How many failovers there have been. */
   failovers = 0
   /** How many faults are under way now, and when the last one ended. */
@@ -57,7 +62,7 @@ export class RegionsWorld implements Surroundings {
   constructor({ seed, world }: RegionSchedule) {
     const simulation = new Simulation(seed)
     this.simulation = simulation
-    this.#waitsForStandbys = world.waitsForStandbys
+    this.plan = world
     this.regions = world.regions.map((plan, i) => {
       const { name, servers, distanceMs, wallOffsetMs, rate } = plan
       const cluster = new SimulatedCluster(simulation, {
@@ -69,6 +74,7 @@ export class RegionsWorld implements Surroundings {
         plan,
         process: `app in ${name}`,
         cluster,
+        manager: world.authority && new FailoverManager(cluster),
         clock: simulation.clock(name, { wallOffsetMs, rate }),
         db: undefined,
         isChanging: false,
@@ -103,9 +109,9 @@ export class RegionsWorld implements Surroundings {
     )
   }
 
-  /** Whether a region may lack rows for good, because it was ahead of a standby that was promoted. */
-  get mayMissRows(): boolean {
-    return !this.#waitsForStandbys && this.failovers > 0
+  /** The assumptions of the fault model that this world has broken so far. */
+  get broken(): readonly Assumption[] {
+    return !this.plan.waitsForStandbys && this.failovers > 0 ? ['standbys-first'] : []
   }
 
   complain(rule: RegionRule, words: string): void {
@@ -127,6 +133,7 @@ export class RegionsWorld implements Surroundings {
           clock,
           region: plan.name,
           otherRegions: Object.fromEntries(others.map(other => [other.plan.name, other.cluster])),
+          authority: region.manager?.authority(),
           secret: SECRET,
           lostWrites: plan.lostWrites,
           pollIntervalMs: plan.pollIntervalMs,

@@ -20,6 +20,8 @@ export interface RegionsPlan {
   readonly travellers: readonly TravellerPlan[]
   /** Whether other regions get a commit only when the standbys have it. Otherwise they may skip commits after a failover. */
   readonly waitsForStandbys: boolean
+  /** Set if each process has an authority for its own region: the authority's trouble during a failover. */
+  readonly authority?: 'slow' | 'fails' | 'hangs' | undefined
 }
 
 /** A region: a primary with its standbys, and one process of the application. */

@@ -7,7 +7,7 @@ function traveller(guarantee: Guarantee = 'read-your-writes', lost: readonly num
   const ann = new Traveller('ann', guarantee, {
     isLost: (_, number) => lost.includes(number),
     isSkippedUnseen: (_, number) => number === skipped,
-    mayMissRows: false,
+    excuse: name => name !== 'region-ahead',
     complain: rule => broken.push(rule),
   })
   /** An acknowledged write, whose response has arrived. */
@@ -52,6 +52,21 @@ test('a new device must see all earlier writes, except those that a failover has
   expect(broken).toEqual([])
   ann.read('ann', 0, false)
   expect(broken).toEqual(['own-writes-everywhere'])
+})
+
+test.each([
+  [true, ['own-writes-everywhere']],
+  [false, []],
+])("a new device is owed the report of a later loss only if its token has the write's position: %s", (isLocated, rules) => {
+  const lost: number[] = []
+  const { ann, broken, writes } = traveller('read-your-writes', lost)
+  writes(1, 0)
+  ann.takesNewDevice()
+  ann.hasToken('token', isLocated)
+  lost.push(1)
+  ann.hasToken('token')
+  ann.read('ann', 0, false)
+  expect(broken).toEqual(rules)
 })
 
 test('monotonic reads hold for the keys of others, too', () => {

@@ -2,21 +2,18 @@
  * What one traveller may expect. He writes increasing numbers to his own key, one after another. So "does he see his own
  * write?" is a question about numbers, and this file needs to know nothing of positions.
  */
+
 import type { Guarantee } from '../../../src/core/token/history.js'
+import type { Grant } from '../excuses.js'
 import type { RegionRule } from './rules.js'
 
 /** The facts that only the world knows. */
 export interface Surroundings {
   /** Whether a failover has cut off this number of a key. */
   isLost(key: string, number: number): boolean
-  /**
-   * Whether another region has skipped this number after a failover, and a second failover has hidden that. Only the first
-   * row of the write's own history tells of a skip (`region-rows.ts`). After the second failover, tokens name the next
-   * history, whose first row does arrive. This needs a world without `synchronized_standby_slots`.
-   */
+  /** Whether another region has skipped this number after a failover, and a second failover has hidden that. */
   isSkippedUnseen(key: string, number: number): boolean
-  /** Whether other regions may have what a failover has cut off. */
-  readonly mayMissRows: boolean
+  readonly excuse: Grant
   /** To be called with a broken rule, and with what happened. */
   complain(rule: RegionRule, words: string): void
 }
@@ -34,8 +31,10 @@ export class Traveller {
   readonly #acknowledged: number[] = []
   /** The least number that his next read may show, unless it tells of a loss. */
   #expected = 0
-  /** The device has no token yet. */
-  #isNewDevice = true
+  /** The numbers that earlier devices wrote, while this device has no position that includes them. */
+  #unlocated: readonly number[] = []
+  /** Those that a failover had lost when the device got its position. */
+  #lostUnlocated: readonly number[] = []
   /** What a write replaced, although it should have replaced a later number. His next read must tell of that. */
   #unsaid: string | undefined
   /** For monotonic reads: the numbers that the device has seen of each key. */
@@ -55,7 +54,7 @@ export class Traveller {
   /** From now on he uses another device, and must see the writes of all earlier ones. */
   takesNewDevice(): void {
     this.token = undefined
-    this.#isNewDevice = true
+    this.#unlocated = [...this.#acknowledged]
     this.#unsaid = undefined
     this.#seen.clear()
     this.#expected = this.#acknowledged.at(-1) ?? 0
@@ -64,8 +63,8 @@ export class Traveller {
   /** `isTold`: the answer says that the write did not see all earlier ones. */
   wrote(number: number, replaced: number, isTold: boolean): void {
     // If other regions have what was cut off here, they have all that his token names. So none of them can tell of the loss.
-    const isUntellable = this.#world.mayMissRows && this.#world.isLost(this.id, this.#expected)
-    if (replaced < this.#least && !isTold && !isUntellable && !this.#world.isSkippedUnseen(this.id, this.#least))
+    const isUntellable = () => this.#world.isLost(this.id, this.#expected) && this.#world.excuse('region-ahead')
+    if (!isTold && this.#misses(replaced) && !isUntellable())
       this.#unsaid = `his write ${number} replaced ${replaced}, although ${this.#expected} was acknowledged`
     this.#acknowledged.push(number)
     this.#expected = number
@@ -76,13 +75,13 @@ export class Traveller {
     if (isTold) this.wasTold()
     if (this.#unsaid !== undefined) this.#complain('builds-on-own-writes', `${this.#unsaid}, and his next read did not tell`)
     this.#unsaid = undefined
-    const least = key === this.id ? this.#least : 0
-    if (number < least && !this.#world.isSkippedUnseen(key, least))
-      this.#complain('own-writes-everywhere', `he saw ${number}, although ${least} was acknowledged`)
+    if (key === this.id && this.#misses(number))
+      this.#complain('own-writes-everywhere', `he saw ${number}, although ${this.#expected} was acknowledged`)
+    if (this.guarantee !== 'monotonic-reads') return
+    const isLost = (each: number) => this.#world.isLost(key, each) && this.#world.excuse('lost-after-read-abroad')
     const seen = this.#seen.get(key) ?? []
-    const before = seen.find(each => each > number && !this.#world.isLost(key, each) && !this.#world.isSkippedUnseen(key, each))
-    if (this.guarantee === 'monotonic-reads' && before !== undefined)
-      this.#complain('never-back', `he saw ${number} of ${key}, after he had seen ${before}`)
+    const before = seen.find(each => each > number && !isLost(each) && !this.#isSkipped(key, each))
+    if (before !== undefined) this.#complain('never-back', `he saw ${number} of ${key}, after he had seen ${before}`)
     this.#seen.set(key, [...seen, number])
   }
 
@@ -93,19 +92,30 @@ export class Traveller {
     this.#seen.clear()
   }
 
-  /** A response has reached the device, and with it a token. */
-  hasToken(token: string): void {
-    this.#expected = this.#least
-    this.#isNewDevice = false
+  /**
+   * A response has reached the device, and with it a token. `isLocated`: every region has told its position. Otherwise the token
+   * only says that he may have written somewhere, and a failover can still lose such a write without a report.
+   */
+  hasToken(token: string, isLocated = true): void {
+    if (isLocated && this.#unlocated.length > 0) {
+      this.#lostUnlocated = this.#unlocated.filter(number => this.#world.isLost(this.id, number))
+      this.#unlocated = []
+    }
     this.token = token
   }
 
-  /**
-   * A new device has no position of a write that a failover has cut off. So nobody can tell it of that loss.
-   */
-  get #least(): number {
-    if (!this.#isNewDevice) return this.#expected
-    return this.#acknowledged.findLast(number => number <= this.#expected && !this.#world.isLost(this.id, number)) ?? 0
+  /** Whether `shown` lacks a write of his, without an excuse. */
+  #misses(shown: number): boolean {
+    const isUnknown = (number: number) =>
+      this.#lostUnlocated.includes(number) || (this.#unlocated.includes(number) && this.#world.isLost(this.id, number))
+    const missed = this.#acknowledged
+      .filter(number => shown < number && number <= this.#expected)
+      .findLast(number => !(isUnknown(number) && this.#world.excuse('lost-before-device-knew')))
+    return missed !== undefined && !this.#isSkipped(this.id, missed)
+  }
+
+  #isSkipped(key: string, number: number): boolean {
+    return this.#world.isSkippedUnseen(key, number) && this.#world.excuse('skipped-unseen')
   }
 
   #complain(rule: RegionRule, words: string): void {

@@ -48,7 +48,7 @@ export async function visit(step: VisitStep, world: RegionsWorld): Promise<void>
       reportsLoss: isTold,
     }
   }
-  traveller.hasToken(session.token())
+  traveller.hasToken(session.token(), !session.history.uncertain && !session.isUnsureAbroad)
   if (ended.reportsLoss) {
     world.tally.add('regions: loss told')
     if (!hasCause(world, traveller.toldAt))
@@ -68,8 +68,8 @@ export async function visit(step: VisitStep, world: RegionsWorld): Promise<void>
 }
 
 /** Whether a fault since this time explains that something is missing. */
-function hasCause({ faults, lastFaultAt, mayMissRows }: RegionsWorld, since: number): boolean {
-  return faults > 0 || lastFaultAt + AFTERMATH_MS >= since || mayMissRows
+function hasCause({ faults, lastFaultAt, excuse }: RegionsWorld, since: number): boolean {
+  return faults > 0 || lastFaultAt + AFTERMATH_MS >= since || excuse('region-ahead')
 }
 
 async function act({ action }: VisitStep, visit: Visit): Promise<Answer> {

@@ -98,7 +98,7 @@ export class SimulatedDatabase {
    * and connect to no further region.
    */
   #joinRegions(regions: Readonly<Record<string, SimulatedCluster>>): readonly SimulatedDatabase[] {
-    const { nodes: _ownNodes, ...config } = this.#config
+    const { nodes: _ownNodes, authority: _ownAuthority, ...config } = this.#config
     const { from, region } = config
     const others = Object.entries(regions).map(([name, cluster]) => {
       const db = new SimulatedDatabase(cluster, configAbroad(config, name), true)

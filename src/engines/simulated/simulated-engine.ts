@@ -1,8 +1,9 @@
 /** Connects Tidemark's engine-independent part, `src/core`, to simulated servers. */
+import type { Authority } from '../../core/cluster/authority.js'
 import type { RerouteReason } from '../../core/events/events.js'
 import type { Engine } from '../../core/execution/engine.js'
 import type { Clock } from '../../core/support/clock.js'
-import { CLOCK, FLAG, MAX_TIMER_MS, NAME, number } from '../../core/support/kinds.js'
+import { CLOCK, FLAG, having, MAX_TIMER_MS, NAME, number } from '../../core/support/kinds.js'
 import { type Kinds, withDefaults } from '../../core/support/options.js'
 import type { SimulatedCluster } from './cluster.js'
 import { ConnectionLostError, PoolTimeoutError, ServerError } from './protocol.js'
@@ -21,6 +22,8 @@ export interface SimulatedEngineOptions {
   readonly statementTimeoutMs?: number
   /** Whether the process may ask a server which older timelines it continues, and up to which position. Default true. */
   readonly readsHistory?: boolean
+  /** Chooses the primary. Default: the process chooses. */
+  readonly authority?: Authority | undefined
 }
 
 export const SIMULATED_ENGINE_OPTIONS: Kinds<SimulatedEngineOptions> = {
@@ -30,6 +33,7 @@ export const SIMULATED_ENGINE_OPTIONS: Kinds<SimulatedEngineOptions> = {
   connectTimeoutMs: number({ above: 0, max: MAX_TIMER_MS }),
   statementTimeoutMs: number({ above: 0, max: MAX_TIMER_MS }),
   readsHistory: FLAG,
+  authority: having('an authority', 'ask'),
 }
 
 export const SIMULATED_ENGINE_DEFAULTS = Object.freeze({
@@ -52,6 +56,7 @@ export function simulatedEngine(
   return {
     connect: (spec, picture) =>
       new SimulatedNode(spec, picture, { clock, maxConnections, connectTimeoutMs, statementTimeoutMs, open }),
+    authority: options.authority,
     rerouteReasonOf,
     readLog: (node, request, timeoutMs) => node.readLog(request.from, timeoutMs),
     history: async (node, epoch, timeoutMs) => (readsHistory ? node.history(epoch, timeoutMs) : undefined),
