@@ -210,7 +210,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
     ['lock-does-not-pin', 'if (pins) transaction.leave()', '', pinned('with a table lock')],
     [
       'writing-select-not-held',
-      "writes ||= isMore && (kind !== 'session' || takesSnapshot)",
+      "writes ||= isMore && !classified.statement.onlyChangesSession && (kind !== 'session' || takesSnapshot)",
       "writes ||= kind === 'write'",
       held('a function in a SELECT'),
     ],

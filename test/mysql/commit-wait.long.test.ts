@@ -59,6 +59,19 @@ describeEachFlavor('commit wait', flavor => {
     connection.release()
   })
 
+  test('a statement that only changes its session is not held', async () => {
+    const db = await open()
+    const holds = ({ writes } = db.stats()) => (writes.reached['commit-wait'] ?? 0) + (writes.unreached['commit-wait'] ?? 0)
+    const connection = await db.pool.promise().getConnection()
+    const before = holds()
+    await db.pool.promise().query('SET @tenant = 7')
+    await inOrder('SET NAMES utf8mb4', 'BEGIN', 'SAVEPOINT a', "SELECT RELEASE_LOCK('job')", 'COMMIT')(connection, 0)
+    expect(holds()).toBe(before)
+    await connection.query('SET @added = add_item(?)', [++ids])
+    expect(holds()).toBe(before + 1)
+    connection.release()
+  })
+
   test('a write is acknowledged when the replica has it, which then serves; one that skips the wait is missed', async () => {
     const [reader, writer] = [await open(10_000), await open(10_000)]
     await untilReplicaServes(reader)

@@ -184,6 +184,24 @@ test('nothing is held inside a transaction, nor after reads and settings', async
   expect(holds()).toBe(before + 1)
 })
 
+test.each([
+  ["SELECT set_config('app.tenant', '7', false)", 0],
+  ['SELECT pg_advisory_unlock_all(); CLOSE ALL; UNLISTEN *; RESET ALL', 0],
+  ["SELECT pg_advisory_unlock(hashtext('job'))", 0],
+  ["/* tenant */ SET app.tenant = '7'; SHOW app.tenant", 0],
+  ["SELECT set_config('app.tenant', add_item($1)::text, false)", 3],
+  [`RESET ALL; ${ADD}`, 3],
+  ['SELECT pg_advisory_xact_lock(1)', 3],
+])('%s is held %i times: on the pool, on a client and in a transaction', async (text, expected) => {
+  const client = await writer.pool.connect()
+  onTestFinished(() => client.release())
+  const before = holds()
+  await writer.pool.query(text.replace('$1', String(++ids)))
+  await inOrder(text)(client, ++ids)
+  await inOrder('BEGIN', text, 'COMMIT')(client, ++ids)
+  expect(holds() - before).toBe(expected)
+})
+
 test('a signal and close() during the hold neither fail the write nor end the hold', async () => {
   const db = await openForTest({ commitWaitMs: 1_000 })
   const id = await prepare()

@@ -91,6 +91,16 @@ describe('commit wait', () => {
     expect(await held(client.until('CE'), id)).toEqual({ last, isEarly: false })
   })
 
+  test('holds no statement that only changes its session', async () => {
+    const client = await RawClient.open(proxy.url)
+    const earlier = holds
+    await client.value("select set_config('app.tenant', '7', false)")
+    await client.value('select pg_advisory_unlock_all(); close all; unlisten *; reset all')
+    expect(holds).toBe(earlier)
+    await client.value(`select set_config('app.tenant', add_item(${++ids})::text, false)`)
+    expect(holds).toBe(earlier + 1)
+  })
+
   test("holds a duplicate key and a notification, which tell of another client's commit", async () => {
     const [writer, listener, id] = [await RawClient.open(proxy.url), await RawClient.open(proxy.url), ++ids]
     await listener.value('listen news')

@@ -7,6 +7,8 @@ export interface SqlStatement extends StatementFacts {
   readonly reason: string
   /** Whether the text leaves state on its connection: a setting, a lock, a temporary table. True in doubt. */
   readonly leavesState: boolean
+  /** Whether the text touches no row and takes no lock, so that it has no replica to wait for. Default false. */
+  readonly onlyChangesSession?: boolean
   /** Whether the text has more than one statement. */
   readonly isMulti: boolean
   /** Whether the text may change the schema. */

@@ -11,6 +11,7 @@ import type { OwnValue } from '../../core/execution/own-values.js'
 import type { SendRead } from '../../core/execution/reads.js'
 import type { SendWrite, WriteOptions } from '../../core/execution/writes.js'
 import { readSoonest } from '../../core/regions/read-soonest.js'
+import { COMMITTED } from '../../core/routing/write-policy.js'
 import type { Session } from '../../core/session/session.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
 import { type ScopeId, scopeIds } from '../../core/token/scope.js'
@@ -247,7 +248,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
     return this.write(scope, statement, {
       on,
       signal: options.signal,
-      writePolicy: options.writePolicy,
+      writePolicy: classified.statement.onlyChangesSession && fallback === undefined ? COMMITTED : options.writePolicy,
       bookmark: (options as CallersOptions).bookmark,
       isStream: isStream(statement.input),
       // The caller declared this statement a read, but a replica refused it. So we do not know which tables it writes.

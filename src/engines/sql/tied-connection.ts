@@ -202,7 +202,7 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
     const guarantee = tokenlessOf(scope, options)
     const step = { statement, standby, session: sessionOf(scope), scopes, writePolicy, cache, reason, guarantee, isOwn, canMove }
     const waits = text !== undefined && this.#statements.executor.commitWait !== undefined
-    return waits ? { ...step, ...this.factsForCommitWait(classified, text) } : step
+    return waits ? { ...step, onlySets: statement.onlyChangesSession, ...this.factsForCommitWait(classified, text) } : step
   }
 }
 

@@ -44,7 +44,7 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
       // The transaction stays open on the primary, so it keeps what a SET has made.
       const isMore = !(kind === 'session' && sets.length > 0) && pinsTransaction(classified)
       pins ||= isMore
-      writes ||= isMore && (kind !== 'session' || takesSnapshot)
+      writes ||= isMore && !classified.statement.onlyChangesSession && (kind !== 'session' || takesSnapshot)
       if ((kind !== 'read' && !declaresCursor) || !takesSnapshot || (sets.length > 0 && relations.length === 0)) continue
       if (transaction.canMove) transaction.lastRead = primary
       if (isCounted) onPrimary.add(text.trim(), why.reason)

@@ -57,7 +57,9 @@ export function analyse(text: string, lacking: ReadonlySet<string>): Statement {
   const statement = accepted.map(({ statements }) => statements.map(judged).reduce(inSequence)).reduce(eitherOf)
   const hints = accepted.map(({ comments }) => hintIn(text, comments))
   const words = wordsOf(accepted.map(({ statements }) => statements))
-  return { ...statement, words, hint: hints.includes('primary') ? 'primary' : hints[0] }
+  const isHarmless = (statement.kind === 'session' || statement.kind === 'read') && !statement.mayWrite
+  const onlyChangesSession = isHarmless && words?.some(word => /^(from|table|get_lock)$/.test(word)) === false
+  return { ...statement, words, onlyChangesSession, hint: hints.includes('primary') ? 'primary' : hints[0] }
 }
 
 function wordsOf(readings: readonly (readonly (readonly Token[])[])[]): readonly string[] | undefined {

@@ -26,6 +26,8 @@ export interface Statement {
   readonly reason: string
   /** Whether the text may change data, also by a stored function. */
   readonly mayWrite: boolean
+  /** Whether the text touches no row and takes no lock: SET, USE, `RELEASE_LOCK()` and the like. Default false. */
+  readonly onlyChangesSession?: boolean
   readonly state: StateUse
   /** Whether the text itself shows that it leaves state. With a stored function, for example, that is only possible. */
   readonly leavesState: boolean

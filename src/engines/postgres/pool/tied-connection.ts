@@ -26,8 +26,7 @@ import { byValues, copyOf, effectOf } from './local-settings.js'
 import { timed } from './timed-statement.js'
 import { cancelOn } from './untied-reads.js'
 
-/** Statements that change only a setting or a savepoint, and words by which a text can commit. */
-const ONLY_SETS = /^\s*(set|reset|savepoint|release|deallocate|discard)\b/i
+/** Words by which a text can commit. */
 const COMMITS = /\b(commit|end|prepare)\b/i
 /** SHOW takes no snapshot. */
 const ISOLATION = { text: 'SHOW transaction_isolation', types: OWN_TYPES }
@@ -208,7 +207,7 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
 
   protected override factsForCommitWait({ statement: { kind, isMulti, transactionAfter } }: Classified, text: string) {
     if (kind === 'unknown' || (isMulti && transactionAfter !== 'unchanged')) return { mayCommit: COMMITS.test(text) }
-    return { onlySets: kind === 'session' && !isMulti && ONLY_SETS.test(text) }
+    return {}
   }
 
   protected override ended(classified: Classified, outcome: StepOutcome<unknown>): void {

@@ -69,6 +69,8 @@ export interface Statement {
    * `set_config(…, true)` with constants, parameters, casts, and elements of a JSON array.
    */
   readonly onlySetsLocally: boolean
+  /** Whether the text touches no row and takes no lock: SET, `set_config()`, an unlock, a savepoint and the like. Default false. */
+  readonly onlyChangesSession?: boolean
   /** What the text itself does with its session. `Classified` adds the code that it reaches. */
   readonly ownUse: SessionUse
   /**

@@ -114,11 +114,31 @@ export function onlySetsLocally(statements: readonly Fields[], sets: readonly Se
   return statements.every(statement => {
     const set = nodeOf(statement, 'VariableSetStmt')
     if (set !== undefined) return set.kind !== 'VAR_SET_MULTI'
-    const select = nodeOf(statement, 'SelectStmt')
-    if (select === undefined || !Object.keys(select).every(key => PLAIN_SELECT.test(key))) return false
-    const calls = list(select.targetList).map(target => nodeOf(target, 'ResTarget')?.val)
-    return calls.length > 0 && calls.every(call => isPlainCall(call, /^set_config$/)) && list(select.fromClause).every(isElements)
+    return selectsOnly(statement, value => isPlainCall(value, /^set_config$/))
   })
+}
+
+/** Not DECLARE, FETCH and SET CONSTRAINTS, which may run queries or triggers. */
+const OF_SESSION = /^(Variable(Set|Show)|Prepare|Deallocate|Listen|Unlisten|Discard|Load|ClosePortal)Stmt$/
+const WITHOUT_END = /^TRANS_STMT_(BEGIN|START|SAVEPOINT|RELEASE|ROLLBACK_TO)$/
+/** Taking a lock is not among them: it tells that the last holder has committed. */
+const SESSION_FUNCTION = /^(set_config|current_setting|setseed|pg_advisory_unlock(_shared|_all)?|hashtext(extended)?)$/
+
+/** See `Statement.onlyChangesSession`. */
+export function onlyChangesSession(statement: Fields): boolean {
+  const control = nodeOf(statement, 'TransactionStmt')
+  if (control !== undefined) return WITHOUT_END.test(text(control.kind))
+  const isArgument = (value: unknown) => isPlainValue(value) || isPlainCall(value, SESSION_FUNCTION)
+  const isCall = (value: unknown) => isPlainCall(value, SESSION_FUNCTION, isArgument)
+  return OF_SESSION.test(Object.keys(statement)[0] ?? '') || selectsOnly(statement, isCall)
+}
+
+/** Whether the statement is a SELECT of such values, from no table. */
+function selectsOnly(statement: Fields, isAllowed: (value: unknown) => boolean): boolean {
+  const select = nodeOf(statement, 'SelectStmt')
+  if (select === undefined || !Object.keys(select).every(key => PLAIN_SELECT.test(key))) return false
+  const values = list(select.targetList).map(target => nodeOf(target, 'ResTarget')?.val)
+  return values.length > 0 && values.every(isAllowed) && list(select.fromClause).every(isElements)
 }
 
 /** `json_array_elements($1::json)` in FROM. */
@@ -127,10 +147,10 @@ function isElements(from: unknown): boolean {
   return others.length === 0 && isPlainCall(list(nodeOf(only, 'List')?.items)[0], /^jsonb?_array_elements$/)
 }
 
-function isPlainCall(value: unknown, name: RegExp): boolean {
+function isPlainCall(value: unknown, name: RegExp, isArgument = isPlainValue): boolean {
   const call = nodeOf(value, 'FuncCall')
   if (call === undefined || !Object.keys(call).every(key => /^(funcname|args|funcformat|location)$/.test(key))) return false
-  return name.test(builtInName(call.funcname)) && list(call.args).every(isPlainValue)
+  return name.test(builtInName(call.funcname)) && list(call.args).every(isArgument)
 }
 
 /** A constant, a parameter, or a part of an element from FROM, perhaps with casts. */
