@@ -7,6 +7,7 @@ import { atRate, busily, READS_PER_SECOND, Tables, WRITES_PER_SECOND } from './l
 import { tables } from './latest/tables.mjs'
 import { machine, postgresOf } from './machine.mjs'
 import { median, round } from './measure.mjs'
+import { unsaturatedMs, watchBusy } from './saturation.mjs'
 
 const LAGS = [1, 20, 300]
 const BUSY_CLIENTS = 48
@@ -58,11 +59,14 @@ async function measure({ data, slotMs, primaryPort }, pool) {
   const reading = forMs => atRate(READS_PER_SECOND, forMs, () => data.read(pool))
   const both = async forMs => (await Promise.all([reading(forMs), atRate(WRITES_PER_SECOND, forMs, () => data.write())]))[0]
   const early = await both(WARM_UP_MS)
+  const busy = watchBusy()
   const reads = await both(slotMs)
+  const sample = { busy: busy(), ms: median(reads.map(({ ms }) => ms)) }
   return {
     reads: early.length + reads.length,
     missed: [...early, ...reads].filter(({ missed }) => missed).length,
     replicaShare: round(reads.filter(({ port }) => port !== primaryPort).length / reads.length, 3),
-    readP50Ms: round(median(reads.map(({ ms }) => ms)), 2),
+    busy: sample.busy,
+    readP50Ms: unsaturatedMs([sample], 'ms'),
   }
 }

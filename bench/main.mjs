@@ -3,6 +3,7 @@ import { parseArgs } from 'node:util'
 
 const BENCHMARKS = {
   relief: () => import('./relief.mjs'),
+  outage: () => import('./outage.mjs'),
   overhead: engine => import(engine === 'mysql' ? './mysql-overhead.mjs' : './overhead.mjs'),
   latest: () => import('./latest.mjs'),
   proxy: () => import('./proxy.mjs'),
@@ -13,7 +14,8 @@ const BENCHMARKS = {
 const ONLY_FOR = {
   engine: ['overhead'],
   rounds: ['relief', 'overhead', 'proxy'],
-  only: ['relief', 'clients'],
+  only: ['relief', 'outage', 'clients'],
+  rate: ['relief', 'outage'],
 }
 
 const HELP = `Measures Tidemark against other solutions, on a separate test cluster. They alternate within one run.
@@ -22,8 +24,9 @@ Usage: npm run bench -- <benchmark> [options]
 
 Benchmarks:
   relief    How much of the primary's CPU each way to use a replica saves, and the writes that it misses (on Linux)
+  outage    Write times, failed and stale pages while a replica dies, returns, lags and recovers (on Linux)
   overhead  What Tidemark costs over the driver's own pool
-  latest    The replicas' share of reads with the guarantee latest, under steady writes
+  latest    The replicas' share of reads with the guarantee latest, under steady writes (on Linux)
   proxy     What tidemark proxy costs, against PgBouncer and pgpool-II, and its memory (on Linux)
   clients   Django, Rails, JDBC and others through two proxies: missed writes, and the replicas' share
 
@@ -31,7 +34,8 @@ Options:
       --quick      The same in less time. Use it to try a benchmark, and do not quote its numbers
       --engine E   overhead only: postgres or mysql. Default postgres
       --rounds N   relief, overhead, proxy: how often each variant is measured
-      --only TEXT  relief, clients: just the rows whose names contain TEXT; may be repeated
+      --only TEXT  relief, outage, clients: just the rows whose names contain TEXT; may be repeated
+      --rate N     relief, outage: pages a second. Lower it if a time is given as 'saturated'
       --json       Print one JSON object
   -h, --help       Show this
 
@@ -64,6 +68,7 @@ function parsed() {
         quick: { type: 'boolean', default: false },
         engine: { type: 'string' },
         rounds: { type: 'string' },
+        rate: { type: 'string' },
         only: { type: 'string', multiple: true },
         help: { type: 'boolean', short: 'h', default: false },
       },
@@ -86,12 +91,14 @@ if (!Object.hasOwn(BENCHMARKS, name ?? '') || rest.length > 0) {
   refuse(`expected one of ${Object.keys(BENCHMARKS).join(', ')}, not '${[name, ...rest].join(' ')}'`)
 }
 for (const [option, names] of Object.entries(ONLY_FOR)) {
-  if (values[option] !== undefined && !names.includes(name)) refuse(`--${option} is for ${names.join(' and ')}`)
+  if (values[option] !== undefined && !names.includes(name))
+    refuse(`--${option} is for ${new Intl.ListFormat('en-GB').format(names)}`)
 }
 const rounds = wholeNumber('--rounds', values.rounds, 1, 100)
+const rate = wholeNumber('--rate', values.rate, 50, 10_000)
 const { run } = await BENCHMARKS[name](oneOf('--engine', values.engine, ['postgres', 'mysql']))
 const progress = text => process.stderr.isTTY && process.stderr.write(`\r\x1b[K${text}`)
 const { quick, only } = values
-const { result, table } = await run({ quick, rounds, only, progress })
+const { result, table } = await run({ quick, rounds, rate, only, progress })
 progress('')
 console.log(values.json ? JSON.stringify(result) : table)

@@ -1,7 +1,8 @@
-// Writes the tables of docs/performance.md and the README, and draws the README's picture, from the results in docs/data.
+// Writes the tables of docs/performance.md and the README, and draws their pictures, from the results in docs/data.
 // `node bench/page.mjs`. It prints the tables, too. To measure the results again first:
 //
 //   npm run --silent bench -- relief --json > docs/data/relief.json
+//   npm run --silent bench -- outage --json > docs/data/outage.json
 //   npm run --silent bench -- overhead --rounds 7 --json > docs/data/overhead.json
 //   npm run --silent bench -- overhead --engine mysql --rounds 7 --json > docs/data/overhead-mysql.json
 //   npm run --silent bench -- latest --json > docs/data/latest.json
@@ -10,16 +11,21 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { tables as latestTables } from './latest/tables.mjs'
+import { picture as outagePicture } from './outage/picture.mjs'
+import { tables as outageTables } from './outage/tables.mjs'
 import { overhead, where, withBlock } from './page/blocks.mjs'
 import { clientsTable, proxyTables } from './proxy/tables.mjs'
-import { picture } from './relief/picture.mjs'
+import { picture as reliefPicture } from './relief/picture.mjs'
 import { headline, tables as reliefTables } from './relief/tables.mjs'
 
 process.chdir(fileURLToPath(new URL('../docs', import.meta.url)))
 
+const outageImage = folder => `![The time of a write in each second, while a replica dies and later lags](${folder}/outage.svg)`
+
 /** Each name is that of a file in docs/data, and of a block in docs/performance.md. */
 const TABLES = {
   relief: reliefTables,
+  outage: result => `${outageImage('pictures')}\n\n${outageTables(result)}`,
   overhead,
   'overhead-mysql': overhead,
   latest: latestTables,
@@ -39,4 +45,6 @@ for (const [name, format] of Object.entries(TABLES)) {
   fill('performance.md', name, `${format(result)}\n\n${where(result, `${name}.json`)}`)
 }
 fill('../README.md', 'relief', headline(resultOf('relief')))
-writeFileSync('pictures/relief.svg', picture(resultOf('relief')))
+fill('../README.md', 'outage', outageImage('docs/pictures'))
+writeFileSync('pictures/relief.svg', reliefPicture(resultOf('relief')))
+writeFileSync('pictures/outage.svg', outagePicture(resultOf('outage')))

@@ -1,48 +1,56 @@
 // How much of the primary's CPU each way to use a replica saves, under one fixed load of ordinary pages. Linux only: it reads /proc.
 import { readFileSync } from 'node:fs'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { startCluster } from '../dist/testing/index.js'
-import { atRate } from './latest/load.mjs'
+import { atRate, busily } from './latest/load.mjs'
 import { machine, postgresOf } from './machine.mjs'
 import { median, rangeOf, round } from './measure.mjs'
 import { watchChildren } from './proxy/processes.mjs'
 import { PAGES_PER_SECOND, Pages, SCHEMA } from './relief/load.mjs'
 import { tables } from './relief/tables.mjs'
-import { PIN_MS, PLAIN, WAYS } from './relief/ways.mjs'
+import { PIN_MS, PLAIN, settingsFor, TIMER, WAYS } from './relief/ways.mjs'
+import { unsaturatedMs, watchBusy } from './saturation.mjs'
 
-/** The last lag is longer than the pin. */
-const LAGS = [0, 30, 3_000]
+/** Longer than the pin. Each way takes seconds to settle at this lag, so it has one round. */
+const LONG_LAG_MS = 3_000
+const LAGS = [0, 30, LONG_LAG_MS]
+const WARM_UP_CLIENTS = 8
 
-export async function run({ quick, rounds = quick ? 1 : 3, only, progress }) {
+export async function run({ quick, rounds = quick ? 1 : 3, rate = PAGES_PER_SECOND, only, progress }) {
   const slotMs = quick ? 500 : 2_000
   const names = Object.keys(WAYS).filter(name => name === PLAIN || (only?.some(text => name.includes(text)) ?? true))
-  const cluster = await startCluster({ replicas: 1 })
+  // At the long lag, `remote_apply` holds the connections of three seconds' writes. It gets enough for five.
+  const maxWrites = Math.ceil(rate / 2)
+  const cluster = await startCluster({ replicas: 1, settings: { ...settingsFor(1), max_connections: `${200 + maxWrites}` } })
   const ways = new Map()
   try {
     await cluster.query('primary', SCHEMA)
     await cluster.query('primary', 'vacuum analyze')
     await cluster.caughtUp()
-    const context = { pid: await postmasterOf(cluster), port: Number(new URL(cluster.url('primary')).port), slotMs }
+    const context = { pid: await postmasterOf(cluster), port: Number(new URL(cluster.url('primary')).port), rate, slotMs }
     for (const name of names) {
       progress(`warming up: ${name}`)
-      const way = { ...(await WAYS[name](cluster.urls)), pages: new Pages() }
+      const way = { ...(await WAYS[name](cluster.urls, { maxWrites })), pages: new Pages() }
       ways.set(name, way)
-      await load(way, slotMs)
+      // V8 compiles a function only after thousands of calls.
+      await busily(WARM_UP_CLIENTS, way.pid ? 2 * slotMs : slotMs, () => way.pages.next(way))
     }
     const rows = []
     for (const lagMs of LAGS) {
       await cluster.lag('replica-1', lagMs)
-      // After this time, the way's own writes have filled the lag and the pin.
-      const settleMs = Math.max(lagMs, quick ? 0 : PIN_MS)
+      const count = lagMs === LONG_LAG_MS ? 1 : rounds
       const turns = []
-      for (let number = 1; number <= rounds; number++) {
+      for (let number = 1; number <= count; number++) {
         for (const [option, way] of ways) {
-          progress(`lag ${lagMs} ms, round ${number} of ${rounds}: ${option}`)
+          progress(`lag ${lagMs} ms, round ${number} of ${count}: ${option}`)
+          // After this time, the way is awake, and its own writes have filled the lag and the pin.
+          const settleMs = Math.max(lagMs + slotMs / 2, option === TIMER ? PIN_MS : 0)
           turns.push({ option, number, ...(await turn(way, { ...context, settleMs })) })
         }
       }
       rows.push(...names.map(option => ({ option, lagMs, ...summary(turns, option) })))
     }
-    const result = { machine: machine(await postgresOf(cluster)), pagesPerSecond: PAGES_PER_SECOND, slotMs, rounds, rows }
+    const result = { machine: machine(await postgresOf(cluster)), pagesPerSecond: rate, slotMs, rounds, rows }
     return { result, table: tables(result) }
   } finally {
     await Promise.allSettled([...ways.values()].map(way => way.close()))
@@ -55,17 +63,23 @@ async function postmasterOf(cluster) {
   return readFileSync(`${directory}/postmaster.pid`, 'utf8').split('\n')[0]
 }
 
-const load = (way, forMs) => atRate(PAGES_PER_SECOND, forMs, () => way.pages.next(way))
-
 /** Missed writes count while the way settles, too. */
-async function turn(way, { pid, port, slotMs, settleMs }) {
-  const early = await load(way, settleMs)
-  const usedUs = watchChildren(pid)
-  const pages = await load(way, slotMs)
+async function turn(way, { pid, port, rate, slotMs, settleMs }) {
+  const watch = async () => {
+    await sleep(settleMs)
+    const [usedUs, busy, from] = [watchChildren(pid), watchBusy(way.pid), performance.now()]
+    await sleep(slotMs)
+    return { from, busy: busy(), usedUs: usedUs() }
+  }
+  const [checked, { from, busy, usedUs }] = await Promise.all([
+    atRate(rate, settleMs + slotMs, () => way.pages.next(way)),
+    watch(),
+  ])
+  const pages = checked.filter(({ startedAt }) => startedAt >= from)
   const ports = pages.flatMap(page => page.ports)
-  const checked = [...early, ...pages]
   return {
-    primaryUs: usedUs() / pages.length,
+    busy,
+    primaryUs: usedUs / pages.length,
     replicaShare: ports.filter(each => each !== port).length / ports.length,
     pageMs: median(pages.map(({ ms }) => ms)),
     writeMs: median(pages.flatMap(({ writeMs }) => writeMs ?? [])),
@@ -82,7 +96,9 @@ function summary(turns, option) {
   const toPlain = own.map(each => each.primaryUs / plainOf(each).primaryUs)
   const sum = key => own.reduce((total, each) => total + each[key], 0)
   return {
-    ...Object.fromEntries(['primaryUs', 'replicaShare', 'pageMs', 'writeMs'].map(key => [key, middle(key)])),
+    ...Object.fromEntries(['primaryUs', 'replicaShare', 'busy'].map(key => [key, middle(key)])),
+    pageMs: unsaturatedMs(own, 'pageMs'),
+    writeMs: unsaturatedMs(own, 'writeMs'),
     primaryToPlain: round(median(toPlain), 3),
     primaryToPlainRange: rangeOf(toPlain),
     checked: sum('checked'),

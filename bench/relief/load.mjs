@@ -1,5 +1,5 @@
 // An ordinary page: the login by key, its user by key, a list of 20 with a join, and a count. One page in ten also writes.
-export const PAGES_PER_SECOND = 300
+export const PAGES_PER_SECOND = 200
 const USERS = 2_000
 const WRITES_EVERY = 10
 
@@ -35,11 +35,11 @@ export class Pages {
     this.#busy.add(user)
     const page = await way.serve(user, access => this.#render(user, writes, access))
     this.#busy.delete(user)
-    return { ...page, ms: performance.now() - startedAt }
+    return { ...page, startedAt, ms: performance.now() - startedAt }
   }
 
   #idleUser() {
-    if (this.#busy.size === USERS) throw new Error(`this machine cannot serve ${PAGES_PER_SECOND} pages a second`)
+    if (this.#busy.size === USERS) throw new Error('this machine cannot serve so many pages a second: lower --rate')
     for (;;) {
       const user = 1 + Math.floor(Math.random() * USERS)
       if (!this.#busy.has(user)) return user

@@ -1,15 +1,15 @@
 // Formats a result of `relief`.
-import { count, distinct, percent, ratio, table, withRange } from '../markdown.mjs'
+import { count, distinct, milliseconds, percent, ratio, table, withRange } from '../markdown.mjs'
 
 /** The ways that are not Tidemark's, and those of the library. */
-export const OTHERS = ['always the primary', 'a replica, unchecked', 'primary for 2 s after a write']
-const LIBRARY = ['commit wait', 'sessions', 'latest']
+export const OTHERS = ['always the primary', 'a replica, unchecked', 'primary for 2 s after a write', 'remote_apply']
+const LIBRARY = ['sessions', 'commit wait', 'latest']
 export const HEADLINE = [...OTHERS, ...LIBRARY]
 
-export const labelOf = option => (LIBRARY.includes(option) ? `Tidemark, ${option}` : option)
+export const labelOf = option => (OTHERS.includes(option) ? option : `Tidemark, ${option}`)
 export const lagOf = ms => (ms === 0 ? 'no added lag' : `${ms < 1_000 ? `${ms} ms` : `${ms / 1_000} s`} lag`)
 
-const times = row => [row.pageMs.toFixed(1), row.writeMs.toFixed(1)]
+const times = row => [milliseconds(row.pageMs), milliseconds(row.writeMs)]
 const missed = row => `${count(row.missed)} of ${count(row.checked)}`
 
 /** One table for each lag. */

@@ -1,28 +1,41 @@
 // The ways to use a replica. `serve(user, page)` calls `page` with `read(text, values)` and `write(work)`.
+// An ORM gets `pool` instead, and `replicaPools` if the way has them. `pid` is the proxy's.
 import { randomBytes } from 'node:crypto'
 import pg from 'pg'
 import { tidemark } from '../../dist/engines/postgres/index.js'
 import { startProxyProcess } from '../proxy/proxy-process.mjs'
 
 export const PLAIN = 'always the primary'
+export const TIMER = 'primary for 2 s after a write'
+export const REMOTE_APPLY = 'remote_apply'
 export const PIN_MS = 2_000
 const POOL = { max: 10, idleTimeoutMillis: 0, query_timeout: 10_000 }
 const SECRET = randomBytes(32).toString('base64url')
 
+/** Plain pools wait for a connection as long as Tidemark does by default. */
+const CONNECT_MS = 5_000
+
+/** The servers' settings. All replicas are synchronous standbys, but only commits that ask for `remote_apply` wait for them. */
+export const settingsFor = replicas => ({ synchronous_standby_names: `FIRST ${replicas} (*)`, synchronous_commit: 'local' })
+
 export const WAYS = {
   [PLAIN]: urls => plain(urls, () => true),
   'a replica, unchecked': urls => plain(urls, () => false),
-  'primary for 2 s after a write': urls => plain(urls, wroteAt => performance.now() - wroteAt < PIN_MS),
-  'commit wait': urls => library(urls, { guarantee: 'commit-wait' }),
+  [TIMER]: urls => plain(urls, wroteAt => performance.now() - wroteAt < PIN_MS),
+  [REMOTE_APPLY]: remoteApply,
   sessions,
+  'commit wait': urls => library(urls, { guarantee: 'commit-wait' }),
   latest: urls => library(urls, { guarantee: 'latest' }),
   'proxy, commit wait': urls => proxy(urls, ['--guarantee', 'commit-wait']),
   'proxy, tokens': proxyWithTokens,
   'proxy, latest': urls => proxy(urls, []),
 }
 
-/** `end()` resolves before the connections have closed. A server that stops then sends them an error. */
-const poolAt = connectionString => new pg.Pool({ ...POOL, connectionString }).on('error', () => {})
+/** A server that stops sends each connection an error, which would end this process without a listener. */
+const poolAt = (connectionString, options) =>
+  new pg.Pool({ ...POOL, connectionTimeoutMillis: CONNECT_MS, ...options, connectionString })
+    .on('error', () => {})
+    .on('connect', client => client.on('error', () => {}))
 const accessBy = pool => ({ read: (text, values) => pool.query(text, values), write: work => onClient(pool, work) })
 
 async function onClient(pool, work) {
@@ -32,9 +45,10 @@ async function onClient(pool, work) {
 
 /** Two plain pools. `readsPrimary` gets the time of the user's last write. */
 function plain(urls, readsPrimary) {
-  const [primary, replica] = urls.map(poolAt)
+  const [primary, replica] = urls.map(url => poolAt(url))
   const wroteAt = new Map()
   return {
+    pool: primary,
     serve: (user, page) =>
       page({
         read: (text, values) => (readsPrimary(wroteAt.get(user)) ? primary : replica).query(text, values),
@@ -44,16 +58,26 @@ function plain(urls, readsPrimary) {
   }
 }
 
+/** PostgreSQL's own way: a commit waits until all replicas have applied it. Meanwhile it holds one of `maxWrites` connections. */
+function remoteApply([primary, ...replicas], { maxWrites = POOL.max } = {}) {
+  const pool = poolAt(primary, { max: maxWrites, options: '-c synchronous_commit=remote_apply' })
+  const replicaPools = replicas.map(url => poolAt(url))
+  const access = { ...accessBy(pool), read: accessBy(replicaPools[0]).read }
+  const close = () => Promise.all([pool, ...replicaPools].map(each => each.end()))
+  return { pool, replicaPools, serve: (_, page) => page(access), close }
+}
+
 async function library([primary, ...replicas], options) {
   const db = await tidemark({ primary, replicas, pool: POOL, ...options })
   const access = accessBy(db.pool)
-  return { db, serve: (_, page) => page(access), close: () => db.close() }
+  return { db, pool: db.pool, serve: (_, page) => page(access), close: () => db.close() }
 }
 
 async function sessions(urls) {
   const { db, serve, close } = await library(urls, { secret: SECRET })
   const tokens = new Map()
   return {
+    pool: db.pool,
     async serve(user, page) {
       const session = db.session(tokens.get(user))
       const result = await session.run(() => serve(user, page))
@@ -68,12 +92,12 @@ async function proxy(urls, options) {
   const running = await startProxyProcess(urls, options, { TIDEMARK_PROXY_SECRET: SECRET })
   const pool = poolAt(running.url)
   const access = accessBy(pool)
-  return { pool, serve: (_, page) => page(access), close: () => pool.end().then(() => running.stop()) }
+  return { pool, pid: running.pid, serve: (_, page) => page(access), close: () => pool.end().then(() => running.stop()) }
 }
 
 /** As the middleware does: one connection for each page, with a SET before it and a SHOW after it. */
 async function proxyWithTokens(urls) {
-  const { pool, close } = await proxy(urls, [])
+  const { pool, pid, close } = await proxy(urls, [])
   const tokens = new Map()
   const serve = (user, page) =>
     onClient(pool, async client => {
@@ -83,5 +107,5 @@ async function proxyWithTokens(urls) {
       if (token !== 'none') tokens.set(user, token)
       return result
     })
-  return { serve, close }
+  return { pid, serve, close }
 }

@@ -1,0 +1,46 @@
+// A page through Kysely, which checks out a client for each statement. It reads its user, inserts a post, and reads that post.
+import { Kysely, PostgresDialect, sql } from 'kysely'
+
+export const PAGES_PER_SECOND = 150
+const USERS = 2_000
+
+export const SCHEMA = `
+  create table users (id int primary key, name text);
+  create table posts (id serial primary key, user_id int, body text);
+  insert into users select i, 'user ' || i from generate_series(1, ${USERS}) i;
+  analyze users`
+
+const ormOn = pool => new Kysely({ dialect: new PostgresDialect({ pool }) })
+
+/** Returns a function that serves the next page, and never rejects. A page that fails counts the time until its error. */
+export function pagesOf(way) {
+  const writer = ormOn(way.pool)
+  const readers = way.replicaPools?.map(ormOn) ?? [writer]
+  let count = 0
+
+  /** Resolves with the port of the server that has found the row. Separate pools for replicas stand in for each other. */
+  function find(table, id) {
+    const [first, second] = id % 2 === 0 ? readers : readers.toReversed()
+    const on = orm => orm.selectFrom(table).select(sql`inet_server_port()`.as('port')).where('id', '=', id).executeTakeFirst()
+    return (second === undefined ? on(first) : on(first).catch(() => on(second))).then(row => row?.port)
+  }
+
+  async function render(user) {
+    let port
+    const startedAt = performance.now()
+    try {
+      port = await find('users', user)
+      const sentAt = performance.now()
+      const { id } = await writer.insertInto('posts').values({ user_id: user, body: 'new' }).returning('id').executeTakeFirst()
+      const writeMs = performance.now() - sentAt
+      return { port, writeMs, missed: (await find('posts', id)) === undefined }
+    } catch (error) {
+      return { port, writeMs: performance.now() - startedAt, error: error.message }
+    }
+  }
+
+  return () => {
+    const user = 1 + (count++ % USERS)
+    return way.serve(user, () => render(user))
+  }
+}
