@@ -3,7 +3,7 @@
  * Testing", 2012). With everything at once, a statement would seldom run twice, and nearly every client would be pinned to the primary.
  */
 import { Random } from '../../random.js'
-import type { Form, OperatorStep, Request, Scenario, Step } from './scenario.js'
+import type { Form, OperatorStep, Request, Scenario, Step, Trip } from './scenario.js'
 import { CODE_MIGRATIONS, COLUMN_MIGRATIONS, loginTrigger } from './schema.js'
 import * as sql from './statements.js'
 
@@ -44,7 +44,7 @@ const THEMES: readonly (readonly Feature[])[] = [
 export function drawScenario(seed: number): Scenario {
   const random = new Random(seed)
   const waitForCatalog = random.chance(0.7)
-  const steps = new Author(random).steps()
+  const steps = new Author(random, seed % 2 === 0).steps()
   return { options: { waitForCatalog, guarantee: random.chance(0.2) ? 'commit-wait' : 'latest' }, steps }
 }
 
@@ -55,12 +55,15 @@ class Author {
   readonly #reads: readonly sql.Statement[]
   readonly #settings: readonly sql.Setting[]
   readonly #pace: number
+  /** Whether clients also prepare statements that they run once. */
+  readonly #hasTrips: boolean
   #lastId = 100
 
-  constructor(random: Random) {
+  constructor(random: Random, hasTrips: boolean) {
     const some = <T>(items: readonly T[], least: number, most: number) =>
       random.shuffled(items).slice(0, random.whole(least, most))
     this.#random = random
+    this.#hasTrips = hasTrips
     const theme = random.chance(0.5) ? random.pick(THEMES) : undefined
     this.#features = new Set(theme ?? Object.entries(FEATURES).flatMap(([name, share]) => (random.chance(share) ? [name] : [])))
     this.#pace = theme === undefined ? 1 : 3
@@ -155,6 +158,21 @@ class Author {
     return random.pick(isInTransaction && random.chance(0.06) ? sql.IN_TRANSACTION : this.#reads)
   }
 
+  /** Prepares, runs and drops a read. A migration, the replica's loss or another statement may come before its Bind. */
+  #trips(client: number, statement: sql.Statement): Step[] {
+    const random = this.#random
+    const name = random.pick(['', 'once_a', 'once_b'])
+    const trip = (does: Trip['does']): Step => ({ kind: 'trip', client, does, name, statement })
+    const steps = [trip(random.chance(0.5) ? 'parse' : 'describe')]
+    if (random.chance(0.3)) steps.push({ kind: 'migrate', sql: random.pick(COLUMN_MIGRATIONS) })
+    if (random.chance(0.04)) steps.push({ kind: 'restart', node: 'replica-1' })
+    if (name !== '' && random.chance(0.25))
+      steps.push({ kind: 'send', client, pipeline: [{ form: 'simple', statements: [this.#statement(client, false)] }] })
+    steps.push(trip('bind'))
+    if (name !== '' && random.chance(0.9)) steps.push(trip(random.chance(0.5) ? 'close' : 'deallocate'))
+    return steps
+  }
+
   /** Groups statements into requests, and requests into pipelines. */
   #send(client: number, statements: sql.Statement[]): Step[] {
     const random = this.#random
@@ -165,6 +183,11 @@ class Author {
       if (this.#now('cancels', 0.05)) steps.push({ kind: 'cancel-running', client, form: random.pick(this.#forms) })
       if (!/^(begin|start|commit|rollback)/.test(statements[0]!.text) && this.#now('failures', 0.25)) {
         steps.push({ kind: 'send-failing', client, request: request(1), nth: random.pick([1, 1, 1, 2, 2, 3]) })
+        continue
+      }
+      if (this.#hasTrips && this.#reads.includes(statements[0]!) && random.chance(0.6)) {
+        const read = statements.shift()!
+        steps.push(...this.#trips(client, random.chance(0.4) ? random.pick(sql.PARAMETER_READS) : read))
         continue
       }
       const pipeline: Request[] = []

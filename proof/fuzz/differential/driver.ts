@@ -1,7 +1,7 @@
 /** Turns requests into messages as drivers do, and remembers the statements that one connection has prepared. */
 import * as wire from '../../../src/proxy/wire/index.js'
 import { FRONT } from '../../../src/proxy/wire/index.js'
-import type { Form, Request } from './scenario.js'
+import type { Form, Request, Trip } from './scenario.js'
 import type { Statement } from './statements.js'
 
 const TYPE = { int8: 20, int4: 23, float8: 701 }
@@ -50,6 +50,18 @@ export class Driver {
       messages.push(fetchRows(Number(form === 'limited')))
     }
     return { messages: [...messages, wire.SYNC], parses }
+  }
+
+  encodeTrip({ does, name, statement }: Trip): Encoded {
+    const parse = wire.parse(name, textOf('named', statement))
+    const messages = {
+      parse: [parse, wire.SYNC],
+      describe: [parse, wire.describe('S', name), wire.SYNC],
+      bind: [this.#bind('described', name, statement), fetchRows(0), wire.SYNC],
+      close: [wire.close('S', name), wire.SYNC],
+      deallocate: [wire.query(`DEALLOCATE ${name}`)],
+    }[does]
+    return { messages, parses: [name] }
   }
 
   /** Learns from the answers to `requests` which statements exist now. */

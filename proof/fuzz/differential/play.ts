@@ -6,7 +6,7 @@ import type { Tally } from '../target.js'
 import { CLOSED, Connection, isError, PATIENCE_MS } from './connection.js'
 import { Driver, type Encoded, fetchRows, textOf } from './driver.js'
 import { LIMITS, NOTICE_MS, withoutEndedSettings } from './limits.js'
-import type { ClientStep, OperatorStep, Request, Scenario } from './scenario.js'
+import type { ClientStep, OperatorStep, Request, Scenario, Trip } from './scenario.js'
 import { asApp, type Stage, untilServing } from './stage.js'
 import { TENANT_READS } from './statements.js'
 import { FAILING, type Sent } from './tap.js'
@@ -128,6 +128,7 @@ class Player {
     if (step.kind === 'send') await this.#sendPipeline(twin, step.pipeline)
     else if (step.kind === 'send-failing') await this.#send(twin, [step.request], step.nth)
     else if (step.kind === 'prepare') await this.#prepare(twin, step.request)
+    else if (step.kind === 'trip') await this.#trip(twin, step)
     else if (step.kind === 'cancel-running') await this.#send(twin, [{ form: step.form, statements: [ENDLESS] }])
     else await Promise.all([twin.direct.server.cancel(), twin.proxied.server.cancel()])
     if (twin.direct.server.socket.destroyed) this.#twins.delete(step.client)
@@ -168,6 +169,14 @@ class Player {
 
   async #prepare(twin: Twin, request: Request): Promise<void> {
     for (const each of twin.driver.preparations(request)) await this.#exchange(twin, [each], [])
+  }
+
+  async #trip(twin: Twin, trip: Trip): Promise<void> {
+    const runs: Request[] = trip.does === 'bind' ? [{ form: 'described', statements: [trip.statement] }] : []
+    await this.#exchange(twin, [twin.driver.encodeTrip(trip)], runs)
+    const parser = this.sent.findLast(({ text, isRun }) => !isRun && text === textOf('named', trip.statement))?.node
+    if (parser === 'primary' && trip.does === 'bind') this.#seen.count('reads copied to the primary at Bind')
+    if (parser?.startsWith('replica') && trip.does !== 'bind') this.#seen.count('reads prepared on the replica')
   }
 
   async #send(twin: Twin, pipeline: readonly Request[], nth?: number): Promise<void> {

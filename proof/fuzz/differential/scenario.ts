@@ -18,6 +18,14 @@ export interface Request {
   readonly statements: readonly Statement[]
 }
 
+/** One round trip in the life of a statement that runs once, as with PDO and lib/pq. `describe` parses, too. */
+export interface Trip {
+  readonly kind: 'trip'
+  readonly does: 'parse' | 'describe' | 'bind' | 'close' | 'deallocate'
+  readonly name: string
+  readonly statement: Statement
+}
+
 export type ClientStep = { readonly client: number } & (
   | { readonly kind: 'send'; readonly pipeline: readonly Request[] }
   /** The server refuses the `nth` statement that the proxy adds to the request or to the login. */
@@ -25,6 +33,7 @@ export type ClientStep = { readonly client: number } & (
   | { readonly kind: 'connect'; readonly options: string; readonly nth?: number }
   /** Prepares the statements for later, as a pool's hook for new connections does. */
   | { readonly kind: 'prepare'; readonly request: Request }
+  | Trip
   | { readonly kind: 'cancel-idle' }
   | { readonly kind: 'cancel-running'; readonly form: Form }
 )
@@ -55,6 +64,8 @@ export function describeStep(step: Step): string {
       return `client ${step.client}: ${describeRequest(step.request)}${failing}`
     case 'prepare':
       return `client ${step.client} only prepares: ${describeRequest(step.request)}`
+    case 'trip':
+      return `client ${step.client}: ${step.does} "${step.name}" (${step.statement.text})`
     case 'connect':
       return `client ${step.client} connects${step.options && ` with ${step.options}`}${failing}`
     case 'cancel-idle':
