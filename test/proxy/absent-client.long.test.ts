@@ -214,3 +214,32 @@ test('a balancer before the primary sees traffic while a replica runs a read', a
   await client.server.cancel()
   expect((await client.until()).slice(1)).toEqual(['E ERROR 57014', 'Z I'])
 })
+
+describe('settings that a client makes for each page', () => {
+  const SHOWN = "select current_setting('app.tenant', true) from three"
+  const page = async (client: RawClient, ...texts: string[]) => {
+    for (const text of ['discard all', "set app.tenant = 'nobody'", ...texts]) await client.query(text)
+    return client.value(SHOWN)
+  }
+
+  test('are asked for once', async () => {
+    const client = await connect()
+    do {
+      sent = []
+      for (const tenant of ['ann', 'bob']) expect(await page(client, `set app.tenant = '${tenant}'`)).toBe(tenant)
+    } while (countSent('pg_my_temp_schema') + countSent(SHOWN) > 0)
+  })
+
+  test.each([
+    ['an expression', ["select set_config('app.tenant', case n when 1 then 'ann' else 'nobody' end, false) from switch"]],
+    ['an error', ["set app.tenant = 'ann'; select 1 / n from switch"]],
+    ['a transaction', ['begin', "set app.tenant = 'ann'", 'select 1 / n from switch', 'commit']],
+  ])('are asked for again if %s decides them', async (_, texts) => {
+    await cluster.query('primary', 'create table if not exists switch as select 1 as n; update switch set n = 1')
+    const client = await connect()
+    await client.value('table switch')
+    for (let pages = 0; pages < 4; pages++) expect(await page(client, ...texts)).toBe('ann')
+    await cluster.query('primary', 'update switch set n = 0')
+    expect(await page(client, ...texts)).toBe('nobody')
+  })
+})

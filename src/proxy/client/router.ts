@@ -87,6 +87,7 @@ export class Router {
 
   /** The client is about to see an error of the primary. */
   onError(): void {
+    this.#client.state.earlier.loseTrack()
     if (this.#client.transaction.phase === 'deferred') this.#client.transaction.fail()
     if (this.#flow === 'own-sync') this.#flow = 'discarding'
   }
@@ -266,6 +267,8 @@ export class Router {
   #send(request: Request, primary: ServerConnection, why: Fallback): undefined {
     const { statements } = this.#client
     const steps = statements.stepsFor(primary, request)
+    const isAlone = request[0]!.type === FRONT.query && primary.isQuiet && !primary.expected.isOpen
+    this.#client.state.earlier.begin(isAlone && primary.status === STATUS.idle ? request[0]!.bytes : undefined)
     noteOnPrimary(request, why, this.#client)
     if (request.some(step => startsStatement(step) && step.shape?.tag === undefined)) {
       this.#lastNode = primary.node

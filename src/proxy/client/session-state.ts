@@ -19,6 +19,7 @@ import type { ServerConnection } from '../backend/server-connection.js'
 import { COMMIT_WAIT, declaration, GUARANTEE } from '../sql/own-settings.js'
 import type { Shape } from '../sql/shape.js'
 import { Refusal, STATUS } from '../wire/index.js'
+import { EarlierAnswers } from './earlier-answers.js'
 import {
   askSettings,
   assignments,
@@ -39,6 +40,7 @@ const NO_TIMEOUTS = Object.freeze({ sessionMs: 0, transactionMs: 0 })
 
 export class SessionState {
   readonly catalog: DatabaseCatalog
+  readonly earlier = new EarlierAnswers()
   /** Grows whenever the same text may get other literals than before. */
   dialect = 0
   /** What the statement that was sent last takes back, if it succeeds. */
@@ -127,6 +129,8 @@ export class SessionState {
   noteStatement(text: string, classified: Classified): void {
     const { statement, onlyReads, reachesCode } = classified
     this.#changesCatalog ||= statement.changesCatalog
+    // The arguments of `set_config` may have other values the next time.
+    if (statement.kind !== 'session' && statement.sets.length > 0) this.earlier.loseTrack()
     for (const change of statement.sets) this.#noteSet(change)
     if (onlyReads || statement.onlySetsLocally) return
     this.#hasWritten ||= statement.kind !== 'session'
@@ -140,6 +144,7 @@ export class SessionState {
   /** The session may have such state now. */
   leave(state: 'settings' | 'anything'): void {
     if (this.#unlisted !== 'anything') this.#unlisted = state
+    this.earlier.loseTrack()
     this.#change()
   }
 
@@ -148,18 +153,23 @@ export class SessionState {
     if (!REPORTED_DIALECT.includes(name.toLowerCase())) return
     this.dialect++
     this.#local = 'stale'
-    if (!this.#isChanged) this.#isSessionStale = true
+    if (!this.#isChanged) this.#expire()
   }
 
   /** Call it before the values are used. `reloads`: see `ServerSettings`. */
   noteReloads(reloads: number): void {
-    if (reloads !== this.#reloads) this.#expire()
+    if (reloads !== this.#reloads) {
+      this.#expire()
+      this.earlier.clear()
+    }
     this.#reloads = reloads
   }
 
   /** Call it when the primary has answered everything, and no transaction is open there. */
   onIdle(): void {
     this.#local = undefined
+    const told = this.earlier.end()
+    if (told !== undefined) this.#enter(told, false)
     if (this.#changesCatalog) this.catalog.classifier.invalidate()
     this.#changesCatalog = false
     if (this.resets === undefined) return
@@ -185,6 +195,7 @@ export class SessionState {
       const more = isLogin ? `${LOGIN_DEFAULTS}, ${declaration(this.#context)}` : undefined
       const [settings, loginDefaults] = await askSettings(ask, general, [...this.#readNames], more)
       if (isLogin) this.#loginDefaults = loginDefaults
+      if (!isLocal) this.earlier.add(settings)
       this.#enter(settings, isLocal)
     } catch (error) {
       if (primary.isClosed) throw error
@@ -215,6 +226,7 @@ export class SessionState {
     if (!this.isPortable || this.#suspects.size > 0) return false
     const [lost, defaults] = [this.#session!.values, this.#loginDefaults]
     this.#session = undefined
+    this.earlier.clear()
     await this.ask(primary, true)
     const fresh = (this.#session as Settings | undefined)?.values
     if (fresh === undefined || defaults == null || defaults !== this.#loginDefaults) return false
@@ -256,13 +268,15 @@ export class SessionState {
   }
 
   #expire(): void {
+    this.earlier.loseTrack()
     this.#isSessionStale = true
     this.#local = 'stale'
   }
 
   #change(): void {
-    this.#isChanged = true
-    this.#expire()
+    this.earlier.noteSet()
+    this.#isChanged = this.#isSessionStale = true
+    this.#local = 'stale'
   }
 
   #review(): void {
