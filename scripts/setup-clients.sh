@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the clients in other languages that the proxy's tests use if they find them. All of them are optional. Django, psycopg,
 # SQLAlchemy and asyncpg come from conda-forge, into .tmp/python of this checkout; that takes micromamba. Prisma comes from npm, into
-# .tmp/prisma. Rails, JDBC with Hikari and Spring, PHP's PDO and Go's pgx come from Debian; that takes root.
+# .tmp/prisma. Rails, JDBC with Hikari and Spring, PHP's PDO and Go's pgx and lib/pq come from Debian; that takes root.
 set -euo pipefail
 
 own=$(cd "$(dirname "$0")/.." && pwd)/.tmp
@@ -33,7 +33,7 @@ else
 fi
 
 packages=(ruby ruby-activerecord ruby-railties ruby-webrick ruby-pg php-cli php-pgsql libpostgresql-jdbc-java libhikaricp-java libspring-jdbc-java libspring-transaction-java)
-packages+=(golang-go golang-github-jackc-pgx-v4-dev)
+packages+=(golang-go golang-github-jackc-pgx-v4-dev golang-github-lib-pq-dev)
 command -v javac >/dev/null || packages+=(default-jdk-headless)
 
 nothing() {
