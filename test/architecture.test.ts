@@ -104,6 +104,7 @@ const ROOMS = [
   'token',
   'events',
   'cluster',
+  'in-sync',
   'fairness',
   'routing',
   'session',

@@ -1,5 +1,6 @@
+import { IN_SYNC_MUTANTS } from './in-sync.js'
 import type { SourceMutant } from './mutant.js'
 import { PLANNER_MUTANTS } from './planner.js'
 import { PROXY_MUTANTS } from './proxy.js'
 
-export const MUTANTS: readonly SourceMutant[] = [...PLANNER_MUTANTS, ...PROXY_MUTANTS]
+export const MUTANTS: readonly SourceMutant[] = [...IN_SYNC_MUTANTS, ...PLANNER_MUTANTS, ...PROXY_MUTANTS]

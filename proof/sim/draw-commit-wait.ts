@@ -2,7 +2,7 @@
  * Draws a world in which all routers have commit wait. It has the servers, devices and faults of an ordinary world, and
  * episodes that aim at the rules of commit wait. Each ends with a write, and a read by any router as soon as that is answered.
  */
-import { CLOCK_MARGIN } from '../../src/core/execution/commit-wait.js'
+import { CLOCK_MARGIN } from '../../src/core/in-sync/entry.js'
 import { drawSchedule } from './draw-schedule.js'
 import { REPLICA_FIRST } from './final-reads.js'
 import { Random } from './random.js'

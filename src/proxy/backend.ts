@@ -43,6 +43,7 @@ type Shared =
   | 'latestByTable'
   | 'waitForCatalog'
   | 'commitWaitMs'
+  | 'useReplicas'
   | 'secret'
 type Limits = 'pollIntervalMs' | 'pollTimeoutMs' | 'connectTimeoutMs' | 'idleAfterMs'
 

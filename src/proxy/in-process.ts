@@ -12,7 +12,7 @@ import { startProxy as start } from './index.js'
 import { destinationOf, withLibpqModes } from './login/destination.js'
 
 /** Options of {@link startProxy}. */
-export interface ProxyConfig extends Pick<DatabaseConfig, 'name' | 'commitWaitMs' | 'logger'> {
+export interface ProxyConfig extends Pick<DatabaseConfig, 'name' | 'commitWaitMs' | 'useReplicas' | 'logger'> {
   /** The primary's URL. `sslmode` means what it means to libpq. `PGPASSWORD` is read, and `.pgpass` is not. */
   readonly primary: string
   /** The replicas' URLs, in a list or with commas between them. Empty and `undefined` entries are left out. Default none. */
@@ -54,6 +54,7 @@ const OPTIONS: Kinds<ProxyConfig> = {
   authority: unquoted(text('a URL')),
   waitForCatalog: FLAG,
   name: DATABASE_OPTIONS.name,
+  useReplicas: DATABASE_OPTIONS.useReplicas,
   commitWaitMs: DATABASE_OPTIONS.commitWaitMs,
   logger: DATABASE_OPTIONS.logger,
 }

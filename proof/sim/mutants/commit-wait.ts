@@ -14,12 +14,12 @@ export const COMMIT_WAIT_MUTANTS: readonly Mutant[] = [
   mutant(
     'expires-by-a-timer',
     'a timer ends a position, and not the read that arrives, so a stopped process uses an old one',
-    { file: READER, find: 'this.#isTooOld(samples[0], now)', replace: 'samples[0].isOver' },
+    { file: READER, find: '!isWithin(this.#boundMs, samples[0].sent, now)', replace: 'samples[0].isOver' },
     {
       file: READER,
       find: 'if (samples.push(sample)',
       replace: `const { clock } = this.#context;
-        const leftMs = sample.sentAt + this.#boundMs - clock.now();
+        const leftMs = sample.sent.at + this.#boundMs - clock.now();
         if (leftMs <= 0) return;
         clock.setTimer(() => { sample.isOver = true }, leftMs);
         if (samples.push(sample)`,
@@ -27,18 +27,13 @@ export const COMMIT_WAIT_MUTANTS: readonly Mutant[] = [
   ),
   mutant('ages-from-the-answer', 'the age of a position counts from its arrival, and not from the query', {
     file: READER,
-    find: 'incarnations }, sentAt, sentAtWall }',
-    replace: 'incarnations }, sentAt: clock.now(), sentAtWall: clock.wallNow() }',
+    find: 'incarnations }, sent }',
+    replace: 'incarnations }, sent: momentOf(this.#context.clock) }',
   }),
   mutant('ignores-restarts', 'a position from before the restart of a replica counts for its new incarnation', {
-    file: READER,
-    find: 'this.#noteIncarnation(node));',
-    replace: '{});\n        this.#incarnations = undefined;',
-  }),
-  mutant('ignores-restarts-during-a-read', "a restart that shows only on the read's own connection is overlooked", {
     file: 'src/core/routing/fence.js',
-    find: 'fence.incarnations !== undefined &&',
-    replace: 'false &&',
+    find: 'incarnations.get(node) === node.incarnation',
+    replace: 'incarnations.has(node)',
   }),
   mutant('skips-commits-of-transactions', 'only single writes are held, and no COMMIT', {
     file: TRANSACTION,
@@ -55,24 +50,19 @@ export const COMMIT_WAIT_MUTANTS: readonly Mutant[] = [
     find: 'await held;',
     replace: '',
   }),
-  mutant(
-    'skips-unreachable-replicas',
-    'a writer does not wait for a replica that it cannot reach',
-    {
-      file: WRITER,
-      find: 'cluster.nodes.every(node => hasPosition(',
-      replace: 'cluster.nodes.every(node => !node.usable || hasPosition(',
-    },
-    { file: WRITER, find: 'return !usable || balanced', replace: 'return balanced' },
-  ),
+  mutant('skips-unreachable-replicas', 'a writer does not wait for a replica that it cannot reach', {
+    file: 'src/core/in-sync/awaited-replicas.js',
+    find: '#each(holds) {',
+    replace: '#each(given) { const holds = node => !node.usable || given(node);',
+  }),
   mutant('without-a-margin', 'a writer waits for the bound by its own clock, which may be faster than that of a reader', {
     file: WRITER,
-    find: 'this.boundMs * (1 + CLOCK_MARGIN)',
-    replace: 'this.boundMs',
+    find: ' * (1 + CLOCK_MARGIN)',
+    replace: '',
   }),
   mutant('ends-with-the-waiting-room', 'a hold ends when the waiting room is full or closed', {
     file: WRITER,
-    find: 'while (!reached &&',
-    replace: 'while ((isInVain || position === undefined) &&',
+    find: 'if (!reached)',
+    replace: 'if (!reached && (isInVain || position === undefined))',
   }),
 ]

@@ -352,7 +352,7 @@ class Poller {
     if (!node.usable || node.balanced) return pollIntervalMs
     const somebodyWaits = waitingRoom.size > 0
     const { isMissed, lagMs, latencyMs, role } = node
-    if (somebodyWaits && role === 'replica')
+    if (role === 'replica' && waitingRoom.needs(node))
       return Math.min(MAX_URGENT_PAUSE_MS, Math.max(MIN_PAUSE_MS, latencyMs, lagMs * PART_OF_LAG))
     if (isMissed && role === 'replica') {
       // In a busy process some read misses a replica all the time. The polls must not take the requests' time.

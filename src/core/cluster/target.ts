@@ -10,6 +10,8 @@ export interface Target {
    * smaller offsets are reached, too.
    */
   reached(cluster: Cluster, lineage: string, offset: bigint): boolean
+  /** Whether the position of this node matters. Default: that of every node. */
+  includes?(node: Node): boolean
 }
 
 /** Whether the node has applied a position. False for a node that is not usable, or does not tell its position. */

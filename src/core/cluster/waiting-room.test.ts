@@ -82,12 +82,12 @@ describe('waking', () => {
     expect(log).toEqual(['10 caught-up'])
   })
 
-  test('onNeeded is called for the first wait only', () => {
+  test('onNeeded is called only for an offset beyond all waits, which a replica may lack', () => {
     const { enter, room, apply } = open()
     let called = 0
     room.onNeeded = () => called++
-    enter(10)
     enter(11)
+    enter(10)
     expect(called).toBe(1)
     apply('r1', 50)
     enter(60)

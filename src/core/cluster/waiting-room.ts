@@ -10,6 +10,7 @@
 import type { PositionEntry } from '../position/position.js'
 import type { Clock } from '../support/clock.js'
 import type { Cluster } from './cluster.js'
+import type { Node } from './node.js'
 import { ANY_REPLICA, type Target } from './target.js'
 import { type Waiter, WaiterHeap } from './waiter-heap.js'
 
@@ -22,6 +23,8 @@ interface Queue {
   readonly lineage: string
   readonly target: Target
   readonly heap: WaiterHeap<Wait>
+  /** No wait has a greater offset. */
+  greatest: bigint
 }
 
 interface Wait extends Waiter {
@@ -59,6 +62,15 @@ export class WaitingRoom {
     return this.#waits.size
   }
 
+  /** Whether the next answer of this replica may end a wait. Any answer ends one that is reached already. */
+  needs(node: Node): boolean {
+    for (const { lineage, target, greatest } of this.#queues.values()) {
+      if (target.includes?.(node) === false) continue
+      if (!node.hasApplied(lineage, greatest) || target.reached(this.#cluster, lineage, greatest)) return true
+    }
+    return false
+  }
+
   /**
    * Waits until `target` has applied the history `lineage` up to `offset`, but at most `budgetMs`. Default target: any
    * usable replica. Rejects only when `signal` aborts. Does not check whether the offset is reached already: then the
@@ -87,7 +99,9 @@ export class WaitingRoom {
       }
       signal?.addEventListener('abort', onAbort, { once: true })
       this.#waits.add(wait)
-      if (this.#waits.size === 1) this.onNeeded()
+      if (offset <= wait.queue.greatest) return
+      wait.queue.greatest = offset
+      this.onNeeded()
     })
   }
 
@@ -117,7 +131,7 @@ export class WaitingRoom {
 
   #queueOf(target: Target, lineage: string): Queue {
     const key = `${target.key} ${lineage}`
-    const queue = this.#queues.get(key) ?? { key, lineage, target, heap: new WaiterHeap() }
+    const queue = this.#queues.get(key) ?? { key, lineage, target, heap: new WaiterHeap(), greatest: -1n }
     this.#queues.set(key, queue)
     return queue
   }

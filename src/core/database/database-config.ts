@@ -62,11 +62,16 @@ export interface DatabaseConfig {
    */
   readonly guarantee?: Guarantee
   /**
-   * The bound of commit wait: a write is acknowledged when every replica has it, or after this many milliseconds. It must
-   * be the same in all processes, from 10 to 10 000. Beside another `guarantee` it only makes the writes wait. Default 100
-   * with the guarantee `commit-wait`; otherwise writes do not wait.
+   * The bound of commit wait: a write is acknowledged when every in-sync replica has it, or after this many milliseconds,
+   * from 10 to 10 000. Reads use the least bound of all processes. Beside another `guarantee` it only makes the writes wait.
+   * Default 100 with the guarantee `commit-wait`; otherwise writes do not wait.
    */
   readonly commitWaitMs?: number | undefined
+  /**
+   * `false` sends every read to the primary, whatever its guarantee or ladder. Reads that a replica could have served have
+   * the reason `replicas-off`. Commit wait then waits only for replicas that other processes read from. Default true.
+   */
+  readonly useReplicas?: boolean | undefined
   /**
    * A read with the guarantee `latest` waits only for commits to the tables that it reads. So a replica that lags still
    * serves reads of quiet tables. Tidemark learns the tables of each commit from the primary's log. On PostgreSQL that
@@ -135,6 +140,7 @@ export const DATABASE_OPTIONS: Kinds<DatabaseConfig> = {
   sessionCache: object('an object of limits'),
   guarantee: GUARANTEE,
   commitWaitMs: COMMIT_WAIT_MS,
+  useReplicas: FLAG,
   latestByTable: FLAG,
   storeTimeoutMs: BOUND,
   pollIntervalMs: BOUND,

@@ -10,7 +10,7 @@ import { Monitor } from '../cluster/monitor.js'
 import type { Node } from '../cluster/node.js'
 import { WaitingRoom } from '../cluster/waiting-room.js'
 import { type Stats, StatsCollector } from '../events/stats.js'
-import type { Engine, EngineNode, Lease, NodeSpec, WaitSetting } from '../execution/engine.js'
+import type { Engine, EngineNode, Lease, NodeSpec } from '../execution/engine.js'
 import { Executor } from '../execution/executor.js'
 import { Judge } from '../execution/judge.js'
 import { Position } from '../position/position.js'
@@ -19,6 +19,7 @@ import { type OtherRegion, Regions } from '../regions/regions.js'
 import type { Explanation } from '../routing/explain.js'
 import type { Ladder } from '../routing/ladder.js'
 import { checkQuorums } from '../routing/quorum.js'
+import { withoutReplicas } from '../routing/replicas-off.js'
 import { Router } from '../routing/router.js'
 import { SessionCaches } from '../routing/session-cache.js'
 import type { WritePolicy } from '../routing/write-policy.js'
@@ -30,18 +31,18 @@ import { type Clock, systemClock } from '../support/clock.js'
 import { ConfigurationError } from '../support/errors.js'
 import { inBackground } from '../support/in-background.js'
 import { TokenCodec } from '../token/codec.js'
-import { commitWaitMsOf, DATABASE_DEFAULTS, type DatabaseConfig, strategyOf } from './database-config.js'
+import { commitWaitParts } from './commit-wait-parts.js'
+import { DATABASE_DEFAULTS, type DatabaseConfig, strategyOf } from './database-config.js'
 import { Decisions } from './decisions.js'
 import { loggerOf } from './deprecated-config.js'
 import { appliedByAll, Expiry } from './expiry.js'
 import { type ExplainOptions, explainNextRead } from './explain-next-read.js'
 import { followAuthority } from './follow-authority.js'
-import { tellHeldWrites } from './held-writes.js'
 import { Membership } from './membership.js'
 import { type NodeStatus, statusOf } from './node-status.js'
 import { Notices } from './notices.js'
 import { OperatorLog } from './operator-log.js'
-import { comparePeers } from './peer-settings.js'
+import { outOfSync } from './out-of-sync.js'
 import { recurringWarnings } from './recurring-warnings.js'
 import { secretOf } from './secret-of.js'
 import { askAgainIfSilent } from './start-checks.js'
@@ -77,7 +78,6 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   #stored: StoredPositions | undefined
   #expiry: Expiry | undefined
   #regions: Regions | undefined
-  #stopTelling: readonly (() => void)[] = []
   #closed: Promise<void> | undefined
 
   /** Opens no connection: `start` does. Throws {@link ConfigurationError} when the configuration cannot work. */
@@ -113,7 +113,10 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       pollIntervalMs,
       pollTimeoutMs,
       goesOn: () => this.#watch.goesOn(),
-      onRest: node => this.#byNode.get(node)?.rest?.(),
+      onRest: node => {
+        this.#inSync?.rest()
+        this.#byNode.get(node)?.rest?.()
+      },
       wake: () => void this.#watch.begin(),
       accessTo: node => this.#byNode.get(node),
     })
@@ -128,7 +131,11 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     })
     const { authority } = engine
     this.#authority = authority && followAuthority(authority, this, this.#monitor, pollTimeoutMs)
-    this.executor = this.#createExecutor(ladder)
+    this.executor = this.#createExecutor(config.useReplicas === false ? withoutReplicas(ladder) : ladder)
+  }
+
+  get #inSync() {
+    return this.executor.context.inSync
   }
 
   #createExecutor(ladder: Ladder): Executor<L, N> {
@@ -141,6 +148,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       const target = this.#byNode.get(node)
       return target && this.#engine.history?.(target, epoch, HISTORY_TIMEOUT_MS)
     }
+    const parts = { cluster, clock, ladder, log: this.#log, monitor: this.#monitor, waitingRoom: this.#waitingRoom }
     return new Executor({
       engine: this.#engine,
       cluster,
@@ -151,7 +159,8 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       caches: new SessionCaches(this.#config.sessionCache),
       ladder,
       writePolicy: this.writePolicy,
-      commitWaitMs: commitWaitMsOf(this.#config),
+      ...commitWaitParts(this.#config, this.#engine.entries, this.#byNode, parts),
+      useReplicas: this.#config.useReplicas,
       lostWrites: this.#config.lostWrites ?? 'reissue',
       pollTimeoutMs: this.#config.pollTimeoutMs ?? DATABASE_DEFAULTS.pollTimeoutMs,
       latestByTable: this.#config.latestByTable,
@@ -185,6 +194,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     try {
       await this.#askAll()
       if (this.#closed === undefined) await this.#authority?.start()
+      if (this.#closed === undefined) await this.#inSync?.start()
     } catch (error) {
       this.warn('the servers could not be asked after a time without requests', error)
     }
@@ -228,7 +238,10 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   status(): NodeStatus[] {
     const { ageMs } = this.#watch
     const now = this.clock.now() - ageMs
-    return this.cluster.nodes.map(node => statusOf(node, this.cluster, now, ageMs))
+    return this.cluster.nodes.map(node => ({
+      ...statusOf(node, this.cluster, now, ageMs),
+      ...(this.#inSync && { outOfSync: outOfSync(node, this.#inSync, this.cluster) }),
+    }))
   }
 
   /** Whether this process has stopped polling the servers, because no request has come for a while. See `watch.ts`. */
@@ -271,7 +284,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       cluster,
       router,
       codec: this.#codec,
-      ladder: this.#ladder,
+      ladder: this.executor.ladder,
       guarantee: this.#config.guarantee,
       hasStore: this.#stored !== undefined,
       ageMs: this.#watch.ageMs,
@@ -313,16 +326,9 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#expiry?.start()
     this.#notices.start()
     this.#decisions.start()
-    const { commitWait } = this.executor
-    if (commitWait !== undefined && this.#closed === undefined) this.#tellOfCommitWait(commitWait.boundMs, pollTimeoutMs)
-  }
-
-  #tellOfCommitWait(boundMs: number, timeoutMs: number): void {
-    const { cluster, clock } = this
-    const log = this.#log
-    const share = (primary: Node, own: WaitSetting) =>
-      inBackground(async () => this.#engine.shareSetting?.(this.#byNode.get(primary)!, own, timeoutMs) ?? [])
-    this.#stopTelling = [tellHeldWrites(cluster, boundMs, clock, log), comparePeers(boundMs, { cluster, clock, log, share })]
+    if (this.#inSync === undefined || this.#closed !== undefined) return
+    await this.#inSync.start()
+    if (this.#config.guarantee === 'commit-wait') await this.#inSync.admitted()
   }
 
   /**
@@ -384,7 +390,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   async #shutDown(): Promise<void> {
     this.#monitor.stop()
     this.#notices.close()
-    for (const stop of this.#stopTelling) stop()
+    this.#inSync?.close()
     this.#stored?.close()
     this.#regions?.ownLog.close()
     this.#expiry?.stop()

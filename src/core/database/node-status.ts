@@ -3,6 +3,7 @@
 import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../cluster/node.js'
 import { parseLineage, type Role } from '../position/lineage.js'
+import type { OutOfSync } from './out-of-sync.js'
 
 /** What this process knows of one node. */
 export interface NodeStatus {
@@ -21,6 +22,8 @@ export interface NodeStatus {
   readonly behind: number | undefined
   /** How old the node's data are at most, compared with the primary's. Milliseconds. */
   readonly stalenessMs: number | undefined
+  /** With commit wait: why this replica is out of sync. */
+  readonly outOfSync?: OutOfSync | undefined
   readonly inFlight: number
   /** How long the node takes to answer the question for its position: a moving average. */
   readonly latencyMs: number | undefined

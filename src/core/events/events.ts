@@ -52,13 +52,14 @@ export interface Events {
   /**
    * Tidemark has held back a write's acknowledgement until enough nodes had applied the write, as its write
    * policy asks. `reached` tells whether they did so in time. Commit wait has the policy `commit-wait`, and `lacking`
-   * names the nodes that have cost the write the whole bound.
+   * names the nodes that have cost the write the whole bound. `skipped` names the replicas that it did not wait for.
    */
   'tidemark:acknowledged': About & {
     readonly policy: string
     readonly reached: boolean
     readonly waitedMs: number
     readonly lacking?: readonly string[]
+    readonly skipped?: readonly string[]
   }
   /** A quorum read has asked `size` nodes for their positions. */
   'tidemark:quorum': About & { readonly size: number }

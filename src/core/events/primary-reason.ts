@@ -13,6 +13,7 @@ export const PRIMARY_REASONS = Object.freeze({
   'no-table': 'it reads no table',
   'no-session': 'it belongs to no session',
   requested: 'a hint, an option or the ladder asks for the primary',
+  'replicas-off': 'a replica could have served it, but replicas are switched off',
   'not-understood': 'its text or its protocol messages were not understood',
 })
 

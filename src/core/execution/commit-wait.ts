@@ -10,32 +10,28 @@
  * Otherwise the bound has passed since the commit. So the reader's query was sent after the commit, and its position
  * includes the commit. Each process measures only durations, on its own monotonic clock.
  *
- * **Every replica means every configured server but the primary.** This process may not reach a server that a reader
- * elsewhere does reach. And behind a balanced address it sees only one of the servers. Both cost each write the bound.
+ * **Every replica means every replica that some reader may use in this way** (`in-sync/in-sync.ts`). If this process cannot
+ * see one of them, or sees only one server behind a balanced address, the write waits for the bound.
  *
  * **Nothing ends a hold early**: no signal, no full waiting room, no `close()`. The write is committed, and a caller who
  * heard of it sooner could miss it.
  */
-import type { Node } from '../cluster/node.js'
-import { hasPosition, type Target } from '../cluster/target.js'
+
+import type { Target } from '../cluster/target.js'
 import { publish } from '../events/events.js'
+import { AwaitedReplicas } from '../in-sync/awaited-replicas.js'
+import { CLOCK_MARGIN } from '../in-sync/entry.js'
+import type { InSync } from '../in-sync/in-sync.js'
 import type { Position } from '../position/position.js'
 import { COMMITTED, type WritePolicy } from '../routing/write-policy.js'
 import type { LastWrite } from '../session/last-write.js'
 import type { Session } from '../session/session.js'
+import { type Moment, momentOf, sleepUntil } from '../support/moment.js'
 import { settleWithin } from '../support/settle-within.js'
 import type { AcknowledgementContext } from './acknowledgement.js'
 
 /** The name of commit wait among the write policies, in events and metrics. */
 export const COMMIT_WAIT = 'commit-wait'
-
-/** A writer waits this much longer than the bound, because its clock may run faster than a reader's. */
-export const CLOCK_MARGIN = 0.05
-
-const EVERY_REPLICA: Target = {
-  key: COMMIT_WAIT,
-  reached: (cluster, lineage, offset) => cluster.nodes.every(node => hasPosition(node, cluster, lineage, offset)),
-}
 
 /** Whether a write with this policy of its own waits. `COMMITTED` skips the wait. */
 export function waitsWith(own: WritePolicy | undefined): boolean {
@@ -45,12 +41,14 @@ export function waitsWith(own: WritePolicy | undefined): boolean {
 export class CommitWait {
   /** The bound, in milliseconds. */
   readonly boundMs: number
+  readonly #inSync: InSync
   readonly #context: AcknowledgementContext
   readonly #latestPosition: () => Promise<Position | undefined>
   readonly #holds = new Set<Promise<LastWrite>>()
 
-  constructor(boundMs: number, context: AcknowledgementContext, latestPosition: () => Promise<Position | undefined>) {
-    this.boundMs = boundMs
+  constructor(inSync: InSync, context: AcknowledgementContext, latestPosition: () => Promise<Position | undefined>) {
+    this.boundMs = inSync.boundMs
+    this.#inSync = inSync
     this.#context = context
     this.#latestPosition = latestPosition
   }
@@ -64,9 +62,9 @@ export class CommitWait {
    * finish the commit during the hold, after a parallel read has settled the first doubt.
    */
   hold(position?: Position, authors: readonly Session[] = []): Promise<LastWrite> | undefined {
-    const { nodes, primary } = this.#context.cluster
-    if (nodes.length === 1 && nodes[0] === primary) return undefined
-    const hold = this.#hold(position).finally(() => {
+    const commit = momentOf(this.#context.clock)
+    if (this.#isAlone && this.#inSync.isProven(commit)) return undefined
+    const hold = this.#hold(commit, position).finally(() => {
       this.#holds.delete(hold)
       if (position === undefined) for (const author of authors) author.doubt()
     })
@@ -79,50 +77,49 @@ export class CommitWait {
     await Promise.all(this.#holds)
   }
 
-  async #hold(captured: Position | undefined): Promise<LastWrite> {
+  get #isAlone(): boolean {
+    const { nodes, primary } = this.#context.cluster
+    return nodes.length === 1 && nodes[0] === primary && this.#inSync.duty.waitsFor.length === 0
+  }
+
+  async #hold(commit: Moment, captured: Position | undefined): Promise<LastWrite> {
     const { clock, cluster } = this.#context
-    const startedAt = clock.now()
-    const until = startedAt + this.boundMs * (1 + CLOCK_MARGIN)
+    const inSync = this.#inSync
+    let asked: Promise<Position | undefined> | undefined
+    const ask = () => (asked ??= this.#latestPosition())
+    const deadline = () => commit.at + inSync.duty.boundMs * (1 + CLOCK_MARGIN)
+    if (!inSync.isProven(commit)) await this.#within(deadline(), ask)
+    // Only a look tells the bounds of the others, so this wait has the look's own time limit.
+    if (!inSync.isProven(commit) && (!inSync.hasTerm || clock.now() < deadline())) await inSync.look()
+
+    const until = deadline()
+    const awaited = new AwaitedReplicas(inSync.duty, cluster, inSync.choice)
+    if (inSync.readsFromReplicas || !awaited.isEmpty) void inSync.choice.health.time(() => captured ?? ask())
     // Asking would only load the servers.
-    const isInVain = cluster.nodes.some(isNeverProven)
-    const position = captured ?? (isInVain ? undefined : await this.#ask(until))
-    const reached = !isInVain && position !== undefined && (await this.#reachesReplicas(position, until))
-    // A timer may fire early by the monotonic clock.
-    while (!reached && clock.now() < until) {
-      await new Promise<void>(resolve => clock.setTimer(resolve, Math.max(1, until - clock.now()), { keepAlive: true }))
-    }
-    const waitedMs = clock.now() - startedAt
+    const isInVain = !inSync.isProven(commit) || !cluster.writable || !awaited.canBeSeen
+    const position = captured ?? (isInVain || awaited.isEmpty ? undefined : await this.#within(until, ask))
+    const reached = !isInVain && (awaited.isEmpty || (await this.#reaches(awaited, position, until)))
+    if (!reached) await sleepUntil(clock, until)
+    const waitedMs = clock.now() - commit.at
+    if (reached && this.#isAlone) return { position: position?.toString(), policy: undefined, acknowledged: true, waitedMs: 0 }
     publish('tidemark:acknowledged', () => {
-      const lacking = reached ? [] : this.#lacking(isInVain ? undefined : position)
-      return { db: cluster.name, policy: COMMIT_WAIT, reached, waitedMs, lacking }
+      const [lacking, skipped] = reached ? [[], awaited.skipped] : [awaited.lacking(isInVain ? undefined : position), []]
+      return { db: cluster.name, policy: COMMIT_WAIT, reached, waitedMs, lacking, skipped }
     })
     return { position: position?.toString(), policy: COMMIT_WAIT, acknowledged: reached, waitedMs }
   }
 
-  async #ask(until: number): Promise<Position | undefined> {
+  async #within<T>(until: number, work: () => Promise<T>): Promise<T | undefined> {
     const { clock } = this.#context
-    const answer = await settleWithin(clock, until - clock.now(), this.#latestPosition)
+    const answer = await settleWithin(clock, Math.max(0, until - clock.now()), work)
     return 'value' in answer ? answer.value : undefined
   }
 
-  /** Whether every replica is seen with the position before `until`. `false` may come sooner. */
-  async #reachesReplicas({ entries }: Position, until: number): Promise<boolean> {
-    const { clock, cluster, monitor, router } = this.#context
-    if (entries.length === 0) return false
-    if (entries.every(({ lineage, offset }) => EVERY_REPLICA.reached(cluster, lineage, offset))) return true
-    monitor.nudge()
-    return (await router.waitingRoom.waitForAll(entries, until - clock.now(), undefined, EVERY_REPLICA)) === 'caught-up'
+  /** Whether the replicas are seen with the position before `until`. `false` may come sooner. */
+  async #reaches(replicas: Target, position: Position | undefined, until: number): Promise<boolean> {
+    const { clock, cluster, router } = this.#context
+    if (position === undefined || position.isZero) return false
+    if (position.entries.every(({ lineage, offset }) => replicas.reached(cluster, lineage, offset))) return true
+    return (await router.waitingRoom.waitForAll(position.entries, until - clock.now(), undefined, replicas)) === 'caught-up'
   }
-
-  /** The names of the servers that have cost a write the bound. */
-  #lacking(position: Position | undefined): string[] {
-    const { cluster } = this.#context
-    const lacks = (node: Node) => position?.entries.some(({ lineage, offset }) => !hasPosition(node, cluster, lineage, offset))
-    return cluster.nodes.filter(node => node !== cluster.primary && (isNeverProven(node) || lacks(node))).map(({ id }) => id)
-  }
-}
-
-/** Whether no answer of the node can prove that its readers see a commit. */
-function isNeverProven({ usable, balanced }: Node): boolean {
-  return !usable || balanced
 }

@@ -9,6 +9,7 @@ import type { Cluster, Decision } from '../cluster/cluster.js'
 import type { Node, NodeConfig, QuickKind } from '../cluster/node.js'
 import type { RerouteReason } from '../events/events.js'
 import type { Caller } from '../fairness/fair-queue.js'
+import type { EntryBoard } from '../in-sync/entry.js'
 import type { Observation } from '../position/lineage.js'
 import type { LogPart } from './table-marks.js'
 
@@ -44,6 +45,8 @@ export interface LatestAnswer {
    * incarnation must prove that no commit was acknowledged between them. Default: not known.
    */
   readonly ended?: string | undefined
+  /** The connection that has answered. An engine with `entries` must tell it. */
+  readonly connection?: object | undefined
 }
 
 /** Which part of the primary's log to read. */
@@ -139,7 +142,7 @@ export interface OlderEpoch {
   readonly exact: boolean
 }
 
-/** What all processes with commit wait must have in common. */
+/** @deprecated See `Engine.entries`. */
 export interface WaitSetting {
   readonly boundMs: number
   /** The number of configured servers. */
@@ -170,8 +173,10 @@ export interface Engine<S extends NodeSpec = NodeSpec, N extends EngineNode = En
    */
   readLog?(node: N, request: LogRequest, timeoutMs: number): Promise<LogAnswer>
   /**
-   * Shows this process's setting of commit wait on the primary, for some seconds at least, and resolves to those that other
-   * processes show. Settles within `timeoutMs`. Without this method, settings that differ are not reported.
+   * Lets processes with commit wait agree on the in-sync replicas. Without it, writes wait for every replica, and all
+   * processes need the same bound and the same servers.
    */
+  readonly entries?: EntryBoard<N> | undefined
+  /** @deprecated Never called. Use `entries`. */
   shareSetting?(node: N, own: WaitSetting, timeoutMs: number): Promise<readonly WaitSetting[]>
 }

@@ -4,6 +4,7 @@ import type { Cluster } from '../cluster/cluster.js'
 import type { Monitor } from '../cluster/monitor.js'
 import type { Node } from '../cluster/node.js'
 import type { AdmissionOptions } from '../fairness/admission.js'
+import type { InSync } from '../in-sync/in-sync.js'
 import type { Position } from '../position/position.js'
 import type { Regions } from '../regions/regions.js'
 import type { Ladder } from '../routing/ladder.js'
@@ -52,6 +53,12 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   readonly writePolicy: WritePolicy | undefined
   /** The bound of commit wait, in milliseconds. Default: writes do not wait. */
   readonly commitWaitMs?: number | undefined
+  /** Set together with `commitWaitMs`. */
+  readonly inSync?: InSync | undefined
+  /** Without commit wait: to be called for each statement that it would hold. */
+  readonly onUnheldWrite?: (() => void) | undefined
+  /** `false`: no read may have another ladder than `ladder`, which has only the primary. Default true. */
+  readonly useReplicas?: boolean | undefined
   readonly lostWrites: LostWrites
   /** How long a server may take to tell its position. Milliseconds. */
   readonly pollTimeoutMs: number

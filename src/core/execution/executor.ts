@@ -64,8 +64,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     this.#primary = new PrimaryAccess(context, this.inFlight)
     this.#fences = new Fences(context, this.#primary)
     this.#latest = new LatestFences(context, this.#fences)
-    const { commitWaitMs } = context
-    this.commitWait = commitWaitMs === undefined ? undefined : new CommitWait(commitWaitMs, context, () => this.latestPosition())
+    const { inSync } = context
+    this.commitWait = inSync && new CommitWait(inSync, context, () => this.latestPosition())
     this.callers = this.#latest.callers
     this.#commits = new Commits(context)
     this.#reads = new Reads(context, this.#fences, this.#latest, this.inFlight)

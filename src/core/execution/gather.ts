@@ -9,7 +9,7 @@ import type { Node } from '../cluster/node.js'
 import { publish } from '../events/events.js'
 import type { Observation } from '../position/lineage.js'
 import type { Position } from '../position/position.js'
-import { type Fence, opens } from '../routing/fence.js'
+import { admits, type Fence, opens } from '../routing/fence.js'
 import type { Gather } from '../routing/ladder.js'
 import { Reroute } from '../routing/reroute.js'
 import type { Clock, Timer } from '../support/clock.js'
@@ -129,6 +129,7 @@ function freshest<L extends Lease>(answers: readonly Answered<L>[], fence: Fence
   let best: Answered<L> | undefined
   for (const answer of answers) {
     if (answer.position.offsetIn(cluster.lineage ?? '') === undefined) return undefined
+    if (!admits(fence, answer.node)) continue
     const order = best === undefined ? 'after' : answer.position.compare(best.position)
     if (order === 'incomparable') return undefined
     // Of equally fresh nodes a replica is chosen, to spare the primary.

@@ -5,7 +5,16 @@
 
 import type { Node } from '../cluster/node.js'
 import { Position } from '../position/position.js'
-import { entriesOf, type Fence, type FencePosition, isOvertaken, NO_FENCE, opens, splitPosition } from '../routing/fence.js'
+import {
+  admits,
+  entriesOf,
+  type Fence,
+  type FencePosition,
+  isOvertaken,
+  NO_FENCE,
+  opens,
+  splitPosition,
+} from '../routing/fence.js'
 import type { Ladder, Rung } from '../routing/ladder.js'
 import { isReadable } from '../routing/pick-replica.js'
 import { replicaTarget } from '../routing/single-replica.js'
@@ -44,8 +53,7 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
     this.#fences = fences
     this.#questions = new LatestQuestions(context)
     this.callers = new Callers(context, this.#questions)
-    const { commitWaitMs } = context
-    this.#recent = commitWaitMs === undefined ? undefined : new RecentFences(commitWaitMs, context, this.#questions)
+    this.#recent = context.inSync && new RecentFences(context.inSync, context, this.#questions)
   }
 
   /** Whether a read waits for the primary's answer. */
@@ -90,12 +98,15 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
     return opens(fence, node) && lease.incarnation === node.incarnation && latest.lineage === cluster.lineage
   }
 
-  /** With marks of tables, a replica that lags by more than the bound may still serve a read with `latest`. */
+  /**
+   * If no replica has the recent position, one may still serve with `latest`: a replica that is out of sync, or one that lags
+   * only in other tables.
+   */
   #recentFence() {
     const { cluster, latestByTable } = this.#context
     const fence = this.#recent?.fence()
-    const isOfUse = fence && (!latestByTable || cluster.nodes.some(node => isReadable(node, undefined) && opens(fence, node)))
-    return isOfUse ? fence : undefined
+    if (fence === undefined || cluster.nodes.some(node => isReadable(node, undefined) && opens(fence, node))) return fence
+    return latestByTable || cluster.nodes.some(node => isReadable(node, undefined) && !admits(fence, node)) ? undefined : fence
   }
 
   /**

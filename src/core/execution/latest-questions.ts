@@ -35,7 +35,7 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
   /** When the last question was sent. */
   askedAt = Number.NEGATIVE_INFINITY
   /** Called just before each question is sent. The function that it returns gets the position, if the answer counts. */
-  onSend: (() => (position: Latest) => void) | undefined
+  onSend: (() => (position: Latest, connection: object | undefined) => void) | undefined
   /** Gets the answer to the next question that is sent. */
   upcoming: Ceiling = {}
   #known: Known | undefined
@@ -102,7 +102,7 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
       this.#isFailing = false
       const position = answer && this.#enter(primary, answer)
       ceiling.position = position
-      if (position !== undefined) onAnswer?.(position)
+      if (position !== undefined) onAnswer?.(position, answer!.connection)
       if (position === undefined) monitor.nudge()
       else if (this.log !== undefined) await this.log.follow(primary, answer!, position)
       return position

@@ -5,6 +5,7 @@ import type { Outcome, Served } from '../events/outcome.js'
 import { type Fence, isOvertaken, isReplaced, NO_FENCE } from '../routing/fence.js'
 import type { CacheEntry, Gather, Ladder, Rung } from '../routing/ladder.js'
 import { isQuorum } from '../routing/quorum.js'
+import { reasonWithoutReplicas } from '../routing/replicas-off.js'
 import { Reroute } from '../routing/reroute.js'
 import { type ReadRequest, Walk } from '../routing/walk.js'
 import { type Bookmark, type Source, sourceOf } from '../session/bookmark.js'
@@ -110,7 +111,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
    */
   async read<R>(read: Read<L, R>, cached?: CacheEntry): Promise<R> {
     const { session, options } = read
-    const { cluster, nodes, router } = this.#context
+    const { cluster, nodes, router, useReplicas, commitWaitMs } = this.#context
     const visit = this.#visitOf(read)
     read.visit = visit
     // Promises are the greater part of what a read costs here. So each step is awaited only if it has to wait.
@@ -118,6 +119,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     let fence = judged instanceof Promise ? await untilAborted(judged, options.signal) : judged
     if (visit !== undefined) this.#latest.callers.prepare(visit, fence)
     const walk = new Walk(this.#requestOf(read, fence, cached))
+    if (useReplicas === false) walk.primaryReason = reasonWithoutReplicas(walk.request, cluster, commitWaitMs)
     for (;;) {
       const next = router.next(walk)
       const stop = next instanceof Promise ? await next : next
@@ -191,6 +193,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
   }
 
   #ladderOf<R>({ session, options }: Read<L, R>): Ladder {
+    if (this.#context.useReplicas === false) return this.#context.ladder
     return options.ladder ?? session?.ladder ?? this.#context.ladder
   }
 

@@ -8,12 +8,14 @@
  *
  * **A replica that restarts may have less than it had.** A writer has seen the commit there, and acknowledged it at once.
  * The replica comes back without the commit, but with a position from just before it. So a position counts only for the
- * incarnations that were known when its query was sent. Every commit that an earlier incarnation has shown to a writer
- * is older than that query. `isOvertaken` checks this for a restart that shows only on the read's own connection.
+ * incarnations that were admitted when its query was sent (`in-sync/read-lease.ts`). Every commit that an earlier incarnation
+ * has shown to a writer is older than that query. `admits` checks this, also when the read has its connection.
  */
-import type { Node } from '../cluster/node.js'
-import { type Fence, type FencePosition, opens } from '../routing/fence.js'
+import type { InSync } from '../in-sync/in-sync.js'
+import type { Admission } from '../in-sync/read-lease.js'
+import { admits, type Fence, type FencePosition, opens } from '../routing/fence.js'
 import type { Timer } from '../support/clock.js'
+import { isWithin, type Moment, momentOf } from '../support/moment.js'
 import type { EngineNode, Lease } from './engine.js'
 import type { ExecutionContext } from './execution-context.js'
 import type { LatestQuestions } from './latest-questions.js'
@@ -29,68 +31,66 @@ export type RecentFence = Extract<Fence, { readonly kind: 'at' }>
 
 interface Sample {
   readonly fence: RecentFence
-  readonly sentAt: number
-  /** By the wall clock. On Linux the monotonic clock stands still while the machine is suspended. */
-  readonly sentAtWall: number
+  readonly sent: Moment
 }
 
 export class RecentFences<L extends Lease, N extends EngineNode<L>> {
-  readonly #boundMs: number
+  readonly #inSync: InSync
   readonly #context: ExecutionContext<L, N>
   readonly #questions: LatestQuestions<L, N>
   /** The oldest first. */
   #samples: Sample[] = []
-  /** Each node's incarnation. Replaced as a whole when one changes, since fences keep it. */
-  #incarnations: ReadonlyMap<Node, string | undefined> = new Map()
+  /** The samples count only while this admission lasts. */
+  #admission: Admission | undefined
   #newest: FencePosition | undefined
   #readAt = Number.NEGATIVE_INFINITY
   #movedAt = Number.NEGATIVE_INFINITY
   #timer: Timer | undefined
 
-  constructor(boundMs: number, context: ExecutionContext<L, N>, questions: LatestQuestions<L, N>) {
-    this.#boundMs = boundMs
+  constructor(inSync: InSync, context: ExecutionContext<L, N>, questions: LatestQuestions<L, N>) {
+    this.#inSync = inSync
     this.#context = context
     this.#questions = questions
-    context.cluster.onChange(node => this.#noteIncarnation(node))
     questions.onSend = () => this.#expect()
   }
 
   /** The fence of a read that has arrived. `undefined`: no position is young enough, so the primary must be asked. */
   fence(): RecentFence | undefined {
     const { clock, cluster } = this.#context
-    const now = clock.now()
-    this.#readAt = now
+    const now = momentOf(clock)
+    this.#readAt = now.at
+    if (this.#admissionAt(now) === undefined) return undefined
     const samples = this.#samples
-    while (samples.length > 0 && this.#isTooOld(samples[0]!, now)) samples.shift()
+    while (samples.length > 0 && !isWithin(this.#boundMs, samples[0]!.sent, now)) samples.shift()
+    // A read asks only if a replica may have the primary's present position. With steady lag, none ever has.
+    if (this.#timer === undefined) this.#askIfDue(now.at)
     const fence = samples[0]?.fence
     if (fence === undefined || fence.lineage !== cluster.lineage || !cluster.writable) return undefined
-    if (this.#timer === undefined) this.#askIfDue(now)
     return fence
   }
 
-  /** The wall clock can only make a position too old. It counts whole milliseconds. */
-  #isTooOld({ sentAt, sentAtWall }: Sample, now: number): boolean {
-    return now - sentAt > this.#boundMs || this.#context.clock.wallNow() - sentAtWall > this.#boundMs + 1
+  get #boundMs(): number {
+    return (this.#admission ?? this.#inSync).boundMs
   }
 
-  #noteIncarnation(node: Node): void {
-    if (node.balanced || this.#incarnations.get(node) === node.incarnation) return
-    this.#incarnations = new Map(this.#context.cluster.nodes.map(each => [each, each.incarnation]))
-    this.#samples = []
+  #admissionAt(now: Moment): Admission | undefined {
+    const admission = this.#inSync.lease.at(now)
+    if (admission !== this.#admission) this.#samples = []
+    this.#admission = admission
+    return admission !== undefined && now.at >= admission.from ? admission : undefined
   }
 
   /** Notes what is known as a query is sent, and returns the function that takes its answer. */
-  #expect(): (position: FencePosition) => void {
-    const { clock } = this.#context
-    const incarnations = this.#incarnations
-    const sentAt = clock.now()
-    const sentAtWall = clock.wallNow()
-    return position => {
+  #expect(): (position: FencePosition, connection: object | undefined) => void {
+    const sent = momentOf(this.#context.clock)
+    const admission = this.#admissionAt(sent)
+    return (position, connection) => {
       const { lineage, offset, others } = position
-      if (offset !== this.#newest?.offset) this.#movedAt = sentAt
+      this.#inSync.answered(connection, sent)
+      if (offset !== this.#newest?.offset) this.#movedAt = sent.at
       this.#newest = position
-      if (incarnations !== this.#incarnations) return
-      this.#keep({ fence: { kind: 'at', lineage, offset, others, isLatest: true, incarnations }, sentAt, sentAtWall })
+      if (admission === undefined || admission !== this.#admission) return
+      this.#keep({ fence: { kind: 'at', lineage, offset, others, isLatest: true, incarnations: admission.incarnations }, sent })
     }
   }
 
@@ -98,9 +98,9 @@ export class RecentFences<L extends Lease, N extends EngineNode<L>> {
     const samples = this.#samples
     const last = samples.at(-1)
     if (last !== undefined && last.fence.lineage !== sample.fence.lineage) samples.length = 0
-    else if (last !== undefined && sample.sentAt - last.sentAt < this.#boundMs / MAX_SAMPLES) return
+    else if (last !== undefined && sample.sent.at - last.sent.at < this.#boundMs / MAX_SAMPLES) return
     if (samples.push(sample) > MAX_SAMPLES + 1) samples.shift()
-    if (this.#wasReadLately(sample.sentAt)) this.#follow(sample)
+    if (this.#wasReadLately(sample.sent.at)) this.#follow(sample)
   }
 
   #wasReadLately(now: number): boolean {
@@ -108,12 +108,12 @@ export class RecentFences<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** Keeps the replicas' known positions as new as the primary's, and plans the next query while the primary moves. */
-  #follow({ fence, sentAt }: Sample): void {
+  #follow({ fence, sent: { at: sentAt } }: Sample): void {
     const { clock, cluster, monitor } = this.#context
     const pauseMs = this.#boundMs / QUERIES_PER_BOUND
     for (const node of cluster.nodes) {
       const isDue = node.role === 'replica' && !node.balanced && sentAt - node.observedAt > pauseMs / 2
-      if (isDue && node.usable && !opens(fence, node)) void monitor.ask(node)
+      if (isDue && node.usable && admits(fence, node) && !opens(fence, node)) void monitor.ask(node)
     }
     if (this.#timer !== undefined || sentAt - this.#movedAt > LINGER_BOUNDS * this.#boundMs) return
     this.#timer = clock.setTimer(

@@ -42,6 +42,7 @@ export class TransactionRecord<L extends Lease> {
     if (standby || statement.kind === 'begin' || statement.kind === 'end') return
     this.mayHaveWritten = true
     this.policy = policyOf(writePolicy, this.#context)
+    if (waitsWith(writePolicy) && onlySets !== true) this.#context.onUnheldWrite?.()
     this.mustWait ||= this.#context.commitWaitMs !== undefined && waitsWith(writePolicy) && onlySets !== true
     if (scopes === undefined) this.scopes = undefined
     else for (const scope of scopes) this.scopes?.add(scope)

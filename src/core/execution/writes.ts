@@ -142,6 +142,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     if (sent === undefined) return this.write(scope, options, send)
 
     const { captured, error } = sent
+    if (mayWrite && !isRead && waitsWith(ownPolicy)) this.#context.onUnheldWrite?.()
     if (bookmark !== undefined) this.#callers.sawPrimary(bookmark, source, captured, seen)
     const held = commitWait?.hold(captured, session && [session])
     if (error !== undefined) noteError(error, node, false, this.#context)

@@ -29,7 +29,7 @@ const ALONE_MS = 1_000
  * commit, by anybody, every such read finds the replicas behind for a moment. Without this wait the primary would get
  * all those reads, besides the questions for its position. Milliseconds.
  */
-const LATEST_WAIT_MS = 10
+export const LATEST_WAIT_MS = 10
 
 /** The options of `primary()` and of `replica()`. */
 export type FastestOptions = PrimaryOptions & ReplicaOptions

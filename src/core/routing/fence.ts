@@ -52,8 +52,14 @@ const PRIMARY_FENCE: Fence = Object.freeze({ kind: 'primary' })
 /** Whether the known position of `node` proves that it satisfies the fence. */
 export function opens(fence: Fence, node: Node): boolean {
   if (fence.kind !== 'at') return fence.kind === 'none'
-  if (!node.hasApplied(fence.lineage, fence.offset)) return false
+  if (!admits(fence, node) || !node.hasApplied(fence.lineage, fence.offset)) return false
   return fence.others === undefined || fence.others.entries.every(({ lineage, offset }) => node.hasApplied(lineage, offset))
+}
+
+/** Whether the fence's position is enough on this node. With commit wait, a replica must be in sync, and not have restarted. */
+export function admits({ incarnations }: Fence, node: Node): boolean {
+  if (incarnations === undefined) return true
+  return node.balanced ? incarnations.has(node) : node.role === 'primary' || incarnations.get(node) === node.incarnation
 }
 
 /** The position of a fence of the kind `at`. */
@@ -127,7 +133,7 @@ export function isReplaced(fence: Fence, cluster: Cluster, node: Node): boolean 
  */
 export function isOvertaken(fence: Fence, cluster: Cluster, node: Node): boolean {
   if (fence.isLatest !== true || node === cluster.primary) return false
-  if (fence.incarnations !== undefined && !node.balanced && fence.incarnations.get(node) !== node.incarnation) return true
+  if (!admits(fence, node)) return true
   return fence.kind !== 'at' || !cluster.isWritten(fence.lineage) || node.role === 'primary'
 }
 

@@ -6,13 +6,13 @@ import { ConfigurationError } from '../../core/support/errors.js'
 import { DEFAULTS } from '../sql/config.js'
 import { functionAuthority } from '../sql/function-authority.js'
 import { joiningSpec, type MysqlNodeSpec, type TidemarkConfig } from './config.js'
+import { entryBoard } from './connections/entry-board.js'
 import { MysqlNode } from './connections/mysql-node.js'
 import type { Driver } from './driver/driver.js'
 import { rerouteReasonOf } from './driver/driver-errors.js'
 import { onOwnWire } from './driver/wire.js'
 import { incarnationOf } from './server/positions.js'
 import { POSITION } from './server/questions.js'
-import { shareSetting } from './server/wait-settings.js'
 
 /** `onNode` gets each node before it opens a connection. */
 export function mysqlEngine(
@@ -33,8 +33,7 @@ export function mysqlEngine(
       return target
     },
     rerouteReasonOf,
-    shareSetting: (node, own, timeoutMs) =>
-      node.own.run('latest', timeoutMs, ({ wire }) => shareSetting(sql => wire.ask(sql), own)),
+    entries: entryBoard(),
   }
 }
 

@@ -3,14 +3,13 @@ import type { Engine } from '../../core/execution/engine.js'
 import type { Clock } from '../../core/support/clock.js'
 import { DEFAULTS, type PostgresNodeSpec, type TidemarkConfig } from './config.js'
 import { authorityOf } from './connections/authority.js'
-import { askOwn } from './connections/latest-question.js'
+import { ENTRY_BOARD } from './connections/entry-board.js'
 import { PostgresNode } from './connections/postgres-node.js'
 import { TableLog } from './connections/table-log.js'
 import { readTimelineHistory } from './connections/timeline-history.js'
 import type { Driver } from './driver/driver.js'
 import { rerouteReasonOf } from './driver/driver-errors.js'
 import { epochOf } from './server/decisions.js'
-import { nameOfSetting, SHARE_SETTING, settingsIn } from './server/wait-settings.js'
 
 /**
  * Returns the functions by which `src/core` connects to PostgreSQL servers, and reads their errors and timeline
@@ -35,11 +34,7 @@ export function postgresEngine(
     },
     rerouteReasonOf,
     readLog: (node, request, timeoutMs) => node.forLatest(timeoutMs, lease => log.read(lease, request)),
-    shareSetting: (node, own, timeoutMs) =>
-      node.forLatest(timeoutMs, async lease => {
-        const [row] = await askOwn<{ shown: string | null }>(lease, 'tidemark_setting', SHARE_SETTING, [nameOfSetting(own)])
-        return settingsIn(row?.shown)
-      }),
+    entries: ENTRY_BOARD,
     async history({ spec, node }, epoch, timeoutMs) {
       const record = await readTimelineHistory(
         driver,

@@ -1,4 +1,5 @@
 /** A simulated server's end of a connection. Runs statements in order, with at most one open transaction. */
+import { EXPIRY_MS, type ShownEntry } from '../../core/in-sync/entry.js'
 import type { Backend, Connection } from './connection.js'
 import type { KeptDecision, Question } from './protocol.js'
 import { type Answer, type Row, ServerError, type Statement } from './protocol.js'
@@ -42,6 +43,8 @@ export class ServerBackend implements Backend {
   readonly #server: BackendHost
   readonly #connection: Connection
   readonly #queue: Statement[] = []
+  /** The entry of commit wait that this connection shows. */
+  entry: ShownEntry | undefined
   #busy = false
   #gone = false
   #transaction: Transaction | undefined
@@ -72,6 +75,12 @@ export class ServerBackend implements Backend {
     this.#gone = true
     if (reason === undefined) this.#connection.abandoned()
     else this.#connection.closedByServer(reason)
+  }
+
+  /** Ends only this connection, like `pg_terminate_backend()`. `reason`: see {@link end}. */
+  terminate(reason: string | undefined): void {
+    if (!this.#gone) this.end(reason)
+    this.#close()
   }
 
   #close(): void {
@@ -122,11 +131,20 @@ export class ServerBackend implements Backend {
         return null
       case 'decide':
         return this.#server.decide(statement.decision) ? null : new ServerError('read-only', 'a standby takes no decisions')
+      case 'entries':
+        return { others: this.#show(statement.text) }
       case 'log':
         return this.#server.readLog(statement.from)
       default:
         return this.#server.describe(statement.kind, this.#committed)
     }
+  }
+
+  #show(text: string): ShownEntry[] {
+    const entry = { text, by: 'a simulated connection' }
+    this.entry = entry
+    this.#server.later(EXPIRY_MS, () => this.entry === entry && this.terminate('idle for too long'))
+    return [...this.#server.backends].flatMap(each => (each === this ? [] : (each.entry ?? [])))
   }
 
   #rowsOf(keys: readonly string[]): Row[] {

@@ -76,7 +76,7 @@ test("a replica that is rebuilt without an acknowledged write does not serve, th
 test('a balanced address costs each write the bound', async () => {
   const { write, lines } = await opened({ nodes: [{ id: 'a' }, { id: 'readers', balanced: true }] })
   expect(await write('1')).toMatchObject({ acknowledged: false, waitedMs: expect.closeTo(105, 0) })
-  expect(lines).toEqual([expect.stringContaining('readers leads to several servers')])
+  expect(lines).toContainEqual(expect.stringMatching(/^writer: .*readers leads to several servers/))
 })
 
 test('a position is too old when only the wall clock has gone on, as on a machine that was suspended', async () => {
@@ -87,20 +87,4 @@ test('a position is too old when only the wall clock has gone on, as on a machin
   clocks.reader.jumpWall(1_000)
   await read()
   expect(questions).toHaveBeenCalledTimes(2)
-})
-
-test('the log names a replica that lags for five writes in a row, and tells when that is over', async () => {
-  const { cluster, pass, write, writer, lines } = await opened()
-  cluster.pauseReplay('c')
-  for (const value of '1234') await write(value)
-  expect(lines).toEqual([])
-  for (const value of '56') await write(value)
-  expect(writer.core.stats().writes.heldBy).toEqual({ c: 6 })
-  cluster.resumeReplay('c')
-  await pass(31_000)
-  await write('7')
-  expect(lines).toEqual([
-    expect.stringMatching(/whole 100 ms, because c lags/),
-    expect.stringMatching(/ c applies writes within/),
-  ])
 })

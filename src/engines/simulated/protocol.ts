@@ -1,6 +1,8 @@
 /** The statements that clients send to simulated servers, and the answers. Each stands for an SQL statement. */
+
 import type { Decision } from '../../core/cluster/cluster.js'
 import type { LogPart } from '../../core/execution/table-marks.js'
+import type { ShownEntry } from '../../core/in-sync/entry.js'
 import type { Executed } from '../../core/position/lineage.js'
 
 export type Statement =
@@ -33,6 +35,8 @@ export type Statement =
   | { readonly kind: 'log'; readonly from: bigint }
   /** Stores the decision that this server is the primary. Replication brings the decision to the standbys. */
   | { readonly kind: 'decide'; readonly decision: KeptDecision }
+  /** Shows an entry of commit wait on this connection. The answer has those of the other connections. */
+  | { readonly kind: 'entries'; readonly text: string }
   /** Like `pg_sleep()`. */
   | { readonly kind: 'sleep'; readonly ms: number }
   /** Asks which older timelines the server's present timeline continues, like the command `TIMELINE_HISTORY`. */
@@ -118,6 +122,7 @@ export interface Answers {
   rollback: null
   sleep: null
   decide: null
+  entries: { readonly others: readonly ShownEntry[] }
   position: PositionRow
   check: CheckRow
   'log-end': LogEnd

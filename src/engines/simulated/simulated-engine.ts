@@ -58,6 +58,7 @@ export function simulatedEngine(
       new SimulatedNode(spec, picture, { clock, maxConnections, connectTimeoutMs, statementTimeoutMs, open }),
     authority: options.authority,
     rerouteReasonOf,
+    entries: { show: (node, text, timeoutMs) => node.showEntry(text, timeoutMs) },
     readLog: (node, request, timeoutMs) => node.readLog(request.from, timeoutMs),
     history: async (node, epoch, timeoutMs) => (readsHistory ? node.history(epoch, timeoutMs) : undefined),
   }

@@ -7,6 +7,7 @@ import type { Cluster } from '../../core/cluster/cluster.js'
 import type { Node } from '../../core/cluster/node.js'
 import type { EngineNode, LatestAnswer, LogAnswer, NodeSpec, OlderEpoch } from '../../core/execution/engine.js'
 import type { Caller } from '../../core/fairness/fair-queue.js'
+import type { Look } from '../../core/in-sync/entry.js'
 import type { Observation } from '../../core/position/lineage.js'
 import type { Clock } from '../../core/support/clock.js'
 import type { Connection } from './connection.js'
@@ -44,6 +45,7 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
   #monitor: Known | undefined
   /** The connection for the questions of the guarantee `latest`. */
   #asking: Known | undefined
+  #lastAsked: Promise<unknown> = Promise.resolve()
   #closed = false
 
   constructor(spec: SimulatedNodeSpec, cluster: Cluster, options: SimulatedNodeOptions) {
@@ -99,8 +101,17 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
     return this.#ask(timeoutMs, async ({ connection, identity }) => {
       const sentAt = clock.now()
       const row = await connection.request({ kind: 'latest' })
-      return { seen: observationOf(row, identity, sentAt, clock.now()), ended: row.snapshot }
+      return { seen: observationOf(row, identity, sentAt, clock.now()), ended: row.snapshot, connection }
     })
+  }
+
+  /** See `EntryBoard.show`. */
+  showEntry(text: string, timeoutMs: number): Promise<Look> {
+    return this.#ask(timeoutMs, async ({ connection, identity: { incarnation } }) => ({
+      incarnation,
+      connection,
+      others: (await connection.request({ kind: 'entries', text })).others,
+    }))
   }
 
   /** See `Engine.readLog`. A transaction has one record here, so none has logged something before its commit. */
@@ -113,8 +124,14 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
     })
   }
 
-  /** Runs `work` on the connection for the questions of the guarantee `latest`. */
+  /** Runs `work` on the connection for the questions of the guarantee `latest`, after all earlier work. */
   #ask<T>(timeoutMs: number, work: (known: Known) => Promise<T>): Promise<T> {
+    const answer = this.#lastAsked.then(() => this.#askNow(timeoutMs, work))
+    this.#lastAsked = answer.catch(() => {})
+    return answer
+  }
+
+  #askNow<T>(timeoutMs: number, work: (known: Known) => Promise<T>): Promise<T> {
     // The server has restarted, or the address leads to another one.
     if (this.#asking?.identity.incarnation !== this.node.incarnation) this.#stopAsking()
     const known = this.#asking

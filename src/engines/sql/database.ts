@@ -197,7 +197,10 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
         table: this.#dialect.canaryTable,
         clock: database.clock,
         session: () => this.session(undefined, { quiet: true }),
-        replicas: () => database.cluster.nodes.filter(isSingleReplica).map(({ id }) => id),
+        replicas: () =>
+          database.executor.context.useReplicas === false
+            ? []
+            : database.cluster.nodes.filter(isSingleReplica).map(({ id }) => id),
         warn: (message, cause) => database.warn(message, cause),
         ended: ended => this.#canaries.delete(ended),
       },

@@ -193,7 +193,12 @@ export function proxyEngine(engine: Postgres, parts: ProxyEngineParts): Engine<P
       if (isInRefuge) throw new Error('the database is being dropped or copied')
       return engine.readLog!(own, ...rest)
     },
-    shareSetting: async ({ own, isInRefuge }, ...rest) => (isInRefuge ? [] : engine.shareSetting!(own, ...rest)),
+    entries: {
+      ...engine.entries!,
+      show: ({ own }, ...rest) => engine.entries!.show(own, ...rest),
+      withdraw: ({ own }, ...rest) => engine.entries!.withdraw!(own, ...rest),
+      read: ({ own }, ...rest) => engine.entries!.read!(own, ...rest),
+    },
     connect: (spec, cluster) => new ProxyNode(spec, cluster, engine, parts),
   }
 }

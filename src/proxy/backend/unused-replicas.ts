@@ -13,6 +13,7 @@ const STEPS = 6
 
 /** Logs one line for each stretch of `holdMs` or more in which reads arrive and the primary serves all. Returns a function that ends it. */
 export function watchUnusedReplicas(database: ProxyDatabase, holdMs: number = HYSTERESIS_DEFAULTS.holdMs): () => void {
+  if (database.executor.context.useReplicas === false) return () => {}
   const { clock, cluster } = database
   let failure: string | undefined
   const unlisten = listen(cluster.name, {

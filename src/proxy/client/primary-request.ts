@@ -53,6 +53,7 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
     }
     if (type === FRONT.query) state.resets = shape.resets
     if (writes) step.write = skipsWait ? 'skips-wait' : 'waits'
+    if (step.write === 'waits') context.database.executor.context.onUnheldWrite?.()
     noteToken(step, shape, client)
   }
   if (pins) transaction.leave()

@@ -8,10 +8,10 @@ import { tidemark } from '../database.js'
 import { type Driver, requireDriver } from '../driver/driver.js'
 import { isServerError } from '../driver/driver-errors.js'
 import { onOwnWire } from '../driver/wire.js'
+import { shownEntries } from '../server/entries.js'
 import { askLogFilters } from '../server/filters.js'
 import { type Ask, CHECK, GROUP, isOn, PLAIN_CHECK, tablesQuestion, variablesIn } from '../server/questions.js'
 import { askReplication } from '../server/replication.js'
-import { shownSettings } from '../server/wait-settings.js'
 import { ADVICE, examined, type Inspection, SETTINGS, type ServerFacts } from './server-problems.js'
 
 /** `MYSQL_PWD` has the password for URLs without one. Throws `ConfigurationError` for URLs that cannot be used. */
@@ -48,7 +48,7 @@ async function factsOf(ask: Ask): Promise<ServerFacts> {
     settings,
     replication: await askReplication(ask, row!, isServerError),
     logFilters: await askLogFilters(ask, row!, isServerError),
-    waitSettings: await shownSettings(ask).catch(() => []),
+    entries: await shownEntries(ask).catch(() => []),
     memoryTables: tables.filter(({ in_memory }) => isOn(in_memory)).map(({ db, name }) => `${db}.${name}`),
   }
 }

@@ -1,7 +1,7 @@
 /** Finds what endangers the guarantee on a MySQL or MariaDB server. Pure functions of the servers' answers. */
-import type { WaitSetting } from '../../../core/execution/engine.js'
+import type { ShownEntry } from '../../../core/in-sync/entry.js'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/admin/admin.js'
-import { longLag, otherWaitSettings, secondWriter, silent, unusable } from '../../sql/admin/findings.js'
+import { longLag, otherBounds, secondWriter, silent, unusable } from '../../sql/admin/findings.js'
 import { describeFilter, type Filter, privilegesForFilters } from '../server/filters.js'
 import { parseGtids } from '../server/gtid-set.js'
 import { executedOf, refusalOf } from '../server/positions.js'
@@ -17,7 +17,7 @@ export interface ServerFacts {
   /** `undefined`: the user may not ask. */
   readonly logFilters: readonly Filter[] | undefined
   readonly memoryTables: readonly string[]
-  readonly waitSettings?: readonly WaitSetting[]
+  readonly entries?: readonly ShownEntry[]
 }
 
 export type Inspection = ServerFacts | { readonly failure: string }
@@ -79,7 +79,7 @@ function problemsOf(facts: ServerFacts, status: ServerStatus, hasPrimary: boolea
   return [
     ...(status.usable ? [] : [unusable(status)]),
     ...gaps(facts.row),
-    ...otherWaitSettings(facts.waitSettings, status),
+    ...otherBounds(facts.entries, status),
     ...(isPrimary ? relaxedFlushing(facts.settings) : [...replicaProblems(facts), ...errant(facts, writers), ...longLag(status)]),
   ]
 }

@@ -189,6 +189,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   latest(timeoutMs: number): Promise<LatestAnswer> {
     return this.own.run('latest', timeoutMs, async lease => ({
       seen: await this.#ask(lease, lease.incarnation === this.node.incarnation ? LOCATE : POSITION),
+      connection: lease.wire,
     }))
   }
 

@@ -1,10 +1,10 @@
 import type pg from 'pg'
-import type { WaitSetting } from '../../../core/execution/engine.js'
+import type { ShownEntry } from '../../../core/in-sync/entry.js'
 import { describeError } from '../../../core/support/describe-error.js'
 import type { PostgresNodeSpec } from '../config.js'
 import type { Driver } from '../driver/driver.js'
+import { entriesIn, SHOWN_ENTRIES } from '../server/entries.js'
 import { FUNCTION_SCHEMA, type FunctionSchema, OWNER, serverFunction } from '../server/grants.js'
-import { SHOWN_SETTINGS, settingsIn } from '../server/wait-settings.js'
 import { askRegion, type RegionFacts } from './region-facts.js'
 
 /** A server's answers about itself: version, role, rights and settings. */
@@ -26,7 +26,7 @@ export interface ServerFacts {
   /** Facts about the replication with other regions. `undefined`: the server's database has no table `tidemark_regions`. */
   readonly region: RegionFacts | undefined
   /** The settings of commit wait that busy processes show on this server. */
-  readonly waitSettings?: readonly WaitSetting[]
+  readonly entries?: readonly ShownEntry[]
 }
 
 /** Why the server gave no facts. */
@@ -65,7 +65,7 @@ select current_setting('server_version') as version,
     or has_function_privilege(${schema ? `'${OWNER}'` : 'current_user'}, 'pg_read_file(text)', 'EXECUTE') as may_read,
   case when pg_is_in_recovery() then ${schema ? receiver(schema) : '(select status from pg_stat_wal_receiver)'} end as receiver,
   case when pg_is_in_recovery() then pg_is_wal_replay_paused() else false end as paused,
-  ${SHOWN_SETTINGS} as shown,
+  ${SHOWN_ENTRIES} as shown,
   (select json_object_agg(name, setting) from pg_settings where name in ('synchronous_commit', 'fsync', 'full_page_writes',
     'hot_standby', 'hot_standby_feedback', 'max_standby_streaming_delay', 'recovery_min_apply_delay', 'restore_command',
     'recovery_target_timeline', 'default_transaction_read_only')) as settings`
@@ -131,7 +131,7 @@ async function ask(client: pg.Client): Promise<ServerFacts> {
     receiver: row.receiver ?? undefined,
     replayPaused: row.paused,
     settings: row.settings,
-    waitSettings: settingsIn(row.shown),
+    entries: entriesIn(row.shown),
     region: await askRegion(client, versionNumber, row.recovering),
   }
 }

@@ -1,7 +1,7 @@
 /** Finds what endangers the guarantee on a PostgreSQL server, or makes it expensive. Pure functions of the server's answers. */
 import { duration } from '../../../core/support/duration.js'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/admin/admin.js'
-import { isPrimary, longLag, otherWaitSettings, secondWriter, silent, unusable } from '../../sql/admin/findings.js'
+import { isPrimary, longLag, otherBounds, secondWriter, silent, unusable } from '../../sql/admin/findings.js'
 import type { Inspection, ServerFacts } from './inspect.js'
 import { regionProblems } from './region-problems.js'
 
@@ -37,7 +37,7 @@ export function examined(name: string, inspection: Inspection, several?: RegionO
     facts: facts && { version: facts.version, system: facts.system, takesWrites: !facts.recovering },
     problems: (status, hasPrimary) => [
       ...nodeProblems(inspection, status, hasPrimary),
-      ...otherWaitSettings(facts?.waitSettings, status),
+      ...otherBounds(facts?.entries, status),
       ...(isPrimary(status) && facts?.region !== undefined
         ? regionProblems(facts.region, several?.others ?? 0, several?.late.get(name) ?? [], facts.user)
         : []),

@@ -61,7 +61,7 @@ export function withinOn<T>(
 }
 
 /** Runs a query of Tidemark's own, as the prepared statement `name`. Not through a pooler: its next session may lack that. */
-export async function askOwn<R>(lease: Lease, name: string, text: string, values?: readonly string[]): Promise<R[]> {
+export async function askOwn<R>(lease: Lease, name: string, text: string, values?: readonly (string | null)[]): Promise<R[]> {
   const input = { text, types: OWN_TYPES, ...(values && { values: [...values] }), ...(lease.pooler === undefined && { name }) }
   return (await sendAndWait(lease.connection, input)).rows
 }
@@ -73,5 +73,5 @@ export async function askLatest({ connection, questions, identity }: Lease, cloc
   })
   if (position === undefined) throw positionError
   const row = position as LatestRow
-  return { seen: observationOf(row, identity, sentAt, clock.now()), ended: row.snapshot }
+  return { seen: observationOf(row, identity, sentAt, clock.now()), ended: row.snapshot, connection }
 }

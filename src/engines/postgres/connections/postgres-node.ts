@@ -34,6 +34,8 @@ const END_SYNC_WAIT = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE
  * reports missing ones.
  */
 const STORE_CONNECTIONS = 4
+/** The entry of commit wait ends with its connection. So the limits of the application's pool do not apply to that one. */
+const LASTING = { idleTimeoutMillis: 10_000, maxUses: Number.POSITIVE_INFINITY, maxLifetimeSeconds: 0 }
 
 export class PostgresNode implements EngineNode<Lease> {
   readonly spec: PostgresNodeSpec
@@ -172,7 +174,8 @@ export class PostgresNode implements EngineNode<Lease> {
   }
 
   #acquireFor(purpose: 'store' | 'latest', max: number, config: pg.PoolConfig, callback: LeaseCallback): void {
-    if (this.#closed === undefined && !this.#own.has(purpose)) this.#own.set(purpose, this.#ownPool(max, config))
+    if (this.#closed === undefined && !this.#own.has(purpose))
+      this.#own.set(purpose, this.#ownPool(max, purpose === 'latest' ? { ...config, ...LASTING } : config))
     if (this.#closed === undefined) this.#own.get(purpose)!.acquire(callback)
     else callback(new Error('closed'), undefined)
   }

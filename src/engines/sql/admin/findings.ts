@@ -1,6 +1,5 @@
 /** Finds what endangers the guarantee in a cluster of any engine, or makes it expensive. Pure functions of the nodes' answers. */
-import { DANGER_OF_OTHER_SETTINGS, describeSetting, differ } from '../../../core/database/peer-settings.js'
-import type { WaitSetting } from '../../../core/execution/engine.js'
+import { entryOf, type ShownEntry } from '../../../core/in-sync/entry.js'
 import { duration } from '../../../core/support/duration.js'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from './admin.js'
 
@@ -126,17 +125,16 @@ export function silent(message: string, alsoCheck: string): Problem {
   }
 }
 
-/** The finding for a primary on which processes show different settings of commit wait. */
-export function otherWaitSettings(shown: readonly WaitSetting[] | undefined, status: ServerStatus): Problem[] {
-  const first = shown?.find(each => shown.some(other => differ(each, other)))
-  if (first === undefined || !isPrimary(status)) return []
-  const others = new Set(shown!.filter(each => differ(first, each)).map(each => describeSetting(each, first)))
+/** The finding for a primary on which processes show different bounds of commit wait. */
+export function otherBounds(shown: readonly ShownEntry[] | undefined, status: ServerStatus): Problem[] {
+  const bounds = new Map(shown?.map(entryOf).map(({ boundMs, by }) => [boundMs, `${boundMs} ms (${by})`]))
+  if (bounds.size < 2 || !isPrimary(status)) return []
   return [
     {
-      severity: 'warning',
-      found: `its clients have different settings of commit wait: ${[describeSetting(first), ...others].join('; ')}`,
-      why: DANGER_OF_OTHER_SETTINGS,
-      advice: 'give all processes the same commitWaitMs and the same servers',
+      severity: 'note',
+      found: `its clients have different bounds of commit wait: ${[...bounds.values()].join(', ')}`,
+      why: 'replicas serve only while they lag by less than the least bound',
+      advice: 'give all processes the same commitWaitMs',
     },
   ]
 }

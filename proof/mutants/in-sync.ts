@@ -1,0 +1,31 @@
+/** The rules of in-sync replicas. Chance is too slow for them, so each has a scripted schedule on simulated servers. */
+import { mutantsOf, type SourceMutant } from './mutant.js'
+
+const missed = (when: string) => ['src/engines/simulated/in-sync.test.ts', `no write is missed ${when}`] as const
+const UNNOTICED = missed("when the writer's entry has ended unnoticed")
+
+export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/core/in-sync/duties.ts', [
+    ['skips-at-once', 'Math.min(each.until, now + OUTLAST_MS)', 'now', missed('while the reader has not seen the new entry')],
+    ['trusts-its-own-list', 'readers.flatMap(each => each.readsFrom)', '[]', missed('from a new writer that lacks the replica')],
+    ['trusts-its-own-bound', 'readers.map(each => each.boundMs)', '[]', missed('from a new writer with a smaller bound')],
+  ]),
+  ...mutantsOf('src/core/in-sync/in-sync.ts', [
+    ['skips-without-a-proof', '? LEASE_MS : GRACE_MS', '? LEASE_MS : LEASE_MS', UNNOTICED],
+    ['reads-by-its-own-bound', 'others.map(({ boundMs }) => boundMs)', '[]', missed('from an old writer with a smaller bound')],
+    ['skips-beside-0-2-0', 'oldServers !== undefined', 'false', missed('beside release 0.2.0, for which no replica is skipped')],
+  ]),
+  ...mutantsOf('src/core/in-sync/read-lease.ts', [
+    ['leases-never-end', 'isWithin(LEASE_MS, this.#looked, now)', 'true', missed('by a reader that cannot look')],
+    ['renews-a-lapsed-lease', 'this.at(now)', 'this.#admission', missed('when an entry has come and gone between two looks')],
+    ['admits-without-grace', 'now.at + GRACE_MS * (1 + CLOCK_MARGIN)', 'now.at', UNNOTICED],
+  ]),
+  ...mutantsOf('src/core/execution/recent-fences.ts', [
+    [
+      'old-positions-count',
+      'if (admission !== this.#admission) this.#samples = []',
+      '',
+      missed('when the replica is admitted again'),
+    ],
+  ]),
+]

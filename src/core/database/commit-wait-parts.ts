@@ -1,0 +1,72 @@
+/** Connects the entries of commit wait to an engine. */
+import type { Node } from '../cluster/node.js'
+import { type EntryBoard, entryOf } from '../in-sync/entry.js'
+import { InSync } from '../in-sync/in-sync.js'
+import type { HealthContext } from '../in-sync/replica-health.js'
+import type { Ladder } from '../routing/ladder.js'
+import { inBackground } from '../support/in-background.js'
+import { commitWaitMsOf, DATABASE_DEFAULTS, type DatabaseConfig } from './database-config.js'
+import type { OperatorLog } from './operator-log.js'
+import { syncTeller } from './out-of-sync.js'
+
+/** A process without commit wait reads the entries at most this often. */
+const CHECK_EVERY_MS = 10_000
+
+interface Parts extends HealthContext {
+  readonly ladder: Ladder
+  readonly log: OperatorLog
+}
+
+/** What `ExecutionContext` needs to know of commit wait. */
+export function commitWaitParts<N>(
+  config: DatabaseConfig,
+  entries: EntryBoard<N> | undefined,
+  byNode: ReadonlyMap<Node, N>,
+  parts: Parts,
+) {
+  const { cluster, clock, ladder, log } = parts
+  const { pollTimeoutMs = DATABASE_DEFAULTS.pollTimeoutMs } = config
+  const commitWaitMs = commitWaitMsOf(config)
+  const context = { ...parts, board: boardOf(entries, byNode), pollTimeoutMs }
+  if (commitWaitMs === undefined) return { onUnheldWrite: unheldWritesTeller(context) }
+  const inSync = new InSync(commitWaitMs, { ...context, readsFromReplicas: ladder.some(({ fallback }) => !fallback) })
+  inSync.onLooked = syncTeller(inSync, cluster, clock, log)
+  return { commitWaitMs, inSync }
+}
+
+/** The engine's board, for the cluster's nodes. Without one, no process shows an entry. */
+function boardOf<N>(board: EntryBoard<N> | undefined, byNode: ReadonlyMap<Node, N>): Required<EntryBoard<Node>> {
+  return {
+    show: async (node, ...rest) =>
+      board?.show(byNode.get(node)!, ...rest) ?? { incarnation: node.incarnation!, connection: undefined, others: [] },
+    withdraw: async (node, timeoutMs) => board?.withdraw?.(byNode.get(node)!, timeoutMs),
+    read: async (node, timeoutMs) => board?.read?.(byNode.get(node)!, timeoutMs) ?? [],
+    serverOf: incarnation => board?.serverOf?.(incarnation) ?? incarnation,
+  }
+}
+
+interface UnheldContext extends Parts {
+  readonly board: Required<EntryBoard<Node>>
+  readonly pollTimeoutMs: number
+}
+
+/** For a process without commit wait: returns the function to call for each write. It warns once of processes that have it. */
+function unheldWritesTeller({ board, cluster, clock, pollTimeoutMs, log }: UnheldContext): () => void {
+  let dueAt = Number.NEGATIVE_INFINITY
+  const check = async (primary: Node) => {
+    // The monitor tells of a primary that does not answer.
+    const shown = await board.read(primary, pollTimeoutMs).catch(() => [])
+    const other = shown.map(entryOf).find(({ readsFrom, oldServers }) => readsFrom.length > 0 || oldServers !== undefined)
+    if (other === undefined) return
+    dueAt = Number.POSITIVE_INFINITY
+    const { boundMs, by } = other
+    log.warn(
+      `this process writes without commit wait, and another one has it (${by}). That one can miss these writes for ${boundMs} ms. If it reads them, add commitWaitMs: ${boundMs} here (the proxy: --commit-wait-ms)`,
+    )
+  }
+  return () => {
+    if (clock.now() < dueAt || !cluster.writable) return
+    dueAt = clock.now() + CHECK_EVERY_MS
+    void inBackground(() => check(cluster.primary!))
+  }
+}

@@ -1,0 +1,62 @@
+/** The writer's side of `in-sync.ts`: which replicas a write must wait for, because a reader's lease may name them. */
+import { CLOCK_MARGIN, type Entry, LEASE_MS, type OtherEntry } from './entry.js'
+
+export interface Duty {
+  readonly boundMs: number
+  /** The keys of the replicas. */
+  readonly waitsFor: readonly string[]
+  /** Also every configured server, for readers whose entries do not tell what they read from. */
+  readonly everyNode?: boolean
+}
+
+/** After this time no lease rests on a look from before it began. */
+const OUTLAST_MS = LEASE_MS * (1 + CLOCK_MARGIN)
+
+export class Duties {
+  readonly #boundMs: number
+  #all: { readonly duty: Duty; until: number }[] = []
+  #joined: Duty | undefined
+
+  constructor(boundMs: number) {
+    this.#boundMs = boundMs
+  }
+
+  /** Call it before an entry is sent: a reader may see the entry before its answer arrives. */
+  begin(entry: Entry): void {
+    this.#add(entry, Number.POSITIVE_INFINITY)
+  }
+
+  /** The primary shows no entry of this process any more, except `standing`. */
+  end(now: number, standing?: Entry): void {
+    for (const each of this.#all) if (each.duty !== standing) each.until = Math.min(each.until, now + OUTLAST_MS)
+  }
+
+  /** These processes may not have seen an entry of this one. Neither may others, which show none themselves. */
+  inherit(others: readonly OtherEntry[], now: number): void {
+    const readers = others.filter(({ readsFrom, oldServers }) => readsFrom.length > 0 || oldServers !== undefined)
+    const boundMs = Math.max(0, ...readers.map(each => each.boundMs))
+    this.#add({ boundMs, waitsFor: readers.flatMap(each => each.readsFrom), everyNode: true }, now + OUTLAST_MS)
+  }
+
+  /** The same object, as long as no duty begins or ends. */
+  get joined(): Duty {
+    this.#joined ??= {
+      boundMs: Math.max(this.#boundMs, ...this.#all.map(({ duty }) => duty.boundMs)),
+      waitsFor: [...new Set(this.#all.flatMap(({ duty }) => duty.waitsFor))].sort(),
+      everyNode: this.#all.some(({ duty }) => duty.everyNode),
+    }
+    return this.#joined
+  }
+
+  #add(duty: Duty, until: number): void {
+    this.#all.push({ duty, until })
+    this.#joined = undefined
+  }
+
+  /** `now`: the last time at which the entry is known to have stood. */
+  expire(now: number): void {
+    if (this.#all.every(({ until }) => now < until)) return
+    this.#all = this.#all.filter(({ until }) => now < until)
+    this.#joined = undefined
+  }
+}

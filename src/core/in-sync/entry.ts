@@ -1,0 +1,93 @@
+/** The entry that each process with commit wait shows on the primary, and its text. `in-sync.ts` has the rules. */
+import { createHash } from 'node:crypto'
+
+/** Durations of one process count this much longer, because its clock may run faster than another's. */
+export const CLOCK_MARGIN = 0.05
+/** A reader relies on a look at the entries for this long. All releases must agree on it. */
+export const LEASE_MS = 2_000
+/** A writer relies for this long on a proof that its entry stands. All releases must agree on it. */
+export const GRACE_MS = 50
+/** The primary may remove an entry whose connection has been idle for this long. */
+export const EXPIRY_MS = 5_000
+
+/** Stands for every server, known or not. No writer can see that all of them have a commit, so it waits for the bound. */
+export const ALL_SERVERS = '****'
+/** So many servers fit into the 63 bytes of an `application_name`. */
+export const MAX_SERVERS = 11
+export const ENTRY_PREFIX = 'tidemark cw '
+
+export interface Entry {
+  readonly boundMs: number
+  /** The keys of the replicas that the process's writes wait for. */
+  readonly waitsFor: readonly string[]
+  /** Those of them that it may read from. */
+  readonly readsFrom: readonly string[]
+}
+
+/** An entry as the primary shows it. Any client can forge one. */
+export interface ShownEntry {
+  readonly text: string
+  /** Names a connection that shows it, for the operator. */
+  readonly by: string
+}
+
+export interface OtherEntry extends Entry {
+  readonly by: string
+  /** Set for release 0.2.0, which reads no entries: the number of its servers, with the primary. */
+  readonly oldServers?: number
+}
+
+export interface Look {
+  /** The incarnation of the server that has answered. */
+  readonly incarnation: string
+  /** The connection that shows the caller's entry, as in `LatestAnswer`. `undefined`: none can, as behind a pooler. */
+  readonly connection: object | undefined
+  readonly others: readonly ShownEntry[]
+}
+
+/** How an engine keeps the entries of commit wait on the primary `node`. Each method settles within `timeoutMs`. */
+export interface EntryBoard<N> {
+  /**
+   * Shows `text` (ASCII, at most 63 bytes) on the connection of `EngineNode.latest`, and **after that** reads the other
+   * entries. The entry must stand until the next call, or until its connection ends. It should end after five idle seconds.
+   */
+  show(node: N, text: string, timeoutMs: number): Promise<Look>
+  /** Ends the entry of an idle process. Not needed if `EngineNode.rest` closes its connection. */
+  withdraw?(node: N, timeoutMs: number): Promise<void>
+  /** Reads the entries without a further connection. Without this method, a process that lacks commit wait is not warned. */
+  read?(node: N, timeoutMs: number): Promise<readonly ShownEntry[]>
+  /** The part of an incarnation that all database users see alike. Default: all of it. */
+  serverOf?(incarnation: string): string
+}
+
+const TEXT = new RegExp(`^${ENTRY_PREFIX}(\\d{1,5}) ((?:[\\w*-]{4})*)/((?:[\\w*-]{4})*)$`)
+const OLD_TEXT = /^tidemark commit wait (\d{1,5}) ms, (\d{1,4}) servers, \d{1,4}$/
+const [MIN_BOUND_MS, MAX_BOUND_MS] = [10, 10_000]
+
+/** Names and addresses differ between processes, and incarnations do not. Two share a key once in 16 million. */
+export function keyOf(server: string): string {
+  return createHash('sha256').update(server).digest('base64url').slice(0, ALL_SERVERS.length)
+}
+
+/** The bound, the keys that the process reads from, a slash, and the keys that it only waits for. */
+export function textOf({ boundMs, waitsFor, readsFrom }: Entry): string {
+  return `${ENTRY_PREFIX}${boundMs} ${readsFrom.join('')}/${waitsFor.filter(key => !readsFrom.includes(key)).join('')}`
+}
+
+/** A text that is not understood stands for the worst process: it waits for no replica, and reads from all. */
+export function entryOf({ text, by }: ShownEntry): OtherEntry {
+  const bounded = (ms: string) => Math.min(MAX_BOUND_MS, Math.max(MIN_BOUND_MS, Number(ms)))
+  const old = OLD_TEXT.exec(text)
+  if (old !== null) return { by, boundMs: bounded(old[1]!), waitsFor: [ALL_SERVERS], readsFrom: [], oldServers: Number(old[2]) }
+  const [, ms, read = '', waited = ''] = TEXT.exec(text) ?? []
+  if (ms === undefined) return { by, boundMs: MIN_BOUND_MS, waitsFor: [], readsFrom: [ALL_SERVERS] }
+  const keysIn = (keys: string) => keys.match(/.{4}/g) ?? []
+  return { by, boundMs: bounded(ms), waitsFor: keysIn(read + waited), readsFrom: keysIn(read) }
+}
+
+/** The first of these processes whose writes do not wait for the replica. `servers`: how many the asking process lists. */
+export function whoSkips(entries: readonly OtherEntry[], key: string, servers: number): OtherEntry | undefined {
+  return entries.find(
+    ({ waitsFor, oldServers = servers }) => oldServers < servers || !(waitsFor.includes(key) || waitsFor.includes(ALL_SERVERS)),
+  )
+}

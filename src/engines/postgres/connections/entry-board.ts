@@ -1,0 +1,30 @@
+/** Keeps this process's entry of commit wait on its connection for position queries. */
+import type { EntryBoard } from '../../../core/in-sync/entry.js'
+import { entriesIn, SHOW_ENTRY, SHOWN_ENTRIES, serverOf } from '../server/entries.js'
+import { askOwn } from './latest-question.js'
+import type { Lease } from './lease.js'
+import type { PostgresNode } from './postgres-node.js'
+
+const LOOK = `SELECT ${SHOWN_ENTRIES} AS shown`
+type Row = { readonly shown: string | null }
+
+const shownOn = new WeakMap<object, string | null>()
+
+async function show(lease: Lease, text: string | null): Promise<void> {
+  if (shownOn.get(lease.connection) !== text) await askOwn(lease, 'tidemark_entry', SHOW_ENTRY, [text])
+  shownOn.set(lease.connection, text)
+}
+
+export const ENTRY_BOARD: EntryBoard<PostgresNode> = {
+  serverOf,
+  show: (node, text, timeoutMs) =>
+    node.forLatest(timeoutMs, async lease => {
+      // A pooler would give the session to another client, and rename it.
+      const connection = lease.pooler === undefined ? lease.connection : undefined
+      if (connection !== undefined) await show(lease, text)
+      const [row] = await askOwn<Row>(lease, 'tidemark_entries', LOOK)
+      return { incarnation: lease.incarnation, connection, others: entriesIn(row?.shown) }
+    }),
+  withdraw: (node, timeoutMs) => node.forLatest(timeoutMs, lease => show(lease, null)),
+  read: async node => entriesIn((await node.askBehindMonitor<Row>(LOOK))[0]?.shown),
+}

@@ -1,0 +1,258 @@
+/** In-sync replicas on virtual time. The primary is `a`, and the replicas are `b` and `c`. */
+import { describe, expect, test, vi } from 'vitest'
+import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { LEASE_MS } from '../../core/in-sync/entry.js'
+import { primary } from '../../core/routing/primary.js'
+import { replica } from '../../core/routing/replica.js'
+import { SimulatedCluster } from './cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from './simulated-database.js'
+
+const SETTLED_MS = LEASE_MS + 300
+let names = 0
+
+function stage(shared: Partial<SimulatedDatabaseConfig> = {}) {
+  const world = simulatedWorld(simulation => new SimulatedCluster(simulation))
+  const { cluster, simulation, during, pass } = world
+  let last: string | null = null
+
+  async function start(from: string, ids = 'abc', config: Partial<SimulatedDatabaseConfig> = {}) {
+    const lines: string[] = []
+    const logger = { warn: (line: string) => lines.push(line), info: (line: string) => lines.push(line) }
+    const clock = simulation.clock(from)
+    const own = { from, clock, logger, name: `in sync ${names++}`, nodes: [...ids].map(id => ({ id })), secret: 'x'.repeat(16) }
+    const db = await during(() => simulatedDatabase(cluster, { ...own, guarantee: 'commit-wait', ...shared, ...config }))
+    /** Resolves to the time for which the write was held. */
+    const write = () =>
+      during(async () => {
+        const session = db.session()
+        last = String(Number(last) + 1)
+        await session.write([['k', last]])
+        return session.lastWrite!.waitedMs
+      })
+    /** Must see the last write of any process. */
+    const read = (options = {}) =>
+      during(async () => {
+        const session = db.session()
+        expect((await session.read(['k'], options))[0]!.value).toBe(last)
+        return session.lastOutcome!
+      })
+    const outOfSync = () => Object.fromEntries(db.core.status().map(({ node, outOfSync }) => [node, outOfSync?.reason]))
+    return { core: db.core, session: () => db.session(), clock, lines, write, read, outOfSync }
+  }
+  type Process = Awaited<ReturnType<typeof start>>
+
+  async function work(ms: number, writer: Process, reader: Process) {
+    const [holds, nodes] = [[] as number[], new Set<string>()]
+    for (const end = simulation.now() + ms; simulation.now() < end; await pass(50)) {
+      holds.push(await writer.write())
+      nodes.add((await reader.read()).node).add((await reader.read()).node)
+    }
+    return { heldMs: Math.max(...holds), nodes: [...nodes].sort().join('') }
+  }
+
+  /** Keeps the process's looks from the primary, until the returned function is called. */
+  function delayLooks({ core }: Process): () => void {
+    let release = () => {}
+    const released = new Promise<void>(resolve => (release = resolve))
+    const show = core.nodes[0]!.showEntry.bind(core.nodes[0])
+    vi.spyOn(core.nodes[0]!, 'showEntry').mockImplementation((...all) => released.then(() => show(...all)))
+    return release
+  }
+  return { ...world, start, work, delayLooks }
+}
+
+const quick = expect.toSatisfy((ms: number) => ms < 20)
+const wholeBound = expect.closeTo(105, -0.5)
+
+describe('a replica stops costing writes, and returns by itself', () => {
+  test.each([
+    ['crash', 'restart', 'unusable'],
+    ['freeze', 'thaw', 'unusable'],
+    ['pauseReplay', 'resumeReplay', 'lagging'],
+  ] as const)('%s', async (fault, repair, reason) => {
+    const { cluster, start, work } = stage()
+    const [writer, reader] = [await start('writer'), await start('reader')]
+    expect(await work(SETTLED_MS, writer, reader)).toEqual({ heldMs: quick, nodes: 'bc' })
+    cluster[fault]('c')
+    expect((await work(3_200, writer, writer)).heldMs).toEqual(wholeBound)
+    expect(await work(5_000, writer, reader)).toEqual({ heldMs: quick, nodes: 'b' })
+    expect(writer.outOfSync()).toEqual({ c: reason })
+    cluster[repair]('c')
+    await work(6_000, writer, reader)
+    expect(await work(500, writer, reader)).toEqual({ heldMs: quick, nodes: 'bc' })
+    expect(writer.lines.filter(line => line.includes('sync'))).toEqual([
+      expect.stringMatching(/c is out of sync, because .* Writes stop waiting/),
+      expect.stringMatching(/c is in sync again/),
+    ])
+  })
+
+  test('the old primary after a failover', async () => {
+    const { cluster, pass, start, work } = stage()
+    const [writer, reader] = [await start('writer'), await start('reader')]
+    cluster.crash('a')
+    cluster.promote('b')
+    cluster.follow('c', 'b')
+    await pass(3_000)
+    expect(await work(500, writer, reader)).toEqual({ heldMs: quick, nodes: 'c' })
+  })
+
+  test('replicas that stay beyond the bound stay out, and replicas within it stay in', async () => {
+    const { cluster, start, work } = stage()
+    const db = await start('writer')
+    for (const id of 'bc') cluster.delayReplay(id, 80)
+    await work(3_000, db, db)
+    expect(db.lines).toEqual([])
+    for (const id of 'bc') cluster.delayReplay(id, 130)
+    await work(3_200, db, db)
+    expect(await work(10_000, db, db)).toEqual({ heldMs: quick, nodes: 'a' })
+  })
+})
+
+test('a process that is cut off from a replica pays the bound, and the others keep the replica', async () => {
+  const { cluster, start, work } = stage()
+  const [writer, reader] = [await start('writer'), await start('reader')]
+  cluster.cut('writer', 'c')
+  await work(7_000, writer, reader)
+  expect(await work(1_000, writer, reader)).toEqual({ heldMs: wholeBound, nodes: 'bc' })
+  expect(writer.lines).toContainEqual(expect.stringContaining('other processes still read from it'))
+})
+
+test.each(['idle', 'frozen'])('a process that lacks a replica keeps it out, but not when it is %s', async how => {
+  const { start, work } = stage()
+  const [short, db] = [await start('short', 'ab', { idleAfterMs: how === 'idle' ? 1_000 : 60_000 }), await start('reader')]
+  expect(await work(7_500, short, db)).toEqual({ heldMs: quick, nodes: expect.stringContaining('b') })
+  expect(db.outOfSync()).toEqual({ c: 'not-waited-for' })
+  expect(db.lines).toEqual([expect.stringContaining('another process does not wait for it')])
+  if (how === 'frozen') short.clock.stallTimers(60_000)
+  await work(6_500, db, db)
+  expect(db.outOfSync()).toEqual({})
+})
+
+test('a replica that has a held write is not polled for it', async () => {
+  const { cluster, start } = stage({ commitWaitMs: 1_000 })
+  const db = await start('writer')
+  const polls = db.core.nodes.map(node => vi.spyOn(node, 'probe').mock.calls)
+  cluster.pauseReplay('c')
+  await db.write()
+  expect(polls[1]!.length).toBeLessThan(20)
+  expect(polls[2]!.length).toBeGreaterThan(40)
+})
+
+describe('switched off', () => {
+  test.each([{ useReplicas: false }, { ladder: [primary()] }])('writes wait only while another process reads: %#', async off => {
+    const { cluster, during, start, work } = stage()
+    for (const id of 'bc') cluster.delayReplay(id, 30)
+    const [on, db] = [await start('on'), await start('off', 'abc', off)]
+    await work(SETTLED_MS, db, on)
+    expect(await work(500, db, on)).toEqual({ heldMs: expect.closeTo(35, -1), nodes: 'bc' })
+    await during(() => on.core.close())
+    await work(3_300, db, db)
+    expect(await work(500, db, db)).toEqual({ heldMs: quick, nodes: 'a' })
+    const again = await start('on again')
+    await work(SETTLED_MS, db, again)
+    expect((await work(500, db, again)).nodes).toBe('bc')
+  })
+
+  test.each(['read-your-writes', 'monotonic-reads', 'latest', 'commit-wait'] as const)('the dry run of %s', async guarantee => {
+    const { cluster, during, pass, start } = stage({ guarantee, useReplicas: false })
+    const db = await start('off', 'ab')
+    const questions = vi.spyOn(db.core.nodes[0]!, 'latest')
+    const onPrimary = { node: 'a', guarantee, fallback: undefined }
+    expect(await db.read({ ladder: [replica()] })).toMatchObject({ ...onPrimary, reason: 'replicas-off' })
+    expect(questions).not.toHaveBeenCalled()
+    cluster.pauseReplay('b')
+    const author = db.session()
+    await during(() => author.write([['other', '1']]))
+    await pass(1_000)
+    await during(() => author.read(['other']))
+    expect(author.lastOutcome).toMatchObject({ ...onPrimary, reason: 'behind' })
+    cluster.crash('b')
+    await pass(1_000)
+    expect(await db.read()).toMatchObject({ ...onPrimary, reason: 'no-replica' })
+  })
+})
+
+/** Each schedule aims at one rule. The bound is long, so the reader's position from before the write is young throughout. */
+describe('no write is missed', () => {
+  async function withReader() {
+    const world = stage({ commitWaitMs: 10_000 })
+    const reader = await world.start('reader', 'ab')
+    expect((await reader.read()).node).toBe('b')
+    world.cluster.pauseReplay('b')
+    return { ...world, reader }
+  }
+
+  /** The writer has just given the replica up. */
+  async function withWriter(readerLooks: boolean) {
+    const world = await withReader()
+    const writer = await world.start('writer', 'ab')
+    await world.pass(SETTLED_MS)
+    const release = readerLooks ? () => {} : world.delayLooks(world.reader)
+    await world.during(() => writer.core.removeNode('b'))
+    return { ...world, writer, release }
+  }
+
+  test('while the reader has not seen the new entry', async () => {
+    const { pass, reader, writer } = await withWriter(false)
+    await pass(200)
+    await writer.write()
+    await reader.read()
+  })
+
+  test('by a reader that cannot look', async () => {
+    const { pass, reader, writer } = await withWriter(false)
+    await pass(SETTLED_MS)
+    expect(await writer.write()).toEqual(quick)
+    await reader.read()
+  })
+
+  test.each([
+    ['when the replica is admitted again', true],
+    ['when an entry has come and gone between two looks', false],
+  ])('%s', async (_, readerLooks) => {
+    const { during, pass, reader, writer, release } = await withWriter(readerLooks)
+    await pass(SETTLED_MS)
+    expect(await writer.write()).toEqual(quick)
+    await during(() => writer.core.close())
+    await pass(10)
+    release()
+    await pass(1_200)
+    await reader.read()
+  })
+
+  test("when the writer's entry has ended unnoticed", async () => {
+    const { cluster, pass, start } = stage()
+    const writer = await start('writer', 'a')
+    await pass(SETTLED_MS)
+    await writer.write()
+    for (const backend of cluster.server('a').backends) if (backend.entry !== undefined) backend.terminate(undefined)
+    const reader = await start('reader', 'ab', { commitWaitMs: 10_000 })
+    expect((await reader.read()).node).toBe('b')
+    cluster.pauseReplay('b')
+    await writer.write()
+    await reader.read()
+  })
+
+  test.each([
+    ['from a new writer that lacks the replica', 'a', 10_000, 0],
+    ['from a new writer with a smaller bound', 'ab', 100, 0],
+    ['from an old writer with a smaller bound', 'ab', 100, SETTLED_MS],
+  ])('%s', async (_, ids, commitWaitMs, ageMs) => {
+    const { pass, start, reader } = await withReader()
+    const writer = await start('writer', ids, { commitWaitMs })
+    await pass(ageMs)
+    await writer.write()
+    await reader.read()
+  })
+
+  test('beside release 0.2.0, for which no replica is skipped', async () => {
+    const { cluster, during, open, start, work } = stage()
+    const old = await open('a')
+    await during(() => old.request({ kind: 'entries', text: 'tidemark commit wait 100 ms, 3 servers, 17' }))
+    const db = await start('new')
+    cluster.crash('c')
+    await work(3_500, db, db)
+    expect(await work(500, db, db)).toEqual({ heldMs: wholeBound, nodes: 'b' })
+    expect(db.lines).toContainEqual(expect.stringContaining('another process runs Tidemark 0.2.0'))
+  })
+})
