@@ -1,4 +1,6 @@
 /** Commit wait between two instances that share nothing. `test/postgres/commit-wait.test.ts` has what is the same for all engines. */
+
+import { once } from 'node:events'
 import type { Connection } from 'mysql2/promise'
 import { expect, onTestFinished, test } from 'vitest'
 import { mysqlAdmin } from '../../src/engines/mysql/admin/mysql-admin.js'
@@ -37,6 +39,7 @@ describeEachFlavor('commit wait', flavor => {
     ['pool.query', (_, id, db) => db.pool.promise().query(ADD, [id])],
     ['execute', (connection, id) => connection.execute(ADD, [id])],
     ['a stored function', inOrder('SELECT add_item(?)')],
+    ['a streamed row', (_, id, db) => once(db.pool.query('SELECT add_item(?)', [id]), 'result')],
     ['COMMIT', inOrder('BEGIN', ADD, 'COMMIT')],
     ['COMMIT AND CHAIN', inOrder('BEGIN', ADD, 'COMMIT AND CHAIN')],
     ['a second BEGIN', inOrder('BEGIN', ADD, 'BEGIN')],
@@ -69,6 +72,29 @@ describeEachFlavor('commit wait', flavor => {
     expect(holds()).toBe(before)
     await connection.query('SET @added = add_item(?)', [++ids])
     expect(holds()).toBe(before + 1)
+    connection.release()
+  })
+
+  test.each([100, 1_500])('a slow reader of a stream gets all %i rows that a write returns, in their order', async count => {
+    const [db, id] = [await open(), ++ids]
+    const others = Array.from({ length: count - 1 }, (_, at) => `SELECT ${at + 2}`)
+    const stream = db.pool.query([`SELECT add_item(${id}) AS n`, ...others].join(' UNION ALL ')).stream({ highWaterMark: 1 })
+    const numbers = []
+    for await (const { n } of stream) numbers.push(Number(n))
+    expect(numbers).toEqual(Array.from({ length: count }, (_, at) => at + 1))
+  })
+
+  test('a connection that has read on the primary does not go back', async () => {
+    const [db, id] = [await open(10_000), ++ids]
+    const connection = await db.pool.promise().getConnection()
+    await untilReplicaServes(db)
+    await kit.cluster.pause(REPLICA)
+    await kit.cluster.query('primary', `INSERT INTO items VALUES (${id})`)
+    await db.session().run(async () => {
+      await db.pool.promise().query(`/* tidemark: primary */ ${LOOK}`, [id])
+      expect((await connection.query(LOOK, [id]))[0]).toEqual([{ node: 'primary', n: 1 }])
+    })
+    expect((await connection.query(LOOK, [id]))[0]).toEqual([{ node: 'primary', n: 1 }])
     connection.release()
   })
 

@@ -17,6 +17,7 @@ const BOUND_MS = 200
 const LOOK = 'SELECT count(*)::int AS n, pg_is_in_recovery() AS standby FROM items WHERE id = $1'
 const ADD = 'INSERT INTO items VALUES ($1)'
 const SCHEMA = `CREATE TABLE items (id int PRIMARY KEY);
+  CREATE TABLE late (id int UNIQUE DEFERRABLE INITIALLY DEFERRED);
   CREATE FUNCTION add_item(id int) RETURNS int LANGUAGE sql AS 'INSERT INTO items VALUES (id) RETURNING 1';
   CREATE PROCEDURE add_and_fail(id int) LANGUAGE plpgsql AS 'BEGIN INSERT INTO items VALUES (id); COMMIT; RAISE ''no''; END'`
 
@@ -92,6 +93,15 @@ const afterOutsider =
   }
 const copy: Write = (client, id) => once(client.query(new pg.Query(`COPY items FROM PROGRAM 'echo ${id}'`)), 'end')
 const byCursor: Write = (client, id) => client.query(new Cursor(`${ADD} RETURNING id`, [id])).read(2)
+const closedEarly: Write = async (client, id) => {
+  const cursor = client.query(new Cursor(`${ADD} RETURNING id`, [id]))
+  await cursor.read(1)
+  await cursor.close()
+}
+const failsAtCommit: Write = async (client, id) => {
+  await inOrder('BEGIN', 'INSERT INTO late VALUES (1), (1)')(client, id)
+  await once(client.query(new pg.Query('COMMIT')), 'error')
+}
 const addInSession = (id: number) => writer.session().transaction(transaction => transaction.query(ADD, [id]))
 
 describe('another process sees what an answer has told of', () => {
@@ -108,6 +118,9 @@ describe('another process sees what an answer has told of', () => {
     ['a procedure that fails after a commit', (_, id) => fails(writer.pool.query(`CALL add_and_fail(${id})`))],
     ['COPY', copy],
     ['a cursor', byCursor],
+    ['a cursor that is closed early', closedEarly],
+    ['a returned row', (client, id) => once(client.query(new pg.Query(`${ADD} RETURNING id`, [id])), 'row')],
+    ['an error at COMMIT', afterOutsider(failsAtCommit)],
     ['a read behind a write', (client, id) => Promise.race([client.query(ADD, [id]), client.query('SELECT 1')])],
     ['a duplicate key', afterOutsider((_, id) => fails(writer.pool.query(ADD, [id])))],
     ['a duplicate key on a client', afterOutsider((client, id) => fails(client.query(ADD, [id])))],
@@ -147,6 +160,26 @@ describe('another process sees what an answer has told of', () => {
     expect((await client.query('SELECT 1 FROM items WHERE id = $1', [id])).rowCount).toBe(1)
     await client.query('COMMIT')
   })
+})
+
+test('what the primary has shown stays visible to a checked-out client, and to a session with an open cursor', async () => {
+  const db = await openForTest({ commitWaitMs: 10_000 })
+  const id = await prepare(db)
+  await outsider.query(ADD, [id])
+  const text = `SELECT id FROM items WHERE id = ${id}`
+  const client = await db.pool.connect()
+  try {
+    await client.query(`/* tidemark: primary */ ${text}`)
+    expect((await client.query(text)).rowCount).toBe(1)
+    await client.query('BEGIN')
+    await db.session().run(async () => {
+      const cursor = client.query(new Cursor(text))
+      await cursor.read(1)
+      expect(await sees(id, db).finally(() => cursor.close())).toBe(true)
+    })
+  } finally {
+    client.release(true)
+  }
 })
 
 test('a bulk job skips the wait: others miss its write, unless they ask for latest, and its own session sees it', async () => {

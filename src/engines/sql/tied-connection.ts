@@ -15,7 +15,7 @@ import { NeedsPrimaryError } from './needs-primary-error.js'
 import { primaryReasonOf } from './primary-reason-of.js'
 import type { QueryOptions } from './query-options.js'
 import type { Input, NodeOf, SqlTypes, Values } from './sql-types.js'
-import type { SqlStatements } from './statements.js'
+import { isStream, type SqlStatements } from './statements.js'
 
 /** A lease whose `release` keeps the connection, and only notes whether it may be used again. */
 export type Kept<T extends SqlTypes> = T['lease'] & { isSpoiled: boolean }
@@ -202,7 +202,14 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
     const guarantee = tokenlessOf(scope, options)
     const step = { statement, standby, session: sessionOf(scope), scopes, writePolicy, cache, reason, guarantee, isOwn, canMove }
     const waits = text !== undefined && this.#statements.executor.commitWait !== undefined
-    return waits ? { ...step, onlySets: statement.onlyChangesSession, ...this.factsForCommitWait(classified, text) } : step
+    return waits
+      ? {
+          ...step,
+          isStream: isStream(sent.input),
+          onlySets: statement.onlyChangesSession,
+          ...this.factsForCommitWait(classified, text),
+        }
+      : step
   }
 }
 

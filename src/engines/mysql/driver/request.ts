@@ -13,6 +13,8 @@ export interface Request {
   readonly isSpent?: boolean
   /** Whether the caller gets the rows as they come, so that they cannot be discarded. Default false. */
   readonly isStream?: boolean
+  /** Makes a stream's rows wait for its end, if they are few. Call it before `send`. */
+  holdRows?(): void
 }
 
 /** What mysql2's promises resolve to. */

@@ -3,6 +3,7 @@ import { EventEmitter } from 'node:events'
 import { Readable, type ReadableOptions } from 'node:stream'
 import type { Connection, QueryOptions } from 'mysql2'
 import { inThisContext } from '../../sql/callers-context.js'
+import { HeldRows } from '../../sql/held-rows.js'
 import { breaksConnection } from '../driver/driver-errors.js'
 import type { Done, Request, Result } from '../driver/request.js'
 import { withRawValues } from '../statement/raw-values.js'
@@ -16,6 +17,7 @@ export const UNCACHED = Symbol('uncached')
 /** Pauses the connection that delivers a caller's rows, as long as it does so. */
 export class Flow {
   #isPaused = false
+  #deferred: Set<() => void> | undefined
   #connection: Connection | undefined
 
   pause(): void {
@@ -26,6 +28,14 @@ export class Flow {
   resume(): void {
     this.#isPaused = false
     this.#connection?.resume()
+    for (const goOn of this.#deferred ?? []) process.nextTick(goOn)
+    this.#deferred = undefined
+  }
+
+  /** Whether it is paused. If so, `goOn` is called when it resumes. */
+  defers(goOn: () => void): boolean {
+    if (this.#isPaused) this.#deferred = new Set(this.#deferred).add(goOn)
+    return this.#isPaused
   }
 
   follow(connection: Connection | undefined): void {
@@ -49,6 +59,7 @@ export class RoutedQuery extends EventEmitter implements Request {
   #emit: EventEmitter['emit'] | undefined
   /** The answers to writes. They are emitted when the session has the writes' position, or before further rows. */
   #headers: unknown[] | undefined
+  #held: HeldRows | undefined
 
   /** `args`: those of mysql2's method. */
   constructor(method: Method, [input, values, callback]: readonly unknown[], settings: Settings | undefined, flow?: Flow) {
@@ -71,6 +82,17 @@ export class RoutedQuery extends EventEmitter implements Request {
 
   get isStream(): boolean {
     return this.#callback === undefined
+  }
+
+  holdRows(): void {
+    const emit = this.#emit
+    if (emit === undefined || this.#held !== undefined) return
+    const held = new HeldRows(goOn => this.#flow?.defers(goOn) === true)
+    this.#held = held
+    this.#emit = (...args) => {
+      held.add(() => emit(...args))
+      return true
+    }
   }
 
   /** As in mysql2, `await` fails loudly. A query that somebody listens to may be the result of an async function. */
@@ -104,8 +126,7 @@ export class RoutedQuery extends EventEmitter implements Request {
 
   /** Tells the caller of the end of `work`, in the present context. `unheard` gets an error that nobody listens to. */
   follow(work: Promise<Result>, unheard?: (error: unknown) => void): this {
-    const end = (error: unknown, [rows, fields]: readonly unknown[] = []) => {
-      this.#emitHeaders()
+    const tell = (error: unknown, [rows, fields]: readonly unknown[] = []) => {
       if (this.#callback === undefined) {
         if (error && this.listenerCount('error') > 0) this.emit('error', error)
         else if (error) unheard?.(error)
@@ -113,6 +134,12 @@ export class RoutedQuery extends EventEmitter implements Request {
       else if (fields) this.#callback(null, rows, fields)
       else this.#callback(null, rows)
       this.emit('end')
+    }
+    const end = (error: unknown, result?: readonly unknown[]) => {
+      this.#emitHeaders()
+      if (this.#held === undefined) return tell(error, result)
+      this.#held.add(inThisContext(() => tell(error, result)))
+      this.#held.release()
     }
     // Outside the promise chain, an exception of the application is an uncaught one, as with the driver.
     work.then(

@@ -112,6 +112,8 @@ export class Statements extends SqlStatements<MysqlTypes> {
     if (statement.mayWrite && lease.writes !== undefined && this.executor.cluster.nodes.length > 1) {
       if (!lease.isLogged() || statement.words?.includes('sql_log_bin')) this.#unreplicated.noteUnlogged(statement)
     }
+    const mayCommit = lease.writes !== undefined && !guards && (statement.mayWrite || reachesCode !== false)
+    if (mayCommit && this.executor.commitWait !== undefined) request.holdRows?.()
     let before = lease.prepareFor(statement, reachesCode, user)
     if (guards && reachesCode !== false && !lease.checked.isReadOnly) {
       const unguarded = (error: unknown) => Promise.reject(isServerError(error) ? new PrimaryNeeded('needs-primary') : error)

@@ -25,12 +25,13 @@ interface Cursor {
  * After a failure of the cursor, its running read fails and its `close()` finishes. Call it before the cursor is sent.
  *
  * `commitsAtEnd`: the cursor may write outside a transaction, so its end is the commit. Then `close()` must not look like
- * a success: it fails, unless a running read has got the error.
+ * a success: it fails, unless a running read has got the error. And it finishes only when the cursor is told of its
+ * end, which commit wait holds. `pg-cursor` itself listens to the connection.
  */
 export function settleOnFailure(submittable: Submittable, commitsAtEnd: boolean): void {
   const cursor = (submittable.cursor ?? submittable) as Cursor
   if (!Array.isArray(cursor._queue) || typeof cursor.close !== 'function') return
-  const { handleError } = submittable
+  const { handleError, handleReadyForQuery } = submittable
   const { close } = cursor
   const closing = new Set<Callback>()
   let failure: { readonly forClose: unknown } | undefined
@@ -45,9 +46,15 @@ export function settleOnFailure(submittable: Submittable, commitsAtEnd: boolean)
     for (const callback of closing) setImmediate(finish, callback)
     handleError.call(submittable, error, connection)
   }
+  let mayFinish = !commitsAtEnd
+  submittable.handleReadyForQuery = connection => {
+    mayFinish = true
+    handleReadyForQuery.call(submittable, connection)
+    for (const callback of closing) setImmediate(finish, callback)
+  }
   const closeAndCall = (callback: Callback) => {
     closing.add(callback)
-    if (failure === undefined) close.call(cursor, () => finish(callback))
+    if (failure === undefined) close.call(cursor, () => mayFinish && finish(callback))
     else setImmediate(finish, callback)
   }
   cursor.close = callback => (callback ? closeAndCall(callback) : promisify(closeAndCall)())

@@ -2,6 +2,7 @@
 
 import type { EventEmitter } from 'node:events'
 import { hearInThisContext, inThisContext } from '../../sql/callers-context.js'
+import { HeldRows } from '../../sql/held-rows.js'
 import type { Connection } from './driver.js'
 import { isServerError } from './driver-errors.js'
 
@@ -112,6 +113,27 @@ export function whenSettled(connection: Connection, error: unknown, callback: ()
   }
   connection.on('drain', settled)
   connection.on('end', settled)
+}
+
+/** Makes the event `row` of the driver's own `Query` wait until the query is told of its end. Call it before it is sent. */
+export function holdRows(submittable: Submittable): void {
+  const query = submittable as Submittable & Partial<EventEmitter>
+  const { emit } = query
+  // A cursor commits only when its rows have been read.
+  if (emit === undefined || 'read' in query) return
+  const held = new HeldRows()
+  query.emit = (...args) => {
+    held.add(() => emit.apply(query, args))
+    return true
+  }
+  for (const name of ['handleError', 'handleReadyForQuery'] as const) {
+    const handle = query[name]
+    query[name] = (...args: unknown[]) => {
+      query.emit = emit
+      held.release()
+      Reflect.apply(handle, query, args)
+    }
+  }
 }
 
 interface Closeable {

@@ -9,7 +9,7 @@ import { settleOnFailure } from '../driver/cursor-failure.js'
 import { isPipelined, type QueryInput, send } from '../driver/driver.js'
 import { breaksConnection, isDriverTimeout, isServerError } from '../driver/driver-errors.js'
 import type { Reply } from '../driver/steps.js'
-import { type Submittable, sendSubmittable, whenSettled } from '../driver/submittable.js'
+import { holdRows, type Submittable, sendSubmittable, whenSettled } from '../driver/submittable.js'
 import { withSettings } from '../driver/with-settings.js'
 import type { PostgresTypes } from '../postgres-types.js'
 import { finish, Interrupt } from '../send/interrupt.js'
@@ -93,7 +93,8 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
     let tell = () => {}
     const failure = await this.stream(statement, async onEnd => {
       this.#note(classified)
-      const commitsAtEnd = !this.inTransaction && !classified.standby
+      const commitsAtEnd = this.inTransaction ? classified.statement.commits : !classified.standby
+      if (commitsAtEnd && this.#statements.executor.commitWait !== undefined) holdRows(submittable)
       settleOnFailure(submittable, commitsAtEnd)
       // The application hears of an error at once, before the stream has ended.
       const holdError = () => (commitsAtEnd ? this.#statements.executor.commitWait?.hold() : undefined)
