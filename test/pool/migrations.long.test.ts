@@ -3,7 +3,7 @@ import pg from 'pg'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, openWaiting, until } from '../support/database.js'
+import { openDatabase, openWaiting, until, warm } from '../support/database.js'
 import { knowsTable, withClient } from './setup.js'
 
 let cluster: Cluster
@@ -132,6 +132,19 @@ test('a lock on one view keeps no other name unknown, piles up no connections, a
   })
   expect(warnings.filter(message => message.includes('holds a lock'))).toHaveLength(1)
   await knowsTable(db, 'of_big')
+})
+
+test('a lock that blocks a hundred known views lets the other names be learnt again', async () => {
+  const views = Array.from({ length: 100 }, (_, at) => `big_${at}`)
+  await cluster.query('primary', views.map(name => `CREATE VIEW ${name} AS TABLE big`).join(';'))
+  await cluster.query('primary', 'CREATE VIEW of_notes AS TABLE notes')
+  await cluster.caughtUp()
+  db = await openDatabase(cluster, { guarantee: 'commit-wait' })
+  await warm(db, `SELECT FROM ${[...views, 'of_notes'].join(' UNION ALL SELECT FROM ')}`)
+  await duringLongMigration(async () => {
+    await db.pool.query('CREATE OR REPLACE VIEW of_notes AS SELECT * FROM notes WHERE true')
+    await until(async () => (await nodeFor('TABLE of_notes')) === 'replica-1', 'the free view is known', 30_000)
+  })
 })
 
 test('after DDL, a write has no tables as its scope until the catalog has been checked', async () => {

@@ -3,9 +3,12 @@
  * server may have one database for each tenant. So there is a limit, and clients come first. A catalog that gets no
  * connection is not certain, and the primary serves what depends on it.
  */
+
+import { lastRows } from '../../engines/postgres/connections/kept-plan.js'
 import { inDatabase } from '../../engines/postgres/driver/client-config.js'
-import { type Driver, OWN_TYPES } from '../../engines/postgres/driver/driver.js'
-import { type OwnQueryOptions, onOwnConnection } from '../../engines/postgres/driver/own-connection.js'
+import type { Driver } from '../../engines/postgres/driver/driver.js'
+import type { OwnQueryOptions } from '../../engines/postgres/driver/own-connection.js'
+import { SharedConnection } from '../../engines/postgres/driver/shared-connection.js'
 import type { AskCatalog } from '../../engines/postgres/statement/index.js'
 import type { ProxyDatabase } from './connector.js'
 import type { ProxyNode } from './engine.js'
@@ -29,7 +32,8 @@ export class CatalogConnections {
   readonly #limit: () => number
   /** By the name of the database. */
   readonly #kept = new Map<string, Kept>()
-  /** Look-ups take a connection each, and so run one at a time. */
+  /** The look-ups of all databases have one connection, and so run one at a time. */
+  #shared: { readonly name: string; readonly target: ProxyNode; readonly connection: SharedConnection } | undefined
   #lookUps: Promise<unknown> = Promise.resolve()
   #fullUntil = Number.NEGATIVE_INFINITY
   #hasWarned = false
@@ -49,24 +53,22 @@ export class CatalogConnections {
     return kept.connection.ask({ text }, TIMEOUT_MS)
   }
 
-  /** Runs `work` on a new connection. */
+  /** Runs `work` on the connection for look-ups. */
   lookUp<T>(name: string, target: ProxyNode, work: (ask: AskCatalog) => Promise<T>, timeoutMs: number, options: OwnQueryOptions) {
-    const done = this.#lookUps.then(() => {
-      const config = inDatabase(name, target.spec.clientConfig, this.#driver)
-      return onOwnConnection(
-        this.#driver,
-        config,
-        timeoutMs,
-        this.#database.clock,
-        client => work(async text => [await client.query({ text, types: OWN_TYPES })].flat().at(-1)!.rows),
-        options,
-      )
+    const done = this.#lookUps.then(async () => {
+      if (this.#shared?.name !== name || this.#shared.target !== target || !this.#shared.connection.isIdle) {
+        await this.#shared?.connection.rest()
+        const config = inDatabase(name, target.spec.clientConfig, this.#driver)
+        this.#shared = { name, target, connection: new SharedConnection(this.#driver, config, this.#database.clock) }
+      }
+      return this.#shared.connection.run(client => work(text => lastRows(client, text)), timeoutMs, options.signal)
     })
     this.#lookUps = done.catch(() => {})
     return done
   }
 
   close(name: string): void {
+    if (this.#shared?.name === name) void this.#shared.connection.rest()
     void this.#kept.get(name)?.connection.close()
     this.#kept.delete(name)
   }
@@ -75,6 +77,7 @@ export class CatalogConnections {
   async makeRoom(): Promise<boolean> {
     this.#fullUntil = this.#database.clock.now() + FULL_MS
     const closing = [...this.#kept.values()].map(({ connection }) => connection.close())
+    if (this.#shared?.connection.isIdle) closing.push(this.#shared.connection.rest())
     await Promise.all(closing)
     this.#kept.clear()
     return closing.length > 0

@@ -23,8 +23,9 @@ const FILTERED_MS = 1_000
 const UNFILTERED_MS = 10_000
 /** A list that is slow to read lasts longer. */
 const LASTS_PER_MS = 20
-/** How long after its question reads wait for a list that they need. */
-const AWAITED_MS = 1_000
+/** How long after its question reads wait for a list that they need. Then the primary serves. The first needs a connection. */
+const AWAITED_MS = 250
+const FIRST_AWAITED_MS = 1_000
 /** With more words of unlogged writes, every table counts. */
 const MAX_WORDS = 10_000
 
@@ -54,7 +55,12 @@ export class UnreplicatedTables {
 
   /** Whether a replica may lack rows of any table. */
   get exist(): boolean {
-    return this.#names.size > 0 || this.#isAllUnlogged || this.#listedReasons < this.#reasons
+    return this.#names.size > 0 || this.#isAnyTable
+  }
+
+  get #isAnyTable(): boolean {
+    const isLate = this.#reasons > 0 && this.#reading !== undefined && !this.#isAwaited
+    return this.#isAllUnlogged || this.#listedReasons < this.#reasons || isLate
   }
 
   get isDue(): boolean {
@@ -64,7 +70,7 @@ export class UnreplicatedTables {
   /** Whether the statement may read such a table. */
   areReadBy({ words }: Statement): boolean {
     if (!this.exist) return false
-    return this.#isAllUnlogged || this.#listedReasons < this.#reasons || (words?.some(word => this.#names.has(word)) ?? true)
+    return this.#isAnyTable || (words?.some(word => this.#names.has(word)) ?? true)
   }
 
   /** Reads the list. Returns a promise if a read should wait for it. It never rejects. */
@@ -113,9 +119,11 @@ export class UnreplicatedTables {
     const done = this.#read().then(() => {
       this.#reading = undefined
     })
-    this.#reading = settleWithin(this.#context.clock, AWAITED_MS, () => done).then(settled => {
-      if ('cause' in settled) this.#isAwaited = false
-    })
+    this.#reading = settleWithin(this.#context.clock, this.#hasListed ? AWAITED_MS : FIRST_AWAITED_MS, () => done).then(
+      settled => {
+        if ('cause' in settled) this.#isAwaited = false
+      },
+    )
   }
 
   async #read(): Promise<void> {

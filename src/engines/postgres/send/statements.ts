@@ -36,7 +36,7 @@ import { finishForError, Interrupt } from './interrupt.js'
 import { sendRead } from './read.js'
 import { sendDurably } from './remote-apply.js'
 import { commitIn, type Sendable, sendStatement } from './send.js'
-import { needsCatalog, waitsForCatalog } from './waits-for-catalog.js'
+import { catalogWaitMs, needsCatalog, waitsForCatalog } from './waits-for-catalog.js'
 
 type Pending = PendingStatement<PostgresTypes>
 
@@ -61,13 +61,17 @@ export class Statements extends SqlStatements<PostgresTypes> {
     this.#waitForCatalog = options.waitForCatalog ?? false
   }
 
-  /** A statement waits for the catalog only if the primary cannot serve it meanwhile. */
+  /** A statement waits for the catalog only briefly, if the primary can serve it meanwhile. */
   override readyFor(scope: Scope, text?: string, options = NO_OPTIONS, onReplica = false): Promise<void> | undefined {
     if (this.opening.isPending) return super.readyFor(scope, text, options)
     const { executor } = this
     const always = this.#waitForCatalog || onReplica
     if (!always && !needsCatalog(scope, options, executor)) return undefined
-    return this.classifier.ready(text, ({ statement }) => always || waitsForCatalog(statement, scope, options, executor))
+    return this.classifier.ready(
+      text,
+      ({ statement }) => always || waitsForCatalog(statement, scope, options, executor),
+      () => catalogWaitMs(scope, options, executor),
+    )
   }
 
   /** Without a connection, the search path is that of the connection by which Tidemark has read the catalog. */

@@ -7,10 +7,13 @@ import type { Statement } from '../statement/index.js'
 
 type Context = Pick<Executor, 'cluster' | 'ladder' | 'writePolicy' | 'commitWait'>
 
+/** Enough for a look-up on a server that is well. */
+const LOOK_UP_MS = 1_000
+
 /** Whether knowing the statement could change more than the clean-up of its connection. */
 export function needsCatalog(scope: Scope, options: QueryOptions, context: Context): boolean {
   const hasChoice = scope !== 'primary' && (context.cluster.nodes.length > 1 || context.cluster.primary === undefined)
-  return hasChoice || holdsWrites(scope, options, context)
+  return hasChoice || catalogWaitMs(scope, options, context) > 0
 }
 
 /** Whether this is a read that the primary cannot or must not serve in the meantime. */
@@ -18,12 +21,16 @@ export function waitsForCatalog({ kind, hint }: Statement, scope: Scope, options
   if (kind !== 'read') return false
   const ladder = options.ladder ?? (typeof scope === 'object' ? scope.ladder : undefined) ?? context.ladder
   const isForReplicas = options.on === 'replica' || hint === 'replica' || !ladder.some(rung => rung.fallback || rung.isAnyWay)
-  return isForReplicas || holdsWrites(scope, options, context) || context.cluster.primary?.reachable !== true
+  return isForReplicas || context.cluster.primary?.reachable !== true
 }
 
-/** A read that is not understood counts as a write. Under a write policy it would wait for replicas, and fail without them. */
-function holdsWrites(scope: Scope, options: QueryOptions, { writePolicy, commitWait, cluster }: Context): boolean {
+/**
+ * How long a read waits although the primary can serve it. A read that is not understood counts as a write, so it would be
+ * held, and under a write policy it could fail. To wait for longer than that hold would gain nothing.
+ */
+export function catalogWaitMs(scope: Scope, options: QueryOptions, { writePolicy, commitWait, cluster }: Context): number {
   const own = options.writePolicy ?? (typeof scope === 'object' ? scope.writePolicy : undefined)
-  if (own !== undefined) return own !== COMMITTED
-  return (writePolicy ?? COMMITTED) !== COMMITTED || (commitWait !== undefined && cluster.nodes.length > 1)
+  const policy = own ?? writePolicy ?? COMMITTED
+  if (policy !== COMMITTED) return Math.max(LOOK_UP_MS, policy.timeoutMs)
+  return own === undefined && cluster.nodes.length > 1 ? Math.min(LOOK_UP_MS, commitWait?.boundMs ?? 0) : 0
 }

@@ -1,5 +1,6 @@
 /** Decides whether a statement may run on a replica, by PostgreSQL's parser and by what is known of the catalog. */
 import { keepAliveFor } from '../../../core/support/keep-alive.js'
+import { settleWithin } from '../../../core/support/settle-within.js'
 import { CatalogWatch, type CatalogWatchOptions } from './catalog-watch.js'
 import type { Classified } from './classified.js'
 import {
@@ -18,6 +19,8 @@ import { ANY_USE } from './session-use.js'
 const WARN_AGAIN_MS = 60_000
 /** A statement waits for at most this many look-ups and checks. Some may have begun before it came. */
 const MAX_WAITS = 5
+/** How long a read that the primary can serve waits for a check of the fingerprint. */
+export const CHECK_WAIT_MS = 250
 
 const unknown = (reason: string): Classified => ({
   statement: unknownStatement(reason),
@@ -79,7 +82,7 @@ export class CatalogClassifier {
     const scopes = this.#options.tableScopes && isCertain && this.#watch.isPrimarys && path !== null ? anywhere.scopes : undefined
     const reachesCode = anywhere.reachesCode || (!isCertain && statement.relations.length > 0)
     const { onlyReads } = anywhere
-    const use = reachesCode === anywhere.reachesCode ? anywhere.use : ANY_USE
+    const use = reachesCode === anywhere.reachesCode ? anywhere.use : { ...ANY_USE, wasPlain: true }
     if (statement.hint !== undefined) {
       const standby = anywhere.verdict.allowed
       const { reason } = anywhere.verdict
@@ -112,10 +115,16 @@ export class CatalogClassifier {
    * Resolves when the catalog has been asked what this statement needs. `undefined`: there is nothing to wait for.
    * Never rejects.
    *
-   * With `forAll` false, only a read that may reach the application's code waits, and only for a check of the
-   * fingerprint: after DDL, or after an idle time. The primary could serve it instead, but may have fallen silent.
+   * With `forAll` false, the primary can serve meanwhile, so only these reads wait, and briefly:
+   *
+   * - One for which `limitMs` is not 0. If it was a plain read so far, it waits only for a check of the fingerprint.
+   * - One that may reach the application's code, for that check: after DDL, or after an idle time.
    */
-  ready(text: string | undefined, forAll: (known: ClassifiedStatement) => boolean): Promise<void> | undefined {
+  ready(
+    text: string | undefined,
+    forAll: (known: ClassifiedStatement) => boolean,
+    limitMs: () => number = () => 0,
+  ): Promise<void> | undefined {
     const known = text === undefined ? undefined : this.#parsed(text)
     if (known === undefined || !known.statement.hasNames) return undefined
     const isCovered = known.isCoveredBy(this.#watch.catalog)
@@ -125,10 +134,27 @@ export class CatalogClassifier {
       const learnt = this.#learn(known).then(() => this.#compared(known, forAll))
       return keepAliveFor(this.#options.clock, learnt)
     }
+    if (known.statement.kind !== 'read') return undefined
     const judged = isCovered ? known.judgedBy(this.#watch.catalog) : undefined
-    if (judged?.reachesCode !== true || !judged.verdict.allowed) return undefined
-    const checked = Promise.resolve(this.#options.wake?.()).then(() => this.#watch.check())
-    return keepAliveFor(this.#options.clock, checked)
+    if (isCovered) this.#watch.needed()
+    const ownMs = limitMs()
+    const waitMs = ownMs || (judged?.reachesCode && judged.verdict.allowed ? CHECK_WAIT_MS : 0)
+    if (waitMs === 0) return undefined
+    const waited = this.#waitBriefly(known, waitMs, ownMs > 0 && judged?.reachesCode !== false)
+    // The primary may have fallen silent.
+    return keepAliveFor(this.#options.clock, waited).then(() => (forAll(known) ? this.ready(text, forAll) : undefined))
+  }
+
+  /** The limit counts from the beginning of work that is under way. So work that hangs delays only the first reads. */
+  async #waitBriefly(known: ClassifiedStatement, limitMs: number, looksUp: boolean): Promise<void> {
+    await this.#options.wake?.()
+    const leftMs = limitMs - this.#watch.busyMs(looksUp)
+    if (leftMs > 0) await settleWithin(this.#options.clock, leftMs, () => (looksUp ? this.#learn(known) : this.#check()))
+  }
+
+  /** The first check may have begun before the last DDL. */
+  async #check(): Promise<void> {
+    for (let checks = 0; checks < 2 && !this.#watch.isCertain(); checks++) await this.#watch.check()
   }
 
   /** Whether a statement may write on another server. True as long as that is not known. */

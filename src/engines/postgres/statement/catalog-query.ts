@@ -1,5 +1,5 @@
 /** The SQL query that looks names up in PostgreSQL's catalog. The result tells which statements may run on a replica. */
-import { CATALOG_SETTINGS, EVERY, literal, type NameList, nameTables } from './name-list.js'
+import { catalogSettings, EVERY, literal, type NameList, nameTables } from './name-list.js'
 import { REMOTE, SEQUENCE, UNLOGGED } from './obstacles.js'
 import { familyFacts, type ScopeKind, scopeFacts } from './scope-query.js'
 import { searchPath } from './search-path.js'
@@ -124,8 +124,7 @@ const PARTS = `
  * **What the query does not check**, since only a superuser can create these things: input and output functions of
  * column types, support functions of operator classes and of table sampling, planner hooks.
  */
-export const catalogQuery = (names: NameList, withFamilies: boolean): string => `${CATALOG_SETTINGS}
-set local statement_timeout = '10s';
+export const catalogQuery = (names: NameList, withFamilies: boolean): string => `${catalogSettings({ statement_timeout: '10s' })}
 with recursive ${nameTables(names)},
 procs as materialized (select * from pg_proc where proname in (table used) and prokind <> 'p'),
 ops as materialized (select * from pg_operator where oprname in (table used)),

@@ -3,6 +3,7 @@ import { beforeAll, expect, test } from 'vitest'
 import { answer, newCluster } from '../../../../test/core/kit.js'
 import { VirtualClock } from '../../../core/support/virtual-clock.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
+import { CatalogClassifier } from './catalog-classifier.js'
 import { CatalogWatch } from './catalog-watch.js'
 import { SNAPSHOT_QUERY } from './fingerprint-query.js'
 import { type AskCatalog, loadParser, NameList } from './index.js'
@@ -29,7 +30,8 @@ function watchWith(takesMs: number) {
       return work(ask as AskCatalog)
     },
   } as unknown as PostgresNode
-  const watch = new CatalogWatch({ cluster, clock, nodes: () => [node], tableScopes: false, warn() {} })
+  const options = { cluster, clock, nodes: () => [node], tableScopes: false, warn() {} }
+  const watch = new CatalogWatch(options)
   const learn = async (name: string, meanwhile = async () => {}) => {
     watch.want(new NameList([name]))
     const done = watch.hurry()
@@ -38,7 +40,7 @@ function watchWith(takesMs: number) {
     await clock.advance(takesMs / 2)
     await done
   }
-  return { clock, server, watch, learn }
+  return { clock, options, server, watch, learn }
 }
 
 test('a check does not vouch for names whose look-up began before the DDL, and ended after the check', async () => {
@@ -69,6 +71,42 @@ test('the fingerprint is asked for only after a transaction has ended, or for ne
   expect([await askedByCheck(), await askedByCheck()]).toEqual([1, 0])
   await learn('second')
   expect([await askedByCheck(), await askedByCheck()]).toEqual([1, 0])
+})
+
+test('DDL causes no check until a read needs one', async () => {
+  const { clock, server, watch, learn } = watchWith(10)
+  await learn('first')
+  await watch.check()
+  const before = server.fingerprints
+  for (let xid = 2; xid < 50; xid++) {
+    server.snapshot = `${xid}:${xid}:`
+    watch.changed()
+    await clock.advance(1)
+    expect(watch.isCertain()).toBe(false)
+  }
+  expect(server.fingerprints).toBe(before)
+  watch.needed()
+  await clock.advance(1)
+  expect([watch.isCertain(), server.fingerprints]).toEqual([true, before + 1])
+})
+
+test('a look-up that hangs delays the first read by its limit, and later reads not at all', async () => {
+  const { clock, options } = watchWith(10_000)
+  const classifier = new CatalogClassifier(options)
+  const waitedMs = async (isAsked: boolean, forMs: number) => {
+    const since = clock.now()
+    const waited = classifier
+      .ready(
+        'TABLE notes',
+        () => isAsked,
+        () => 100,
+      )!
+      .then(() => clock.now() - since)
+    await clock.advance(forMs)
+    return waited
+  }
+  expect([await waitedMs(false, 500), await waitedMs(false, 500)]).toEqual([100, 0])
+  expect(await waitedMs(true, 9_000)).toBe(9_000)
 })
 
 test('knowledge that cannot be checked stops counting after a second', async () => {

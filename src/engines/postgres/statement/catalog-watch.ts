@@ -5,13 +5,14 @@
  * **Migrations.** Behind the monitor's question, Tidemark asks for the fingerprint of the objects that it knows. If
  * that has changed, it looks their names up again. Its knowledge is *certain* while a matching fingerprint is less
  * than a second old, and was asked for after the last DDL that went through this process. So a late or failed check
- * cannot make old knowledge count for longer.
+ * cannot make old knowledge count for longer. DDL causes no check by itself: an installer sends hundreds in a row.
  */
 import type { Cluster } from '../../../core/cluster/cluster.js'
 import type { Clock, Timer } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
+import { addBesideLocks, LOCK_NOT_AVAILABLE } from './beside-locks.js'
 import { codeOf } from './error-code.js'
-import { type AskCatalog, type Catalog, lookUp, NameList } from './index.js'
+import { type AskCatalog, type Catalog, NameList } from './index.js'
 import { type CheckedServer, Knowledge } from './knowledge.js'
 import { leavesMoreThan } from './reached-use.js'
 
@@ -27,11 +28,10 @@ const READING_SHARE = 0.1
 /** How much may go beyond that share: at the start, and after a migration. */
 const SPARE_READING_MS = 3_000
 const LOOK_UP_TIMEOUT_MS = 10_000
-/** The pauses after look-ups that have failed. The last one repeats. */
+/** The pauses after look-ups that have failed. The last one repeats. After a lock the second does, since other names wait. */
 const RETRY_PAUSES_MS = [0, 1_000, 2_000, 4_000]
 /** With more names, Tidemark forgets them all, and learns again those that are still in use. */
 const MAX_NAMES = 50_000
-const LOCK_NOT_AVAILABLE = '55P03'
 
 /** A server whose catalog can be read. */
 export interface CatalogSource extends CheckedServer {
@@ -72,6 +72,7 @@ export class CatalogWatch {
   /** The time at which the look-ups so far will be within their share again. */
   #withinShareAt = 0
   #isStopped = false
+  #learningSince = 0
 
   constructor(options: CatalogWatchOptions) {
     this.#options = options
@@ -107,7 +108,17 @@ export class CatalogWatch {
   /** To be called after DDL. */
   changed(): void {
     this.#changes++
-    void this.check()
+  }
+
+  /** To be called when a read lacks certainty. After DDL, the check then begins at once. */
+  needed(): void {
+    if (this.#known.changesSeen !== this.#changes) void this.check()
+  }
+
+  /** For how long the check has been under way, or with `orLookUp` the longer of both. 0: none is. */
+  busyMs(orLookUp: boolean): number {
+    const now = this.#options.clock.now()
+    return now - Math.min(this.#checking ? this.#askedAt : now, orLookUp && this.#learning ? this.#learningSince : now)
   }
 
   /** Asks for the fingerprint, unless it is being asked for. Never rejects. */
@@ -143,7 +154,7 @@ export class CatalogWatch {
   }
 
   #checkIfDue(now: number): void {
-    if (now - this.#askedAt >= this.#everyMs || this.#known.changesSeen !== this.#changes) void this.check()
+    if (now - this.#askedAt >= this.#everyMs) void this.check()
   }
 
   async #check(): Promise<void> {
@@ -154,7 +165,7 @@ export class CatalogWatch {
     this.#askedAt = asked.at
     if (source === undefined || catalog.names.size === 0) return
     if (!known.isOutdated) {
-      const matches = await known.matches(source).catch(() => undefined)
+      const matches = await known.matches(source, known.changesSeen !== asked.changes).catch(() => undefined)
       if (matches === undefined) return
       known.isOutdated = !matches
       known.checked = asked
@@ -179,6 +190,7 @@ export class CatalogWatch {
     if (this.#learning !== undefined || from === undefined) return this.#learning?.done ?? Promise.resolve()
     const { clock } = this.#options
     const begunAt = clock.now()
+    this.#learningSince = begunAt
     const stop = new AbortController()
     const done = inBackground(() => this.#read(from, stop.signal))
       .then(
@@ -214,7 +226,9 @@ export class CatalogWatch {
     if (known.isAllChecked || !isPrimary) known.changesBeforeUnchecked = isPrimary ? this.#changes : -1
     const hadObstacle = old.catalog.obstacle !== undefined
     const options = { signal, keepAlive: false }
-    const [refusal] = await from.askMany(ask => this.#addOrSplit(names, known, ask), LOOK_UP_TIMEOUT_MS, options)
+    const { clock, tableScopes } = this.#options
+    const work = (ask: AskCatalog) => addBesideLocks(names, part => known.add(part, ask, tableScopes), ask, clock)
+    const refusal = await from.askMany(work, LOOK_UP_TIMEOUT_MS, options)
     this.#known = known
     // Statements may have run the new code in the second before it was noticed.
     if (known !== old && (known.catalog.hasMoreCodeThan(old.catalog) || leavesMoreThan(known.catalog, old.catalog)))
@@ -225,28 +239,13 @@ export class CatalogWatch {
     if (refusal !== undefined) throw refusal
   }
 
-  /** A lock on one view must not keep other names unknown. Resolves to the errors of the names that were left out. */
-  async #addOrSplit(names: NameList, known: Knowledge, ask: AskCatalog): Promise<readonly unknown[]> {
-    try {
-      for (const { sum, objects } of await lookUp(names, known.catalog, ask, this.#options.tableScopes)) {
-        known.sum += BigInt(sum)
-        known.objects += objects
-      }
-      return []
-    } catch (error) {
-      // Class 22: the encoding of the database lacks a character of a name.
-      if (codeOf(error) !== LOCK_NOT_AVAILABLE && !codeOf(error).startsWith('22')) throw error
-      if (names.size === 1) return [error]
-      const [first, second] = names.halves()
-      return [...(await this.#addOrSplit(first, known, ask)), ...(await this.#addOrSplit(second, known, ask))]
-    }
-  }
-
   #failed(cause: unknown): void {
-    if (codeOf(cause) !== LOCK_NOT_AVAILABLE) this.#refusals++
-    this.#retryAt = this.#options.clock.now() + RETRY_PAUSES_MS[Math.min(this.#failures++, RETRY_PAUSES_MS.length - 1)]!
+    const isLocked = codeOf(cause) === LOCK_NOT_AVAILABLE
+    if (!isLocked) this.#refusals++
+    this.#retryAt =
+      this.#options.clock.now() + RETRY_PAUSES_MS[Math.min(this.#failures++, isLocked ? 1 : RETRY_PAUSES_MS.length - 1)]!
     if (this.#failures !== 2) return
-    const why = codeOf(cause) === LOCK_NOT_AVAILABLE ? 'a migration holds a lock on a view or a table' : (cause as Error).message
+    const why = isLocked ? 'a migration holds a lock on a view or a table' : (cause as Error).message
     this.#options.warn(`statements with new names run on the primary, because the catalog cannot be read: ${why}`, cause)
   }
 }

@@ -11,6 +11,8 @@ export interface Classified extends SqlClassified, SessionUse {
    * says. Default false.
    */
   readonly reachesCode?: boolean
+  /** Whether it reaches no code by what is known, and `reachesCode` is set only until the catalog is certain again. Default false. */
+  readonly wasPlain?: boolean
   /** `standby` and `state` hold only for connections with this search path. Default: for all connections. */
   readonly path?: SearchPath | undefined
 }

@@ -1,5 +1,5 @@
 /** The cheap queries that tell whether a migration has changed an object that statements use. */
-import { CATALOG_SETTINGS, EVERY, type NameList, nameTables } from './name-list.js'
+import { catalogSettings, EVERY, type NameList, nameTables } from './name-list.js'
 
 export interface FingerprintRow {
   readonly sum: string
@@ -33,10 +33,13 @@ const versionOfFunction = (id: string) => `(select p.xmin from pg_proc p where p
  * their row, too, and nothing that matters here. Temporary tables do not count, since they come and go all the time.
  * The name of each object's schema counts, since ALTER SCHEMA … RENAME changes no row of the object.
  */
-export const fingerprintQuery = (names: NameList): string => `${FINGERPRINT_SETTINGS} ${fingerprintSelect(names)}`
+export const fingerprintQuery = (names: NameList): string => `${catalogSettings(BY_BITMAP)} ${fingerprintSelect(names)}`
 
 /** A plain index scan would read a page again for each of its rows. A bitmap scan reads it once. */
-export const FINGERPRINT_SETTINGS = `${CATALOG_SETTINGS} set local enable_indexscan = off;`
+const BY_BITMAP = { enable_indexscan: 'off' }
+
+/** The monitor waits behind a check. So the check must end before the monitor gives the server up. */
+export const CHECK_SETTINGS = catalogSettings({ ...BY_BITMAP, statement_timeout: '500' })
 
 export const fingerprintSelect = (names: NameList): string => `
 with ${nameTables(names)},

@@ -1,11 +1,14 @@
 /** What Tidemark has read of PostgreSQL's catalog, and when that was last found to be true. */
 import type { Node } from '../../../core/cluster/node.js'
 import { Catalog } from './catalog.js'
-import { FINGERPRINT_SETTINGS, type FingerprintRow, fingerprintSelect, SNAPSHOT_QUERY } from './fingerprint-query.js'
+import type { AskCatalog } from './catalog-query.js'
+import { CHECK_SETTINGS, type FingerprintRow, fingerprintSelect, SNAPSHOT_QUERY } from './fingerprint-query.js'
+import { lookUp } from './look-up.js'
+import type { NameList } from './name-list.js'
 
 /** A query in two parts, so that the second can be prepared. */
 export interface CatalogQuery {
-  /** SET LOCAL statements, each with its semicolon. */
+  /** Statements that make local settings, each with its semicolon. */
   readonly settings: string
   readonly select: string
 }
@@ -43,19 +46,27 @@ export class Knowledge {
     return this.isAllChecked ? this.checked.changes : Math.min(this.checked.changes, this.changesBeforeUnchecked)
   }
 
+  /** Looks the names up. If it rejects, nothing has changed. */
+  async add(names: NameList, ask: AskCatalog, withFamilies: boolean): Promise<void> {
+    for (const { sum, objects } of await lookUp(names, this.catalog, ask, withFamilies)) {
+      this.sum += BigInt(sum)
+      this.objects += objects
+    }
+  }
+
   /**
    * Whether the server's fingerprint is still ours. Rejects if the server does not answer.
    *
    * The fingerprint is asked for only if a transaction has ended since it last matched. The snapshot comes first: a
    * commit between the two then changes the next snapshot. In the other order it would never be noticed.
+   * `isAfterDdl`: one has ended for certain.
    */
-  async matches(source: CheckedServer): Promise<boolean> {
+  async matches(source: CheckedServer, isAfterDdl = false): Promise<boolean> {
     const { sum, catalog } = this
     const { size } = catalog.names
-    // The monitor waits behind this query. So it must end before the monitor gives the server up.
-    const settings = `set local statement_timeout = 500; ${FINGERPRINT_SETTINGS}`
+    const settings = CHECK_SETTINGS
     const select = fingerprintSelect(catalog.names)
-    const [{ snapshot } = {}] = await source.askBehindMonitor<{ snapshot?: string }>(SNAPSHOT_QUERY)
+    const [{ snapshot } = {}] = isAfterDdl ? [] : await source.askBehindMonitor<{ snapshot?: string }>(SNAPSHOT_QUERY)
     const at = snapshot && `${source.node.incarnation} ${snapshot} ${size}`
     if (at !== undefined && at === this.#matchedAt) return true
     // Parsing and planning it cost the server more than running it.

@@ -59,5 +59,11 @@ export function nameTables({ used, written }: NameList): string {
  * Settings for a query of the catalog. With this search path, the query's own names mean built-in objects, and the SQL
  * that it returns names all other schemas. Compiling the query would take far longer than running it.
  * The query must give up behind a lock by itself: a server that waits for one does not notice that its client has gone.
+ * One statement makes them all.
  */
-export const CATALOG_SETTINGS = 'set local search_path = pg_catalog; set local jit = off; set local lock_timeout = 100;'
+export function catalogSettings(more: Readonly<Record<string, string>> = {}): string {
+  const all = Object.entries({ search_path: 'pg_catalog', jit: 'off', lock_timeout: '100', ...more })
+  return `select ${all.map(([name, value]) => `pg_catalog.set_config('${name}', '${value}', true)`).join(', ')};`
+}
+
+export const CATALOG_SETTINGS = catalogSettings()
