@@ -5,7 +5,7 @@ import type { Cluster } from '../../src/testing/cluster.js'
 
 interface Address {
   /** The node whose server new connections reach. */
-  leadsTo: string
+  leadsTo: () => string
   readonly server: Server
   readonly sockets: Set<Socket>
 }
@@ -18,13 +18,13 @@ export class Addresses {
     this.#cluster = cluster
   }
 
-  /** Opens an address that leads to the node, and returns its URL. */
-  async open(node: string): Promise<string> {
+  /** Opens an address, and returns its URL. By default it leads to the node of its name. */
+  async open(node: string, leadsTo = () => node): Promise<string> {
     const server = createServer({ noDelay: true }, client => this.#forward(client, address))
-    const address: Address = { leadsTo: node, server, sockets: new Set() }
+    const address: Address = { leadsTo, server, sockets: new Set() }
     this.#byNode.set(node, address)
     await once(server.listen(0, '127.0.0.1'), 'listening')
-    return Object.assign(new URL(this.#cluster.url(node)), { port: (server.address() as AddressInfo).port }).href
+    return Object.assign(new URL(this.#cluster.url(leadsTo())), { port: (server.address() as AddressInfo).port }).href
   }
 
   /** From now on, each of the two addresses leads where the other one did. */
@@ -46,7 +46,7 @@ export class Addresses {
   }
 
   #forward(client: Socket, { leadsTo, sockets }: Address): void {
-    const { hostname, port } = new URL(this.#cluster.url(leadsTo))
+    const { hostname, port } = new URL(this.#cluster.url(leadsTo()))
     const server = connect({ host: hostname, port: Number(port), noDelay: true })
     sockets.add(client)
     client.on('close', () => sockets.delete(client))

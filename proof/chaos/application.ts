@@ -34,6 +34,7 @@ export type Flaw = (typeof FLAWS)[number]
 
 export interface ApplicationConfig {
   readonly nodes: readonly VerifiedNode[]
+  readonly authority?: string | undefined
   readonly secret: string
   readonly preset: PresetName
   readonly lostWrites: LostWrites
@@ -57,6 +58,7 @@ export async function startApplication(config: ApplicationConfig): Promise<() =>
   const db = await engine.open({
     ...TIME_OUTS,
     nodes: config.nodes,
+    ...(config.authority && { authority: config.authority }),
     secret: config.secret,
     preset: config.preset,
     lostWrites: config.lostWrites,
@@ -73,6 +75,7 @@ export async function startApplication(config: ApplicationConfig): Promise<() =>
     pool: { max: 4, timeoutMs: TIMEOUT_MS, driverOptions: DIALECTS[engine.name].timeOut?.(TIMEOUT_MS) ?? {} },
     logger: { warn: () => {} },
   })
+  if (config.authority && !('authority' in db && db.authority)) throw new Error('the engine has ignored the authority')
   const stop = await serve(config.port, new Application(engine, db, store!, config.flaw).routes())
   return async () => {
     await stop()

@@ -31,6 +31,7 @@ Options:
   --engine <name>  postgres (default), mysql or mariadb
   --apply <how>    With mysql and mariadb: replicas apply the log serial (default) or parallel
   --proxy          The applications use plain pg clients, write through one proxy and read through another
+  --authority      The applications follow an address that leads to the primary, instead of choosing by themselves
   --regions        Three regions that take writes, and users who travel between them. With --minutes, --seed and --faults:
                    ${REGION_FAULTS.slice(0, 6).join(', ')},
                    ${REGION_FAULTS.slice(6).join(', ')}
@@ -57,6 +58,7 @@ function start(args: readonly string[], terminal: Terminal): Promise<number> {
     engine: { type: 'string' },
     apply: { type: 'string' },
     proxy: { type: 'boolean' },
+    authority: { type: 'boolean' },
     regions: { type: 'boolean', default: false },
     json: { type: 'boolean', default: false },
   })
@@ -64,10 +66,17 @@ function start(args: readonly string[], terminal: Terminal): Promise<number> {
   const minutes = /^\d{1,4}(\.\d{1,4})?$/.test(values.minutes) ? Number(values.minutes) : Number.NaN
   if (!(minutes > 0)) throw new UsageError(`--minutes must be a number above 0, not '${values.minutes}'`)
   const ms = minutes * 60_000
-  const { json, rounds, flaw, proxy } = values
+  const { json, rounds, flaw, proxy, authority } = values
   const seed = wholeNumber('--seed', values.seed, 1, 0, 2 ** 31)
   if (values.regions) {
-    for (const [option, value] of Object.entries({ rounds, flaw, proxy, engine: values.engine, apply: values.apply })) {
+    for (const [option, value] of Object.entries({
+      rounds,
+      flaw,
+      proxy,
+      authority,
+      engine: values.engine,
+      apply: values.apply,
+    })) {
       if (value !== undefined) throw new UsageError(`--${option} is of no use with --regions`)
     }
     return runRegionsCommand({ durationMs: ms, seed, faults: faultsOf(values.faults, REGION_FAULTS), json }, terminal)
@@ -77,6 +86,7 @@ function start(args: readonly string[], terminal: Terminal): Promise<number> {
   if (proxy && flaw !== undefined && flaw !== 'unfenced') throw new UsageError('with --proxy, the only flaw is unfenced')
   const settings = {
     proxy: proxy === true,
+    authority: authority === true,
     engine,
     apply: applyOption(values.apply, engine),
     length: rounds === undefined ? { ms } : { rounds: wholeNumber('--rounds', rounds, 1, 1, 1_000_000) },

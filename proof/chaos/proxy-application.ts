@@ -19,12 +19,13 @@ const CLIENT_TIMEOUT_MS = 2 * TIMEOUT_MS
 
 /** Starts the proxy and the application. Returns the function that stops both, after they have answered running requests. */
 export async function startProxyApplication(
-  { nodes, port, flaw }: ApplicationConfig,
+  { nodes, authority, port, flaw }: ApplicationConfig,
   ports: NonNullable<ApplicationConfig['proxyPorts']>,
 ): Promise<() => Promise<void>> {
   const proxy = await startProxy({
     ...TIME_OUTS,
     nodes: nodes.map(({ url }) => url),
+    ...(authority && { authority }),
     port: ports.own,
     commitWaitMs: COMMIT_WAIT_MS,
     logger: { warn: () => {} },

@@ -30,6 +30,8 @@ export interface ChaosOptions {
   readonly faults?: readonly FaultKind[]
   /** Whether the applications use plain `pg` clients and `tidemark proxy`. Default false. */
   readonly proxy?: boolean
+  /** Whether the routers follow an authority: an address that leads to the primary, and shares its faults. Default false. */
+  readonly authority?: boolean
   readonly flaw?: Flaw | undefined
   readonly signal?: AbortSignal | undefined
   onProgress?(progress: Progress): void
@@ -77,7 +79,8 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRun> {
     await cluster.caughtUp()
     const urlOf = (name: string) => (kinds.includes('moveAddress') ? addresses.open(name) : cluster.url(name))
     const nodes = await Promise.all(cluster.nodes.map(async name => ({ name, url: await urlOf(name) })))
-    routers = await startRouters({ nodes, secret: randomBytes(32).toString('base64url'), flaw }, client, proxy)
+    const authority = options.authority ? await addresses.open('authority', () => cluster.primary) : undefined
+    routers = await startRouters({ nodes, authority, secret: randomBytes(32).toString('base64url'), flaw }, client, proxy)
     const trace = new Trace()
     const counted = new Map<CountedFault, number>(kinds.map(kind => [kind, 0]))
     const scene: Scene = {
