@@ -6,6 +6,7 @@
  * operator locks a user out there.
  */
 import type { Node } from '../../core/cluster/node.js'
+import { CHECK_WAIT_MS } from '../../engines/postgres/statement/catalog-classifier.js'
 import type { ServerConnection } from '../backend/server-connection.js'
 import { Step } from '../backend/step.js'
 import { COMMIT_WAIT } from '../sql/own-settings.js'
@@ -212,8 +213,8 @@ export class Router {
     const { context, state } = this.#client
     for (const { shape } of request) {
       // A read that replicas have served waits for a check of the catalog, as after an idle time.
-      const waitsAlways = () => context.waitForCatalog || state.classify(shape!.text).standby
-      await state.catalog.classifier.ready(shape?.text, waitsAlways)
+      const limitMs = () => (state.classify(shape!.text).standby ? CHECK_WAIT_MS : 0)
+      await state.catalog.classifier.ready(shape?.text, () => context.waitForCatalog, limitMs)
     }
     let found = obstacleTo(request, this.#client)
     if (!Array.isArray(found)) return found

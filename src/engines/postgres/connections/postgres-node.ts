@@ -7,11 +7,13 @@ import type { Caller } from '../../../core/fairness/fair-queue.js'
 import { PoolTurns } from '../../../core/fairness/pool-turns.js'
 import type { Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
+import { keepAliveFor } from '../../../core/support/keep-alive.js'
 import type { PostgresNodeSpec } from '../config.js'
 import { type Driver, destroy, OWN_TYPES, processIdOf, send, sendAndWait } from '../driver/driver.js'
 import { connectTimedOut } from '../driver/driver-errors.js'
 import { type OwnQueryOptions, onOwnConnection } from '../driver/own-connection.js'
 import { requestCancel } from '../driver/request-cancel.js'
+import { SharedConnection } from '../driver/shared-connection.js'
 import { isFlushed } from '../server/flushed-lsn.js'
 import { observationOf, type PositionRow } from '../server/position-query.js'
 import type { AskCatalog, CatalogQuery } from '../statement/index.js'
@@ -55,6 +57,7 @@ export class PostgresNode implements EngineNode<Lease> {
   readonly #monitor: MonitorConnection
   readonly #decisions: DecisionKeeper
   readonly #prober: Prober
+  readonly #lookUps: SharedConnection
 
   constructor(spec: PostgresNodeSpec, cluster: Cluster, driver: Driver, clock: Clock, connectTimeoutMs: number) {
     this.spec = spec
@@ -82,6 +85,7 @@ export class PostgresNode implements EngineNode<Lease> {
     this.#decisions = new DecisionKeeper(this.node, cluster, driver, spec.clientConfig, clock)
     this.#monitor = new MonitorConnection(spec, driver, context)
     this.#prober = new Prober({ ...context, monitor: this.#monitor, hasMonitorUser, settings })
+    this.#lookUps = new SharedConnection(driver, spec.clientConfig, clock)
     this.node.connectionsFor = () => this.pool.options.max
   }
 
@@ -200,6 +204,7 @@ export class PostgresNode implements EngineNode<Lease> {
 
   rest(): void {
     this.#prober.rest()
+    void this.#lookUps.rest()
   }
 
   decide(decision: Omit<Decision, 'node'>, timeoutMs: number): Promise<boolean> {
@@ -211,13 +216,14 @@ export class PostgresNode implements EngineNode<Lease> {
    * with the error, or at the deadline.
    */
   ask<R extends pg.QueryResultRow>(text: string, timeoutMs: number): Promise<R[]> {
-    return this.askMany(async ask => [...(await ask<R>(text))], timeoutMs)
+    const work = async (client: pg.Client) => [...(await lastRows<R>(client, text))]
+    return onOwnConnection(this.#driver, this.spec.clientConfig, timeoutMs, this.#clock, work)
   }
 
-  /** As {@link ask}, for several queries on one connection. */
+  /** As {@link ask}, for several queries, on a connection that calls in quick succession share. */
   askMany<T>(work: (ask: AskCatalog) => Promise<T>, timeoutMs: number, options?: OwnQueryOptions): Promise<T> {
-    const onClient = (client: pg.Client) => work(text => lastRows(client, text))
-    return onOwnConnection(this.#driver, this.spec.clientConfig, timeoutMs, this.#clock, onClient, options)
+    const done = this.#lookUps.run(client => work(text => lastRows(client, text)), timeoutMs, options?.signal)
+    return options?.keepAlive === false ? done : keepAliveFor(this.#clock, done)
   }
 
   /**
@@ -331,6 +337,7 @@ export class PostgresNode implements EngineNode<Lease> {
   close(): Promise<void> {
     this.#monitor.close()
     this.#decisions.close()
+    void this.#lookUps.rest()
     this.#closed ??= Promise.all([this.#connections, ...this.#own.values()].map(each => each.close())).then(() => {})
     return this.#closed
   }
