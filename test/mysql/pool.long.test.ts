@@ -286,6 +286,7 @@ describeEachFlavor('the pool', flavor => {
         await connection.query("SELECT connection_id(), 'secret'")
         expect(await one(connection, WHERE)).toBe('primary')
         await connection.query('ROLLBACK TO s')
+        await expect(connection.query('SET TRANSACTION READ WRITE')).rejects.toMatchObject({ errno: 1568 })
         await expect(connection.query(ADD, ['refused'])).rejects.toMatchObject({ errno: 1792 })
       })
       expect(db.reasons()).toContainEqual({ text: 'SELECT connection_id(), ?', reason: 'primary-only', count: 1 })

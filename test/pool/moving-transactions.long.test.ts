@@ -83,6 +83,18 @@ describe('its local settings travel', () => {
   })
 })
 
+test.each([
+  'set transaction read write',
+  'set transaction_read_only = off',
+  'begin read write',
+  'set transaction isolation level serializable',
+  'set transaction deferrable',
+])('after a read, it refuses: %s', async text => {
+  const { client } = await begun()
+  await expect(client.query(text)).rejects.toMatchObject({ code: '25001' })
+  await client.query('rollback')
+})
+
 describe('it moves', () => {
   test.each([
     ['select pg_advisory_xact_lock(1)', 'primary-only'],

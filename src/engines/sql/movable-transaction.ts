@@ -84,6 +84,7 @@ export class MovableTransaction<T extends SqlTypes> {
     const options = { signal: next.options.signal }
     for (const statement of isEnd ? this.#carried.slice(0, 1) : this.#carried)
       await primary.query({ ...statement, scope: 'primary', options, reason, isOwn: true })
+    if (this.#hasRead && !isEnd) await primary.fixModes(options)
   }
 
   /** After a failover, the new primary may lack commits that the replica has shown. */

@@ -112,6 +112,9 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
     return statement
   }
 
+  /** Makes the server refuse another access mode or isolation level, as after a read. MySQL does so from BEGIN on. */
+  async fixModes(_options: QueryOptions): Promise<void> {}
+
   /**
    * Whether a statement may be sent on this connection. The primary takes every statement. A replica takes reads, and
    * statements about the open transaction.

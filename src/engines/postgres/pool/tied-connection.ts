@@ -78,6 +78,12 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
     return effect === 'sets' ? byValues(statement, async asked => (await this.query(asked, true)).result) : copyOf(statement)
   }
 
+  /** PostgreSQL fixes them at the first snapshot. */
+  override async fixModes(options: ClientStatement<PostgresTypes>['options']): Promise<void> {
+    const classified = this.#statements.classify('SELECT')
+    await this.query({ input: 'SELECT', values: undefined, classified, scope: 'primary', options, isOwn: true })
+  }
+
   override read(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
     const { classified, options } = statement
     this.#mayHoldLock ||= takesLock(classified.statement)
