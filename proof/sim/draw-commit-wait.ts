@@ -5,6 +5,7 @@
 import { CLOCK_MARGIN } from '../../src/core/in-sync/entry.js'
 import { drawSchedule } from './draw-schedule.js'
 import { REPLICA_FIRST } from './final-reads.js'
+import { drawPages } from './pages.js'
 import { Random } from './random.js'
 import type { Fault, HeldWriteStep, Schedule, Step, World } from './schedule.js'
 import { drawLadder } from './strategies.js'
@@ -35,6 +36,7 @@ export function drawCommitWait(seed: number, ops: number): Schedule {
   const episodes = new Episodes(random, world)
   for (let at = random.around(100); at < ordinary.endMs; at += random.around(200)) episodes.draw(at)
   for (const step of steps) if (step.kind === 'fault') episodes.during(step.at, step.fault)
+  steps.push(...drawPages(seed, episodes.steps))
   episodes.drawAlone(ordinary.endMs + QUIET_AFTER_MS)
   const all = [...steps, ...episodes.steps].sort((a, b) => a.at - b.at)
   return { seed, world, steps: all, endMs: Math.max(ordinary.endMs, all.at(-1)?.at ?? 0) + 1 }

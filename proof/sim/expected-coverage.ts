@@ -32,6 +32,7 @@ const LATEST = [
 const COMMIT_WAIT = [
   'single write, ok', 'single write, unknown', 'transaction write, ok', 'rollback write, failed', 'skipped write, ok', 'replica served',
   'replica served a session', 'replica served, with numbered commits', 'replica served in a world with a promotion',
+  'caller stayed', 'caller moved',
 ].map(each => `commit wait: ${each}`) // biome-ignore format: a list of words
 
 const NUMBERED = ['fault lose-tail', 'numbered: number used again, and seen', 'numbered: replica skips a commit']

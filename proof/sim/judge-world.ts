@@ -4,6 +4,7 @@ import type { HistoryRecord } from '../../src/testing/history/record.js'
 import { isExcused, withoutSilentLosses } from './excuses.js'
 import { judgeErrors } from './held-writes.js'
 import { judgeDiverged, judgeOperations, judgeOwnCaches, judgeServers } from './own-rules.js'
+import { judgePages } from './pages.js'
 import { type Noted, recordOf } from './recorder.js'
 import type { SimWorld } from './sim-world.js'
 import { Truth } from './truth.js'
@@ -26,6 +27,7 @@ export async function judgeWorld(world: SimWorld): Promise<readonly HistoryRecor
   if (plan.commitWait !== undefined) countCommitWait(world, operations)
   else if (plan.latest !== undefined) countLatest(world, operations)
   if (plan.commitWait !== undefined) judgeErrors(facts, violations)
+  judgePages(facts, violations)
   judgeOperations(facts, plan.quorums, violations)
   world.fills.judge(facts, violations)
   judgeOwnCaches(operations, violations)

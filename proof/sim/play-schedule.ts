@@ -8,6 +8,7 @@ import { writeAndLook } from './held-writes.js'
 import { judgeWorld } from './judge-world.js'
 import { observeEvents } from './observe-events.js'
 import { readSessionless, writeOutside } from './outsiders.js'
+import { readPage } from './pages.js'
 import { request } from './requests.js'
 import { mendAll } from './roles.js'
 import type { Schedule } from './schedule.js'
@@ -75,6 +76,7 @@ async function play({ steps, endMs }: Schedule, world: SimWorld): Promise<void> 
       if (step.kind === 'request') begin(request(step, world))
       else if (step.kind === 'outside-write') begin(writeOutside(step, world))
       else if (step.kind === 'sessionless-read') begin(readSessionless(step, world))
+      else if (step.kind === 'page') begin(readPage(step, world))
       else if (step.kind === 'held-write') begin(writeAndLook(step, world))
       else begin(applyFault(step.fault, world))
     })

@@ -49,6 +49,8 @@ export interface Noted {
   primaries?: readonly string[]
   /** The client has no session. If it writes, it uses no router. */
   outside?: boolean
+  /** The earlier reads of the same page. */
+  earlier?: readonly Noted[]
 }
 
 /** One value, and the operation that wrote it. */
@@ -84,6 +86,7 @@ const UNTOLD: ReadonlySet<keyof Noted> = new Set([
   'served',
   'primaries',
   'outside',
+  'earlier',
   'unpinnedBehind',
   'overlooked',
   'unheard',

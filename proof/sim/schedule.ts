@@ -101,7 +101,17 @@ export interface DevicePlan {
   readonly guarantee: Guarantee
 }
 
-export type Step = RequestStep | FaultStep | OutsideWriteStep | SessionlessReadStep | HeldWriteStep
+export type Step = RequestStep | FaultStep | OutsideWriteStep | SessionlessReadStep | HeldWriteStep | PageStep
+
+/** Reads of one session with commit wait, one after the other. Each tries one of `servers` first; a number names a node. */
+export interface PageStep {
+  readonly kind: 'page'
+  readonly at: number
+  readonly router: number
+  readonly keys: readonly string[]
+  readonly pauseMs: number
+  readonly servers: readonly ('any' | 'primary' | number)[]
+}
 
 /** A write of a router with commit wait. When it has been answered, the router `reader` reads the keys. */
 export interface HeldWriteStep {

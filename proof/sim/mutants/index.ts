@@ -1,4 +1,5 @@
 import { AUTHORITY_MUTANTS } from './authority.js'
+import { CALLER_MUTANTS } from './callers.js'
 import { COMMIT_WAIT_MUTANTS } from './commit-wait.js'
 import { ENGINE_MUTANTS } from './engine.js'
 import { LATEST_MUTANTS } from './latest.js'
@@ -19,6 +20,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ENGINE_MUTANTS,
   ...LATEST_MUTANTS,
   ...COMMIT_WAIT_MUTANTS,
+  ...CALLER_MUTANTS,
   ...TRANSACTION_MUTANTS,
   ...NUMBERED_MUTANTS,
 ]

@@ -1,0 +1,19 @@
+/** Mutants of the rule that one caller's reads never go backwards. */
+import type { Edit, Mutant } from './mutant.js'
+
+function mutant(name: string, breaks: string, edit: Edit): Mutant {
+  return { name: `caller-${name}`, breaks, edits: [edit], focus: { commitWait: true } }
+}
+
+export const CALLER_MUTANTS: readonly Mutant[] = [
+  mutant('changes-freely', 'a caller prefers its replica, but may use any server that satisfies the fence', {
+    file: 'src/core/execution/reads.js',
+    find: '!callers.allows(visit, source)',
+    replace: 'false',
+  }),
+  mutant('trusts-an-earlier-position', 'a position from before an answer counts as including that answer', {
+    file: 'src/core/execution/callers.js',
+    find: 'this.#queries.upcoming',
+    replace: '{ position: this.#queries.known }',
+  }),
+]
