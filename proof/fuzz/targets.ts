@@ -22,4 +22,5 @@ export const TARGETS: readonly TargetSource[] = [
   { name: 'wire', open: async () => wireTarget() },
   { name: 'proxy', open: () => openProxyTarget() },
   { name: 'differential', open: () => openDifferentialTarget() },
+  { name: 'differential-commit-wait', open: () => openDifferentialTarget(true) },
 ]

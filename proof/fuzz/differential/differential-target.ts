@@ -10,26 +10,30 @@ import { Stage } from './stage.js'
 const SHRINKING_MS = 90_000
 
 /** Whole sessions through the proxy, beside direct ones. A case is the seed of a scenario. `undefined` without PostgreSQL. */
-export async function openDifferentialTarget(): Promise<Target<number> | undefined> {
-  const stage = await Stage.open().catch(error => {
+export async function openDifferentialTarget(hasCommitWait = false): Promise<Target<number> | undefined> {
+  const draw = (seed: number): Scenario => {
+    const drawn = drawScenario(seed)
+    return hasCommitWait ? { ...drawn, options: { ...drawn.options, guarantee: 'commit-wait' } } : drawn
+  }
+  const stage = await Stage.open(hasCommitWait ? 2 : 1).catch(error => {
     if (!(error instanceof MissingPeerError)) throw error
   })
   if (stage === undefined) return undefined
   const seen = new Tally()
   let last: Difference | undefined
   return {
-    name: 'differential',
+    name: hasCommitWait ? 'differential-commit-wait' : 'differential',
     seen,
     turns: 5,
     deadlineMs: 600_000,
     cases: fc.noShrink(fc.noBias(fc.nat())),
     async check(seed) {
-      const scenario = drawScenario(seed)
+      const scenario = draw(seed)
       last = undefined
       last = await play(stage, scenario, seen)
       return last && findingOf(scenario, last)
     },
-    reduce: async seed => last && findingOf(...(await reduce(stage, drawScenario(seed), last))),
+    reduce: async seed => last && findingOf(...(await reduce(stage, draw(seed), last))),
     close: () => stage.close(),
   }
 }

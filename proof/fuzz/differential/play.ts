@@ -264,8 +264,9 @@ class Player {
         this.#seen.count(isSurvivor ? 'statements after a restart' : 'statements')
         if (!/^select (?!set_config)/.test(statement.text)) continue
         const node = sent.findLast(({ text, isRun }) => isRun && text.includes(textOf(form, statement)))?.node
-        this.#seen.count(node === 'replica-1' ? 'reads on the replica' : 'reads on the primary')
-        if (node !== 'replica-1') continue
+        this.#seen.count(node !== 'primary' ? 'reads on the replica' : 'reads on the primary')
+        if (node === 'primary') continue
+        if (node === 'replica-2') this.#seen.count('reads on the second replica')
         if (isInTransaction) this.#seen.count('reads on the replica in a transaction')
         if (TENANT_READS.includes(statement)) this.#seen.count("reads on the replica of a tenant's rows")
       }

@@ -12,7 +12,7 @@ import { ROLES, SCHEMA, STORED } from './schema.js'
 import { OTHER_SETTINGS } from './statements.js'
 import { Tap } from './tap.js'
 
-type Place = 'oracle' | 'primary' | 'replica-1'
+type Place = 'oracle' | 'primary' | `replica-${number}`
 
 const SETTINGS = { autovacuum: 'off', TimeZone: 'UTC', jit: 'off' }
 const REPLICA = 'replica-1'
@@ -39,9 +39,10 @@ export class Stage {
     this.#oracle = oracle
   }
 
-  static async open(): Promise<Stage> {
+  /** The operator disturbs only the first replica. So a second one is often ahead of it, and has other settings. */
+  static async open(replicas = 1): Promise<Stage> {
     const options = { settings: SETTINGS, startTimeoutMs: 3 * PATIENCE_MS }
-    const stage = new Stage(await startCluster({ ...options, replicas: 1 }), await startCluster({ ...options, replicas: 0 }))
+    const stage = new Stage(await startCluster({ ...options, replicas }), await startCluster({ ...options, replicas: 0 }))
     for (const node of stage.#cluster.nodes) stage.urls.push(await stage.tap.before(node, stage.#cluster.url(node)))
     await stage.#onBoth(ROLES)
     const names = OTHER_SETTINGS.map(([name]) => name).join()
@@ -58,7 +59,7 @@ export class Stage {
   /** Takes back all that a scenario has done. */
   async reset(): Promise<void> {
     await this.#setReplay('prompt')
-    for (const place of ['oracle', 'primary', REPLICA] as const) {
+    for (const place of ['oracle', ...this.#nodes] as const) {
       await this.#run(place, "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'app'")
       for (const name of this.#altered) await this.#run(place, `alter system reset ${name}`)
       if (this.#altered.size > 0) await this.#reload(place)
@@ -76,7 +77,7 @@ export class Stage {
       this.#altered.add(step.name)
       const value = step.name === 'search_path' ? step.value : `'${step.value}'`
       const places: Place[] = step.on === 'replica' ? [REPLICA] : ['oracle', 'primary']
-      for (const place of step.on === 'both' ? [...places, REPLICA as Place] : places) {
+      for (const place of step.on === 'both' ? (['oracle', ...this.#nodes] as const) : places) {
         await this.#run(place, `alter system set ${step.name} = ${value}`)
         await this.#reload(place)
       }
@@ -99,7 +100,7 @@ export class Stage {
   async untilAsleep(side: 'direct' | 'proxied', isOver: () => boolean): Promise<void> {
     const asleep = "select from pg_stat_activity where usename = 'app' and wait_event = 'PgSleep'"
     while (!isOver()) {
-      for (const place of side === 'direct' ? (['oracle'] as const) : (['primary', REPLICA] as const)) {
+      for (const place of side === 'direct' ? (['oracle'] as const) : this.#nodes) {
         if ((await this.#run(place, asleep)).length > 0) return
       }
       await sleep(2)
@@ -110,6 +111,10 @@ export class Stage {
     this.tap.close()
     for (const operator of this.#operators.values()) operator.server.socket.destroy()
     await Promise.all([this.#cluster.close(), this.#oracle.close()])
+  }
+
+  get #nodes(): readonly Place[] {
+    return this.#cluster.nodes as readonly Place[]
   }
 
   #urlOf(place: Place): string {
