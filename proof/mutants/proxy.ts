@@ -106,6 +106,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
     ['snapshot-moves', 'return isFit ?', 'return true ?', rules('no replica is tried for a transaction that keeps its snapshot')],
   ]),
   ...mutantsOf('src/proxy/client/read-scope.ts', [
+    ['token-overrides-latest', "own === 'latest'", 'false', commitWait('tokens give way to a latest that the client has set')],
     [
       'no-fence',
       "? named : 'latest'",
@@ -122,7 +123,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/proxy/client/replica-read.ts', [
     [
       'transaction-changes-replica',
-      ': client.transaction.lastRead',
+      ': client.bookmarks.of(scope)',
       ': undefined',
       rules('with eventual, a transaction stays on its replica'),
     ],
@@ -203,8 +204,8 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/proxy/client/primary-request.ts', [
     [
       'back-from-primary',
-      'transaction.lastRead = primary',
-      '{}',
+      'if (showsData)',
+      'if (false)',
       commitWait('commit wait a transaction that has read on the primary does not go back in time'),
     ],
     ['lock-does-not-pin', 'if (pins) transaction.leave()', '', pinned('with a table lock')],
@@ -216,6 +217,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
     ],
   ]),
   ...mutantsOf('src/proxy/client/commit-gate.ts', [
+    ['failed-commit-not-held', 'step?.shape?.commits', 'false', commitWait('commit wait holds an error at COMMIT')],
     ['commit-not-held', "tag === 'COMMIT' ||", '', held('COMMIT before Flush')],
     ['error-not-held', '|| type === BACK.error', '', held('a procedure that fails behind its commit')],
     [

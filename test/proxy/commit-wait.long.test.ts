@@ -12,6 +12,7 @@ import { extended, RawClient } from './raw-client.js'
 const REPLICA = 'replica-1'
 const SECRET = 'a secret of the tests, which is long enough'
 const SCHEMA = `CREATE TABLE items (id int PRIMARY KEY); CREATE TABLE three AS SELECT generate_series(1, 3) AS n;
+  CREATE TABLE late (id int UNIQUE DEFERRABLE INITIALLY DEFERRED);
   CREATE FUNCTION add_item(id int) RETURNS int LANGUAGE sql AS 'INSERT INTO items VALUES (id) RETURNING 1';
   CREATE PROCEDURE add_and_fail(id int) LANGUAGE plpgsql AS 'BEGIN INSERT INTO items VALUES (id); COMMIT; RAISE ''no''; END'`
 const READ = 'select count(*) from three'
@@ -109,6 +110,46 @@ describe('commit wait', () => {
     writer.send(query(add(id)))
     const first = Promise.race([writer.until('E'), listener.until('A')])
     expect(await held(first, id)).toMatchObject({ isEarly: false })
+  })
+
+  test.each([1, 2_000])('holds the %i rows that a write returns', async count => {
+    const [client, id] = [await RawClient.open(proxy.url), ++ids]
+    await pause()
+    client.send(query(`with added as (${add(id)}) select generate_series(1, ${count})`))
+    expect(await held(client.until('D'), id)).toEqual({ last: 'D 1', isEarly: false })
+  })
+
+  test('holds an error at COMMIT', async () => {
+    const [client, id] = [await RawClient.open(proxy.url), ++ids]
+    await pause()
+    await cluster.query('primary', `${add(id)}; insert into late values (${id})`)
+    for (const text of ['begin', `insert into late values (${id})`]) await client.value(text)
+    // Without Sync, no ReadyForQuery comes with the error.
+    client.send(...extended('commit'), FLUSH)
+    expect(await held(client.until('E'), id)).toEqual({ last: 'E ERROR 23505', isEarly: false })
+  })
+
+  test('SET LOCAL skips the wait for one transaction, whose client still sees its write', async () => {
+    const [client, id] = [await RawClient.open(proxy.url), ++ids]
+    await expect.poll(() => client.read(look(id))).toBe('0 from the replica')
+    await pause()
+    const earlier = holds
+    for (const text of ['begin', 'set local tidemark.commit_wait = off', add(id), 'commit']) await client.value(text)
+    expect(holds).toBe(earlier)
+    expect(await client.read(look(id))).toBe('1 from the primary')
+    client.send(query(add(++ids)))
+    expect(await held(client.until('C'), ids)).toEqual({ last: 'C INSERT 0 1', isEarly: false })
+  })
+
+  test('a client that has read on the primary returns to the replica only when that has as much', async () => {
+    const [client, id] = [await RawClient.open(proxy.url), ++ids]
+    await expect.poll(() => client.read(look(id))).toBe('0 from the replica')
+    await pause()
+    await cluster.query('primary', add(id))
+    await client.value(`/* tidemark: primary */ ${look(id)}`)
+    expect(await client.read(look(id))).toBe('1 from the primary')
+    await cluster.resume(REPLICA)
+    await expect.poll(() => client.read(look(id))).toBe('1 from the replica')
   })
 
   test('neither a cancel request nor a stop ends the hold, or makes the write fail', async () => {
@@ -217,6 +258,17 @@ describe('tokens', () => {
       expect(await client.read(look(id))).toBe('1 from the primary')
     },
   )
+
+  test('give way to a latest that the client has set', async () => {
+    const [client, id] = [await withToken('none'), ++ids]
+    await expect.poll(() => client.read(look(id))).toBe('0 from the replica')
+    await pause()
+    await cluster.query('primary', add(id))
+    await client.value("set tidemark.guarantee = 'latest'")
+    expect(await client.read(look(id))).toBe('1 from the primary')
+    await client.value('reset tidemark.guarantee')
+    await expect.poll(() => client.read(look(id))).toBe('0 from the replica')
+  })
 
   test('without a SET, SHOW covers the writes of other connections', async () => {
     const id = ++ids

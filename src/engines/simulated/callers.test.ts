@@ -2,6 +2,7 @@
 import { expect, test, vi } from 'vitest'
 import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
 import { primary } from '../../core/routing/primary.js'
+import { singleReplica } from '../../core/routing/single-replica.js'
 import { COMMITTED } from '../../core/routing/write-policy.js'
 import { SimulatedCluster } from './cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from './simulated-database.js'
@@ -48,7 +49,7 @@ test.each(['commit-wait', 'read-your-writes'] as const)(
   },
 )
 
-test('when its replica is gone, a session does not use one that has less', async () => {
+test('a session does not change to a replica that has less', async () => {
   const { cluster, db, pass, read, write } = await opened({ commitWaitMs: 10_000 })
   const session = db.session()
   const { node } = await read(session)
@@ -57,9 +58,9 @@ test('when its replica is gone, a session does not use one that has less', async
   await write()
   await pass(20)
   expect(await read(session)).toEqual({ version: 2, node })
-  cluster.crash(node)
-  expect(await read(session)).toEqual({ version: 2, node: 'a' })
-  expect(await read(db.session())).toEqual({ version: 1, node: other })
+  const ladder = [...singleReplica(other, 0), primary()]
+  expect(await read(session, { ladder })).toEqual({ version: 2, node: 'a' })
+  expect(await read(db.session(), { ladder })).toEqual({ version: 1, node: other })
 })
 
 test('forks, merged sessions and an open transaction know what the session has read on the primary', async () => {

@@ -30,8 +30,10 @@ export interface Receiver {
   onDeallocated?(name: string | undefined): void
   /** Sees each message of the client's but rows. Returns whether {@link hold} is to come before it. */
   mustHold?(message: Buffer, at: number, step: Step | undefined): boolean
-  /** Everything before the message has been written. */
+  /** Comes before the whole messages that have arrived with that one: returned rows tell of a commit, too. */
   hold?(): void
+  /** Whether a hold may follow the rows that arrive now. They wait for the next other message then, unless they are many. */
+  readonly expectsHold?: boolean
   /** Without this method, ParameterStatus is not forwarded. */
   onParameter?(name: string, value: string): void
 }
@@ -179,6 +181,8 @@ export class ServerConnection implements SocketLease {
     let from = 0
     let at = Math.min(this.#passing, bytes.length)
     this.#passing -= at
+    const firstWhole = at
+    let rowsFrom = at
     while (at < bytes.length && !this.isClosed) {
       const left = bytes.length - at
       const length = left < HEADER_BYTES ? HEADER_BYTES : 1 + bytes.readInt32BE(at + 1)
@@ -196,12 +200,22 @@ export class ServerConnection implements SocketLease {
         const error = type === BACK.error ? this.outbox.errorFor(this.expected.first) : undefined
         const isHeld = !isPong && this.receiver?.mustHold?.(bytes, at, this.expected.first) === true
         const isShown = !isPong && this.#handle(type, bytes, at, at + length) && error === undefined
+        if (isHeld) {
+          if (from < firstWhole) this.receiver?.write(bytes.subarray(from, firstWhole))
+          from = Math.max(from, firstWhole)
+          this.receiver?.hold?.()
+        }
         if (at > from && (isHeld || !isShown)) this.receiver?.write(bytes.subarray(from, at))
-        if (isHeld) this.receiver?.hold?.()
+        rowsFrom = at + length
         if (error !== undefined) this.receiver?.write(error)
         from = !isShown ? at + length : isHeld ? at : from
       }
       at += Math.min(length, left)
+    }
+    if (at > rowsFrom && at - rowsFrom < WHOLE_ROW_BYTES && !this.isInMessage && this.receiver?.expectsHold) {
+      this.#partial = [bytes.subarray(rowsFrom)]
+      this.#lacking ||= 1
+      at = rowsFrom
     }
     if (at > from) this.receiver?.write(at - from === bytes.length ? bytes : bytes.subarray(from, at))
   }

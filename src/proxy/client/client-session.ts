@@ -9,6 +9,7 @@ import type { Login } from '../login/open-server.js'
 import { GUARANTEE, GUARANTEES, MISUSES, TOKEN } from '../sql/own-settings.js'
 import * as wire from '../wire/index.js'
 import { FRONT, Refusal, STATUS } from '../wire/index.js'
+import { Bookmarks } from './bookmarks.js'
 import type { Client } from './client.js'
 import { CommitGate } from './commit-gate.js'
 import { Heartbeat } from './heartbeat.js'
@@ -49,6 +50,7 @@ export class ClientSession implements Client, Receiver {
   readonly state: SessionState
   readonly statements = new PreparedStatements(() => this.servers.all)
   readonly transaction = new Transaction()
+  readonly bookmarks: Bookmarks = new Bookmarks(this)
   readonly tokens: Tokens
   readonly gate = new CommitGate()
   readonly heartbeat: Heartbeat = new Heartbeat(this, () => this.#phase === 'busy' || this.held !== undefined)
@@ -262,6 +264,10 @@ export class ClientSession implements Client, Receiver {
     return this.gate.isEnd(bytes, at, step) && (commitWait ?? this.tokens.session) !== undefined
   }
 
+  get expectsHold(): boolean {
+    return this.gate.mayCommit
+  }
+
   /** The client learns of the commit when the replicas have it, and when its token names it. */
   hold(): void {
     const { tokens, output } = this
@@ -296,6 +302,7 @@ export class ClientSession implements Client, Receiver {
   }
 
   onReady(): number {
+    this.bookmarks.onReady()
     return this.status
   }
 

@@ -1,6 +1,7 @@
 import type { PrimaryStatements } from '../../core/events/primary-statements.js'
 import type { Context } from '../backend/context.js'
 import type { Refusal } from '../wire/index.js'
+import type { Bookmarks } from './bookmarks.js'
 import type { CommitGate } from './commit-gate.js'
 import type { Output } from './output.js'
 import type { PreparedStatements } from './prepared-statements.js'
@@ -17,6 +18,7 @@ export interface Client {
   readonly statements: PreparedStatements
   readonly transaction: Transaction
   readonly heartbeat: { noteActivity(): void }
+  readonly bookmarks: Bookmarks
   readonly tokens: Tokens
   readonly gate: CommitGate
   readonly output: Output

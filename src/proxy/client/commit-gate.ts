@@ -17,10 +17,17 @@ export class CommitGate {
   /** What the last hold is for, while it covers the bytes that have arrived. */
   #covered: Step['write']
 
+  /** Whether the end of the running statement may be a commit. */
+  get mayCommit(): boolean {
+    return this.write !== undefined && !this.#isInBlock
+  }
+
   /** Call it for each message but rows, in their order. Returns whether a hold must begin before this one. */
   isEnd(bytes: Buffer, at: number, step: Step | undefined): boolean {
     if (step?.write !== undefined && this.write !== 'waits') this.write = step.write
     this.#due = bytes[at] === BACK.notification ? 'waits' : this.write
+    // A COMMIT that fails has ended the block. Drivers report its error before ReadyForQuery tells that.
+    if (bytes[at] === BACK.error && step?.shape?.commits) this.#isInBlock = false
     const isEnd = this.#endsCommit(bytes, at) && this.#due !== undefined
     return isEnd && this.#covered !== this.#due && this.#covered !== 'waits'
   }

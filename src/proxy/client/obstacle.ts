@@ -27,7 +27,7 @@ export const COMPUTED_NAME = because('connection-state', 'it may read a setting 
  * A read that can show no table has nothing to wait for, and as a rule costs the primary no more than the question for its
  * position. Most are pings, which are meant to check the connection that takes the writes.
  */
-const readsNoTable = ({ statement, reachesCode }: Classified): boolean => statement.relations.length === 0 && !reachesCode
+export const readsNoTable = ({ statement, reachesCode }: Classified): boolean => statement.relations.length === 0 && !reachesCode
 
 /**
  * Why the primary must run the request. If a replica may, returns the settings that the request reads by name. While

@@ -7,7 +7,7 @@ import { type Shape, UNKNOWN } from '../sql/shape.js'
 import { FRONT } from '../wire/index.js'
 import type { Client } from './client.js'
 import { tokensOf } from './local-answer.js'
-import { leavesPortal, type Obstacle } from './obstacle.js'
+import { leavesPortal, type Obstacle, readsNoTable } from './obstacle.js'
 import { askedGuarantee } from './read-scope.js'
 import type { Request } from './request-reader.js'
 
@@ -29,6 +29,7 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
   const guarantee = askedGuarantee(client) === 'latest' ? 'latest' : context.guarantee
   let isCounted = why.isCounted === true
   let pins = why.writes === true || leavesPortal(request)
+  let showsData = false
   if (why.writes) state.leave('anything')
   for (const step of request) {
     const { type, shape = UNKNOWN } = step
@@ -45,8 +46,8 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
       const isMore = !(kind === 'session' && sets.length > 0) && pinsTransaction(classified)
       pins ||= isMore
       writes ||= isMore && !classified.statement.onlyChangesSession && (kind !== 'session' || takesSnapshot)
+      showsData ||= takesSnapshot && !readsNoTable(classified)
       if ((kind !== 'read' && !declaresCursor) || !takesSnapshot || (sets.length > 0 && relations.length === 0)) continue
-      if (transaction.canMove) transaction.lastRead = primary
       if (isCounted) onPrimary.add(text.trim(), why.reason)
       else countPrimaryRead(context.database.cluster, primary.node, why.reason, text.trim(), onPrimary, guarantee)
       isCounted = false
@@ -54,8 +55,10 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
     if (type === FRONT.query) state.resets = shape.resets
     if (writes) step.write = skipsWait ? 'skips-wait' : 'waits'
     if (step.write === 'waits') context.database.executor.context.onUnheldWrite?.()
+    showsData ||= writes
     noteToken(step, shape, client)
   }
+  if (showsData) client.bookmarks.expectPrimary(why.isCounted === true && why.reason === 'behind')
   if (pins) transaction.leave()
 }
 

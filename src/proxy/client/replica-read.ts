@@ -15,9 +15,8 @@ import { countFurtherRead } from '../../core/execution/read-on-primary.js'
 import type { RouteOptions } from '../../core/execution/reads.js'
 import type { Observation } from '../../core/position/lineage.js'
 import type { Fence } from '../../core/routing/fence.js'
-import { primary } from '../../core/routing/primary.js'
 import { Reroute } from '../../core/routing/reroute.js'
-import { singleReplica } from '../../core/routing/single-replica.js'
+import { type Source, sourceOf } from '../../core/session/bookmark.js'
 import type { Ticket } from '../backend/engine.js'
 import { ConnectionLostError, type Receiver, type ServerConnection } from '../backend/server-connection.js'
 import { ownQuestion, Step } from '../backend/step.js'
@@ -39,7 +38,6 @@ const POSSIBLY_LOST = wire.errorResponse({
   code: '01000',
   message: 'a write that tidemark.token names may have been lost in a failover',
 })
-const PRIMARY = primary()
 
 /** The part of an answer that has not been forwarded. */
 interface Held {
@@ -65,8 +63,8 @@ export class ReplicaRead implements Receiver {
   #failure: string | undefined
   /** Whether a replica has refused the request because it writes. */
   #writes = false
-  /** The only connection that has all that the read's transaction has seen. `undefined`: the fence is enough. */
-  #only: ServerConnection | undefined
+  /** The server that the core has judged last. */
+  #source: Source | undefined
   #hasError = false
   #isWhole = false
   #wake = () => {}
@@ -89,14 +87,14 @@ export class ReplicaRead implements Receiver {
     const client = this.#client
     const { cluster, executor } = client.context.database
     const scope = scopeOf(client)
-    this.#only = scope === 'latest' ? undefined : client.transaction.lastRead
     let outcome: Outcome | undefined
     const options: RouteOptions = {
       onServed: served => {
         outcome = served
       },
       tables: client.state.catalog.hasMarks ? () => tablesOf(this.#request, client) : undefined,
-      ladder: this.#only && [singleReplica(this.#only.node.id, 0)[0]!, PRIMARY],
+      bookmark: client.bookmarks.of(scope),
+      serverBehind: client.servers.behind,
     }
     const send = (ticket: unknown, node: Node, form: ReadForm, fence?: Fence) => this.#try(ticket as Ticket, node, form, fence)
     const connection = await executor.read<ServerConnection | undefined>(scope, options, send).catch(() => undefined)
@@ -108,8 +106,9 @@ export class ReplicaRead implements Receiver {
     let reads = 0
     for (const step of this.#request) if (startsStatement(step)) reads += step.shape!.statements.length
     for (; reads > 1; reads--) countFurtherRead(cluster, outcome!)
-    this.#forward(connection)
+    this.#forward()
     if (!this.#isWhole) await this.#stream(connection)
+    client.bookmarks.saw(this.#source!)
     this.#leave()
     const words = scope === 'eventual' ? 'the guarantee is eventual' : 'it had every commit that the read must see'
     return { node: connection.node, words }
@@ -152,10 +151,11 @@ export class ReplicaRead implements Receiver {
     if (form === 'settling') return { result: undefined, captured: await context.database.executor.latestPosition() }
     if (node === context.database.cluster.primary || this.isCancelled) return NOT_SERVED
     ticket.holder = this
+    this.#source = node.balanced ? servers.behind(node) : sourceOf(node, ticket)
     const connection = servers.readyOn(node, ticket.incarnation, this.#needs) ?? (await this.#connect(node, ticket))
     const checked = node.balanced ? await this.#admit(connection, fence) : undefined
     if (this.isCancelled) return NOT_SERVED
-    if (connection !== (this.#only ?? connection)) throw new Reroute('not-caught-up')
+    if (node.balanced && servers.behind(node).incarnation !== this.#source.incarnation) throw new Reroute('new-incarnation')
     context.lockWaits.watch(node)
     const held: Held = { chunks: [], changes: [], bytes: 0, failure: undefined }
     this.#held = held
@@ -205,12 +205,12 @@ export class ReplicaRead implements Receiver {
     })
   }
 
-  #forward(connection: ServerConnection): void {
+  #forward(): void {
     const { chunks, changes } = this.#held!
     this.#held = undefined
     for (const [step, isDone] of changes) this.onChange(step, isDone)
     const { transaction, output } = this.#client
-    transaction.noteRead(this.#request, connection)
+    transaction.noteRead(this.#request)
     if (this.#hasError) this.#fail()
     output.write(chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks))
   }

@@ -1,6 +1,7 @@
 /** The connections of one client: one to the primary, and one to each replica that has served it. */
 import type { Node } from '../../core/cluster/node.js'
 import type { Use } from '../../core/execution/in-flight.js'
+import type { Source } from '../../core/session/bookmark.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
 import type { Context } from '../backend/context.js'
 import { incarnationOf, type SocketLease } from '../backend/engine.js'
@@ -30,6 +31,8 @@ export class Servers {
   /** `undefined`: it was lost. */
   primary: ServerConnection | undefined
   readonly #replicas = new Map<Node, Replica>()
+  /** How many sockets to each balanced address have ended. */
+  readonly #ended = new Map<Node, number>()
   readonly #refusals = new Map<Node, { readonly until: number; readonly cause: unknown }>()
   readonly #context: Context
   readonly #login: Login
@@ -61,6 +64,12 @@ export class Servers {
     if (this.#use !== undefined) this.#context.database.executor.inFlight.leave(this.#use)
     this.primary?.release()
     this.primary = this.#use = undefined
+  }
+
+  /** The server behind a balanced address that the open socket leads to, or else the next one. */
+  readonly behind = (node: Node): Source => {
+    if (this.#replicas.get(node)?.connection.isClosed) this.#drop(node)
+    return { node, incarnation: `socket ${this.#ended.get(node) ?? 0}` }
   }
 
   /** The connection to this incarnation of a replica, if it is open and has these settings. */
@@ -119,6 +128,6 @@ export class Servers {
 
   #drop(node: Node): void {
     this.#replicas.get(node)?.connection.release()
-    this.#replicas.delete(node)
+    if (this.#replicas.delete(node) && node.balanced) this.#ended.set(node, (this.#ended.get(node) ?? 0) + 1)
   }
 }

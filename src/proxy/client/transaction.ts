@@ -6,6 +6,8 @@
  * must run takes the BEGIN along. The proxy waits for the answer to that BEGIN: if it failed, a write behind it would
  * commit alone.
  */
+
+import { Bookmark } from '../../core/session/bookmark.js'
 import type { ServerConnection } from '../backend/server-connection.js'
 import { Step } from '../backend/step.js'
 import * as wire from '../wire/index.js'
@@ -26,8 +28,9 @@ type Phase = 'primary' | 'deferred' | 'movable' | 'failed'
 
 export class Transaction {
   phase: Phase = 'primary'
-  /** Where its last read has run. Under a weaker guarantee than `latest`, another server may have less. */
-  lastRead: ServerConnection | undefined
+  /** What it has seen, while it can move. */
+  bookmark: Bookmark | undefined
+  #hasRead = false
   #begin = ''
   /** The Bind of a read with a row limit that a replica has served. Its portal has no more rows, but the client may ask. */
   #portal: Step | undefined
@@ -54,13 +57,15 @@ export class Transaction {
 
   begin(text: string): void {
     this.#begin = text
+    this.bookmark = new Bookmark()
+    this.#hasRead = false
     this.phase = 'deferred'
   }
 
   /** A replica has served `request`. */
-  noteRead(request: Request, replica: ServerConnection): void {
+  noteRead(request: Request): void {
     if (!this.canMove) return
-    if (request.some(({ shape }) => shape?.statements.length)) this.lastRead = replica
+    if (request.some(({ shape }) => shape?.statements.length)) this.#hasRead = true
     if (!request.some(({ type }) => type === FRONT.bind || type === FRONT.query)) return
     this.#portal = request.at(-2)?.isPartial ? request.findLast(({ type }) => type === FRONT.bind) : undefined
   }
@@ -73,7 +78,7 @@ export class Transaction {
   /** The transaction has ended, or stays on the primary from now on. */
   leave(): void {
     this.phase = 'primary'
-    this.lastRead = this.#portal = undefined
+    this.bookmark = this.#portal = undefined
   }
 
   /**
@@ -90,7 +95,7 @@ export class Transaction {
       })
       return this.leave()
     }
-    if (this.phase === 'deferred') await primary.ask(this.#begin + (this.lastRead === undefined ? '' : AFTER_READS))
+    if (this.phase === 'deferred') await primary.ask(this.#begin + (this.#hasRead ? AFTER_READS : ''))
     this.phase = 'movable'
     const next = request.find(({ type, portal }) => portal === '' || type === FRONT.query)?.type
     if (portal === undefined || next === FRONT.bind || next === FRONT.query) return

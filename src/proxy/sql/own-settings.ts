@@ -56,10 +56,13 @@ export const MISUSES = Object.freeze({
 
 export type Misuse = keyof typeof MISUSES
 
-/** Makes the settings exist, so that the server can run a SHOW of them among other statements. */
-export const declaration = ({ guarantee }: OwnSettings): string =>
+/**
+ * Makes the settings exist, so that the server can run a SHOW of them among other statements. Beside tokens, a default of
+ * `latest` stays empty, as after RESET: only the client's own `latest` overrides them.
+ */
+export const declaration = ({ guarantee, hasSecret }: OwnSettings & { readonly hasSecret: boolean }): string =>
   `pg_catalog.set_config('${LAST}', 'primary', false), pg_catalog.set_config('${GUARANTEE}',
-  coalesce(pg_catalog.current_setting('${GUARANTEE}', true), '${guarantee}'), false)`
+  coalesce(pg_catalog.current_setting('${GUARANTEE}', true), '${hasSecret && guarantee === 'latest' ? '' : guarantee}'), false)`
 
 /**
  * The text for a server, if it is not the client's. A server must be able to prepare and describe each SHOW. It runs one

@@ -21,6 +21,8 @@ export class Shape {
   pins = false
   /** Whether one of those that are left out is no plain read: NOTIFY, LOCK, COMMIT PREPARED. */
   writes = false
+  /** Whether it may commit a transaction block. */
+  commits = false
   /** Whether it has statements that take no snapshot, such as SHOW, or that undo settings, such as ROLLBACK TO. */
   controls = false
   /** Whether it may return rows. */
@@ -45,7 +47,7 @@ export class Shape {
   misuses: Misuse | undefined
 }
 
-export const UNKNOWN: Shape = Object.assign(new Shape(), { pins: true, writes: true, hasRows: true })
+export const UNKNOWN: Shape = Object.assign(new Shape(), { pins: true, writes: true, commits: true, hasRows: true })
 
 /** Longer texts are not read at all. */
 const MAX_BYTES = 1024 * 1024
@@ -149,6 +151,7 @@ function readStatement(shape: Shape, lexemes: readonly Lexeme[], sentence: strin
   // Beside rows, the address tells who has served them.
   shape.asksForServer ||= words.some(word => OF_SERVER.test(word) || (word.startsWith('inet_server_') && !words.includes('from')))
   shape.usesRandom ||= words.some(word => /^(random\w*|array_(shuffle|sample))$/.test(word))
+  shape.commits ||= /^(commit|end|prepare transaction)\b/.test(sentence)
   shape.writes ||= WRITING.test(sentence)
   shape.controls ||= head === 'show' || head === 'set' || MOVABLE.test(sentence)
   if (readOwnSetting(shape, sentence) || MOVABLE.test(sentence)) return
