@@ -2,8 +2,7 @@
 
 import { once } from 'node:events'
 import type { Connection } from 'mysql2/promise'
-import { expect, onTestFinished, test } from 'vitest'
-import { mysqlAdmin } from '../../src/engines/mysql/admin/mysql-admin.js'
+import { expect, test } from 'vitest'
 import type { Tidemark } from '../../src/engines/mysql/index.js'
 import { COMMITTED } from '../../src/index.js'
 import { until } from '../support/database.js'
@@ -108,22 +107,5 @@ describeEachFlavor('commit wait', flavor => {
     await kit.cluster.pause(REPLICA)
     await session.query(ADD, [++ids], { writePolicy: COMMITTED })
     expect(await look(reader, ids)).toEqual({ node: 'replica', n: 0 })
-  })
-
-  test('different bounds are reported in the log and by status', async () => {
-    const lines: string[] = []
-    const logger = { warn: (line: string) => lines.push(line) }
-    const both = [await open(200, { logger }), await open(9_999, { logger })]
-    const isTold = async () => {
-      for (const db of both) await db.wake()
-      return lines.some(line => line.includes('200 ms and 2 servers') && line.includes('9999 ms and 2 servers'))
-    }
-    await until(isTold, 'a line in the log', 30_000)
-    const urls = kit.cluster.nodes.map(name => kit.cluster.url(name))
-    const [group] = await mysqlAdmin(urls, { connectTimeoutMs: 20_000, pollTimeoutMs: 20_000, guarantee: 'latest' }).examine()
-    const db = await group!.open()
-    onTestFinished(() => db.close())
-    const found = group!.servers[0]!.problems(db.status()[0]!, true).map(({ found }) => found)
-    expect(found).toContainEqual(expect.stringMatching(/different settings of commit wait: .*9999 ms/))
   })
 })

@@ -5,8 +5,7 @@
 import { once } from 'node:events'
 import pg from 'pg'
 import Cursor from 'pg-cursor'
-import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { postgresAdmin } from '../../src/engines/postgres/admin/postgres-admin.js'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { COMMITTED, ConfigurationError } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
@@ -45,16 +44,33 @@ beforeAll(async () => {
   await outsider.connect()
   await outsider.query(SCHEMA)
   await cluster.caughtUp()
+})
+// New for each test: a replica that is paused again and again would leave the in-sync set.
+beforeEach(async () => {
+  await noEntries()
   ;[reader, writer] = await Promise.all([open(), open()])
+  onTestFinished(async () => void (await Promise.all([reader.close(), writer.close()])))
 })
 afterEach(async () => {
   await cluster.resume(REPLICA)
   await catchUp()
 })
 afterAll(async () => {
-  await Promise.all([outsider?.end(), reader?.close(), writer?.close()])
+  await outsider?.end()
   await cluster?.close()
 })
+
+function noEntries(): Promise<void> {
+  const entries = "SELECT FROM pg_stat_activity WHERE application_name LIKE 'tidemark cw %'"
+  return until(async () => (await outsider.query(entries)).rowCount === 0, 'the entries of closed instances have gone')
+}
+
+/** Reads use the least bound of all processes, so the usual two must go. */
+async function openPatient(): Promise<Tidemark> {
+  await Promise.all([reader.close(), writer.close()])
+  await noEntries()
+  return openForTest({ commitWaitMs: 10_000 })
+}
 
 /** A commit flushes the log. Without one the replica would wait for the next flush. */
 async function catchUp(): Promise<void> {
@@ -163,7 +179,7 @@ describe('another process sees what an answer has told of', () => {
 })
 
 test('what the primary has shown stays visible to a checked-out client, and to a session with an open cursor', async () => {
-  const db = await openForTest({ commitWaitMs: 10_000 })
+  const db = await openPatient()
   const id = await prepare(db)
   await outsider.query(ADD, [id])
   const text = `SELECT id FROM items WHERE id = ${id}`
@@ -183,7 +199,7 @@ test('what the primary has shown stays visible to a checked-out client, and to a
 })
 
 test('a bulk job skips the wait: others miss its write, unless they ask for latest, and its own session sees it', async () => {
-  const db = await openForTest({ commitWaitMs: 10_000 })
+  const db = await openPatient()
   const id = await prepare(db)
   const bulk = db.session(undefined, { writePolicy: COMMITTED })
   await bulk.query(ADD, [id])
@@ -197,7 +213,7 @@ test('a bulk job skips the wait: others miss its write, unless they ask for late
 })
 
 test('a write is acknowledged as soon as the replica has it, and the replica serves the next read', async () => {
-  const [db, other] = await Promise.all([openForTest({ commitWaitMs: 10_000 }), openForTest({ commitWaitMs: 10_000 })])
+  const [db, other] = [await openPatient(), await openForTest({ commitWaitMs: 10_000 })]
   const id = await prepare(other)
   await cluster.resume(REPLICA)
   const session = db.session()
@@ -254,33 +270,9 @@ test('commitWaitMs beside another guarantee makes only the writes wait', async (
   expect(Object.keys(db.stats().reads.byGuarantee)).toEqual(['latest'])
 })
 
-test('a dead replica costs each write the bound, and the log and the counts name it', async () => {
-  const lines: string[] = []
-  const nodes = [cluster.url('primary'), cluster.url(REPLICA), { name: 'dead', url: 'postgres://%2Fnowhere/postgres' }]
-  const db = await openForTest({ nodes, logger: { warn: line => lines.push(line) } })
-  for (const id of [++ids, ++ids]) await db.pool.query(ADD, [id])
-  expect(db.stats().writes.heldBy).toEqual({ dead: 2 })
-  expect(lines.filter(line => line.includes('holds each write'))).toEqual([
-    expect.stringMatching(/200 ms, because dead cannot be used/),
-  ])
-})
-
 test('a bound that makes no sense is refused, and so is the guarantee where writes do not wait', async () => {
   for (const commitWaitMs of [0, -1, 0.5, Number.NaN, 60_000, '100' as never])
     await expect(open({ commitWaitMs })).rejects.toThrow(/commitWaitMs must be a whole number of at least 10/)
   const db = await openForTest({ guarantee: 'latest', commitWaitMs: undefined })
   expect(() => db.session(undefined, { guarantee: 'commit-wait' })).toThrow(ConfigurationError)
-})
-
-test('processes with another bound or other servers are reported in the log and by status', async () => {
-  const lines: string[] = []
-  const db = await openForTest({ commitWaitMs: 300, nodes: [cluster.url('primary')], logger: { warn: line => lines.push(line) } })
-  const isTold = async () => {
-    await Promise.all([db.wake(), reader.wake()])
-    return lines.some(line => /300 ms and 1 server in this process, and .*200 ms and 2 servers/.test(line))
-  }
-  await until(isTold, 'a line in the log', 30_000)
-  const [group] = await postgresAdmin([cluster.url('primary')], { connectTimeoutMs: 20_000 }).examine()
-  const found = group!.servers[0]!.problems(db.status()[0]!, true).map(({ found }) => found)
-  expect(found).toContainEqual(expect.stringMatching(/different settings of commit wait: .*300 ms and 1 server/))
 })

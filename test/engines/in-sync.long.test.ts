@@ -1,0 +1,146 @@
+/** The entries of commit wait on real servers. `src/engines/simulated/in-sync.test.ts` has the races and the times. */
+import { createConnection } from 'mysql2/promise'
+import pg from 'pg'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import type { DatabaseConfig } from '../../src/core/database/database-config.js'
+import { listen } from '../../src/core/events/events.js'
+import { tidemark as mysql } from '../../src/engines/mysql/index.js'
+import { shownEntries, showText, takeSlot } from '../../src/engines/mysql/server/entries.js'
+import { tidemark as postgres } from '../../src/engines/postgres/index.js'
+import { entriesIn, SHOW_ENTRY, SHOWN_ENTRIES } from '../../src/engines/postgres/server/entries.js'
+import { startProxy } from '../../src/proxy/index.js'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
+import { until } from '../support/database.js'
+import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
+
+const REPLICA = 'replica-1'
+const OLD = 'tidemark commit wait 100 ms, 2 servers, 0'
+const ENTRY = 'tidemark cw 10000 ungW/a-_0'
+let ids = 0
+
+type Config = Pick<DatabaseConfig, 'name' | 'logger' | 'useReplicas'> & { nodes: string[]; guarantee: 'latest' | 'commit-wait' }
+/** Resolves to a function that runs a statement, and counts its rows. */
+type Open = (config: Config) => Promise<(text: string) => Promise<number>>
+
+function useCluster(start: () => Promise<Cluster>): () => Cluster {
+  let cluster: Cluster
+  beforeAll(async () => {
+    cluster = await start()
+    await cluster.query('primary', 'CREATE TABLE items (id int PRIMARY KEY)')
+    await cluster.caughtUp()
+  }, MYSQL_START_MS)
+  afterAll(() => cluster?.close())
+  return () => cluster
+}
+
+function testInSync(cluster: () => Cluster, open: Open): void {
+  async function start(config: Partial<Config> = {}) {
+    const name = `in sync ${++ids}`
+    const last = { log: '', reason: undefined as string | undefined, reached: false, skipped: 0 }
+    const note = (line: string) => void (last.log += `${line}\n`)
+    const stop = listen(name, {
+      'tidemark:read': ({ reason }) => void Object.assign(last, { reason }),
+      'tidemark:acknowledged': ({ reached, skipped }) => void Object.assign(last, { reached, skipped: skipped!.length }),
+    })
+    onTestFinished(stop)
+    const own = { name, nodes: [...cluster().urls], logger: { warn: note, info: note }, pollTimeoutMs: 20_000 }
+    return { last, run: await open({ ...own, guarantee: 'commit-wait', ...config }) }
+  }
+  type Process = Awaited<ReturnType<typeof start>>
+
+  const workUntil = (writer: Process, reader: Process, what: string, condition: () => boolean) =>
+    until(
+      async () => {
+        await writer.run(`INSERT INTO items VALUES (${++ids})`)
+        expect(await reader.run(`SELECT id FROM items WHERE id = ${ids}`)).toBe(1)
+        return condition()
+      },
+      what,
+      50_000,
+    )
+
+  test('writes stop waiting for a replica that does not replay, and it returns by itself', async () => {
+    const [writer, reader] = [await start(), await start()]
+    await cluster().pause(REPLICA)
+    await workUntil(writer, reader, 'a write skips the replica', () => writer.last.skipped === 1)
+    expect(writer.last.log).toMatch(/is out of sync, because it lags/)
+    await cluster().resume(REPLICA)
+    const isBack = () => writer.last.reached && writer.last.skipped === 0 && reader.last.reason === undefined
+    await workUntil(writer, reader, 'the replica is back', isBack)
+  })
+
+  test('switched off, the primary serves, and no write waits', async () => {
+    const off = await start({ useReplicas: false })
+    await workUntil(off, off, 'the dry run', () => {
+      expect(off.last.reason).toBeDefined()
+      return off.last.skipped === 1 && off.last.reason === 'replicas-off'
+    })
+  })
+
+  test('a process that writes without waiting says so', async () => {
+    const [web, worker] = [await start(), await start({ guarantee: 'latest' })]
+    await worker.run(`INSERT INTO items VALUES (${++ids})`)
+    await expect.poll(() => worker.last.log).toMatch(/writes without commit wait.*commitWaitMs: 100/)
+    expect(web.last.log).not.toMatch(/without commit wait/)
+  })
+}
+
+describe('PostgreSQL', () => {
+  const cluster = useCluster(() => startCluster({ replicas: 1 }))
+
+  describe('the pool', () =>
+    testInSync(cluster, async config => {
+      const db = await postgres({ ...config, pool: { maxUses: 20 } })
+      onTestFinished(() => db.close())
+      return async text => (await db.pool.query(text)).rows.length
+    }))
+
+  describe('the proxy', () =>
+    testInSync(cluster, async config => {
+      const proxy = await startProxy({ ...config, port: 0 })
+      const client = new pg.Client(proxy.url)
+      onTestFinished(() => client.end().then(() => proxy.close()))
+      await client.connect()
+      return async text => (await client.query(text)).rows.length
+    }))
+
+  test('the entry of a frozen process expires, and one of release 0.2.0 is read', async () => {
+    const clients = [OLD, 'frozen'].map(
+      application_name => new pg.Client({ connectionString: cluster().url('primary'), application_name }),
+    )
+    onTestFinished(async () => void (await Promise.all(clients.map(client => client.end()))))
+    for (const client of clients) await client.on('error', () => {}).connect()
+    await clients[1]!.query(SHOW_ENTRY, [ENTRY])
+    const shown = async () =>
+      entriesIn((await cluster().query('primary', `SELECT ${SHOWN_ENTRIES} AS s`))[0]!.s as string).map(({ text }) => text)
+    expect(await shown()).toEqual(expect.arrayContaining([OLD, ENTRY]))
+    await expect.poll(shown).not.toContain(ENTRY)
+  })
+})
+
+describeEachFlavor('in-sync replicas', flavor => {
+  const cluster = useCluster(() => startMysqlCluster({ flavor, replicas: 1 }))
+
+  testInSync(cluster, async config => {
+    const db = await mysql(config)
+    onTestFinished(() => db.close())
+    return async text => ((await db.pool.promise().query(text))[0] as unknown[]).length
+  })
+
+  test('a changed entry is read from its locks and expires, and one of release 0.2.0 is read', async () => {
+    const connect = async () => {
+      const connection = await createConnection(cluster().url('primary'))
+      connection.on('error', () => {})
+      onTestFinished(() => connection.destroy())
+      return async (sql: string) => (await connection.query(sql))[0] as never
+    }
+    const [old, frozen, looking] = [await connect(), await connect(), await connect()]
+    await old(`DO ${['taken', 13, 22, 25, 26, 'whole'].map(part => `GET_LOCK('tidemark commit wait 2.${part}', 0)`)}`)
+    await showText(frozen, undefined, 'tidemark cw 10 zzzzyyyyxxxx/****')
+    expect(await takeSlot(frozen)).toBe(true)
+    await showText(frozen, 'tidemark cw 10 zzzzyyyyxxxx/****', ENTRY)
+    const shown = async () => (await shownEntries(looking)).map(({ text }) => text)
+    expect(await shown()).toEqual(expect.arrayContaining([OLD, ENTRY]))
+    await expect.poll(shown).toEqual([OLD])
+  })
+})
