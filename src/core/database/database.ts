@@ -38,6 +38,7 @@ import { loggerOf } from './deprecated-config.js'
 import { appliedByAll, Expiry } from './expiry.js'
 import { type ExplainOptions, explainNextRead } from './explain-next-read.js'
 import { followAuthority } from './follow-authority.js'
+import { explainFullPool } from './full-pool.js'
 import { Membership } from './membership.js'
 import { type NodeStatus, statusOf } from './node-status.js'
 import { Notices } from './notices.js'
@@ -160,6 +161,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       ladder,
       writePolicy: this.writePolicy,
       ...commitWaitParts(this.#config, this.#engine.entries, this.#byNode, parts),
+      onFullPool: error => explainFullPool(error, this.executor.commitWait, this.#warnOfRequest),
       useReplicas: this.#config.useReplicas,
       lostWrites: this.#config.lostWrites ?? 'reissue',
       pollTimeoutMs: this.#config.pollTimeoutMs ?? DATABASE_DEFAULTS.pollTimeoutMs,

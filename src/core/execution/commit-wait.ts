@@ -77,6 +77,10 @@ export class CommitWait {
     await Promise.all(this.#holds)
   }
 
+  get isHolding(): boolean {
+    return this.#holds.size > 0
+  }
+
   get #isAlone(): boolean {
     const { nodes, primary } = this.#context.cluster
     return nodes.length === 1 && nodes[0] === primary && this.#inSync.duty.waitsFor.length === 0
@@ -94,7 +98,8 @@ export class CommitWait {
 
     const until = deadline()
     const awaited = new AwaitedReplicas(inSync.duty, cluster, inSync.choice)
-    if (inSync.readsFromReplicas || !awaited.isEmpty) void inSync.choice.health.time(() => captured ?? ask())
+    const usesReplicas = inSync.readsFromReplicas || !awaited.isEmpty
+    if (usesReplicas) void inSync.choice.health.time(() => captured ?? ask())
     // Asking would only load the servers.
     const isInVain = !inSync.isProven(commit) || !cluster.writable || !awaited.canBeSeen
     const position = captured ?? (isInVain || awaited.isEmpty ? undefined : await this.#within(until, ask))
@@ -103,7 +108,8 @@ export class CommitWait {
     const waitedMs = clock.now() - commit.at
     if (reached && this.#isAlone) return { position: position?.toString(), policy: undefined, acknowledged: true, waitedMs: 0 }
     publish('tidemark:acknowledged', () => {
-      const [lacking, skipped] = reached ? [[], awaited.skipped] : [awaited.lacking(isInVain ? undefined : position), []]
+      const lacking = reached ? [] : awaited.lacking(isInVain ? undefined : position)
+      const skipped = reached && usesReplicas ? awaited.skipped : []
       return { db: cluster.name, policy: COMMIT_WAIT, reached, waitedMs, lacking, skipped }
     })
     return { position: position?.toString(), policy: COMMIT_WAIT, acknowledged: reached, waitedMs }

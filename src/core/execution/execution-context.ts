@@ -57,6 +57,8 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   readonly inSync?: InSync | undefined
   /** Without commit wait: to be called for each statement that it would hold. */
   readonly onUnheldWrite?: (() => void) | undefined
+  /** Gets the error of a caller for whom the primary had no free connection, before the caller does. */
+  readonly onFullPool?: ((error: unknown) => void) | undefined
   /** `false`: no read may have another ladder than `ladder`, which has only the primary. Default true. */
   readonly useReplicas?: boolean | undefined
   readonly lostWrites: LostWrites

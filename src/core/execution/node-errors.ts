@@ -9,6 +9,7 @@ export interface NodeErrorsContext {
   readonly engine: Pick<Engine, 'rerouteReasonOf'>
   readonly cluster: Cluster
   readonly monitor: Monitor
+  readonly onFullPool?: ((error: unknown) => void) | undefined
 }
 
 /**
@@ -19,9 +20,11 @@ export function noteError(
   error: unknown,
   node: Node,
   connecting: boolean,
-  { engine, cluster, monitor }: NodeErrorsContext,
+  { engine, cluster, monitor, onFullPool }: NodeErrorsContext,
 ): void {
-  if (engine.rerouteReasonOf(error, false) !== 'unreachable') return
+  const reason = engine.rerouteReasonOf(error, false)
+  if (reason === 'busy' && connecting && node === cluster.primary) onFullPool?.(error)
+  if (reason !== 'unreachable') return
   if (connecting) cluster.lose(node, { reason: error instanceof Error ? error.message : String(error), cause: error })
   monitor.nudge()
 }

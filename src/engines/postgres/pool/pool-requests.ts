@@ -151,8 +151,10 @@ export class PoolRequests {
     const scope = this.#options.scope()
     const caller = typeof scope === 'object' && typeof scope.caller === 'string' ? scope.caller : this
     const leave = await this.#oneAtATime!.wait(caller, taken => taken === 0, this.primary.connectTimeoutMs)
-    if (leave === undefined) throw connectTimedOut()
-    return leave
+    if (leave !== undefined) return leave
+    const error = connectTimedOut()
+    this.#options.statements.executor.context.onFullPool?.(error)
+    throw error
   }
 
   #submit(submittable: Submittable): Promise<unknown> {

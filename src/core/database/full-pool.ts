@@ -1,0 +1,12 @@
+/** Names commit wait as a cause when the primary's pool has no connection for a caller. */
+import type { CommitWait } from '../execution/commit-wait.js'
+
+/** Programs compare the message and the code of the driver's error. So the words go into its `cause`, and into the log. */
+export function explainFullPool(error: unknown, commitWait: CommitWait | undefined, warn: (message: string) => void): void {
+  if (commitWait?.isHolding !== true || !(error instanceof Error)) return
+  const words =
+    'no connection to the primary was free while commit wait held writes. A checked-out client keeps its connection while its ' +
+    `write is held, for up to ${commitWait.boundMs} ms. Look for a lagging replica, or enlarge the pool (docs/production.md#pool-sizes)`
+  error.cause ??= new Error(words)
+  warn(words)
+}
