@@ -254,3 +254,30 @@ tests:
             exp_annotations:
               summary: 'All processes of shop are idle at times, and alerts on its servers cannot fire then. Run db.canary() in one process'
               runbook: docs/runbook.md#tidemarknobodywatches
+
+  - name: a replica that stays out of sync, or is so for one process; not a short outage, nor a dead server
+    interval: 30s
+    input_series:
+      - { series: 'tidemark_node_out_of_sync{db="shop",node="slow",reason="lagging",pod="a"}', values: '0x9 1x9 0 1x9 0 1x20' }
+      - { series: 'tidemark_node_usable{db="shop",node="slow",role="replica",pod="a"}', values: '1x60' }
+      - { series: 'tidemark_node_out_of_sync{db="shop",node="far",reason="unusable",pod="a"}', values: '0x9 1x50' }
+      - { series: 'tidemark_node_usable{db="shop",node="far",role="replica",pod="a"}', values: '1x9 0x50' }
+      - { series: 'tidemark_node_out_of_sync{db="shop",node="far",reason="unusable",pod="b"}', values: '0x60' }
+      - { series: 'tidemark_node_usable{db="shop",node="far",role="replica",pod="b"}', values: '1x60' }
+      - { series: 'tidemark_node_out_of_sync{db="shop",node="brief",reason="lagging",pod="a"}', values: '0x33 1x6 0x20' }
+      - { series: 'tidemark_node_usable{db="shop",node="brief",role="replica",pod="a"}', values: '1x60' }
+      - { series: 'tidemark_node_out_of_sync{db="shop",node="dead",reason="unusable",pod="a"}', values: '1x60' }
+      - { series: 'tidemark_node_usable{db="shop",node="dead",role="replica",pod="a"}', values: '0x60' }
+    alert_rule_test:
+      - { eval_time: 10m, alertname: TidemarkReplicaOutOfSync, exp_alerts: [] }
+      - eval_time: 20m
+        alertname: TidemarkReplicaOutOfSync
+        exp_alerts:
+          - exp_labels: { severity: ticket, db: shop, node: slow }
+            exp_annotations:
+              summary: 'The replica slow of shop is out of sync: other servers take its reads'
+              runbook: docs/runbook.md#tidemarkreplicaoutofsync
+          - exp_labels: { severity: ticket, db: shop, node: far }
+            exp_annotations:
+              summary: 'The replica far of shop is out of sync: other servers take its reads'
+              runbook: docs/runbook.md#tidemarkreplicaoutofsync

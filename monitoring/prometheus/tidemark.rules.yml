@@ -117,6 +117,19 @@ groups:
           summary: 'Tidemark does not use the server {{ $labels.node }} of {{ $labels.db }}'
           runbook: docs/runbook.md#tidemarknodeunusable
 
+      # A share of the time, so that a replica that leaves and returns again and again counts, too. A server that no process can use
+      # has the alert above.
+      - alert: TidemarkReplicaOutOfSync
+        expr: |
+          avg_over_time(
+            (max by (db, node) (tidemark_node_out_of_sync) * max by (db, node) (tidemark_node_usable))[5m:30s]
+          ) > 0.5
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'The replica {{ $labels.node }} of {{ $labels.db }} is out of sync: other servers take its reads'
+          runbook: docs/runbook.md#tidemarkreplicaoutofsync
+
       - alert: TidemarkNoPrimary
         expr: sum by (db) (tidemark_node_usable{role="primary"}) == 0 or (count by (db) (tidemark_node_usable) unless count by (db) (tidemark_node_usable{role="primary"}))
         for: 30s

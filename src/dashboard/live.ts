@@ -182,6 +182,7 @@ export class Live {
       violations: sum(paths.map(({ violations }) => violations)),
       canaryReads: sum(paths.map(path => path.reads)),
       writes: writes.certain + writes.uncertain,
+      skippedReplica: writes.skippedReplica ?? 0,
       possiblyLost: sum(Object.values(lostWrites)),
       failovers,
       waiting: this.#db.waiting,

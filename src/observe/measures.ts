@@ -4,6 +4,7 @@
  */
 
 import type { Observed, ObservedNode } from '../core/database/observed.js'
+import { OUT_OF_SYNC_REASONS } from '../core/database/out-of-sync.js'
 import type { Stats } from '../core/events/stats.js'
 
 /** The state of a database at one moment. */
@@ -77,6 +78,12 @@ const roleOf = ({ balanced, role }: ObservedNode) => (balanced ? 'balanced' : (r
 
 const seconds = (ms: number | undefined) => (ms === undefined ? undefined : ms / 1_000)
 
+/** Every reason has a sample, also for the primary: OpenTelemetry's SDK may repeat the last value of a series that has ended. */
+function outOfSyncSamples(status: ObservedNode): Sample[] {
+  if (status.ageMs > 0 || !('outOfSync' in status)) return []
+  return OUT_OF_SYNC_REASONS.map(reason => [Number(status.outOfSync?.reason === reason), { node: status.node, reason }])
+}
+
 export const MEASURES: readonly Measure[] = Object.freeze([
   nodeGauge('staleness', 's', 'Upper bound of the age of the data on this node.', node => seconds(node.stalenessMs)),
   nodeGauge('lag', 'By', 'Bytes of log between the primary and this node.', node => node.behindBytes),
@@ -87,6 +94,14 @@ export const MEASURES: readonly Measure[] = Object.freeze([
   gaugeOfNodes('age', 's', 'How long ago this process became idle and stopped asking the node; 0 while requests run.', node =>
     seconds(node.ageMs),
   ),
+  {
+    name: 'tidemark.node.out_of_sync',
+    kind: 'gauge',
+    unit: '{node}',
+    help: 'With commit wait: 1 if the replica is out of sync for this reason, else 0.',
+    labels: ['node', 'reason'],
+    samples: ({ nodes }) => nodes.flatMap(outOfSyncSamples),
+  },
   {
     name: 'tidemark.waiting_readers',
     kind: 'gauge',
@@ -131,6 +146,9 @@ export const MEASURES: readonly Measure[] = Object.freeze([
     ['node'],
     ({ writes }) => each(writes.heldBy ?? {}, 'node'),
   ),
+  counter('commit_wait.skips', '{write}', 'Writes that did not wait for a replica that was out of sync.', [], ({ writes }) => [
+    [writes.skippedReplica ?? 0],
+  ]),
   counter('tokens', '{token}', 'Tokens issued, accepted, and merged with other tokens.', ['event'], ({ tokens }) => [
     [tokens.issued, { event: 'issued' }],
     [tokens.accepted, { event: 'accepted' }],

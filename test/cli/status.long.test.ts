@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { StatusReport } from '../../src/cli/status/observer.js'
+import { keyOf } from '../../src/core/in-sync/entry.js'
 import type { Inspection, ServerFacts } from '../../src/engines/postgres/admin/inspect.js'
 import { ADVICE, examined } from '../../src/engines/postgres/admin/server-problems.js'
 import type { NodeStatus } from '../../src/engines/postgres/index.js'
@@ -23,7 +24,7 @@ const FACTS: ServerFacts = {
     synchronous_commit: 'on',
     fsync: 'on',
     full_page_writes: 'on',
-    hot_standby_feedback: 'off',
+    hot_standby_feedback: 'on',
     max_standby_streaming_delay: '30000',
     recovery_min_apply_delay: '0',
     restore_command: '',
@@ -67,7 +68,7 @@ function unreachable(hotStandbyOff = false): NodeReport {
 const brief = (findings: readonly Finding[]) => findings.map(({ severity, node, found }) => [severity, node, found])
 
 describe('findings', () => {
-  test('there are none about a primary and a streaming standby with the usual settings', () => {
+  test('there are none about a primary and a streaming standby with the advised settings', () => {
     expect(findingsOf([primary(), standby()])).toEqual([])
   })
 
@@ -88,8 +89,13 @@ describe('findings', () => {
     ['an archive', standby({ receiver: undefined, settings: { restore_command: 'cp' } }), 'warning', /archive/],
     ['a pause', standby({ replayPaused: true }), 'warning', /replay is paused/],
     ['a delay', standby({ settings: { recovery_min_apply_delay: '300000' } }), 'note', /= 5 min/],
-    ['conflicts for ever', standby({ settings: { max_standby_streaming_delay: '-1' } }), 'note', /delay = -1 with/],
-    ['long conflicts', standby({ settings: { max_standby_streaming_delay: '600000' } }), 'note', /delay = 10 min with/],
+    [
+      'conflicts for ever',
+      standby({ settings: { max_standby_streaming_delay: '-1', hot_standby_feedback: 'off' } }),
+      'note',
+      /delay = -1 with/,
+    ],
+    ['the default delay', standby({ settings: { hot_standby_feedback: 'off' } }), 'note', /with hot_standby_feedback = off/],
     ['another timeline', standby({ settings: { recovery_target_timeline: '3' } }), 'note', /timeline = 3/],
     ['a long lag', standby({}, { stalenessMs: 90_000 }), 'note', /as it was 2 min ago/],
     ['an old server', standby({ version: '12.3', versionNumber: 120_003 }, { usable: false }), 'warning', /12\.3 is too old/],
@@ -100,6 +106,21 @@ describe('findings', () => {
     const findings = findingsOf(isPrimary ? [report, standby()] : [primary(), report, standby()])
     expect(brief(findings)).toEqual([[severity, report.status.node, expect.stringMatching(found)]])
     for (const { why, advice } of findings) expect([why, advice]).not.toContain('')
+  })
+
+  const [reads, readsOther, off] = [`cw 100 ${keyOf('s')}/`, `cw 100 ${keyOf('t')}/`, 'cw 100 /']
+  test.each<[string, string[], RegExp[]]>([
+    ['all wait for the replica', [reads, `cw 100 /${keyOf('s')}`, 'cw 100 ****/'], []],
+    ['one process lacks it', [reads, off], [/^warning s is out of sync.*backend 1 .*find it healthy/]],
+    ['all have dropped it', [off, readsOther], [/^warning s is out of sync.*backend 1 .*less than 100 ms/]],
+    ['replicas are switched off', [off], [/^note p .*use no replica/]],
+    ['an old release', [reads, 'commit wait 100 ms, 2 servers, 7'], [/^warning p .*0\.2\.0 \(backend 1\)/]],
+  ])('entries of commit wait: %s', (_, texts, expected) => {
+    const entries = texts.map((text, at) => ({ text: `tidemark ${text}`, by: `backend ${at}` }))
+    const findings = findingsOf([primary({ entries }), standby({ incarnation: 's' })])
+    expect(findings.map(({ severity, node, found, advice }) => [severity, node, found, advice].join(' '))).toEqual(
+      expected.map(line => expect.stringMatching(line)),
+    )
   })
 
   test('long conflicts are none when the primary is told what the standby reads', () => {
@@ -133,7 +154,10 @@ describe('tidemark status', () => {
   let cluster: Cluster
 
   beforeAll(async () => {
-    const started = await Promise.all([CompiledCli.compile(), startCluster({ replicas: 2 })])
+    const started = await Promise.all([
+      CompiledCli.compile(),
+      startCluster({ replicas: 2, settings: { hot_standby_feedback: 'on' } }),
+    ])
     cli = started[0]
     cluster = started[1]
   })

@@ -7,10 +7,12 @@ import type { Clock } from '../support/clock.js'
 import { describeError } from '../support/describe-error.js'
 import type { OperatorLog } from './operator-log.js'
 
+export const OUT_OF_SYNC_REASONS = ['unusable', 'lagging', 'not-waited-for'] as const
+
 /** Why a replica serves reads with commit wait only as it would with `latest`. */
 export interface OutOfSync {
   /** `not-waited-for`: the replica is well, but the writes of some process do not wait for it. */
-  readonly reason: 'unusable' | 'lagging' | 'not-waited-for'
+  readonly reason: (typeof OUT_OF_SYNC_REASONS)[number]
   /** The reason in words, to follow "because". */
   readonly because: string
 }
@@ -18,9 +20,16 @@ export interface OutOfSync {
 /** Processes do not take a replica back at the same moment. So a difference is told only when it has lasted this long. */
 const DIFFERENCE_MS = 3 * LEASE_MS
 
-/** `undefined`: the node is in sync, or is the primary. */
-export function outOfSync(node: Node, { boundMs, choice, others }: InSync, cluster: Cluster): OutOfSync | undefined {
-  if (node === cluster.primary) return undefined
+/** Whether this process neither reads from replicas, nor has a reason to wait for one. */
+function isOff(inSync: InSync): boolean {
+  const isRead = inSync.others.some(({ readsFrom, oldServers }) => readsFrom.length > 0 || oldServers !== undefined)
+  return !inSync.readsFromReplicas && !isRead && ownProblem(inSync) === undefined
+}
+
+/** `undefined`: the node is in sync, or is the primary, or all processes have switched replicas off. */
+export function outOfSync(node: Node, inSync: InSync, cluster: Cluster): OutOfSync | undefined {
+  if (node === cluster.primary || isOff(inSync)) return undefined
+  const { boundMs, choice, others } = inSync
   const reason = node.usable ? choice.health.troubleOf(node)?.reason : 'unusable'
   if (reason === 'unusable') return { reason, because: node.usable ? 'it has only just returned' : 'it cannot be used' }
   if (reason === 'lagging') return { reason, because: `it lags by more than ${boundMs} ms` }
@@ -46,6 +55,7 @@ export function syncTeller(inSync: InSync, cluster: Cluster, clock: Clock, log: 
     const own = cluster.nodes.length > 1 ? ownProblem(inSync) : undefined
     if (own !== undefined || inSync.hasTerm)
       tell(inSync, own && String(inSync.isHidden), own, 'commit wait shows its entry again')
+    if (isOff(inSync)) return
     for (const node of cluster.nodes) {
       const out = outOfSync(node, inSync, cluster)
       if (out?.reason !== 'not-waited-for' || !inSyncAt.has(node)) inSyncAt.set(node, clock.now())

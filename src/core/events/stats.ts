@@ -56,6 +56,8 @@ export interface Stats {
     readonly unreached: Counts
     /** Writes that commit wait has held for the whole bound, by the node that lacked them. Absent while there is none. */
     readonly heldBy?: Counts
+    /** Writes that commit wait has acknowledged without waiting for a replica that was out of sync. Absent while there is none. */
+    readonly skippedReplica?: number
   }
   readonly tokens: { readonly issued: number; readonly accepted: number; readonly merged: number; readonly rejected: Counts }
   /** Quorum reads, by the number of nodes that were asked. */
@@ -141,6 +143,7 @@ export class StatsCollector {
     possiblyLost: 0,
     certain: 0,
     uncertain: 0,
+    skippedReplica: 0,
     issued: 0,
     accepted: 0,
     merged: 0,
@@ -185,6 +188,7 @@ export class StatsCollector {
         reached: this.#reached.snapshot(),
         unreached: this.#unreached.snapshot(),
         ...(this.#heldBy.entries().length > 0 && { heldBy: this.#heldBy.snapshot() }),
+        ...(plain.skippedReplica > 0 && { skippedReplica: plain.skippedReplica }),
       },
       tokens: { issued: plain.issued, accepted: plain.accepted, merged: plain.merged, rejected: this.#rejected.snapshot() },
       quorums: this.#quorums.snapshot(),
@@ -232,10 +236,11 @@ export class StatsCollector {
         if (position === undefined) plain.uncertain++
         else plain.certain++
       },
-      'tidemark:acknowledged': ({ policy, reached, lacking = [] }) => {
+      'tidemark:acknowledged': ({ policy, reached, lacking = [], skipped = [] }) => {
         const counter = reached ? this.#reached : this.#unreached
         counter.add(policy)
         for (const node of lacking) this.#heldBy.add(node)
+        if (skipped.length > 0) plain.skippedReplica++
       },
       'tidemark:token': ({ issued, accepted, merged }) => {
         plain.issued += issued

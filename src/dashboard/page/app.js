@@ -38,6 +38,7 @@ const time = at => new Date(at).toLocaleTimeString()
 
 function stateOf(node) {
   if (!node.usable) return 'down'
+  if (node.outOfSync) return 'behind'
   return node.role === 'replica' && (node.behindBytes ?? node.behind ?? 1) > 0 ? 'behind' : 'ok'
 }
 
@@ -53,6 +54,7 @@ function nodeCard(node, primary) {
   card.append(element('p', {}, `round trip ${ms(node.latencyMs)}, ${whole.format(node.inFlight)} in flight`))
   const problem = node.problem ?? historyProblem(node, primary)
   if (problem) card.append(element('p', { class: 'problem' }, problem))
+  if (node.outOfSync) card.append(element('p', { class: 'problem' }, `out of sync, because ${node.outOfSync.because}`))
   return card
 }
 
@@ -176,6 +178,7 @@ function showNumbers(state) {
     ['violations', whole.format(numbers.violations), numbers.violations > 0 ? 'bad' : ''],
     ['canary reads', whole.format(numbers.canaryReads)],
     ['writes', whole.format(numbers.writes)],
+    ...(numbers.skippedReplica > 0 ? [['skipped a replica', whole.format(numbers.skippedReplica)]] : []),
     ['possibly lost', whole.format(numbers.possiblyLost), numbers.possiblyLost > 0 ? 'bad' : ''],
     ['failovers', whole.format(numbers.failovers), numbers.failovers > 0 ? 'warn' : ''],
     ['waiting now', whole.format(numbers.waiting)],

@@ -4,7 +4,7 @@ import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/ad
 import { longLag, otherBounds, secondWriter, silent, unusable } from '../../sql/admin/findings.js'
 import { describeFilter, type Filter, privilegesForFilters } from '../server/filters.js'
 import { parseGtids } from '../server/gtid-set.js'
-import { executedOf, refusalOf } from '../server/positions.js'
+import { executedOf, incarnationOf, refusalOf } from '../server/positions.js'
 import { isMariadb, isOn, type Row } from '../server/questions.js'
 import { type Replication, sourceNameOf } from '../server/replication.js'
 
@@ -59,7 +59,13 @@ export function examined(name: string, inspection: Inspection, all: readonly Ins
   const isResting = writers.length === 0 && isSource(inspection, all)
   return {
     name,
-    facts: { version, takesWrites: takesWrites(inspection), isResting },
+    facts: {
+      version,
+      takesWrites: takesWrites(inspection),
+      isResting,
+      incarnation: incarnationOf(inspection.row),
+      entries: inspection.entries,
+    },
     problems: (status, hasPrimary) => [
       ...(isResting ? [RESTING] : []),
       ...problemsOf(inspection, status, hasPrimary, writers),

@@ -25,7 +25,9 @@ export interface ServerFacts {
   readonly settings: Readonly<Record<string, string>>
   /** Facts about the replication with other regions. `undefined`: the server's database has no table `tidemark_regions`. */
   readonly region: RegionFacts | undefined
-  /** The settings of commit wait that busy processes show on this server. */
+  /** As `serverOf` gives it. */
+  readonly incarnation?: string
+  /** The entries of commit wait that busy processes show on this server. */
   readonly entries?: readonly ShownEntry[]
 }
 
@@ -59,6 +61,7 @@ const factsQuery = (schema: FunctionSchema | null) => `
 select current_setting('server_version') as version,
   pg_is_in_recovery() as recovering,
   (select system_identifier::text from pg_control_system()) as system,
+  extract(epoch from pg_postmaster_start_time())::text as started,
   current_user as "user",
   ${schema !== null} or pg_has_role(current_user, 'pg_read_all_stats', 'USAGE') as may_see,
   (select rolreplication or rolsuper from pg_roles where rolname = current_user)
@@ -75,6 +78,7 @@ interface FactsRow {
   readonly recovering: boolean
   readonly system: string
   readonly user: string
+  readonly started: string
   readonly may_see: boolean
   readonly may_read: boolean
   readonly receiver: string | null
@@ -131,6 +135,7 @@ async function ask(client: pg.Client): Promise<ServerFacts> {
     receiver: row.receiver ?? undefined,
     replayPaused: row.paused,
     settings: row.settings,
+    incarnation: `${row.system}/${row.started}`,
     entries: entriesIn(row.shown),
     region: await askRegion(client, versionNumber, row.recovering),
   }

@@ -5,8 +5,6 @@ import { isPrimary, longLag, otherBounds, secondWriter, silent, unusable } from 
 import type { Inspection, ServerFacts } from './inspect.js'
 import { regionProblems } from './region-problems.js'
 
-/** The report mentions a standby if its settings let a query stop replay of the log for longer than this. */
-const LONG_CONFLICT_MS = 60_000
 const MIN_VERSION = 130_000
 
 export const ADVICE: Advice = {
@@ -34,7 +32,13 @@ export function examined(name: string, inspection: Inspection, several?: RegionO
   const facts = 'facts' in inspection ? inspection.facts : undefined
   return {
     name,
-    facts: facts && { version: facts.version, system: facts.system, takesWrites: !facts.recovering },
+    facts: facts && {
+      version: facts.version,
+      system: facts.system,
+      takesWrites: !facts.recovering,
+      incarnation: facts.incarnation,
+      entries: facts.entries,
+    },
     problems: (status, hasPrimary) => [
       ...nodeProblems(inspection, status, hasPrimary),
       ...otherBounds(facts?.entries, status),
@@ -138,12 +142,13 @@ function standbyProblems(facts: ServerFacts, status: ServerStatus): Problem[] {
       advice: 'set it to 0. If the delay is there to undo mistakes, keep it and leave out the URL of this standby',
     })
   }
-  if ((conflictMs < 0 || conflictMs > LONG_CONFLICT_MS) && settings.hot_standby_feedback === 'off') {
+  if (conflictMs !== 0 && settings.hot_standby_feedback === 'off') {
     problems.push({
       severity: 'note',
       found: `max_standby_streaming_delay = ${conflictMs < 0 ? '-1' : duration(conflictMs)} with hot_standby_feedback = off`,
-      why: `a long query here may stop replay ${conflictMs < 0 ? 'for ever' : 'for that long'}. Meanwhile authors read from other nodes`,
-      advice: 'set hot_standby_feedback = on, or a delay of at most 30s: Tidemark repeats a cancelled read on another node',
+      why: `a long query here may stop replay ${conflictMs < 0 ? 'for ever' : 'for that long'}. Meanwhile other nodes take its reads, and with commit wait it is out of sync`,
+      advice:
+        'set hot_standby_feedback = on. The price: while a query runs here, VACUUM on the primary keeps the dead rows that it may need',
     })
   }
   if (settings.recovery_target_timeline !== 'latest') {

@@ -2,6 +2,7 @@
 import type { AuthorityStatus } from '../../../core/cluster/authority.js'
 import type { DatabaseConfig } from '../../../core/database/database-config.js'
 import type { NodeStatus } from '../../../core/database/node-status.js'
+import type { ShownEntry } from '../../../core/in-sync/entry.js'
 
 export interface Problem {
   /**
@@ -33,6 +34,10 @@ export interface ExaminedServer {
         readonly takesWrites: boolean
         /** Whether it is a primary that was set read-only. */
         readonly isResting?: boolean
+        /** The part of its incarnation that all database users see alike. */
+        readonly incarnation?: string | undefined
+        /** The entries of commit wait that busy processes show on it. */
+        readonly entries?: readonly ShownEntry[] | undefined
       }
     | undefined
   /** `hasPrimary`: whether Tidemark uses one of the cluster's servers as the primary. */

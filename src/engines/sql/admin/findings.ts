@@ -2,6 +2,7 @@
 import { entryOf, type ShownEntry } from '../../../core/in-sync/entry.js'
 import { duration } from '../../../core/support/duration.js'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from './admin.js'
+import { entryProblems, keptOut } from './entry-findings.js'
 
 export interface Finding extends Problem {
   /** The region that the finding is about, if there are several. */
@@ -28,9 +29,15 @@ export function findingsOf(reports: readonly NodeReport[], advice: Advice, regio
 
 /** The findings about each server. */
 export function serverFindings(reports: readonly NodeReport[], hasPrimary: boolean, region?: string): Finding[] {
-  return reports.flatMap(({ server, status }) =>
-    server.problems(status, hasPrimary).map(problem => ({ ...problem, region, node: status.node })),
-  )
+  const entries = reports.find(({ status }) => isPrimary(status))?.server.facts?.entries ?? []
+  return reports.flatMap(({ server, status }) => {
+    const replica = status.role === 'replica' ? server.facts?.incarnation : undefined
+    return [
+      ...server.problems(status, hasPrimary),
+      ...(isPrimary(status) ? entryProblems(entries, reports.length) : []),
+      ...(replica === undefined ? [] : keptOut(entries, replica, reports.length)),
+    ].map(problem => ({ ...problem, region, node: status.node }))
+  })
 }
 
 export function worstFirst(findings: readonly Finding[]): Finding[] {
