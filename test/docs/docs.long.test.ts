@@ -1,10 +1,11 @@
 /** What the documentation shows compiles, runs and leads somewhere. How to mark blocks of code: see `document.ts`. */
-import { execFile } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
+import { freePort } from '../../src/testing/network/free-port.js'
 import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { CompiledBlocks, type PlacedBlock, PROJECT } from './compiled-blocks.js'
 import { readDocument } from './document.js'
@@ -46,6 +47,25 @@ test.each(programs.filter(block => !isForMysql(block)).map(titled))('%s runs and
   await run(block, cluster)
 })
 
+test("the README's application shows the author a photo that the replica lacks", async () => {
+  await cluster.query('primary', 'drop table if exists photos; create table photos (author text, caption text)')
+  await cluster.caughtUp()
+  await cluster.pause('replica-1')
+  onTestFinished(() => cluster.resume('replica-1'))
+  const PORT = String(await freePort())
+  const program = compiled.path(blocks.find(({ document }) => document === 'README.md')!)
+  const child = spawn(process.execPath, [program], { env: { ...envOf(cluster), PORT }, stdio: 'ignore' })
+  onTestFinished(() => void child.kill())
+  const url = `http://127.0.0.1:${PORT}/`
+  const photos = async (cookie = '') => (await fetch(url, { headers: { cookie } })).json()
+  await expect.poll(photos, { timeout: 30_000 }).toEqual([])
+
+  const { headers } = await fetch(url, { method: 'POST', redirect: 'manual' })
+  // The control: the replica serves a visitor without the cookie.
+  await expect.poll(photos, { timeout: 30_000 }).toEqual([])
+  expect(await photos(headers.get('set-cookie')!.split(';')[0])).toEqual([{ author: 'ada', caption: 'low tide' }])
+})
+
 describeFlavor('mysql', 'programs', flavor => {
   let servers: Cluster
   beforeAll(async () => {
@@ -58,17 +78,18 @@ describeFlavor('mysql', 'programs', flavor => {
 
 /** Rejects unless the program ends by itself, in time, with code 0; the error has what it printed. */
 async function run(block: PlacedBlock, servers: Cluster): Promise<void> {
-  await promisify(execFile)(process.execPath, [compiled.path(block)], {
-    timeout: 20_000,
-    env: {
-      PATH: process.env.PATH,
-      TMPDIR: process.env.TMPDIR,
-      PRIMARY_URL: servers.url('primary'),
-      REPLICA_URL: servers.url('replica-1'),
-      REPLICA_2_URL: servers.url(servers.replicas.at(-1)!),
-      TIDEMARK_SECRET: 'a secret of the documentation’s tests',
-    },
-  })
+  await promisify(execFile)(process.execPath, [compiled.path(block)], { timeout: 20_000, env: envOf(servers) })
+}
+
+function envOf(servers: Cluster): NodeJS.ProcessEnv {
+  return {
+    PATH: process.env.PATH,
+    TMPDIR: process.env.TMPDIR,
+    PRIMARY_URL: servers.url('primary'),
+    REPLICA_URL: servers.url('replica-1'),
+    REPLICA_2_URL: servers.url(servers.replicas.at(-1)!),
+    TIDEMARK_SECRET: 'a secret of the documentation’s tests',
+  }
 }
 
 const excerpts = [...documents].flatMap(([document, read]) =>
