@@ -35,6 +35,13 @@ const TABLES = {
 
 const resultOf = name => JSON.parse(readFileSync(`data/${name}.json`, 'utf8'))
 
+/** The README's sentence: the least and the greatest of the overhead's rows. */
+function cost({ ratios }) {
+  const all = Object.values(ratios).flatMap(results => Object.values(results).map(({ cpu }) => cpu.ratio))
+  const range = `${Math.min(...all).toFixed(1)} to ${Math.max(...all).toFixed(1)}`
+  return `In Node, Tidemark takes [${range} times the CPU](docs/performance.md#overhead) of a plain \`pg\` pool.`
+}
+
 function fill(page, name, text) {
   writeFileSync(page, withBlock(readFileSync(page, 'utf8'), name, text))
   console.log(`${page}, ${name}:\n\n${text}\n`)
@@ -45,6 +52,7 @@ for (const [name, format] of Object.entries(TABLES)) {
   fill('performance.md', name, `${format(result)}\n\n${where(result, `${name}.json`)}`)
 }
 fill('../README.md', 'relief', headline(resultOf('relief')))
+fill('../README.md', 'cost', cost(resultOf('overhead')))
 fill('../README.md', 'outage', outageImage('docs/pictures'))
 writeFileSync('pictures/relief.svg', reliefPicture(resultOf('relief')))
 writeFileSync('pictures/outage.svg', outagePicture(resultOf('outage')))

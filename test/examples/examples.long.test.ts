@@ -1,6 +1,7 @@
 /** Runs every example on real servers. One replica is a little behind, and one never catches up. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import * as commitWait from '../../examples/commit-wait.js'
 import * as expressDrizzle from '../../examples/express-drizzle.js'
 import * as fastifyKysely from '../../examples/fastify-kysely.js'
 import * as forkMerge from '../../examples/fork-merge.js'
@@ -90,6 +91,11 @@ test('queue-job: workers find what was written before the job', async () => {
   const nodes = await queueJob.run(config)
   expect(nodes).toHaveLength(10)
   expect(nodes).not.toContain('replica-2')
+})
+
+test('commit-wait: another instance finds each write, also if its only replica has none', async () => {
+  expect(await commitWait.run(config, 5)).toMatchObject({ found: 5 })
+  expect(await commitWait.run({ ...config, replicas: [config.replicas![1]!] }, 5)).toEqual({ found: 5, onReplicas: 0 })
 })
 
 test('fork-merge: a session sees the writes of its merged forks', async () => {
