@@ -2,7 +2,9 @@
  * Draws a world in which all routers have commit wait. It has the servers, devices and faults of an ordinary world, and
  * episodes that aim at the rules of commit wait. Each ends with a write, and a read by any router as soon as that is answered.
  */
+
 import { CLOCK_MARGIN } from '../../src/core/in-sync/entry.js'
+import { drawInSyncFaults, IN_SYNC_MS } from './draw-in-sync.js'
 import { drawSchedule } from './draw-schedule.js'
 import { REPLICA_FIRST } from './final-reads.js'
 import { drawPages } from './pages.js'
@@ -26,8 +28,7 @@ export function drawCommitWait(seed: number, ops: number): Schedule {
   const random = new Random(Math.imul(seed, 0x165667b1))
   const ordinary = drawSchedule(seed, Math.ceil(ops / 2))
   const world = withCommitWait(random, ordinary.world)
-  // An operator changes the list of servers in all processes, and the simulated one does not wait for a process that starts.
-  const left: readonly Fault['name'][] = world.quorums || random.chance(0.5) ? ['join', 'leave'] : ['router-restart']
+  const left: readonly Fault['name'][] = world.quorums ? ['join', 'leave'] : []
   const steps = ordinary.steps.flatMap((step): Step[] => {
     if (step.kind !== 'fault') return [step]
     if (step.fault.name === 'clock-drift') return [{ ...step, fault: { ...step.fault, rate: random.pick(RATES) } }]
@@ -37,7 +38,8 @@ export function drawCommitWait(seed: number, ops: number): Schedule {
   for (let at = random.around(100); at < ordinary.endMs; at += random.around(200)) episodes.draw(at)
   for (const step of steps) if (step.kind === 'fault') episodes.during(step.at, step.fault)
   steps.push(...drawPages(seed, episodes.steps))
-  episodes.drawAlone(ordinary.endMs + QUIET_AFTER_MS)
+  if (random.chance(0.5)) episodes.drawAlone(ordinary.endMs + QUIET_AFTER_MS)
+  else episodes.drawInSync(ordinary.endMs + QUIET_AFTER_MS)
   const all = [...steps, ...episodes.steps].sort((a, b) => a.at - b.at)
   return { seed, world, steps: all, endMs: Math.max(ordinary.endMs, all.at(-1)?.at ?? 0) + 1 }
 }
@@ -46,13 +48,19 @@ function withCommitWait(random: Random, world: World): World {
   const boundMs = random.pick([30, 100, 300])
   const hasExtremes = random.chance(0.6)
   const rateOf = (index: number) => (hasExtremes ? [FASTEST, 1 / FASTEST][index % 2]! : random.pick(RATES))
-  const balanced = world.routers.every(router => router.balanced)
+  const differ = random.chance(0.4)
+  const isBalanced = world.routers.every(router => router.balanced)
   return {
     ...world,
     summary: `${world.summary}; commit wait of ${boundMs} ms`,
     latest: world.latest ?? { byTable: false },
     commitWait: { boundMs, seenAfterMs: boundMs * FASTEST },
-    routers: world.routers.map((router, i) => ({ ...router, balanced, commitWaitMs: boundMs, rate: rateOf(i) })),
+    routers: world.routers.map((router, i) => ({
+      ...router,
+      balanced: differ ? router.balanced : isBalanced,
+      commitWaitMs: differ && random.chance(0.5) ? Math.ceil(boundMs / 3) : boundMs,
+      rate: rateOf(i),
+    })),
     devices: world.devices.map(device => (random.chance(0.6) ? { ...device, guarantee: 'commit-wait' } : device)),
   }
 }
@@ -84,6 +92,13 @@ class Episodes {
       this.#episode(at, kind, { ...write, reader }, kind === 'unreached' ? [0] : [0, 1, 2])
       at += 4 * this.#boundMs + 300 + (kind === 'unreached' ? GIVEN_UP_MS : 0)
     }
+  }
+
+  /** Writes and reads, while replicas leave the in-sync set and return. */
+  drawInSync(from: number): void {
+    this.steps.push(...drawInSyncFaults(this.#random, this.#world, from))
+    for (let at = from; at < from + IN_SYNC_MS; at += this.#random.around(150))
+      this.#readThenWrite(at, { ...this.#write(), ladder: REPLICA_FIRST })
   }
 
   #episode(at: number, kind: Kind, write: HeldWriteStep, targets: readonly number[]): void {

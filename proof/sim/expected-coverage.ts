@@ -31,6 +31,7 @@ const LATEST = [
 
 const COMMIT_WAIT = [
   'single write, ok', 'single write, unknown', 'transaction write, ok', 'rollback write, failed', 'skipped write, ok', 'replica served',
+  'write skipped a replica',
   'replica served a session', 'replica served, with numbered commits', 'replica served in a world with a promotion',
   'caller stayed', 'caller moved',
 ].map(each => `commit wait: ${each}`) // biome-ignore format: a list of words
@@ -59,6 +60,8 @@ export const EXPECTED: readonly string[] = [
   ...LATEST.map(each => `latest: ${each}`),
   ...COMMIT_WAIT,
   'fault stop-process',
+  'fault unlist',
+  'fault lose-entry',
   'fault authority-fails',
   'failover inside the model, with an authority',
   'failover inside the model, without an authority',

@@ -3,7 +3,7 @@
  * state in which its fault left it.
  */
 import type { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { changeMembers } from './membership.js'
+import { changeMembers, unlist } from './membership.js'
 import { isNumbered } from './reused-numbers.js'
 import { hasLostCommit, rebuildStandbys, tidyRoles } from './roles.js'
 import type { Fault, Target } from './schedule.js'
@@ -111,6 +111,13 @@ export async function applyFault(fault: Fault, world: SimWorld): Promise<void> {
       return applyFault({ name: 'cut', router: fault.router, target: 'primary', oneWay: false, ms: fault.ms }, world).then(() =>
         happens(router!.id, 'goes on'),
       )
+    case 'unlist':
+      return unlist(node!, router!, fault.ms, world, happens)
+    case 'lose-entry': {
+      const showing = [...(cluster.primary?.backends ?? [])].filter(({ entry }) => entry !== undefined)
+      happens(fault.nth)
+      return showing[fault.nth]?.terminate(fault.isTold ? 'terminated' : undefined)
+    }
     case 'join':
     case 'leave':
       return changeMembers(fault, node, world, happens)

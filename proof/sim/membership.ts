@@ -30,6 +30,23 @@ export async function changeMembers(
   }
 }
 
+/** Takes a standby off the list of one router for a while. As {@link changeMembers}, it does nothing during a change of roles. */
+export async function unlist(
+  id: string,
+  router: SimWorld['routers'][number],
+  ms: number,
+  world: SimWorld,
+  happens: (...about: readonly string[]) => void,
+): Promise<void> {
+  if (world.changingMembers || world.changingRoles) return
+  happens(router.id, id)
+  await router.removeNode(id).catch(error => {
+    if (!(error instanceof ConfigurationError)) throw error
+  })
+  await world.simulation.sleep(ms)
+  await router.conform()
+}
+
 async function joinAndLeave(
   { applyDelayMs, ms }: Extract<Change, { name: 'join' }>,
   world: SimWorld,
@@ -41,7 +58,7 @@ async function joinAndLeave(
   cluster.addServer({ id, region: world.plan.nodes[0]!.region })
   cluster.delayReplay(id, applyDelayMs)
   world.members.push(id)
-  if (!(await everywhere(world, id, router => router.addNode(id)))) {
+  if (!(await everywhere(world, router => router.addNode(id)))) {
     world.members.splice(world.members.indexOf(id), 1)
     return conform(world)
   }
@@ -59,7 +76,7 @@ async function leaveAndJoin(
   if (!(await leave(id, world))) return
   await world.simulation.sleep(ms)
   world.members.push(id)
-  if (!(await everywhere(world, id, router => router.addNode(id)))) world.members.splice(world.members.indexOf(id), 1)
+  if (!(await everywhere(world, router => router.addNode(id)))) world.members.splice(world.members.indexOf(id), 1)
 }
 
 /**
@@ -68,7 +85,7 @@ async function leaveAndJoin(
 async function leave(id: string, world: SimWorld): Promise<boolean> {
   if (!world.cluster.server(id).recovering) return false
   world.members.splice(world.members.indexOf(id), 1)
-  if (await everywhere(world, id, router => router.removeNode(id))) return true
+  if (await everywhere(world, router => router.removeNode(id))) return true
   world.members.push(id)
   await conform(world)
   return false
@@ -81,17 +98,8 @@ async function conform(world: SimWorld): Promise<void> {
 
 type RouterChange = (router: SimWorld['routers'][number]) => Promise<void>
 
-/** With commit wait, a server must take no connections while only some routers list it. */
-async function everywhere(world: SimWorld, id: string, change: RouterChange): Promise<boolean> {
-  if (world.plan.commitWait === undefined) return inTurn(world, change)
-  world.kill(id, 'stops')
-  const isDone = await inTurn(world, change)
-  if (world.cluster.server(id).state !== 'running') world.revive(id)
-  return isDone
-}
-
 /** Applies a change to one router after the other. Stops and returns false if a router refuses. */
-async function inTurn(world: SimWorld, change: RouterChange): Promise<boolean> {
+async function everywhere(world: SimWorld, change: RouterChange): Promise<boolean> {
   for (const router of world.routers) {
     try {
       await change(router)

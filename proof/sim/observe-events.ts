@@ -22,8 +22,10 @@ export function observeEvents(world: SimWorld): () => void {
     },
     'tidemark:reroute': ({ reason }) => tally.add(`reroute ${reason}`),
     'tidemark:possibly-lost': ({ verdict }) => tally.add(`verdict ${verdict}`),
-    'tidemark:acknowledged': ({ reached }) =>
-      tally.add(reached ? 'write acknowledged by a policy' : 'write not acknowledged in time'),
+    'tidemark:acknowledged': ({ reached, skipped = [] }) => {
+      tally.add(reached ? 'write acknowledged by a policy' : 'write not acknowledged in time')
+      if (skipped.length > 0) tally.add('commit wait: write skipped a replica')
+    },
     'tidemark:token-rejected': () => {
       world.refusals++
     },

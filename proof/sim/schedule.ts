@@ -33,7 +33,7 @@ export interface World {
   readonly quorums: boolean
   /** Set if some reads have the guarantee `latest`. `byTable`: each key is a table, and routers follow the primary's log. */
   readonly latest?: { readonly byTable: boolean }
-  /** Set if all routers have commit wait. `seenAfterMs`: the bound by the slowest clock, in true time. */
+  /** Set if all routers have commit wait. `seenAfterMs`: the greatest bound by the slowest clock, in true time. */
   readonly commitWait?: { readonly boundMs: number; readonly seenAfterMs: number }
   /** Set if the servers number their commits, as MySQL does. */
   readonly numbered?: Required<NumberingOptions>
@@ -271,6 +271,10 @@ export type Fault =
   | { readonly name: 'clock-drift'; readonly router: number; readonly rate: number; readonly ms: number }
   /** No timer of the process fires, and the primary's answers do not arrive. A request may come first afterwards. */
   | { readonly name: 'stop-process'; readonly router: number; readonly ms: number }
+  /** Only this router takes a standby off its list. */
+  | { readonly name: 'unlist'; readonly router: number; readonly target: number; readonly ms: number }
+  /** The primary ends the connection of one entry of commit wait. */
+  | { readonly name: 'lose-entry'; readonly nth: number; readonly isTold: boolean }
   /** A server joins for a while. It applies the log `applyDelayMs` later. */
   | { readonly name: 'join'; readonly applyDelayMs: number; readonly ms: number }
   | { readonly name: 'leave'; readonly target: number; readonly ms: number }

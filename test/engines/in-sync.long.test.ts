@@ -37,7 +37,9 @@ function testInSync(cluster: () => Cluster, open: Open): void {
   async function start(config: Partial<Config> = {}) {
     const name = `in sync ${++ids}`
     const last = { log: '', reason: undefined as string | undefined, reached: false, skipped: 0 }
-    const note = (line: string) => void (last.log += `${line}\n`)
+    const note = (line: string) => {
+      last.log += `${line}\n`
+    }
     const stop = listen(name, {
       'tidemark:read': ({ reason }) => void Object.assign(last, { reason }),
       'tidemark:acknowledged': ({ reached, skipped }) => void Object.assign(last, { reached, skipped: skipped!.length }),
