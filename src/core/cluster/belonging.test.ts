@@ -44,6 +44,57 @@ describe('while the configured primary has not answered', () => {
   })
 })
 
+describe('a new system behind the same addresses', () => {
+  const GREEN = { system: '8', incarnation: 'green' }
+
+  function running() {
+    const all = withConfiguredPrimary()
+    all.cluster.observe(all.p, answer('primary', 100, 0))
+    all.cluster.observe(all.r, answer('replica', 100, 0))
+    return all
+  }
+
+  test.each([
+    ['p', 'r'],
+    ['r', 'p'],
+  ])('is used when %s and then %s name it', (...order) => {
+    const { cluster, p, r } = running()
+    const systems = order.map(id => {
+      cluster.observe(cluster.node(id), answer(id === 'p' ? 'primary' : 'replica', 5, 10, GREEN))
+      return cluster.system
+    })
+    expect(systems).toEqual([SYSTEM, '8'])
+    expect([cluster.primary, cluster.writable, r.usable, cluster.log.newest]).toEqual([p, true, true, 5n])
+    expect(cluster.verdict(T1, 1n)).toBe('foreign')
+  })
+
+  test('does not wait for a silent replica, but for one that has missed a single poll', () => {
+    const { cluster, p, r } = running()
+    cluster.observe(p, answer('primary', 5, 10, GREEN))
+    cluster.lose(r, { reason: 'late' }, true)
+    expect(cluster.writable).toBe(false)
+    fallSilent(cluster, 'r')
+    cluster.observe(r, answer('replica', 100, 20))
+    expect([cluster.system, cluster.writable, r.usable]).toEqual(['8', true, false])
+  })
+
+  test('needs the configured primary', () => {
+    const { cluster, r } = running()
+    fallSilent(cluster, 'p')
+    cluster.observe(r, answer('primary', 5, 10, GREEN))
+    expect([cluster.system, r.usable]).toEqual([SYSTEM, false])
+  })
+
+  test('does not replace a promoted primary that is only silent', () => {
+    const { cluster, p, r } = running()
+    fallSilent(cluster, 'p')
+    cluster.observe(r, answer('primary', 100, 10, { epoch: 2 }))
+    cluster.observe(p, answer('primary', 5, 20, GREEN))
+    fallSilent(cluster, 'r')
+    expect([cluster.system, cluster.primary]).toEqual([SYSTEM, r])
+  })
+})
+
 test('a primary that begins to refuse the questions for its position stays the primary, without a position', () => {
   const { cluster, p, r } = withConfiguredPrimary()
   cluster.observe(p, answer('primary', 100, 0))

@@ -7,8 +7,14 @@
  * **The rule.** The configured primary says which system this is, whenever its first answer comes. But a process must
  * also start while that server is down. So until then the first other answer counts. One kind of answer does not: that
  * of a server which takes writes and was never promoted. Such a server cannot be the successor of the configured one.
+ *
+ * **A blue/green switch** puts a new system behind the same addresses. Tidemark follows when the configured primary and
+ * every other node that answers name that system: a restart would choose it, too. One wrong address never suffices while
+ * the old system answers at another. After a failover, the primary in use must name the new system as well. Otherwise an
+ * empty server, installed at the old primary's address, would take over while the real primary restarts.
  */
 import type { Observation } from '../position/lineage.js'
+import { SILENT_AFTER } from './choose-primary.js'
 import { FIRST_EPOCH } from './claim.js'
 import type { Node, NodeProblem } from './node.js'
 
@@ -24,6 +30,7 @@ export class Belonging {
   system: string | undefined
   readonly #members: Members
   #hasConfiguredAnswered = false
+  readonly #answers = new WeakMap<Node, Observation>()
 
   constructor(members: Members) {
     this.#members = members
@@ -33,6 +40,7 @@ export class Belonging {
   learn(node: Node, seen: Observation): boolean {
     const { primary, appointed } = this.#members
     const assumed = this.system
+    this.#answers.set(node, seen)
     const isDefining = node.definesCluster && !this.#hasConfiguredAnswered
     this.#hasConfiguredAnswered ||= isDefining
     if (isMuteReplica(seen) || this.#awaited(node, seen) !== undefined) return false
@@ -40,6 +48,26 @@ export class Belonging {
     const decides = (isDefining && appointed === undefined) || (node === primary && seen.refusal !== undefined)
     if (assumed === undefined || decides) this.system = seen.system
     return assumed !== undefined && assumed !== this.system
+  }
+
+  /**
+   * Changes to a new system if the nodes agree on one, and returns their last answers. `inUse`: the last primary.
+   * `undefined`: the system stays.
+   */
+  followSwitch(inUse: Node | undefined): ReadonlyMap<Node, Observation> | undefined {
+    const { nodes } = this.#members
+    const leader = nodes.find(({ definesCluster }) => definesCluster) ?? inUse
+    const next = leader && this.#answers.get(leader)
+    if (next === undefined || next.system === this.system || isMuteReplica(next)) return undefined
+    const answers = new Map<Node, Observation>()
+    for (const node of nodes) {
+      const seen = node.reachable ? this.#answers.get(node) : undefined
+      const abstains = seen === undefined ? node.unanswered >= SILENT_AFTER : isMuteReplica(seen)
+      if (seen?.system === next.system) answers.set(node, seen)
+      else if (!abstains || node === leader || node === inUse) return undefined
+    }
+    this.system = next.system
+    return answers
   }
 
   /** Why the server that gave this answer must not be used. `undefined`: it belongs to the cluster. */
@@ -56,7 +84,7 @@ export class Belonging {
     if (this.#members.primary?.refusal !== undefined)
       return { reason: 'cannot be compared with a primary that tells no positions' }
     return {
-      reason: `belongs to another system (${system}) than the rest of the cluster (${this.system}): it is not a replica of this primary. Check its address. After a major upgrade, restart this process`,
+      reason: `belongs to another system (${system}) than the rest of the cluster (${this.system}): it is not a replica of this primary. Check its address. After a major upgrade, every address must lead to the new system`,
     }
   }
 

@@ -92,7 +92,7 @@ export class Cluster extends ClusterPositions {
     node.decided = seen.decided ?? (before.incarnation === seen.incarnation ? node.decided : 0)
     node.noteLatency(seen.receivedAt - seen.sentAt)
 
-    if (this.#belonging.learn(node, seen)) this.#leaveAssumedSystem(node)
+    if (this.#belonging.learn(node, seen)) this.#leaveSystem([node])
     // If another system answers at this address, the cluster's own server is silent.
     node.unanswered = seen.system === this.system ? 0 : node.unanswered + 1
     // Decisions in another system say nothing about this one.
@@ -275,18 +275,18 @@ export class Cluster extends ClusterPositions {
     }
   }
 
-  /** Forgets the primary and its history, because the answer of `node` has shown that this is another system. */
-  #leaveAssumedSystem(node: Node): void {
-    const { appointed } = this
+  /** Forgets the primary and its timeline, because the answers of `members` have shown that this is another system. */
+  #leaveSystem(members: readonly Node[]): void {
+    const { appointed } = this.#succession
     this.#succession = new Succession(this.nodes)
-    this.#succession.appoint(appointed, false)
+    this.#succession.appointed = appointed
     this.primary = this.#lastPrimary = this.lineage = this.ancestry = this.numbering = undefined
     this.log.clear()
     for (const other of this.nodes) {
-      if (other === node) continue
+      if (members.includes(other)) continue
       other.decided = 0
       other.executed = other.origins = undefined
-      if (other.usable) this.setProblem(other, { reason: `seems to belong to another system than ${node.id}` })
+      if (other.usable) this.setProblem(other, { reason: `seems to belong to another system than ${members[0]!.id}` })
     }
   }
 
@@ -314,8 +314,19 @@ export class Cluster extends ClusterPositions {
     if (node === this.#succession.held?.node) this.#succession.answered(seen.sentAt)
   }
 
+  /** Starts afresh if the addresses lead to a new system. Returns whether they do. */
+  #followSwitch(): boolean {
+    const answers = this.#belonging.followSwitch(this.#lastPrimary)
+    if (answers === undefined) return false
+    this.#leaveSystem([...answers.keys()])
+    this.resume(() => {
+      for (const [node, seen] of answers) this.observe(node, seen)
+    })
+    return true
+  }
+
   #choose(): void {
-    if (this.#isEntering) return
+    if (this.#isEntering || this.#followSwitch()) return
     const choice = this.#succession.decide()
     const chosen = choice.action === 'use' ? choice.claim : undefined
     this.dispute = choice.action === 'refuse' ? whyNoPrimary(choice.refusal) : undefined

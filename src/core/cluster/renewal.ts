@@ -46,7 +46,10 @@ export class Renewal {
     // Without an answer there is no connection to keep. And a balanced address leads to any server by design.
     if (last === undefined || node.balanced) return false
     if (last.incarnation !== node.incarnation) return true
-    const takesNoWrites = this.#cluster.primary === undefined || (node === this.#cluster.primary && last.isReadOnly === true)
+    const { primary } = this.#cluster
+    // If another system answers at the primary's address, the other addresses may have moved with it.
+    const isMissing = primary === undefined || (primary.reachable && !primary.usable)
+    const takesNoWrites = isMissing || (node === primary && last.isReadOnly === true)
     if (!takesNoWrites && !isInDoubt(node, this.#cluster)) {
       this.#since = undefined
       this.#pauseMs = SHORTEST_PAUSE_MS

@@ -7,6 +7,7 @@ export class Primaries {
   readonly #cluster: Cluster
   readonly #warn: (message: string) => void
   #primary: Node | undefined
+  #system: string | undefined
   /** Disputes that were logged: several servers could be the primary. Cleared when a primary is known. */
   #disputes = new Set<string>()
   /**
@@ -20,13 +21,20 @@ export class Primaries {
     this.#cluster = cluster
     this.#warn = warn
     this.#primary = cluster.primary
+    this.#system = cluster.system
     if (cluster.dispute !== undefined) this.#disputes.add(cluster.dispute)
     for (const node of cluster.nodes) this.#isNew(node)
   }
 
   /** Logs a new primary, a dispute, or a refused server. Call it when `node` has answered, or failed to. */
   look(node: Node): void {
-    const { primary, isContested, nodes, dispute } = this.#cluster
+    const { primary, isContested, nodes, dispute, system } = this.#cluster
+    // A primary that refuses position queries names no system, and has a line of its own.
+    if (system !== this.#system && primary !== undefined && primary.refusal === undefined) {
+      if (this.#system !== undefined)
+        this.#warn(`${primary.id} leads to a new system (${system}, after ${this.#system}), which is used from now on`)
+      this.#system = system
+    }
     if (primary !== undefined) this.#disputes.clear()
     // While the servers are still being asked, there is nothing to tell yet.
     if (dispute !== undefined && !isContested && !this.#disputes.has(dispute)) {

@@ -56,13 +56,15 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
         continue
       }
       const node = cluster.primary ?? this.#declared()
-      if (node === undefined) {
-        const asking = hasReconnected ? undefined : monitor.reconnect()
-        if (asking === undefined) break
+      // A primary that answers and is refused may belong to a new system. The other addresses decide that (`belonging.ts`).
+      const isMissing = node === undefined || (node === cluster.primary && node.reachable && !node.usable)
+      const asking = isMissing && !hasReconnected ? monitor.reconnect() : undefined
+      if (asking !== undefined) {
         hasReconnected = true
         await untilAborted(asking, signal)
         continue
       }
+      if (node === undefined) break
       const lease = await this.#inFlight.arrival(node, nodes.get(node)!.acquired(undefined, signal, caller)).catch(error => {
         if (!signal?.aborted) noteError(error, node, true, this.#context)
         throw error

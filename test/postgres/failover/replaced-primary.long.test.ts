@@ -152,38 +152,3 @@ for (const old of ['is frozen', 'goes on'] as const) {
     expect((await bodies('replica-1')).filter(body => body === 'for good')).toHaveLength(20)
   })
 }
-
-test('after a major upgrade the address leads to another system: only a process that starts then writes there', async () => {
-  await start()
-  const upgraded = await startCluster()
-  try {
-    await upgraded.query('primary', 'CREATE TABLE notes (body text)')
-    for (const system of [cluster, upgraded]) await system.query('primary', "CREATE ROLE app SUPERUSER LOGIN PASSWORD 'app'")
-    address = await tcpProxy(portOf(cluster.url('primary')))
-    const { pathname } = new URL(cluster.url('primary'))
-    const nodes = [{ name: 'primary', url: `postgres://app:app@127.0.0.1:${address.port}${pathname}` }]
-    db = await openWaiting(cluster, { nodes })
-    const author = db.session()
-    await author.query(SAVE, ['before the upgrade'])
-
-    address.target = portOf(upgraded.url('primary'))
-    address.cut()
-    const advice = /belongs to another system .* restart this process/
-    await until(() => advice.test(db.status()[0]!.problem ?? ''), 'it is told to restart')
-    expect(await failure(author.query(SAVE, ['too early']))).toMatchObject({ code: 'TIDEMARK_NO_PRIMARY' })
-    await db.close()
-
-    db = await openWaiting(cluster, { nodes })
-    await db.session().query(SAVE, ['after it'])
-    expect(await upgraded.query('primary', 'SELECT body FROM notes')).toEqual([{ body: 'after it' }])
-    // There is no proof that the new system has the writes of the old one.
-    const back = db.session(author.token())
-    const told = async () => {
-      await back.query(COUNT, ['after it'])
-      return back.lastOutcome!.possiblyLost
-    }
-    expect([await told(), await told()]).toEqual([true, false])
-  } finally {
-    await upgraded.close()
-  }
-})

@@ -1,0 +1,87 @@
+/** After a major upgrade, the same addresses lead to a new system. */
+
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { tidemark } from '../../../src/engines/postgres/index.js'
+import { type Cluster, startCluster } from '../../../src/testing/index.js'
+import { changed, clientOf, proxyOf } from '../../proxy/installation-kit.js'
+import { portOf, SECRET, until, withPort } from '../../support/database.js'
+import { tcpProxy } from '../../support/tcp-proxy.js'
+
+const SAVE = 'INSERT INTO notes VALUES ($1)'
+const FIND = 'SELECT body FROM notes WHERE body = $1'
+
+let blue: Cluster
+let green: Cluster
+
+beforeAll(async () => {
+  blue = await startCluster({ replicas: 1 })
+  green = await startCluster({ replicas: 1 })
+  for (const system of [blue, green]) {
+    await system.query('primary', "CREATE TABLE notes (body text); CREATE ROLE app SUPERUSER LOGIN PASSWORD 'app'")
+    await system.caughtUp()
+  }
+})
+afterAll(() => Promise.all([blue?.close(), green?.close()]))
+
+async function addressOf(name: string) {
+  const address = await tcpProxy(portOf(blue.url(name)))
+  onTestFinished(() => address.close())
+  const url = changed(withPort(blue.url(name), address.port), { username: 'app', password: 'app' })
+  const move = () => Object.assign(address, { target: portOf(green.url(name)) })
+  return { url, move }
+}
+
+async function installation() {
+  const [writer, reader] = [await addressOf('primary'), await addressOf('replica-1')]
+  const log: string[] = []
+  const logger = { warn: (line: string) => log.push(line) }
+  const hasSwitched = () => log.some(line => line.includes('leads to a new system'))
+  return { writer, reader, hasSwitched, config: { primary: writer.url, replicas: [reader.url], logger } }
+}
+
+test('the library follows when every address has moved, also one whose old connections stay open', async () => {
+  const { writer, reader, hasSwitched, config } = await installation()
+  const db = await tidemark({ ...config, secret: SECRET, pollTimeoutMs: 10_000, idleAfterMs: 60_000 })
+  onTestFinished(() => db.close())
+  const author = db.session()
+  await author.query(SAVE, ['blue'])
+
+  writer.move().cut()
+  await until(() => /another system/.test(db.status()[0]!.problem ?? ''), 'the primary is refused')
+  await expect(db.session().query(SAVE, ['too early'])).rejects.toMatchObject({ code: 'TIDEMARK_NO_PRIMARY' })
+
+  reader.move()
+  await until(hasSwitched, 'the switch is logged', 30_000)
+  await db.session().query(SAVE, ['green'])
+  expect(await green.query('primary', FIND, ['green'])).toHaveLength(1)
+  // There is no proof that the new system has the writes of the old one.
+  const read = async () => {
+    expect((await author.query(FIND, ['green'])).rows).toHaveLength(1)
+    return author.lastOutcome!
+  }
+  expect([(await read()).possiblyLost, (await read()).possiblyLost]).toEqual([true, false])
+  await until(async () => (await read()).rung === 'replica', 'the new replica serves', 30_000)
+})
+
+test('a write that finds the new system before the monitor does not fail', async () => {
+  const { writer, reader, config } = await installation()
+  const db = await tidemark({ ...config, secret: SECRET, pollIntervalMs: 60_000, pollTimeoutMs: 10_000, pool: { maxUses: 1 } })
+  onTestFinished(() => db.close())
+  for (const address of [writer, reader]) address.move()
+  await db.session().query(SAVE, ['first'])
+  expect(await green.query('primary', FIND, ['first'])).toHaveLength(1)
+})
+
+test.each(['latest', 'commit-wait'] as const)("with %s, the proxy's next client uses the new system", async guarantee => {
+  const { writer, reader } = await installation()
+  const proxy = await proxyOf({ nodes: [writer.url, reader.url], guarantee })
+  const before = await clientOf(proxy.url)
+  await before.query(SAVE, ['blue'])
+  await before.end()
+
+  for (const address of [writer, reader]) address.move().cut()
+  const client = await clientOf(proxy.url)
+  await client.query(SAVE, [guarantee])
+  expect((await client.query(FIND, [guarantee])).rows).toHaveLength(1)
+  expect(await green.query('primary', FIND, [guarantee])).toHaveLength(1)
+})
