@@ -111,6 +111,9 @@ export class Cluster extends ClusterPositions {
       node.notePosition(lineage, seen.applied, sameLife)
     }
     if (seen.refusal !== undefined) node.lineage = lineage
+    // After a restore or a crash, the primary's WAL may end earlier than before.
+    const isRestart = node === this.#lastPrimary && !sameLife && seen.role === 'primary' && lineage === this.lineage
+    if (isRestart && seen.applied !== undefined && seen.applied < (this.log.newest ?? 0n)) this.log.clear()
     const problem = this.#belonging.problemOf(node, seen) ?? twinProblemOf(node) ?? this.differenceOf(node)
     this.setProblem(node, problem ?? this.#divergenceOf(node) ?? leftBehind(node, this, this.#lineageSince, seen.sentAt))
     if (problem === undefined) this.#enterRole(node, seen, before)

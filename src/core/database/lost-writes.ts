@@ -5,6 +5,7 @@
  */
 
 import type { Cluster } from '../cluster/cluster.js'
+import { cutOffFrom } from '../position/lineage.js'
 import type { Position } from '../position/position.js'
 import type { Clock } from '../support/clock.js'
 
@@ -24,7 +25,7 @@ export class LostWrites {
   /** No further line about this failover is written before this time. */
   #quietUntil = 0
   #lineage: string | undefined
-  #primary: string | undefined
+  #where = ''
 
   constructor(cluster: Cluster, clock: Clock, warn: (message: string) => void) {
     this.#cluster = cluster
@@ -48,7 +49,8 @@ export class LostWrites {
     if (this.#sessions.has(session)) return
     this.#sessions.add(session)
     if (this.#count === 0) this.#dueAt = Math.max(now + GATHER_MS, this.#quietUntil)
-    this.#primary = primary?.id
+    const isCutOff = position.entries.every(entry => entry.lineage === cutOffFrom(entry.lineage))
+    this.#where = primary === undefined ? '' : ` in ${isCutOff ? 'a restore or crash of' : 'the failover to'} ${primary.id}`
     this.#count++
   }
 
@@ -63,9 +65,8 @@ export class LostWrites {
     if (count === 0) return
     this.#count = 0
     this.#quietUntil = this.#clock.now() + PAUSE_MS
-    const failover = this.#primary === undefined ? '' : ` in the failover to ${this.#primary}`
     this.#warn(
-      `${count} ${count === 1 ? 'session' : 'sessions'} may have lost writes${failover}: their users do not see these writes any more. ` +
+      `${count} ${count === 1 ? 'session' : 'sessions'} may have lost writes${this.#where}: their users do not see these writes any more. ` +
         'Keep the disk of the old primary: it may still have them.',
     )
   }

@@ -39,7 +39,7 @@ export class LostWriteError extends TidemarkError {
 const MEANING: Readonly<Record<Verdict, string>> = {
   preserved: 'is preserved',
   'possibly-lost':
-    'was made after the switch point from its timeline to the present one: it is possibly lost in a failover. Check, and write it again',
+    'was made after the switch point from its timeline to the present one: it is possibly lost in a failover. (Timeline 0 stands for WAL that a restore or a crash has cut off.) Check, and write it again',
   foreign: 'belongs to a timeline that is no ancestor of the present one: of another system, or abandoned',
   unknown:
     'belongs to another timeline, and it is not known how much of that the present one includes. If it is an older timeline, give the user the privileges to read the timeline history (for PostgreSQL: npx tidemark grants). If it is a later one, its primary cannot be reached',

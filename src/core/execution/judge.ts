@@ -16,8 +16,9 @@ import { Position } from '../position/position.js'
 import type { Session } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
 import { allWrites, EMPTY_HISTORY, type History, someLineage } from '../token/history.js'
+import { findCutOffWrites } from './cut-off-writes.js'
 import type { OlderEpoch } from './engine.js'
-import { settleByPrimary } from './settle-by-primary.js'
+import { type SettlingContext, settleByPrimary } from './settle-by-primary.js'
 
 /**
  * Reads a node's record of failovers, each of which began a new history of the log. For each history before number
@@ -34,6 +35,7 @@ export class Judge {
   readonly #monitor: Monitor
   readonly #read: HistoryReader
   readonly #clock: Clock
+  readonly #context: SettlingContext
   #learning: Promise<void> | undefined
   /** The history (the log since a promotion) for which `#compare` has run already. Once is enough for each. */
   #compared: string | undefined
@@ -44,6 +46,7 @@ export class Judge {
     this.#monitor = monitor
     this.#read = read
     this.#clock = clock
+    this.#context = { cluster, monitor, clock }
     cluster.onChange(node => this.#compare(node))
   }
 
@@ -56,7 +59,7 @@ export class Judge {
   prepare(session: Session): Promise<void> | undefined {
     const prepared = this.prepareOnPrimary(session)
     if (!session.here.uncertain) return prepared
-    const context = { cluster: this.#cluster, monitor: this.#monitor, clock: this.#clock }
+    const context = this.#context
     return prepared === undefined ? settleByPrimary(session, context) : prepared.then(() => settleByPrimary(session, context))
   }
 
@@ -65,7 +68,12 @@ export class Judge {
    * itself brings that position along.
    */
   prepareOnPrimary(session: Session): Promise<void> | undefined {
-    return this.#prepareHistory(session.here)?.then(() => session.migrate(this.#cluster))
+    const preparing = this.#prepareHistory(session.here)
+    if (preparing === undefined) return findCutOffWrites(session, this.#context)
+    return preparing.then(() => {
+      session.migrate(this.#cluster)
+      return findCutOffWrites(session, this.#context)
+    })
   }
 
   /** Finds out if failovers have lost writes up to `position`. As {@link prepare}, but without a session. */

@@ -27,16 +27,24 @@ export interface SettlingContext {
  * Asks the primary for its position, and gives it to the session. Returns `undefined` when there is no primary to ask.
  * Ends within the monitor's time-out; never rejects.
  */
-export function settleByPrimary(session: Session, { cluster, monitor, clock }: SettlingContext): Promise<void> | undefined {
+export function settleByPrimary(session: Session, context: SettlingContext): Promise<void> | undefined {
+  const { doubts } = session
+  return askPrimary(context, position => void session.settle(position, doubts))
+}
+
+/** Polls the primary, and calls `use` with its position if it answers. Returns `undefined` when there is no primary to ask. */
+export function askPrimary(
+  { cluster, monitor, clock }: SettlingContext,
+  use: (position: Position) => Promise<void> | undefined,
+): Promise<void> | undefined {
   const { primary } = cluster
   if (primary?.usable !== true || primary.refusal !== undefined) return undefined
-  const { doubts } = session
   const since = clock.now()
   return monitor.ask(primary).then(() => {
     const { lineage } = cluster
     const isAnswered = primary === cluster.primary && primary.usable && primary.locatedAt >= since
-    if (!isAnswered || lineage === undefined || primary.lineage !== lineage || primary.applied === undefined) return
+    if (!isAnswered || lineage === undefined || primary.lineage !== lineage || primary.applied === undefined) return undefined
     const look = primary.executed && cluster.numbering?.reign?.last
-    session.settle(look ? cluster.positionOf(look)! : Position.at(lineage, primary.applied), doubts)
+    return use(look ? cluster.positionOf(look)! : Position.at(lineage, primary.applied))
   })
 }

@@ -6,7 +6,7 @@
  * the offset at which it branched off from each older one (PostgreSQL: the timeline history file). Writes up to that
  * offset were kept.
  */
-import { isLater, parseLineage } from './lineage.js'
+import { cutOffFrom, isLater, parseLineage } from './lineage.js'
 
 /** Whether the cluster's present history contains the write at a position. */
 export type Verdict =
@@ -17,7 +17,7 @@ export type Verdict =
   | 'preserved'
   /**
    * The position belongs to an older history and lies beyond the point where the present one branched off. The
-   * failover may have cut the write off.
+   * failover may have cut the write off. Or the position lies beyond the end of the primary's log, after a restore.
    */
   | 'possibly-lost'
   /** The position belongs to another database system, or to a history that the present one does not descend from. */
@@ -94,6 +94,7 @@ export class Ancestry {
   verdict(lineage: string, offset: bigint): Verdict {
     if (lineage === this.lineage) return 'preserved'
     if (parseLineage(lineage)?.system !== parseLineage(this.lineage)?.system) return 'foreign'
+    if (lineage === cutOffFrom(this.lineage)) return 'possibly-lost'
     // The record of a history lists only histories that began before it.
     if (isLater(lineage, this.lineage)) return 'unknown'
     const ancestor = this.#ancestors.get(lineage)

@@ -92,6 +92,11 @@ export function lineageOf(system: string, epoch: number): string {
   return `${system}/${epoch}`
 }
 
+/** The name for positions that were cut off from the end of `lineage`. No server writes a timeline 0. */
+export function cutOffFrom(lineage: string): string {
+  return lineageOf(lineage.slice(0, lineage.lastIndexOf('/')), 0)
+}
+
 /**
  * Splits the name of a history into the database system and the number of the history. `undefined` when
  * {@link lineageOf} did not make the name.

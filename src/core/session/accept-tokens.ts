@@ -1,7 +1,7 @@
 /** Checks the tokens that a session is given, and combines the positions of the accepted ones. */
 import { publish } from '../events/events.js'
 import type { ConsistencyToken, TokenCodec, TokenOptions } from '../token/codec.js'
-import { EMPTY_HISTORY, type History, joinHistories } from '../token/history.js'
+import { EMPTY_HISTORY, type History, includesHistory, joinHistories } from '../token/history.js'
 import { type TokenContent, TokenRejectedError, type TokenRejection } from '../token/layout.js'
 
 type OnRefused = (token: unknown, reason: TokenRejection) => void
@@ -9,6 +9,8 @@ type OnRefused = (token: unknown, reason: TokenRejection) => void
 export interface AcceptedTokens {
   /** The positions of the writes and reads that the accepted tokens carry, combined. */
   readonly history: History
+  /** When the token with the furthest position was issued, by its host's clock. */
+  readonly issuedAt: number | undefined
   readonly accepted: readonly ConsistencyToken[]
   /**
    * Whether at least one accepted token is bound to the session's user. If none is, a known user is new on this device,
@@ -35,17 +37,19 @@ export function acceptTokens(
   onRefused?: OnRefused,
 ): AcceptedTokens {
   let history = EMPTY_HISTORY
+  let issuedAt: number | undefined
   let isBound = false
   const accepted: ConsistencyToken[] = []
   // A client may send anything, and that must not throw here. So everything that is not a list counts as one token.
   for (const token of Array.isArray(tokens) ? tokens : tokens == null ? [] : [tokens]) {
     const carried = openToken(token, { boundTo: user, forAnybody: user === undefined }, codec, db, onRefused)
     if (carried === undefined) continue
+    if (!includesHistory(history, carried.history)) issuedAt = carried.issuedAt
     history = accepted.length === 0 ? carried.history : joinHistories(history, carried.history)
     accepted.push(token)
     isBound ||= carried.binding !== undefined
   }
-  return { history, accepted, ofUser: isBound && user !== undefined, ofSomebody: isBound && user === undefined }
+  return { history, issuedAt, accepted, ofUser: isBound && user !== undefined, ofSomebody: isBound && user === undefined }
 }
 
 /**

@@ -10,11 +10,14 @@ import { ConfigurationError } from '../support/errors.js'
 import { checkOptions } from '../support/options.js'
 import type { ConsistencyToken, TokenCodec } from '../token/codec.js'
 import {
+  allWrites,
   EMPTY_HISTORY,
   type Guarantee,
   type History,
+  includesHistory,
   isTokenless,
   joinHistories,
+  mapHistory,
   sameHistory,
   type TokenlessGuarantee,
   UNCERTAIN_HISTORY,
@@ -65,6 +68,8 @@ export class Session extends ServedReads {
   isSuspended: (() => boolean) | undefined
   /** @internal Where the session and its forks have read. No token carries it. */
   readonly bookmark: Bookmark
+  /** @internal When the furthest position was reached, by some host's wall clock. `undefined`: not known. */
+  grewAt: number | undefined
   readonly #context: SessionContext
   #user: string | undefined
   #author: Author
@@ -107,6 +112,7 @@ export class Session extends ServedReads {
         context.ignoredTokens?.note(token, reason, options, this.guarantee),
       )
       this.#brought = brought
+      this.grewAt = brought.issuedAt
       const { length } = brought.accepted
       if (length > 0) publish('tidemark:token', () => ({ db: this.db, issued: 0, accepted: length, merged: length - 1 }))
       this.#received = this.#withDoubt(brought.history, brought.ofUser)
@@ -115,9 +121,10 @@ export class Session extends ServedReads {
       this.onWrite = isWrite => origin.onWrite?.(isWrite)
       this.#brought = origin.#brought
       this.#received = origin.history
+      this.grewAt = origin.grewAt
       // The origin may still wait for the token store. Its answer is for the fork as well.
       this.#arriving = origin.arriving?.then(() => {
-        this.join(origin.history)
+        this.#joinAsOf(origin.grewAt, origin.history)
         this.#arriving = undefined
       })
     }
@@ -262,14 +269,36 @@ export class Session extends ServedReads {
     for (const other of others) {
       if (other == null) continue
       if (typeof other === 'object') this.bookmark.include(other.bookmark)
-      const history =
+      const { history = UNCERTAIN_HISTORY, issuedAt } =
         typeof other === 'object'
-          ? other.history
-          : (openToken(other, { forAnybody: true }, codec, this.db)?.history ?? UNCERTAIN_HISTORY)
-      this.join(history)
+          ? { history: other.history, issuedAt: other.grewAt }
+          : (openToken(other, { forAnybody: true }, codec, this.db) ?? {})
+      this.#joinAsOf(issuedAt, history)
       this.#noteUnsure(history)
     }
     return this
+  }
+
+  /** @internal */
+  override join(history: History): void {
+    this.#joinAsOf(this.#context.clock.wallNow(), history)
+  }
+
+  #joinAsOf(at: number | undefined, history: History): void {
+    if (!includesHistory(this.history, history)) this.grewAt = at
+    super.join(history)
+  }
+
+  /**
+   * @internal Replaces positions, also in the token store. A replaced position may have hidden a later write with a smaller
+   * offset, so the session becomes uncertain. Never rejects.
+   */
+  move(change: (position: Position) => Position): Promise<void> | undefined {
+    const before = allWrites(this.history)
+    this.replaceHistory(mapHistory(this.history, change))
+    this.doubt()
+    const after = change(before)
+    return after === before ? undefined : this.#store(after.without(before), before.without(after))
   }
 
   /** @internal Resolves when the token store has answered for this user. `undefined`: nothing to wait for. Never rejects. */
@@ -373,7 +402,7 @@ export class Session extends ServedReads {
 
   async #lookUp(stored: StoredPositions, user: string): Promise<void> {
     const position = await stored.get(user)
-    if (position !== undefined) this.join({ ...EMPTY_HISTORY, writes: position })
+    if (position !== undefined) this.#joinAsOf(undefined, { ...EMPTY_HISTORY, writes: position })
     // The store failed, or does not know the user any more. So the user may have written anywhere. A token of the
     // client does not help: it may be older than what another device wrote.
     else {

@@ -1,0 +1,49 @@
+/**
+ * Finds writes that the primary has lost *without* a new timeline: it was restored from a disk snapshot, or has crashed
+ * before it flushed them. Their LSNs lie beyond the end of its WAL. (A GTID names its incarnation, and needs none of this.)
+ *
+ * **The obvious way fails.** A token from another process is often ahead of the last poll, because that poll is older. Only
+ * a poll that is sent after the token was met proves a loss. But a poll for each such token would slow down the very reads
+ * that follow a write.
+ *
+ * **The rule.** Tidemark polls only if the last poll should have shown the position already: the token is older than that
+ * poll. The hosts' clocks thus decide when to ask, and never what is lost. A lost position moves to a timeline of its own
+ * (`cutOffFrom`). From there it is told once, like any write that a failover has lost.
+ *
+ * **Known limit.** Once the WAL has grown past an LSN, nothing shows that other records have taken its place.
+ */
+import { cutOffFrom } from '../position/lineage.js'
+import { MAX_OFFSET, Position } from '../position/position.js'
+import type { Session } from '../session/session.js'
+import { allWrites } from '../token/history.js'
+import { askPrimary, type SettlingContext } from './settle-by-primary.js'
+
+/** Marks the session's cut-off positions. Returns `undefined` in the normal case. Takes a limited time; never rejects. */
+export function findCutOffWrites(session: Session, context: SettlingContext): Promise<void> | undefined {
+  const { cluster, clock } = context
+  const { primary, lineage, numbering, log } = cluster
+  if (primary === undefined || lineage === undefined || log.newest === undefined || numbering !== undefined) return undefined
+  const { history, grewAt } = session
+  const met = allWrites(history).join(history.reads).offsetIn(lineage) ?? 0n
+  if (met === MAX_OFFSET || !isBeyond(met, log.newest)) return undefined
+  // A token store keeps no times. There, a replica that has the position spares the poll.
+  const isExplained =
+    grewAt === undefined
+      ? cluster.nodes.some(node => node.usable && node.hasApplied(lineage, met))
+      : clock.wallNow() - grewAt <= clock.now() - primary.locatedAt
+  if (isExplained) return undefined
+  return askPrimary(context, position => {
+    const end = position.offsetIn(lineage)
+    if (end === undefined || !isBeyond(met, end)) return undefined
+    return session.move(old => {
+      const offset = old.offsetIn(lineage) ?? 0n
+      if (offset > met || !isBeyond(offset, end)) return old
+      return old.without(Position.at(lineage, offset)).join(Position.at(cutOffFrom(lineage), offset))
+    })
+  })
+}
+
+/** The bound of a monotonic read on a standby may lie one byte past the last record. */
+function isBeyond(offset: bigint, end: bigint): boolean {
+  return offset > end && offset - end > 1n
+}
