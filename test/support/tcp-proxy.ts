@@ -15,12 +15,15 @@ export interface TcpProxy {
   acceptAfterMs: number
   /** Cuts all connections. */
   cut(): void
+  /** Forgets the open connections, as a gateway does with idle ones: each is reset at the client's next byte. */
+  forget(): void
   close(): Promise<void>
 }
 
 /** A proxy on 127.0.0.1 to a port of the same host. `pick` chooses the target of each new connection. */
 export async function tcpProxy(target: number, pick?: (connection: number) => number): Promise<TcpProxy> {
   const sockets = new Set<net.Socket>()
+  let forgotten = new Set<net.Socket>()
   const server = net.createServer(client => {
     const upstream = net.connect(pick?.(proxy.count++) ?? proxy.target, '127.0.0.1')
     for (const socket of [client, upstream]) {
@@ -34,6 +37,7 @@ export async function tcpProxy(target: number, pick?: (connection: number) => nu
       })
     }
     client.on('data', chunk => {
+      if (forgotten.has(client)) return void client.resetAndDestroy()
       proxy.onRequest?.(chunk, upstream)
       upstream.write(chunk)
     })
@@ -58,6 +62,9 @@ export async function tcpProxy(target: number, pick?: (connection: number) => nu
     },
     cut() {
       for (const socket of sockets) socket.destroy()
+    },
+    forget() {
+      forgotten = new Set(sockets)
     },
     async close() {
       proxy.cut()

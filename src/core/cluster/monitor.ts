@@ -16,11 +16,16 @@
  * **All nodes are polled, or none.** After a rest, polling begins only with `start`. A process that polled just the
  * standbys would see a promotion, and miss that the primary was silent. Then the old primary's next answer would make the
  * new one a stray (`succession.ts`), and the writes there would be lost.
+ *
+ * **A freeze counts as a rest.** A serverless platform stops the process between requests. Meanwhile a gateway may forget
+ * the monitor's connections, and a poll's deadline passes. Neither says anything about the server. So the monitor connects
+ * anew, and repeats the interrupted poll.
  */
 
 import { publish } from '../events/events.js'
 import type { Observation, Probe } from '../position/lineage.js'
 import type { Clock, Timer } from '../support/clock.js'
+import { freezeDetector } from '../support/freeze-detector.js'
 import type { Cluster } from './cluster.js'
 import { inFlightOn, type Node } from './node.js'
 import { Renewal } from './renewal.js'
@@ -35,7 +40,7 @@ export interface MonitorOptions {
   readonly goesOn?: () => boolean
   /** Called for each node when the monitor rests, after that node's last poll. */
   readonly onRest?: (node: Node) => void
-  /** Called for a nudge while the monitor rests. It should call `start`. */
+  /** Called for a nudge while the monitor rests, and after a freeze. It should call `start`. */
   readonly wake?: () => void
   /** The engine's access to a node, for new connections: see `renewal.ts`. Default: the monitor never asks for one. */
   readonly accessTo?: (node: Node) => { renewProbe?(): void } | undefined
@@ -73,13 +78,16 @@ const RANDOM_SHARE = 0.5
  * for the primary, and when no server has answered.
  */
 const KNOWN_SILENCE_MS = 250
+/** How often an interrupted poll is repeated. A process that is always overloaded must still notice a dead server. */
+const MAX_REPEATS = 2
+/** A shorter gap between two polls is taken for load, and not for a freeze. */
+const MIN_FREEZE_MS = 3_000
 
 export class Monitor {
   /** Whether {@link stop} was called: the database is closed. */
   isStopped = false
   readonly #pollers: Poller[]
   readonly #context: PollerContext
-  readonly #wake: (() => void) | undefined
   #state: 'new' | 'polling' | 'resting' = 'new'
   #refreshing: Promise<void> | undefined
   #nextRefresh: Promise<void> | undefined
@@ -95,10 +103,10 @@ export class Monitor {
       pollTimeoutMs: options.pollTimeoutMs ?? 1_000,
       goesOn: () => this.#goesOn(options.goesOn),
       onRest: options.onRest ?? (() => {}),
+      wake: options.wake ?? (() => {}),
       accessTo: options.accessTo ?? (() => undefined),
     }
     this.#context = context
-    this.#wake = options.wake
     this.#pollers = cluster.nodes.map(node => new Poller(node, context))
     waitingRoom.onNeeded = () => this.nudge()
     cluster.onChange(() => {
@@ -143,7 +151,7 @@ export class Monitor {
    * monitor rests, it calls `wake` instead.
    */
   nudge(): void {
-    if (this.#state === 'resting') this.#wake?.()
+    if (this.#state === 'resting') this.#context.wake()
     else if (this.#state === 'polling') for (const poller of this.#pollers) poller.nudge()
   }
 
@@ -213,7 +221,7 @@ export class Monitor {
   }
 }
 
-interface PollerContext extends Required<Omit<MonitorOptions, 'wake'>> {
+interface PollerContext extends Required<MonitorOptions> {
   readonly cluster: Cluster
   readonly waitingRoom: WaitingRoom
   readonly probe: Probe
@@ -233,6 +241,8 @@ class Poller {
   #polling = false
   #poll: Promise<void> | undefined
   #stopped = false
+  /** When the last poll began or ended. `undefined`: the node rests. */
+  #activeAt: number | undefined
 
   constructor(node: Node, context: PollerContext) {
     this.node = node
@@ -260,7 +270,19 @@ class Poller {
     if (this.#dueAt === Number.POSITIVE_INFINITY || this.#stopped) return
     this.#timer?.cancel()
     this.#dueAt = Number.POSITIVE_INFINITY
+    this.#rest()
+  }
+
+  #rest(): void {
+    this.#activeAt = undefined
     this.#context.onRest(this.node)
+  }
+
+  /** Whether the last poll is too long ago for a process that has been running. */
+  get #wasFrozen(): boolean {
+    const { clock, pollIntervalMs, pollTimeoutMs } = this.#context
+    const limitMs = Math.max(MIN_FREEZE_MS, 2 * (pollIntervalMs + pollTimeoutMs))
+    return this.#activeAt !== undefined && clock.now() - this.#activeAt > limitMs
   }
 
   stop(): void {
@@ -303,18 +325,29 @@ class Poller {
     return answer
   }
 
-  async ask(timeoutMs = this.#context.pollTimeoutMs): Promise<Answer> {
+  async ask(timeoutMs = this.#context.pollTimeoutMs, repeats = MAX_REPEATS): Promise<Answer> {
     this.#timer?.cancel()
     this.#polling = true
     this.node.isMissed = false
     this.#dueAt = Number.POSITIVE_INFINITY
+    if (this.#wasFrozen) this.#rest()
+    const { clock, accessTo, probe, wake } = this.#context
+    const wasInterrupted = freezeDetector(clock, timeoutMs)
+    this.#activeAt = clock.now()
+    let answer: Answer
     try {
-      const access = this.#context.accessTo(this.node)
+      const access = accessTo(this.node)
       if (access?.renewProbe !== undefined && this.#renewal.isDue(this.lastAnswer)) access.renewProbe()
-      return { seen: await this.#context.probe(this.node.id, timeoutMs) }
+      answer = { seen: await probe(this.node.id, timeoutMs) }
     } catch (error) {
-      return { error }
+      answer = { error }
     }
+    if (wasInterrupted() && repeats > 0 && !this.#stopped) {
+      if (this.#wasFrozen) wake()
+      return this.ask(timeoutMs, repeats - 1)
+    }
+    this.#activeAt = clock.now()
+    return answer
   }
 
   take(answer: Answer): void {
@@ -338,7 +371,7 @@ class Poller {
   goOn(): void {
     if (this.#stopped) return
     if (this.#context.goesOn()) this.#schedule(this.#pauseMs())
-    else this.#context.onRest(this.node)
+    else this.#rest()
   }
 
   #pauseMs(): number {
@@ -371,7 +404,10 @@ class Poller {
     const delayMs = isUrgent ? pauseMs * (1 - RANDOM_SHARE * clock.random()) : pauseMs
     this.#timer?.cancel()
     this.#dueAt = clock.now() + delayMs
-    this.#timer = clock.setTimer(() => void this.poll().catch(error => this.#warn(error)), delayMs)
+    this.#timer = clock.setTimer(() => {
+      if (this.#wasFrozen) this.#context.wake()
+      this.poll().catch(error => this.#warn(error))
+    }, delayMs)
   }
 
   /**

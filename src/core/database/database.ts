@@ -193,6 +193,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   /** Asks all servers for their state, after this process has not asked them for a while. Never rejects. */
   async #resume(): Promise<void> {
     if (this.#closed !== undefined) return
+    this.#notices.resume()
     try {
       await this.#askAll()
       if (this.#closed === undefined) await this.#authority?.start()

@@ -47,6 +47,11 @@ export class Notices {
     return this.#outages?.isPending === true
   }
 
+  /** To be called after a time in which no node was polled, before the next answer. */
+  resume(): void {
+    this.#outages?.resume()
+  }
+
   /** Logs the problems that exist at the start. Throws `ConfigurationError` when no node can be used, unless `patient`. */
   tellProblems(patient: boolean): void {
     for (const node of this.#cluster.nodes) this.#tellLimitation(node)

@@ -58,6 +58,12 @@ export class Outages {
     return [...this.#nodes.values()].some(({ unusable, behind }) => unusable.isPending || behind.isPending)
   }
 
+  /** No node was polled for a time, as in a frozen process. Lag before and after that time does not show that it has lasted. */
+  resume(): void {
+    this.#old.skip()
+    for (const { behind } of this.#nodes.values()) behind.skip()
+  }
+
   /** Logs problems that have begun or ended. Call it when `node` has answered, or failed to. */
   look(node: Node, now: number): void {
     this.#lookAtWrites(now)

@@ -88,7 +88,7 @@ export class Connections {
       this.keepThroughRestart(seen, identity)
       cluster.observe(node, seen)
     })
-    this.#recent = new RecentLeases(clock, lease => this.#toPool(lease, lease.tag.broken))
+    this.#recent = new RecentLeases(clock, lease => this.#toPool(lease, lease.tag.broken || this.#isExpired(lease.tag)))
     this.#staggered = new StaggeredStart(node, cluster, clock)
     const { idleTimeoutMillis, maxUses = Number.POSITIVE_INFINITY } = this.pool.options
     this.#keepsRecent = this.#owned && maxUses === Number.POSITIVE_INFINITY && (idleTimeoutMillis || KEEP_MS * 2) > KEEP_MS
@@ -146,10 +146,21 @@ export class Connections {
     return cleanAt < this.#resetAllAt
   }
 
+  /**
+   * Whether an idle connection must be closed. The pool counts idle time only from when it gets the connection. If the
+   * process is frozen before that, the pool takes a connection for fresh that a gateway has long forgotten.
+   */
+  #isExpired({ openedAt, idleSince }: Tag): boolean {
+    if (openedAt < this.#replaceAllAt) return true
+    const { idleTimeoutMillis, min = 0 } = this.pool.options
+    if (idleSince === undefined || !idleTimeoutMillis) return false
+    return this.#clock.now() - idleSince > idleTimeoutMillis && this.pool.totalCount > min
+  }
+
   /** Whether a connection works, and its last check is still true: the same server is at this address, in the same role. */
   #isCurrent(tag: Tag): boolean {
     const { incarnation, role, lineage } = this.#node
-    if (this.#needsReset(tag) || tag.openedAt < this.#replaceAllAt) return false
+    if (this.#needsReset(tag) || this.#isExpired(tag)) return false
     if (tag.broken || tag.pooler?.isMoved || tag.identity.incarnation !== incarnation || tag.role !== role) return false
     // Since the connection was checked, Tidemark may have given this server's timeline a new number (2.001 for 2).
     return tag.writes === undefined || lineage === undefined || tag.writes === lineage
@@ -187,7 +198,7 @@ export class Connections {
       if (connection === undefined) return callback(error, undefined)
       const tag = this.#check.tagOf(connection)
       if (tag !== undefined && this.#isCurrent(tag)) return callback(undefined, this.#lease(connection, tag))
-      if (tag !== undefined && (this.#leadsToEarlierPrimary(tag) || tag.openedAt < this.#replaceAllAt)) {
+      if (tag !== undefined && (this.#leadsToEarlierPrimary(tag) || this.#isExpired(tag))) {
         connection.release(true)
         return this.#acquire(callback)
       }
@@ -207,6 +218,12 @@ export class Connections {
 
   /** Takes a connection back from a caller. Keeps it for the next caller for a moment, or gives it to the pool. */
   giveBack(lease: PooledLease, discard: boolean): void {
+    // The application may use its own pool directly, so only that pool knows how long a connection was idle.
+    if (this.#owned) lease.tag.idleSince = this.#clock.now()
+    this.#takeBack(lease, discard)
+  }
+
+  #takeBack(lease: PooledLease, discard: boolean): void {
     const { tag } = lease
     if (this.#needsReset(tag)) tag.leftState = 'any'
     if (tag.leftState === 'any') tag.cleanAt = this.#clock.now()
@@ -239,7 +256,7 @@ export class Connections {
     this.#resets.begin(lease, isReset => {
       lease.tag.leftState = 'none'
       lease.tag.hasOldSequences = false
-      this.giveBack(lease, !isReset || lease.tag.broken)
+      this.#takeBack(lease, !isReset || lease.tag.broken)
     })
   }
 

@@ -59,6 +59,8 @@ export interface Tag {
   readonly openedAt: number
   /** When the connection was opened, or when its last reset began. */
   cleanAt: number
+  /** When the last caller gave the connection back. */
+  idleSince?: number
 }
 
 /** The connections of one server, to which a lease belongs. */

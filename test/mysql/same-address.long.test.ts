@@ -1,0 +1,72 @@
+/** The primary's address stays, while something changes behind it. */
+import { execFileSync } from 'node:child_process'
+import { renameSync, rmSync } from 'node:fs'
+import { resolve } from 'node:path'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import type { TidemarkConfig } from '../../src/engines/mysql/index.js'
+import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
+import { listen } from '../core/kit.js'
+import { portOf, withPort } from '../support/database.js'
+import { freezableClock } from '../support/freezable-clock.js'
+import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
+import { tcpProxy } from '../support/tcp-proxy.js'
+import { open, scalar } from './engine-kit.js'
+
+const READ = 'SELECT count(*) FROM t WHERE id = ?'
+const WRITE = 'INSERT INTO t VALUES (?)'
+
+describeEachFlavor('behind one address', flavor => {
+  let cluster: Cluster
+  beforeAll(async () => {
+    cluster = await startMysqlCluster({ flavor, replicas: 1 })
+    await cluster.query('primary', 'CREATE TABLE t (id int PRIMARY KEY)')
+    await cluster.caughtUp()
+  }, MYSQL_START_MS)
+  afterAll(() => cluster?.close())
+
+  async function behindGateway(config: TidemarkConfig = {}) {
+    const gateway = await tcpProxy(portOf(cluster.url('primary')))
+    onTestFinished(() => gateway.close())
+    return { gateway, ...(await open(cluster, { primary: withPort(cluster.url('primary'), gateway.port), ...config })) }
+  }
+
+  test('a thawed process uses no connection that the gateway has forgotten, and blames no server', async () => {
+    const clock = freezableClock()
+    const { gateway, db } = await behindGateway({ clock, idleAfterMs: 60_000, pool: { maxIdle: 5 } })
+    await db.session().query(WRITE, [1])
+    const changes = listen('tidemark:node')
+    gateway.forget()
+    clock.freeze(3_600_000)
+    await db.session().query(WRITE, [2])
+    expect(changes).toEqual([])
+  })
+
+  test('after a blue/green switch, writes go on', async () => {
+    const { gateway, db } = await behindGateway({ replicas: [] })
+    await cluster.caughtUp()
+    await cluster.promote('replica-1', { repoint: false })
+    gateway.target = portOf(cluster.url('replica-1'))
+    gateway.cut()
+    await expect.poll(() => scalar(db.session(), 'SELECT @@port'), { timeout: 30_000 }).toBe(gateway.target)
+    await db.session().query(WRITE, [3])
+    expect(await cluster.query('replica-1', 'SELECT id FROM t WHERE id = 3')).toHaveLength(1)
+  })
+
+  test('after a restore from a snapshot, a lost write is told once', async () => {
+    const [row] = await cluster.query<{ folder: string }>('primary', 'SELECT @@datadir AS folder')
+    const folder = resolve(row!.folder)
+    const session = async (token?: string) => (await open(cluster, { replicas: [] })).db.session(token)
+    await cluster.stop('primary')
+    execFileSync('cp', ['-a', folder, `${folder}.copy`])
+    await cluster.start('primary')
+    const author = await session()
+    await author.query(WRITE, [4])
+    await cluster.stop('primary')
+    rmSync(folder, { recursive: true })
+    renameSync(`${folder}.copy`, folder)
+    await cluster.start('primary')
+    const back = await session(author.token())
+    for (const isTold of [true, false])
+      expect([await scalar(back, READ, [4]), back.lastOutcome?.possiblyLost]).toEqual([0, isTold])
+  })
+})
