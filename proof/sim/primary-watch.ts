@@ -2,7 +2,6 @@ import type { Rule } from '../../src/core/cluster/choice.js'
 import type { Claim } from '../../src/core/cluster/claim.js'
 import type { Cluster } from '../../src/core/cluster/cluster.js'
 import type { Node } from '../../src/core/cluster/node.js'
-import type { Clock } from '../../src/core/support/clock.js'
 
 /** A router has chosen `claim` in the place of `previous`. `decided`: the decision that it had found for `claim`. */
 interface Change {
@@ -40,7 +39,7 @@ const OBJECTIONS: Record<Rule, (change: Change) => string | false> = {
 }
 
 /** Checks that the precondition of the named rule holds, whenever a router chooses another primary. */
-export function watchPrimary(cluster: Cluster, _clock: Clock, broken: (how: string) => void): void {
+export function watchPrimary(cluster: Cluster, broken: (how: string) => void): void {
   let previous: Claim | undefined
   const look = () => {
     const { choice, appointed, isIncomplete } = cluster

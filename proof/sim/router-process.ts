@@ -111,7 +111,7 @@ export class RouterProcess {
       logger: { warn: () => {} },
     })
     const misled = (how: string) => this.#shared.misled(`${this.id}: ${how}`)
-    if (authority === undefined) watchPrimary(db.core.cluster, this.clock, misled)
+    if (authority === undefined) watchPrimary(db.core.cluster, misled)
     else authority.watch(db.core.cluster, misled)
     this.#shared.reused.watchProcess(db.core.cluster, this.clock)
     let { primary } = db.core.cluster

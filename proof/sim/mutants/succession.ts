@@ -43,13 +43,13 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
       { file: 'src/core/cluster/claim.js', find: '&& knowsBetter(each, claim)', replace: '&& false' },
       { file: FILE, find: 'claim.decided >= witness.decided', replace: 'true' },
     ],
-    focus: { faults: ['failover', 'router-restart'] },
+    focus: { faults: ['failover', 'router-restart'], world: { model: undefined } },
   },
   {
     name: 'not-renumbered',
     breaks: 'of two timelines with the same number, the later one counts as the earlier one',
     edits: [{ file: 'src/core/cluster/claims.js', find: 'claim.keepsEpoch ||', replace: 'true ||' }],
-    focus: { faults: ['failover'] },
+    focus: { faults: ['failover'], world: { model: undefined } },
   },
   {
     name: 'idle-picture-trusted',
