@@ -5,8 +5,8 @@
  * Runs `work` for `forMs`, `inFlight` at a time. Returns operations per second, and CPU microseconds of this process per operation.
  * The CPU time is meaningful even on a busy machine, or when the server or its disk is the slow part.
  */
-export async function measured(work, inFlight, forMs) {
-  const cpuBefore = process.cpuUsage()
+export async function measured(work, inFlight, forMs, cpuUsage = () => process.cpuUsage()) {
+  const before = await cpuUsage()
   const startedAt = performance.now()
   const end = startedAt + forMs
   let done = 0
@@ -17,22 +17,23 @@ export async function measured(work, inFlight, forMs) {
     }
   }
   await Promise.all(Array.from({ length: inFlight }, lane))
-  const { user, system } = process.cpuUsage(cpuBefore)
-  return { perSecond: (done * 1000) / (performance.now() - startedAt), cpuUs: (user + system) / done }
+  const perSecond = (done * 1000) / (performance.now() - startedAt)
+  const { user, system } = await cpuUsage()
+  return { perSecond, cpuUs: (user + system - before.user - before.system) / done }
 }
 
 /**
  * `variants`: { name: work }, or { name: { work, enter } }, where `enter` prepares a turn and returns a function that ends it. Returns
- * { name: [one measurement for each round] }.
+ * { name: [one measurement for each round] }. A variant that runs in another process also has that one's `cpuUsage`.
  */
 export async function rounds(variants, { inFlight, rounds, roundMs, progress }) {
   const names = Object.keys(variants)
   const samples = Object.fromEntries(names.map(name => [name, []]))
   const turn = async name => {
-    const { work = variants[name], enter } = variants[name]
+    const { work = variants[name], enter, cpuUsage } = variants[name]
     const leave = await enter?.()
     try {
-      return await measured(work, inFlight, roundMs)
+      return await measured(work, inFlight, roundMs, cpuUsage)
     } finally {
       await leave?.()
     }

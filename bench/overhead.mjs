@@ -2,13 +2,15 @@
 import { IN_FLIGHT, withPaths } from './cases.mjs'
 import { machine, postgresOf } from './machine.mjs'
 import { measured, ratios } from './measure.mjs'
+import { measureRequests } from './overhead/requests.mjs'
 
 /** V8 compiles a function only after thousands of calls. */
 const WARM_UP_MS = 3_000
 
 export function run(settings) {
   return withPaths(async (paths, cluster) => {
-    const result = { machine: machine(await postgresOf(cluster)), ratios: await measureRatios(paths, settings) }
+    const rows = { ...(await measureRequests(cluster, settings)), ...(await measureRatios(paths, settings)) }
+    const result = { machine: machine(await postgresOf(cluster)), ratios: rows }
     return { result, table: printRatios(result.ratios).join('\n') }
   })
 }
@@ -27,7 +29,7 @@ export async function measureRatios(paths, { quick, rounds, progress }) {
 const row = (name, ...cells) => `${name.padEnd(16)}${cells.map(cell => String(cell).padStart(11)).join('')}`
 
 export function printRatios(byPath) {
-  const lines = ["throughput relative to the driver's pool (higher is better), and CPU µs of this process each", '']
+  const lines = ["throughput relative to the driver's pool (higher is better), and CPU µs in Node each", '']
   lines.push(row('', 'median', 'min', 'max', 'CPU raw', 'CPU own', 'ratio'))
   for (const [name, byConcurrency] of Object.entries(byPath)) {
     const { median, min, max, cpu } = byConcurrency[IN_FLIGHT]
