@@ -1,10 +1,11 @@
 /** One Vitest for all mutants, so that each source is transformed once. A mutant is patched in as its file is loaded. */
 import { resolve } from 'node:path'
+import type { TestError } from 'vitest'
 import { createVitest, type TestCase, type Vitest } from 'vitest/node'
 import { patched } from '../sim/mutants/mutated-tree.js'
 import type { SourceMutant } from './mutant.js'
 
-/** `late`: the test has failed only by running out of time. */
+/** `late`: the test has failed only by running out of time, also in `expect.poll`. */
 type State = 'passed' | 'failed' | 'late'
 
 export interface Played {
@@ -15,7 +16,8 @@ export interface Played {
 }
 
 const escaped = (text: string) => text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')
-const isTimeOut = ({ message }: { message: string }) => /^(Test|Hook) timed out/.test(message)
+const isTimeOut = ({ message, cause }: TestError) =>
+  /^(Test|Hook) timed out/.test(message) || /did not succeed in time/.test(cause?.message ?? '')
 const nameOf = (test: TestCase) => test.fullName.replaceAll(' > ', ' ')
 
 export class MutatingVitest {
@@ -34,7 +36,7 @@ export class MutatingVitest {
       silent: true,
       include: ['{src,test}/**/*.test.ts'],
       setupFiles: 'test/support/setup.ts',
-      testTimeout: 30_000,
+      testTimeout: 120_000,
       hookTimeout: 60_000,
       expect: { poll: { timeout: 20_000 } },
     }

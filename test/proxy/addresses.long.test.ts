@@ -63,7 +63,8 @@ describe.skipIf(haproxyMissing)('behind HAProxy', () => {
       ports.push(...(await round()))
       return ports.slice(-clients.length).every(each => each === port('replica-1'))
     }
-    await expect.poll(isAllOnFirst, { timeout: 60_000 }).toBe(true)
+    await expect.poll(async () => (await isAllOnFirst()) || ports.includes('missed'), { timeout: 60_000 }).toBe(true)
+    expect(ports).not.toContain('missed')
     const settled = ports.length
     while (ports.length < settled + 300) ports.push(...(await round()))
     expect(ports).not.toContain('missed')

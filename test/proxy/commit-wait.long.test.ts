@@ -302,7 +302,14 @@ describe('tokens', () => {
     await cluster.promote(REPLICA)
     const client = await withToken(token)
     const warnings = async () => (await client.query(look(id))).filter(line => line[0] === 'N')
-    await expect.poll(warnings).toEqual(['N WARNING 01000'])
+    const before = proxy.db.stats().reads.possiblyLost
+    const told: string[] = []
+    const losses = async () => {
+      told.push(...(await warnings()))
+      return told.length + proxy.db.stats().reads.possiblyLost - before
+    }
+    await expect.poll(losses).toBeGreaterThan(0)
+    expect(told).toEqual(['N WARNING 01000'])
     expect(await warnings()).toEqual([])
     expect(await client.value('show tidemark.token')).not.toBe(token)
   })

@@ -423,11 +423,22 @@ describe('a transaction', () => {
   })
 })
 
+/** The first answer of a replica, right or wrong. */
+async function valueOnReplica(client: RawClient, text: string): Promise<string | undefined> {
+  let value: string | undefined
+  const server = async () => {
+    value = await client.value(text)
+    return client.last()
+  }
+  await expect.poll(server).toBe('replica')
+  return value
+}
+
 describe("a client's state", () => {
   test('its tenant and its role follow it to the replica', async () => {
     const client = await connect()
     await client.value("set role app; set app.tenant = 'ann'")
-    await expect.poll(() => client.read(SECRETS)).toBe('ann from the replica')
+    expect(await valueOnReplica(client, SECRETS)).toBe('ann')
     await client.value("select set_config('app.tenant', 'bob', false)")
     expect(await client.value(SECRETS)).toBe('bob')
     await expect.poll(() => client.read(SECRETS)).toBe('bob from the replica')
@@ -447,7 +458,7 @@ describe("a client's state", () => {
     client.send(...messages)
     await client.until()
     expect(await client.value(SECRETS)).toBe('bob')
-    await expect.poll(() => client.read(SECRETS)).toBe('bob from the replica')
+    expect(await valueOnReplica(client, SECRETS)).toBe('bob')
     await client.value('SELECT pg_advisory_unlock_all(); CLOSE ALL; UNLISTEN *; RESET ALL;')
     await expect.poll(() => client.read(SECRETS)).toBe(' from the replica')
   })

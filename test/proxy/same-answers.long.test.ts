@@ -144,6 +144,14 @@ describe("a replica has the settings of the primary's session", () => {
     }
     await expect.poll(server).toMatch(/^replica/)
     await reload('primary', 'default_transaction_isolation', 'repeatable read')
+    const level = () => cluster.query('primary', "select current_setting('default_transaction_isolation') as level")
+    await expect.poll(level).toEqual([{ level: 'repeatable read' }])
+    // The proxy trusts a server's settings for less than a second. Its first answer may have been under way already.
+    for (const _ of [1, 2]) {
+      await cluster.query('primary', 'select pg_sleep(1)')
+      await server()
+    }
+    expect(await server()).toMatch(/^primary/)
     await expect.poll(server).toMatch(/^primary .* repeatable read/)
   })
 
