@@ -119,20 +119,28 @@ test('with eventual, a transaction that may write reads no old state', async () 
 })
 
 test('with eventual, a transaction stays on its replica', async () => {
-  const client = await connect(proxy.url, EVENTUAL)
-  // Behind a read on the primary, any replica that has caught up may serve.
-  const replicasOfReads = async () => {
-    const replicas = new Set<string>()
-    for (let round = 0; round < 60; round++) {
-      const [role, name] = (await why(client))!.split(' ')
-      if (role !== 'replica') break
-      replicas.add(name!)
-    }
-    return replicas.size
+  const open = () => connect(proxy.url, EVENTUAL)
+  const [client, control, ...sleepers] = await Promise.all([open(), open(), open(), open()])
+  const serverOf = async (reader: RawClient) => (await why(reader))!.split(': ')[0]
+  const sleeping = () =>
+    Promise.all(cluster.replicas.map(node => cluster.query(node, "select from pg_stat_activity where wait_event = 'PgSleep'")))
+  // A read goes to the replica that is less busy.
+  const occupy = async (at: 0 | 1) => {
+    await expect.poll(() => sleepers[at].read('select pg_sleep(0) from three')).toMatch(/from the replica$/)
+    sleepers[at].send(query('select pg_sleep(600) from three'))
+    onTestFinished(() => sleepers[at].server.cancel())
+    await expect.poll(async () => (await sleeping()).filter(rows => rows.length > 0)).toHaveLength(at + 1)
   }
-  await expect.poll(replicasOfReads).toBe(2)
+  await occupy(0)
   await client.value('begin read only')
-  expect(await replicasOfReads()).toBeLessThan(2)
+  const first = await serverOf(client)
+  await occupy(1)
+  await sleepers[0].server.cancel()
+  await sleepers[0].until()
+  const other = await serverOf(control)
+  expect([first, other]).toEqual([expect.stringMatching(/^replica/), expect.stringMatching(/^replica/)])
+  expect(other).not.toBe(first)
+  expect(await serverOf(client)).toBe(first)
 })
 
 test('the primary serves a user whose connection cannot be checked', async () => {
