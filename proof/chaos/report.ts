@@ -24,6 +24,7 @@ export function describe(judged: Judged, deadlineMs: number, paint: Paint): stri
     ['  without an answer', String(unknown)],
     ['fenced reads on replicas', count(verdict.replicaReads, verdict.replicaReads === 0)],
     ['  with commit wait', count(judged.withCommitWait, judged.withCommitWait === 0)],
+    ['writes that skipped a replica', String(verdict.skippedReplica)],
     ...Object.entries(faults).map(([kind, times]): Cell[] => [`fault: ${kind}`, times === 0 ? count(0, true) : String(times)]),
     ['violations', count(violations)],
     ...losses,

@@ -1,4 +1,6 @@
 /** One router: a process that runs the application. It ends when its parent ends. */
+import { subscribe } from 'node:diagnostics_channel'
+import type { Events } from '../../src/core/events/events.js'
 import { type ApplicationConfig, startApplication } from './application.js'
 import { startProxyApplication } from './proxy-application.js'
 
@@ -17,6 +19,10 @@ starting.then(
   started => {
     stop = started
     process.send?.('listening')
+    // The parent counts, since this process may be killed.
+    subscribe('tidemark:acknowledged', event => {
+      if ((event as Events['tidemark:acknowledged']).skipped?.length) process.send?.('skipped')
+    })
   },
   (error: unknown) => {
     process.stderr.write(`${String(error)}\n`)

@@ -25,6 +25,8 @@ const POLL_INTERVAL_MS = 100
 
 export class Router {
   readonly origin: string
+  /** Writes that commit wait has acknowledged without a replica, in all processes of this router. */
+  skippedReplica = 0
   readonly #config: ApplicationConfig
   readonly #client: HttpClient
   #process: ChildProcess | undefined
@@ -51,6 +53,7 @@ export class Router {
       const listens = await Promise.race([once(child, 'message').then(() => true), once(child, 'exit').then(() => false)])
       if (listens) {
         this.#process = child
+        child.on('message', () => this.skippedReplica++)
         child.once('close', () => {
           if (!child.killed) this.#crash = said
         })

@@ -47,6 +47,7 @@ export interface ChaosRun {
   readonly faults: Readonly<Record<string, number>>
   readonly trace: Trace
   readonly proxy: boolean
+  readonly skippedReplica: number
 }
 
 /** A round of faults has failed. The message says what the routers and the clients saw. */
@@ -103,7 +104,8 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRun> {
     }
     await load.lookOnceMore()
     await collectEnd(cluster, trace)
-    return { faults: Object.fromEntries(counted), trace, proxy }
+    const skippedReplica = routers.reduce((sum, router) => sum + router.skippedReplica, 0)
+    return { faults: Object.fromEntries(counted), trace, proxy, skippedReplica }
   } finally {
     client.close()
     await stopRouters(routers)

@@ -39,3 +39,12 @@ test('a schedule has only the requested kinds', () => {
     new Set(['cut', 'promote']),
   )
 })
+
+test('within a few rounds, a fault of a replica lasts until writes skip it', () => {
+  for (let seed = 1; seed <= 10; seed++)
+    expect(
+      first(15, schedule(seed))
+        .flat()
+        .some(({ target, holdMs }) => target.startsWith('replica') && holdMs >= 5_000),
+    ).toBe(true)
+})

@@ -41,8 +41,14 @@ export type PlannedFault = Planned<FaultKind, Target>
 export type Round = RoundOf<FaultKind, Target>
 
 /** Generates rounds without end. The same seed always gives the same rounds. */
-export function schedule(seed: number, kinds: readonly FaultKind[] = FAULT_KINDS): Generator<Round, never> {
-  return dealRounds(seed, kinds, { targets: FAULT_TARGETS, collide, mostInARound: 3, holdMs: [1_000, 4_000] })
+export function* schedule(seed: number, kinds: readonly FaultKind[] = FAULT_KINDS): Generator<Round, never> {
+  const rounds = dealRounds(seed, kinds, { targets: FAULT_TARGETS, collide, mostInARound: 3, holdMs: [1_000, 4_000] })
+  for (;;) yield rounds.next().value.map(prolonged)
+}
+
+/** Writes skip a replica only after some 3.5 s of trouble. So half of the replicas' faults last for 5 to 8 s. */
+function prolonged(fault: PlannedFault): PlannedFault {
+  return REPLICAS.includes(fault.target) && fault.holdMs >= 2_500 ? { ...fault, holdMs: 2 * fault.holdMs } : fault
 }
 
 type Placed = Pick<PlannedFault, 'kind' | 'target'>

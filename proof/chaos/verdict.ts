@@ -10,6 +10,8 @@ export interface Verdict {
   readonly latestChecked: number
   /** Reads with a guarantee that replicas served. If the primary serves all, a run proves nothing. */
   readonly replicaReads: number
+  /** Writes with commit wait that did not wait for a replica, because it was out of sync. */
+  readonly skippedReplica: number
   readonly lostReported: number
   /** Lost writes that were not reported. Every device reads once more at the end, so each loss could have been reported. */
   readonly lostUnreported: number
@@ -27,7 +29,7 @@ export interface Judged {
   readonly byUser: HistoryReport
 }
 
-export async function judge({ faults, trace, proxy }: ChaosRun): Promise<Judged> {
+export async function judge({ faults, trace, proxy, skippedReplica }: ChaosRun): Promise<Judged> {
   const byDevice = await checkHistory(trace.byDevice())
   const byUser = await checkHistory(trace.byUser())
   const { reported, total } = byDevice.lostWrites
@@ -37,6 +39,7 @@ export async function judge({ faults, trace, proxy }: ChaosRun): Promise<Judged>
     violations: byDevice.violationCount + byUser.violationCount,
     latestChecked: byDevice.rules.latest.checked,
     replicaReads: trace.replicaReads,
+    skippedReplica,
     lostReported: reported,
     lostUnreported: proxy ? 0 : total - reported,
     ...(proxy && { lostWithoutToken: total }),
