@@ -327,7 +327,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     await this.#authority?.start()
     this.#notices.tellProblems(patient)
     this.#expiry?.start()
-    this.#notices.start()
+    this.#notices.start(this.#config.useReplicas)
     this.#decisions.start()
     if (this.#inSync === undefined || this.#closed !== undefined) return
     await this.#inSync.start()

@@ -59,9 +59,9 @@ export class Notices {
   }
 
   /** Starts to log problems that begin or end from now on. Call it when every node was asked once, after `tellProblems`. */
-  start(): void {
+  start(usesReplicas = true): void {
     const primaries = new Primaries(this.#cluster, message => this.#log.warn(message))
-    const outages = new Outages(this.#cluster, this.#log, () => this.storeProblem(), this.#isAbroad)
+    const outages = new Outages(this.#cluster, this.#log, () => this.storeProblem(), this.#isAbroad, usesReplicas)
     this.#outages = outages
     // No timer is needed. While requests run, nodes are asked at least every `pollIntervalMs`, and this is called after
     // each answer or failure.

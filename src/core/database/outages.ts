@@ -36,6 +36,7 @@ export class Outages {
   readonly #storeFails = outage(false)
   readonly #storeProblem: () => string | undefined
   readonly #effectOfNoPrimary: string
+  readonly #usesReplicas: boolean
 
   /** Problems that exist now count as logged. `storeProblem`: why the token store has failed lately, if it has. */
   constructor(
@@ -43,7 +44,9 @@ export class Outages {
     log: Pick<OperatorLog, 'info' | 'warn'>,
     storeProblem: () => string | undefined,
     isAbroad: boolean,
+    usesReplicas: boolean,
   ) {
+    this.#usesReplicas = usesReplicas
     this.#effectOfNoPrimary = effectOfNoPrimary(isAbroad)
     this.#storeProblem = storeProblem
     this.#cluster = cluster
@@ -67,7 +70,7 @@ export class Outages {
   /** Logs problems that have begun or ended. Call it when `node` has answered, or failed to. */
   look(node: Node, now: number): void {
     this.#lookAtWrites(now)
-    this.#lookAtReaders(now)
+    if (this.#usesReplicas) this.#lookAtReaders(now)
     this.#lookAtStore(now)
     if (!this.#cluster.nodes.includes(node)) {
       this.#nodes.delete(node)
@@ -152,8 +155,11 @@ export class Outages {
       node.lineage !== lineage
         ? `has not been seen to follow the primary ${primary?.id}`
         : `has been more than ${FAR_BEHIND_MS / 1_000} s behind`
+    const effect = this.#usesReplicas
+      ? 'authors are served elsewhere, other readers there see older data'
+      : 'no read is affected while replicas are switched off'
     this.#log.warn(
-      `${node.id} ${how} for ${HELD}: authors are served elsewhere, other readers there see older data. ` +
+      `${node.id} ${how} for ${HELD}: ${effect}. ` +
         'Look for paused replay, a long query on it, or a broken connection to its primary.',
     )
   }
