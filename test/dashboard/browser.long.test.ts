@@ -1,6 +1,6 @@
 /** The page in a real browser: what it shows, and that nobody can inject content. */
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { publish } from '../../src/core/events/events.js'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { errorBudget } from '../../src/observe/index.js'
@@ -91,6 +91,27 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
       budget.close()
       await withBudget.stop()
     }
+  })
+
+  test('shows why a replica is out of sync, and the writes that skipped it', async () => {
+    const waiting = await openWaiting(cluster, { name: 'waiting', guarantee: 'commit-wait' })
+    const shown = await serve(cli, waiting)
+    onTestFinished(async () => {
+      await cluster.resume('replica-2')
+      await shown.stop()
+      await waiting.close()
+    })
+    await cluster.pause('replica-2')
+    await open()
+    await page.goto(shown.url)
+    const afterWrite = (selector: string) => () =>
+      waiting
+        .session()
+        .query('INSERT INTO notes VALUES (0)')
+        .then(() => text(selector))
+    await expect.poll(afterWrite('[data-node=replica-2]'), { timeout: 30_000 }).toContain('out of sync, because it lags')
+    await expect.poll(afterWrite('#numbers'), { timeout: 30_000 }).toMatch(/skipped a replica\s+[1-9]/)
+    expect(wrong).toEqual([])
   })
 
   test('hostile names are shown as text, and run no script', async () => {

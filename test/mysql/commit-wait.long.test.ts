@@ -7,6 +7,7 @@ import type { Tidemark } from '../../src/engines/mysql/index.js'
 import { COMMITTED } from '../../src/index.js'
 import { until } from '../support/database.js'
 import { describeEachFlavor } from '../support/mysql-flavors.js'
+import { statusFindings } from '../support/status-findings.js'
 import { REPLICA, useLabelledCluster } from './labelled-cluster.js'
 
 const SCHEMA = [
@@ -107,5 +108,39 @@ describeEachFlavor('commit wait', flavor => {
     await kit.cluster.pause(REPLICA)
     await session.query(ADD, [++ids], { writePolicy: COMMITTED })
     expect(await look(reader, ids)).toEqual({ node: 'replica', n: 0 })
+  })
+
+  test('db.status() and tidemark status name the connection that keeps a replica out', async () => {
+    const nodes = [kit.cluster.url('primary')]
+    const both = [await open(), await open(200, { nodes })] as const
+    await expect
+      .poll(() => statusFindings(kit.cluster.urls, both), { timeout: 30_000 })
+      .toMatch(/is out of sync.*\(connection \d+.*other processes find it healthy/)
+    const outOfSync = () => Promise.all(both.map(db => db.wake())).then(() => both[0].status()[1]!.outOfSync)
+    await expect
+      .poll(outOfSync, { timeout: 30_000 })
+      .toEqual({ reason: 'not-waited-for', because: expect.stringMatching(/connection \d+/) })
+  })
+
+  test.each([1, 2])('the error of a full pool of %i names held writes as its cause, if there are any', async connectionLimit => {
+    const db = await open(10_000, { pool: { connectionLimit, waitForConnections: false } })
+    const other = connectionLimit > 1 ? await db.pool.promise().getConnection() : undefined
+    await other?.query(ADD, [++ids])
+    const connection = await db.pool.promise().getConnection()
+    await connection.query(ADD, [++ids])
+    const refusal = () =>
+      db.pool
+        .promise()
+        .query(ADD, [++ids])
+        .catch(error => error)
+    expect(await refusal()).not.toHaveProperty('cause')
+    await kit.cluster.pause(REPLICA)
+    const held = connection.query(ADD, [++ids]).finally(() => connection.release())
+    await expect.poll(refusal, { timeout: 10_000 }).toMatchObject({
+      message: 'No connections available.',
+      cause: { message: expect.stringContaining('commit wait held writes') },
+    })
+    await Promise.all([kit.cluster.resume(REPLICA), held])
+    other?.release()
   })
 })

@@ -10,6 +10,7 @@ import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.
 import { COMMITTED, ConfigurationError } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openWaiting, until } from '../support/database.js'
+import { statusFindings } from '../support/status-findings.js'
 
 const REPLICA = 'replica-1'
 const BOUND_MS = 200
@@ -275,4 +276,31 @@ test('a bound that makes no sense is refused, and so is the guarantee where writ
     await expect(open({ commitWaitMs })).rejects.toThrow(/commitWaitMs must be a whole number of at least 10/)
   const db = await openForTest({ guarantee: 'latest', commitWaitMs: undefined })
   expect(() => db.session(undefined, { guarantee: 'commit-wait' })).toThrow(ConfigurationError)
+})
+
+test('db.status() and tidemark status name the connection that keeps a replica out', async () => {
+  const nodes = [cluster.url('primary')]
+  const both = [await openForTest({}), await openForTest({ nodes })] as const
+  await expect
+    .poll(() => statusFindings(cluster.urls, both), { timeout: 30_000 })
+    .toMatch(/is out of sync.*\(backend \d+.*other processes find it healthy/)
+  const outOfSync = () => Promise.all(both.map(db => db.wake())).then(() => both[0].status()[1]!.outOfSync)
+  await expect
+    .poll(outOfSync, { timeout: 30_000 })
+    .toEqual({ reason: 'not-waited-for', because: expect.stringMatching(/backend \d+/) })
+})
+
+test.each([1, 2])('the time-out of a pool of %i keeps its message, and names held writes as its cause', async max => {
+  const lines: string[] = []
+  const logger = { warn: (line: string) => lines.push(line) }
+  const db = await openForTest({ commitWaitMs: 10_000, logger, pool: { max, connectionTimeoutMillis: 2_000 } })
+  const clients = await Promise.all(Array.from({ length: max }, () => db.pool.connect()))
+  for (const client of clients) await client.query(ADD, [++ids])
+  await cluster.pause(REPLICA)
+  const held = clients.map(client => client.query(ADD, [++ids]).finally(() => client.release()))
+  const error = await db.pool.query(ADD, [++ids]).catch(each => each)
+  await Promise.all([cluster.resume(REPLICA), ...held])
+  expect(error.message).toBe('timeout exceeded when trying to connect')
+  expect(error.cause.message).toContain('commit wait held writes')
+  expect(lines.join()).toContain(error.cause.message)
 })

@@ -33,6 +33,9 @@ test.each(['latest', 'commit-wait'] as const)('with %s, a replica serves until i
   onTestFinished(() => cluster.resume('replica-1'))
   expect(await portThatShows(writer, reader)).toBe(Number(new URL(urlOf('primary')).port))
   expect(other.db.status().map(({ role }) => role)).toEqual(['primary', 'replica'])
+  if (guarantee === 'latest') return
+  const outOfSync = () => writer.query('insert into notes default values').then(() => one.db.status()[1]!.outOfSync?.reason)
+  await expect.poll(outOfSync, { timeout: 30_000 }).toBe('lagging')
 })
 
 test("the URL keeps the options of the primary's sessions, and drops those of the way there", async () => {

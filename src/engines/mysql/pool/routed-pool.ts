@@ -149,7 +149,9 @@ export class RoutedPool extends EventEmitter {
     if (this.config.connectionLimit !== 1 || (nodes().length === 1 && this.template.config.connectionLimit === 1))
       return undefined
     if (this.#turns?.taken && !this.config.waitForConnections) {
-      throw Object.assign(new Error('No connections available.'), { code: 'POOL_CONNLIMIT' })
+      const error = Object.assign(new Error('No connections available.'), { code: 'POOL_CONNLIMIT' })
+      statements.executor.context.onFullPool?.(error)
+      throw error
     }
     this.#turns ??= new FairQueue(statements.executor.clock)
     return this.#turns.wait(this, taken => taken === 0, MAX_TIMER_MS)
