@@ -102,6 +102,15 @@ describe('commit wait', () => {
     expect(holds).toBe(earlier + 1)
   })
 
+  test('holds no plain read while the catalog is not certain', async () => {
+    const client = await RawClient.open(proxy.url)
+    await expect.poll(() => client.read(look(0))).toBe('0 from the replica')
+    await client.value('create table unrelated ()')
+    const earlier = holds
+    for (const text of ['begin isolation level repeatable read', look(0), 'commit']) await client.value(text)
+    expect(holds).toBe(earlier)
+  })
+
   test("holds a duplicate key and a notification, which tell of another client's commit", async () => {
     const [writer, listener, id] = [await RawClient.open(proxy.url), await RawClient.open(proxy.url), ++ids]
     await listener.value('listen news')

@@ -45,7 +45,9 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
       // The transaction stays open on the primary, so it keeps what a SET has made.
       const isMore = !(kind === 'session' && sets.length > 0) && pinsTransaction(classified)
       pins ||= isMore
-      writes ||= isMore && !classified.statement.onlyChangesSession && (kind !== 'session' || takesSnapshot)
+      // Only a migration can have made such a read a write. Its own client would see that write, and nobody waits.
+      if (classified.wasPlain && classified.onlyReads) step.write = 'skips-wait'
+      else writes ||= isMore && !classified.statement.onlyChangesSession && (kind !== 'session' || takesSnapshot)
       showsData ||= takesSnapshot && !readsNoTable(classified)
       if ((kind !== 'read' && !declaresCursor) || !takesSnapshot || (sets.length > 0 && relations.length === 0)) continue
       if (isCounted) onPrimary.add(text.trim(), why.reason)
