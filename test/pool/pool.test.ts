@@ -100,11 +100,10 @@ describe('the face of pg.Pool', () => {
 
   test('a named statement runs on whichever node it comes to', async () => {
     const named = { name: 'where-am-i', text: `${WHERE}, $1::int as n` }
-    const session = db.session()
     const nodes = new Set<string>()
     // At once, since a load spreads over the replicas; and again, on connections that know the statement.
     for (const _ of [1, 2]) {
-      const results = await Promise.all(Array.from({ length: 12 }, (_, n) => session.pool.query(named, [n])))
+      const results = await Promise.all(Array.from({ length: 12 }, (_, n) => db.session().pool.query(named, [n])))
       expect(results.map(({ rows }) => rows[0].n)).toEqual(results.map((_, n) => n))
       for (const { rows } of results) nodes.add(setup.nodeAt(rows[0].port))
     }

@@ -3,10 +3,13 @@
  * a write only if its answer was held until the reader's positions had become too old.
  */
 import { once } from 'node:events'
+import type { AddressInfo } from 'node:net'
+import express from 'express'
 import pg from 'pg'
 import Cursor from 'pg-cursor'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.js'
+import { readYourWrites } from '../../src/http/express.js'
 import { COMMITTED, ConfigurationError } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openWaiting, until } from '../support/database.js'
@@ -177,6 +180,22 @@ describe('another process sees what an answer has told of', () => {
     expect((await client.query('SELECT 1 FROM items WHERE id = $1', [id])).rowCount).toBe(1)
     await client.query('COMMIT')
   })
+})
+
+test('the middleware makes a request one caller, without a secret or a cookie', async () => {
+  const db = await openPatient()
+  const id = await prepare(db)
+  await outsider.query(ADD, [id])
+  const app = express().use(readYourWrites(db))
+  app.get('/', async (_, res) => {
+    await db.pool.query('/* tidemark: primary */ SELECT 1 FROM items')
+    res.json(await sees(id, db))
+  })
+  const server = app.listen(0, '127.0.0.1')
+  onTestFinished(() => void server.close())
+  await once(server, 'listening')
+  const response = await fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}`)
+  expect([await response.json(), response.headers.getSetCookie()]).toEqual([true, []])
 })
 
 test('what the primary has shown stays visible to a checked-out client, and to a session with an open cursor', async () => {

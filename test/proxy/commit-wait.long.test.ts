@@ -150,8 +150,11 @@ describe('commit wait', () => {
     expect(await held(client.until('C'), ids)).toEqual({ last: 'C INSERT 0 1', isEarly: false })
   })
 
-  test('a client that has read on the primary returns to the replica only when that has as much', async () => {
-    const [client, id] = [await RawClient.open(proxy.url), ++ids]
+  test.each(['plain', 'balanced'])('a client returns from the primary to a %s replica only when that has as much', async kind => {
+    const servers = { nodes: [cluster.url('primary')], balanced: [cluster.url(REPLICA)] }
+    const own = kind === 'balanced' ? await start({ ...PATIENT, ...servers }) : undefined
+    onTestFinished(() => own?.close())
+    const [client, id] = [await RawClient.open((own ?? proxy).url), ++ids]
     await expect.poll(() => client.read(look(id))).toBe('0 from the replica')
     await pause()
     await cluster.query('primary', add(id))
