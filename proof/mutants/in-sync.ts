@@ -12,7 +12,27 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
   ]),
   ...mutantsOf('src/core/in-sync/in-sync.ts', [
     ['skips-without-a-proof', '? LEASE_MS : GRACE_MS', '? LEASE_MS : LEASE_MS', UNNOTICED],
-    ['reads-by-its-own-bound', 'others.map(({ boundMs }) => boundMs)', '[]', missed('from an old writer with a smaller bound')],
+    [
+      'unproven-keeps-its-bound',
+      'this.isProven(commit) ?',
+      'true ?',
+      missed("when the writer's entry has ended, and its connection hangs"),
+    ],
+    [
+      'refused-writer-is-blind',
+      'void this.#readOnly(primary)',
+      '',
+      [
+        'test/engines/in-sync.long.test.ts',
+        'PostgreSQL a writer that gets no connection for its entry still waits for the replica of a reader',
+      ],
+    ],
+    [
+      'reads-by-its-own-bound',
+      '...others.map(({ boundMs }) => boundMs)',
+      '...[]',
+      missed('from an old writer with a smaller bound'),
+    ],
     ['skips-beside-0-2-0', 'oldServers !== undefined', 'false', missed('beside release 0.2.0, for which no replica is skipped')],
   ]),
   ...mutantsOf('src/core/in-sync/read-lease.ts', [

@@ -106,6 +106,23 @@ describe('PostgreSQL', () => {
       return async text => (await client.query(text)).rows.length
     }))
 
+  test('a writer that gets no connection for its entry still waits for the replica of a reader', async () => {
+    await cluster().query('primary', "CREATE ROLE one LOGIN PASSWORD 'one' CONNECTION LIMIT 1 IN ROLE pg_monitor")
+    const lines: string[] = []
+    const shared = {
+      guarantee: 'commit-wait',
+      pollTimeoutMs: 20_000,
+      logger: { warn: (line: string) => lines.push(line) },
+    } as const
+    const writer = await postgres({ ...shared, nodes: [cluster().url('primary')], monitor: { user: 'one', password: 'one' } })
+    const reader = await postgres({ ...shared, nodes: cluster().urls })
+    onTestFinished(async () => void (await Promise.all([writer.close(), reader.close()])))
+    await expect.poll(() => lines.join()).toMatch(/cannot show its entry .*too many connections/)
+    const session = writer.session()
+    await session.query(`INSERT INTO items VALUES (${++ids})`)
+    expect(session.lastWrite).toMatchObject({ policy: 'commit-wait', acknowledged: false })
+  })
+
   test('the entry of a frozen process expires, and one of release 0.2.0 is read', async () => {
     const clients = [OLD, 'frozen'].map(
       application_name => new pg.Client({ connectionString: cluster().url('primary'), application_name }),

@@ -52,7 +52,7 @@ export function syncTeller(inSync: InSync, cluster: Cluster, clock: Clock, log: 
     else log.warn(warning)
   }
   return (): void => {
-    const own = cluster.nodes.length > 1 ? ownProblem(inSync) : undefined
+    const own = cluster.nodes.length > 1 || inSync.failure !== undefined ? ownProblem(inSync) : undefined
     if (own !== undefined || inSync.hasTerm)
       tell(inSync, own && String(inSync.isHidden), own, 'commit wait shows its entry again')
     if (isOff(inSync)) return
@@ -72,7 +72,7 @@ function ownProblem({ failure, isHidden }: InSync): string | undefined {
   if (isHidden)
     return `this process can show no entry of commit wait on the primary, as behind a pooler. ${cost}. Connect it to the servers directly, or use sessions`
   if (failure?.isLasting !== true) return undefined
-  return `this process cannot read the entries of commit wait on the primary (${describeError(failure.cause)}). ${cost}, and it reads as with latest`
+  return `this process cannot show its entry of commit wait on the primary (${describeError(failure.cause)}). ${cost}, and it reads as with latest`
 }
 
 const ADVICE: Readonly<Record<OutOfSync['reason'], string>> = {

@@ -91,7 +91,7 @@ export class CommitWait {
     const inSync = this.#inSync
     let asked: Promise<Position | undefined> | undefined
     const ask = () => (asked ??= this.#latestPosition())
-    const deadline = () => commit.at + inSync.duty.boundMs * (1 + CLOCK_MARGIN)
+    const deadline = () => commit.at + inSync.boundFor(commit) * (1 + CLOCK_MARGIN)
     if (!inSync.isProven(commit)) await this.#within(deadline(), ask)
     // Only a look tells the bounds of the others, so this wait has the look's own time limit.
     if (!inSync.isProven(commit) && (!inSync.hasTerm || clock.now() < deadline())) await inSync.look()

@@ -105,9 +105,14 @@ export class InSync {
   /** Whether {@link duty} is enough for a commit whose answer arrived at this moment. If not, a position query may prove it. */
   isProven(commit: Moment): boolean {
     const term = this.#term
-    // A primary that refuses looks for good admits no replica for any reader. It must not cost each write the bound.
+    // A full server may refuse the entry's connection for long. The process then goes on without an entry, and says so.
     if (term === undefined) return this.failure?.isLasting === true
     return isWithin(term.connection === undefined ? LEASE_MS : GRACE_MS, term.proved, commit)
+  }
+
+  /** Without a proof, the entry may be gone, and each reader back at its own bound. */
+  boundFor(commit: Moment): number {
+    return Math.max(this.duty.boundMs, ...(this.isProven(commit) ? [] : this.others.map(({ boundMs }) => boundMs)))
   }
 
   /** The primary has answered a position query that was `sent` on this connection. */
@@ -207,8 +212,16 @@ export class InSync {
       this.#endTerm()
       this.#duties.expire(sent.at)
       this.#duties.inherit(this.others, clock.now())
+      void this.#readOnly(primary)
       return false
     }
+  }
+
+  /** The monitor's connection may still tell what the others read from. */
+  async #readOnly(primary: Node): Promise<void> {
+    const { board, clock, pollTimeoutMs } = this.#context
+    const shown = await board.read(primary, pollTimeoutMs).catch(() => [])
+    if (this.failure !== undefined) this.#duties.inherit(shown.map(entryOf), clock.now())
   }
 
   #enter(primary: Node, entry: Entry, { incarnation, connection, others: shown }: Look, sent: Moment): void {

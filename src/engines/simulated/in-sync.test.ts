@@ -233,6 +233,22 @@ describe('no write is missed', () => {
     await reader.read()
   })
 
+  test("when the writer's entry has ended, and its connection hangs", async () => {
+    const { cluster, pass, start, delayLooks } = stage()
+    const writer = await start('writer', 'ab')
+    const own = [...cluster.server('a').backends].find(({ entry }) => entry !== undefined)!
+    const reader = await start('reader', 'ab', { commitWaitMs: 1_000 })
+    await pass(SETTLED_MS)
+    delayLooks(writer)
+    vi.spyOn(writer.core.nodes[0]!, 'latest').mockReturnValue(new Promise(() => {}))
+    own.terminate(undefined)
+    await pass(1_100)
+    expect((await reader.read()).node).toBe('b')
+    cluster.pauseReplay('b')
+    await writer.write()
+    await reader.read()
+  })
+
   test.each([
     ['from a new writer that lacks the replica', 'a', 10_000, 0],
     ['from a new writer with a smaller bound', 'ab', 100, 0],
