@@ -7,6 +7,7 @@ const rules = testIn('safety-rules.long')
 const commitWait = testIn('commit-wait.long')
 const faults = testIn('faults.long')
 const sameAnswers = testIn('same-answers.long')
+const absent = testIn('absent-client.long')
 const conversation = (name: string) => routing(`the answers are those of the primary: ${name}`)
 const onPrimary = (what: string) => rules(`the primary serves a read that ${what}`)
 const pinned = (what: string) => routing(`a transaction ${what} stays on the primary`)
@@ -170,6 +171,20 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
         'behind HAProxy with one replica a minute behind, no write is missed, and the clients move to the other',
       ),
     ],
+  ]),
+  ...mutantsOf('src/proxy/backend/outbox.ts', [
+    [
+      'copy-runs-with-other-columns',
+      'if (step === this.#guard)',
+      'if (false)',
+      absent('a statement that only a replica has fails its transaction'),
+    ],
+  ]),
+  ...mutantsOf('src/proxy/client/prepared-statements.ts', [
+    ['primary-never-catches-up', 'this.#away.size > 0', 'false', absent('a statement that only a replica has is listed')],
+  ]),
+  ...mutantsOf('src/proxy/client/heartbeat.ts', [
+    ['busy-client-ended', 'servers.primary.ping()', '', absent('idle time-outs spare a busy client, and end an idle one')],
   ]),
   ...mutantsOf('src/proxy/client/servers.ts', [
     [

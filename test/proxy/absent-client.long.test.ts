@@ -95,7 +95,9 @@ describe.each<[string, Trips]>([
     // The primary also serves while the catalog is uncertain. The answers must be right each time.
     do {
       sent = []
+      const { total } = proxy.db.stats().reads
       expect(await answersOf(client, trips)).toEqual(expected)
+      expect(proxy.db.stats().reads.total - total).toBe(2)
     } while (countSent('nth\0') + countSent(NTH) > 0)
   })
 })

@@ -244,6 +244,13 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
   'an error behind many rows': ['replica', ...simple('begin', 'select 1 / (9000 - n) from generate_series(1, 9000) n', 'commit')],
   'literals that were read in another time zone': [
     'primary',
+    ...simple('begin isolation level repeatable read'),
+    [[parse('s', "select extract(epoch from '2020-01-02'::timestamptz) from three"), SYNC]],
+    ...simple('commit', "set timezone = 'Asia/Tokyo'"),
+    [[...run('s'), SYNC]],
+  ],
+  'literals that a replica has read in another time zone': [
+    'primary',
     [[parse('s', "select extract(epoch from '2020-01-02'::timestamptz) from three"), SYNC]],
     ...simple("set timezone = 'Asia/Tokyo'"),
     [[...run('s'), SYNC]],
@@ -480,8 +487,10 @@ describe("a client's state", () => {
 
   test('its prepared statement is refused when a migration has changed the columns', async () => {
     const client = await connect()
+    await client.value('begin isolation level repeatable read')
     client.send(parse('s', 'table growing'), describeStatement('s'), SYNC)
     await client.until()
+    await client.value('commit')
     await cluster.query('primary', 'alter table growing add b int')
     client.send(...run('s'), SYNC)
     expect(await client.until()).toEqual(['E ERROR 0A000', 'Z I'])

@@ -46,6 +46,8 @@ export interface RouteOptions {
   readonly scopes?: readonly ScopeId[] | undefined
   /** Called when the read has been served and counted. Must not throw. */
   readonly onServed?: ((outcome: Outcome) => void) | undefined
+  /** @internal See `ReadRequest.isUncounted`. */
+  readonly isUncounted?: boolean
   /** @internal The caller whose reads must not go backwards (`callers.ts`). Default: the session, if it has commit wait. */
   readonly bookmark?: Bookmark | undefined
   /** @internal Rows reach the caller before the answer is whole. */
@@ -207,7 +209,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
       by: session,
       prefers: read.visit?.bookmark,
       quiet: session?.quiet,
-      isUncounted: read.isUncounted,
+      isUncounted: read.isUncounted ?? options.isUncounted,
       cached,
     }
   }

@@ -24,7 +24,7 @@ import * as wire from '../wire/index.js'
 import { type ErrorFields, FRONT, STATUS } from '../wire/index.js'
 import type { Client } from './client.js'
 import { because, tablesOf } from './obstacle.js'
-import { withSync } from './preparation.js'
+import { onlyPrepares, withSync } from './preparation.js'
 import { type Fallback, startsStatement } from './primary-request.js'
 import { askedGuarantee, scopeOf } from './read-scope.js'
 import { OtherSettingsError } from './replica-settings.js'
@@ -92,6 +92,7 @@ export class ReplicaRead implements Receiver {
       onServed: served => {
         outcome = served
       },
+      isUncounted: onlyPrepares(this.#request),
       tables: client.state.catalog.hasMarks ? () => tablesOf(this.#request, client) : undefined,
       bookmark: client.bookmarks.of(scope),
       serverBehind: client.servers.behind,
