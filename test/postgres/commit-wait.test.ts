@@ -117,10 +117,12 @@ const closedEarly: Write = async (client, id) => {
   const cursor = client.query(new Cursor(`${ADD} RETURNING id`, [id]))
   await cursor.read(1)
   await cursor.close()
+  expect(holds()).toBeGreaterThan(0)
 }
 const failsAtCommit: Write = async (client, id) => {
   await inOrder('BEGIN', 'INSERT INTO late VALUES (1), (1)')(client, id)
   await once(client.query(new pg.Query('COMMIT')), 'error')
+  expect(holds()).toBeGreaterThan(0)
 }
 const addInSession = (id: number) => writer.session().transaction(transaction => transaction.query(ADD, [id]))
 

@@ -154,10 +154,17 @@ describe('commit wait', () => {
     const servers = { nodes: [cluster.url('primary')], balanced: [cluster.url(REPLICA)] }
     const own = kind === 'balanced' ? await start({ ...PATIENT, ...servers }) : undefined
     onTestFinished(() => own?.close())
-    const [client, id] = [await RawClient.open((own ?? proxy).url), ++ids]
-    await expect.poll(() => client.read(look(id))).toBe('0 from the replica')
-    await pause()
-    await cluster.query('primary', add(id))
+    const client = await RawClient.open((own ?? proxy).url)
+    // Until a proxy has admitted the replica, its reads are `latest`, and could not go back anyway.
+    const readBehindOutsider = async () => {
+      await cluster.resume(REPLICA)
+      await expect.poll(() => client.read(look(0))).toBe('0 from the replica')
+      await pause()
+      await cluster.query('primary', add(++ids))
+      return client.read(look(ids))
+    }
+    await expect.poll(readBehindOutsider).toBe('0 from the replica')
+    const id = ids
     await client.value(`/* tidemark: primary */ ${look(id)}`)
     expect(await client.read(look(id))).toBe('1 from the primary')
     await cluster.resume(REPLICA)
