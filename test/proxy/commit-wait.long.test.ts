@@ -150,27 +150,6 @@ describe('commit wait', () => {
     expect(await held(client.until('C'), ids)).toEqual({ last: 'C INSERT 0 1', isEarly: false })
   })
 
-  test.each(['plain', 'balanced'])('a client returns from the primary to a %s replica only when that has as much', async kind => {
-    const servers = { nodes: [cluster.url('primary')], balanced: [cluster.url(REPLICA)] }
-    const own = kind === 'balanced' ? await start({ ...PATIENT, ...servers }) : undefined
-    onTestFinished(() => own?.close())
-    const client = await RawClient.open((own ?? proxy).url)
-    // Until a proxy has admitted the replica, its reads are `latest`, and could not go back anyway.
-    const readBehindOutsider = async () => {
-      await cluster.resume(REPLICA)
-      await expect.poll(() => client.read(look(0))).toBe('0 from the replica')
-      await pause()
-      await cluster.query('primary', add(++ids))
-      return client.read(look(ids))
-    }
-    await expect.poll(readBehindOutsider).toBe('0 from the replica')
-    const id = ids
-    await client.value(`/* tidemark: primary */ ${look(id)}`)
-    expect(await client.read(look(id))).toBe('1 from the primary')
-    await cluster.resume(REPLICA)
-    await expect.poll(() => client.read(look(id))).toBe('1 from the replica')
-  })
-
   test('neither a cancel request nor a stop ends the hold, or makes the write fail', async () => {
     const own = await start(PATIENT)
     const [client, id] = [await RawClient.open(own.url), ++ids]
@@ -229,6 +208,27 @@ describe('commit wait', () => {
     await writer.value(add(id))
     expect(await reader.read(look(id))).toBe('1 from the primary')
   })
+})
+
+test.each(['plain', 'balanced'])('a client returns from the primary to a %s replica only when that has as much', async kind => {
+  const servers = { nodes: [cluster.url('primary')], balanced: [cluster.url(REPLICA)] }
+  const own = await start({ guarantee: 'commit-wait', commitWaitMs: 10_000, ...(kind === 'balanced' && servers) })
+  onTestFinished(() => own.close())
+  const client = await RawClient.open(own.url)
+  // Until a proxy has admitted the replica, its reads are `latest`, and could not go back anyway.
+  const readBehindOutsider = async () => {
+    await cluster.resume(REPLICA)
+    await expect.poll(() => client.read(look(0))).toBe('0 from the replica')
+    await pause()
+    await cluster.query('primary', add(++ids))
+    return client.read(look(ids))
+  }
+  await expect.poll(readBehindOutsider).toBe('0 from the replica')
+  const id = ids
+  await client.value(`/* tidemark: primary */ ${look(id)}`)
+  expect(await client.read(look(id))).toBe('1 from the primary')
+  await cluster.resume(REPLICA)
+  await expect.poll(() => client.read(look(id))).toBe('1 from the replica')
 })
 
 describe('tokens', () => {
