@@ -5,6 +5,7 @@
 import { execFile } from 'node:child_process'
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 
 const here = name => join(import.meta.dirname, name)
@@ -34,6 +35,11 @@ model Note {
 `
 
 const python = library => ({ isThere: () => existsSync(PYTHON), command: [PYTHON, here('client.py'), library] })
+const go = (library, source, program) => ({
+  isThere: () => onPath('go') && existsSync(`${GO.GOPATH}/src/github.com/${library}`),
+  build: () => run(['go', 'build', '-o', temporary(program), here(source)], GO),
+  command: [temporary(program)],
+})
 
 /** `build` runs once, before the first `command`. */
 const PROGRAMS = {
@@ -49,11 +55,8 @@ const PROGRAMS = {
     },
     command: ['java', '-XX:TieredStopAtLevel=1', '-cp', [...JARS, temporary('java')].join(':'), 'Client'],
   },
-  pgx: {
-    isThere: () => onPath('go') && existsSync(`${GO.GOPATH}/src/github.com/jackc/pgx/v4`),
-    build: () => run(['go', 'build', '-o', temporary('pgx-client'), here('client.go')], GO),
-    command: [temporary('pgx-client')],
-  },
+  pgx: go('jackc/pgx/v4', 'client.go', 'pgx-client'),
+  'lib/pq': go('lib/pq', 'pq.go', 'pq-client'),
   PDO: { isThere: () => works('php', '--ri', 'pdo_pgsql'), command: ['php', here('client.php')] },
   'postgres.js': { isThere: () => true, command: [process.execPath, here('client.mjs'), 'postgres'] },
   Prisma: {
@@ -121,6 +124,7 @@ export class Notes {
       const deadline = Date.now() + 60_000
       while ((await ask(node, `select count(*)::int as n from pg_stat_activity where usename = 'app'`)) > 0) {
         if (Date.now() > deadline) throw new Error(`the client has ended, and its connections to ${node} are still open`)
+        await sleep(10)
       }
       return ask(node, `select (seq_scan + idx_scan)::int as n from pg_stat_user_tables where relname = 'notes'`)
     }

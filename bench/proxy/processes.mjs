@@ -22,6 +22,21 @@ export function watchChildren(pid) {
   return () => [...runTimes(pid)].reduce((sum, [child, us]) => sum + us - (before.get(child) ?? 0), 0)
 }
 
+/** As `watchChildren`, and with the children that have ended. Their sum is exact to a tick. */
+export function watchAllChildren(pid) {
+  const total = () => {
+    for (;;) {
+      const living = runTimes(pid)
+      const [user, kernel] = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ').at(-1).split(' ').slice(13, 15).map(Number)
+      // A child that has ended in between would count twice.
+      if (childrenOf(pid).length === living.size)
+        return [...living.values()].reduce((sum, us) => sum + us, (user + kernel) * US_PER_TICK)
+    }
+  }
+  const before = total()
+  return () => total() - before
+}
+
 function runTimes(pid) {
   const times = new Map()
   for (const child of childrenOf(pid)) {

@@ -1,17 +1,19 @@
 // Formats the results of `clients` and `proxy`.
-import { count, distinct, percent, table, withRange } from '../markdown.mjs'
+import { count, distinct, percent, ratio, table, withRange } from '../markdown.mjs'
 
 export function clientsTable({ rows, lagMs, reads }) {
   const titles = [
     `Missed, with ${lagMs} ms lag and without`,
     'Missed on a plain replica, with lag',
     'Reads on replicas, without lag',
+    "The primary's CPU, relative to direct",
   ]
   const lines = rows.map(row => [
     row.client,
     `${row.missed + row.missedWithoutLag} of ${reads.lagged + reads.prompt}`,
     `${row.missedOnReplica} of ${reads.lagged}`,
     percent(row.replicaShare),
+    row.directUs === undefined ? 'not measured' : ratio(row.primaryUs / row.directUs),
   ])
   return table(['Client', ...titles], lines)
 }
