@@ -11,7 +11,7 @@ const BEHIND =
   'Look for paused replay, a long query on it, or a broken connection to its primary.'
 
 const OLD =
-  'warn: every replica has been more than 10 s behind for 30 s: readers who have written nothing see data that is as old.'
+  'warn: every replica has been more than 10 s behind for 30 s: sessions that have written nothing see data that is as old. With commit wait or latest, the primary serves instead.'
 
 /** What a node answers at a given second: where it is. The primary writes 10 a second. */
 type Behaviour = (second: number) => number | 'silent' | 'not asked'

@@ -110,7 +110,7 @@ export class Outages {
       if (!this.#old.raised) this.#log.info('readers see new data again')
       else
         this.#log.warn(
-          `every replica has been more than ${MAX_LAG_MS / 1_000} s behind for ${HELD}: readers who have written nothing see data that is as old.`,
+          `every replica has been more than ${MAX_LAG_MS / 1_000} s behind for ${HELD}: sessions that have written nothing see data that is as old. With commit wait or latest, the primary serves instead.`,
         )
     }
   }
