@@ -23,7 +23,7 @@ export function picture({ rows, stepMs }) {
   const colourOf = ({ option }) => (OTHERS.includes(option) ? GREY : BLUE)
   return svg(TITLE, {
     height: 100 + 80 * rows.length,
-    marginLeft: 215,
+    marginLeft: 250,
     marginRight: 60,
     marginBottom: 38,
     fy: { axis: null, domain: distinct(rows, 'option'), paddingInner: 0.16, paddingOuter: 0 },
