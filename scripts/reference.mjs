@@ -44,6 +44,9 @@ for (const [page, { subpaths }] of Object.entries(PAGES)) {
   }
 }
 
+/** The pages of the folder that this script does not write, with their titles. */
+const WRITTEN = { 'metrics.md': 'Metrics and events', 'verify.md': 'A run of `tidemark verify`', 'histories.md': 'Histories' }
+
 const pages = new Map(Object.entries(PAGES).map(([page, about]) => [`${page}.md`, pageOf(page, about)]))
 pages.set('README.md', contents())
 
@@ -58,7 +61,7 @@ if (problems.size > 0) {
   }
 } else {
   mkdirSync(OUTPUT, { recursive: true })
-  for (const file of readdirSync(OUTPUT)) if (!pages.has(file)) rmSync(OUTPUT + file)
+  for (const file of readdirSync(OUTPUT)) if (!pages.has(file) && !(file in WRITTEN)) rmSync(OUTPUT + file)
   for (const [file, text] of pages) writeFileSync(OUTPUT + file, text)
 }
 
@@ -71,6 +74,9 @@ function contents() {
     '# Reference',
     'Every function and class of the package, with every option and its default. Made from the types by `npm run docs:reference`.',
     ['| page | import from | functions and classes |', '|---|---|---|', ...rows].join('\n'),
+    Object.entries(WRITTEN)
+      .map(([file, title]) => `- [${title}](${file})`)
+      .join('\n'),
     'Times are in milliseconds. The [guides](../../README.md#pages) say when to use which.',
   ].join('\n\n')}\n`
 }

@@ -16,7 +16,7 @@ const HELP = `Checks a history of reads and writes: which guarantees hold, and w
 
 Usage: tidemark check FILE… [options]
 
-Each file has one JSON object a line; docs/testing.md describes the format. Several files count as one history.
+Each file has one JSON object a line; docs/reference/histories.md describes the format. Several files count as one history.
 Blank lines are skipped. '-' is standard input.
 
 Options:

@@ -37,7 +37,7 @@ export const CHECK_DEFAULTS = Object.freeze({ maxViolationsPerRule: 5 })
  *
  * Each reported violation is certain, unless a second failover has brought a lost write back.
  * If the history does not prove or rule out a violation, the case is counted as
- * undecided. docs/testing.md lists what the checker cannot detect.
+ * undecided. docs/reference/histories.md lists what the checker cannot detect.
  *
  * Throws `HistoryError` if the history contradicts itself: by a duplicate id, by two writes of the same value to a
  * key, or by values that replaced each other in a circle.
