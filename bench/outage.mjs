@@ -16,9 +16,9 @@ const JUDGED_STEPS = 3
 const PHASES = [
   { name: 'healthy', steps: 4, begin: async () => {} },
   { name: 'dead', steps: 8, begin: cluster => cluster.kill(FAULTY) },
-  { name: 'back', steps: 10, begin: cluster => cluster.start(FAULTY) },
+  { name: 'back', steps: 9, begin: cluster => cluster.start(FAULTY) },
   { name: '3 s lag', steps: 8, begin: cluster => cluster.lag(FAULTY, 3_000) },
-  { name: 'recovered', steps: 8, begin: cluster => cluster.lag(FAULTY, 0) },
+  { name: 'recovered', steps: 11, begin: cluster => cluster.lag(FAULTY, 0) },
 ]
 const WARM_UP_STEPS = 3
 const WARM_UP_CLIENTS = 8
