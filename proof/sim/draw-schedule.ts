@@ -3,7 +3,7 @@
 import { drawFaults } from './draw-faults.js'
 import { drawLatest } from './draw-latest.js'
 import { drawNumbered } from './draw-numbered.js'
-import { drawSituations } from './draw-situations.js'
+import { drawSituations, firstRaces, RACES_MS } from './draw-situations.js'
 import { drawWorld } from './draw-world.js'
 import { drawModel, fitFaults } from './fault-model.js'
 import { FINAL_ROUNDS } from './final-rounds.js'
@@ -13,6 +13,9 @@ import { drawLadder } from './strategies.js'
 
 /** The quiet time before the first fault, so that there are writes to lose, and after the last request. */
 const QUIET_MS = 200
+/** Of so many seeds, one begins with {@link firstRaces}. */
+const RACES_EVERY = 8
+
 /**
  * Draws at least `ops` actions, including those that never arrive. The same arguments give the same schedule on every machine.
  */
@@ -25,7 +28,10 @@ export function drawSchedule(seed: number, ops: number): Schedule {
   const harder = drawSituations(new Random(Math.imul(seed, 0x85ebca6b)), world, drawn)
   const withLatest = drawLatest(new Random(Math.imul(seed, 0xc2b2ae35)), harder, endMs)
   const { steps, ...more } = drawNumbered(seed, new Random(Math.imul(seed, 0x27d4eb2f)), withLatest)
-  return { seed, ...more, steps: steps.sort((a, b) => a.at - b.at), endMs }
+  const byTime = (a: Step, b: Step) => a.at - b.at
+  if (seed % RACES_EVERY !== 1 || requests[0] === undefined) return { seed, ...more, steps: steps.sort(byTime), endMs }
+  const later = steps.map(step => ({ ...step, at: step.at + RACES_MS }))
+  return { seed, ...more, steps: [...firstRaces(requests[0], world), ...later].sort(byTime), endMs: endMs + RACES_MS }
 }
 
 /** Draws requests in episodes: a user writes, and then reads, from the same or another device, at once or later. */

@@ -160,3 +160,29 @@ function atOnce(like: RequestStep, at: number, actions: readonly ActionPlan[]): 
     forged: undefined,
   }
 }
+
+/** After this time, {@link firstRaces} are over. */
+export const RACES_MS = 1_000
+
+/**
+ * Two races that need every replica to lack exactly one write. They come first: later, requests queue and miss their moment.
+ *
+ * - Without a token store: the response to a first write arrives after the response to a second one.
+ * - With a slow one: another device of the user reads while the write's position is on its way to the store.
+ */
+export function firstRaces(like: RequestStep, { devices, keys, store, routers }: World): Step[] {
+  const write = plain('write', keys.slice(0, 1))
+  const read: ActionPlan = { ...write, action: 'read', ladder: [{ rung: 'replica', maxLagMs: 10_000 }] }
+  const fault = (fault: Fault): Step => ({ kind: 'fault', at: 600, fault })
+  const pauses = [0, 1, 2].map(target => fault({ name: 'pause-replay', target, ms: 400 }))
+  const races = devices.flatMap(({ id, user }): Step[] => {
+    const send = (at: number, action: ActionPlan) => atOnce({ ...like, device: id }, at, [action])
+    if (store === undefined)
+      return [{ ...send(0, write), responseMs: 800 }, send(610, write), { ...send(611, read), parallel: false }]
+    const isFirst = devices.find(each => each.user === user)!.id === id
+    if (isFirst) return [send(0, write), send(610, write)]
+    // The writer's own process knows the position already.
+    return [625, 650, 675, 700].map(at => ({ ...send(at, read), router: (like.router + 1) % routers.length }))
+  })
+  return [...pauses, ...(store ? [fault({ name: 'store-fails', how: 'slow', ms: 200 })] : []), ...races]
+}

@@ -34,16 +34,22 @@ export async function runMutantsAndReport(settings: MutantSettings, terminal: Te
     onReport: (report, seed) => {
       done++
       if (seed !== undefined) likely[report.name] = seed
+      // At once, so that an interrupted run keeps its finds.
+      if (remember)
+        writeFileSync(
+          LIKELY_SEEDS,
+          `${JSON.stringify(
+            likely,
+            MUTANTS.map(({ name }) => name),
+            2,
+          )}\n`,
+        )
       if (!json)
         terminal.progress(
           `${done} of ${chosen.length} mutants; ${report.name}: ${report.rule || 'not caught'}${seed === undefined ? '' : ` (seed ${seed})`}`,
         )
     },
   })
-  if (remember) {
-    const kept = Object.fromEntries(MUTANTS.map(({ name }) => [name, likely[name]]))
-    writeFileSync(LIKELY_SEEDS, `${JSON.stringify(kept, null, 2)}\n`)
-  }
   const uncaught = reports.filter(({ caught }) => !caught)
   if (json) terminal.print(JSON.stringify({ mutants: reports }))
   else {
