@@ -1,5 +1,6 @@
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { singleReplica } from '../../src/core/routing/single-replica.js'
 import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
 import { type Guarantee, primary, replica } from '../../src/index.js'
 import { until } from '../../src/testing/until.js'
@@ -70,7 +71,9 @@ describe('what replicas have shown', () => {
         await client.query('begin read only')
         if ((await setup.nodeOf(client)) !== 'replica-1') continue
         expect((await client.query('select from notes where text = $1', [text])).rowCount).toBe(1)
-        const read = () => session.query('select from notes where text = $1', [text])
+        // The session would stay with its replica.
+        const elsewhere = [singleReplica('replica-2', 0)[0]!, ...ladder]
+        const read = () => session.query('select from notes where text = $1', [text], { ladder: elsewhere })
         const results = await Promise.all(Array.from({ length: 20 }, read))
         return results.filter(({ rowCount }) => rowCount === 0).length
       } finally {

@@ -314,8 +314,8 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
 
   test('the server of a pooler is down: its reads go to other servers, and later it is used again', async () => {
     await open()
-    const session = db.session()
     const server = async () => {
+      const session = db.session()
       await latest(session, 'nobody')
       return session.lastOutcome!.node
     }
