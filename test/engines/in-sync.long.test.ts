@@ -18,7 +18,10 @@ const OLD = 'tidemark commit wait 100 ms, 2 servers, 0'
 const ENTRY = 'tidemark cw 10000 ungW/a-_0'
 let ids = 0
 
-type Config = Pick<DatabaseConfig, 'name' | 'logger' | 'useReplicas'> & { nodes: string[]; guarantee: 'latest' | 'commit-wait' }
+type Config = Pick<DatabaseConfig, 'name' | 'logger' | 'useReplicas' | 'commitWaitMs'> & {
+  nodes: string[]
+  guarantee: 'latest' | 'commit-wait'
+}
 /** Resolves to a function that runs a statement, and counts its rows. */
 type Open = (config: Config) => Promise<(text: string) => Promise<number>>
 
@@ -62,7 +65,8 @@ function testInSync(cluster: () => Cluster, open: Open): void {
     )
 
   test('writes stop waiting for a replica that does not replay, and it returns by itself', async () => {
-    const [writer, reader] = [await start(), await start()]
+    // To return, the replica must meet the bound for seconds on end, also on a busy machine.
+    const [writer, reader] = [await start({ commitWaitMs: 1_000 }), await start({ commitWaitMs: 1_000 })]
     await cluster().pause(REPLICA)
     await workUntil(writer, reader, 'a write skips the replica', () => writer.last.skipped === 1)
     expect(writer.last.log).toMatch(/is out of sync, because it lags/)
@@ -114,8 +118,8 @@ describe('PostgreSQL', () => {
       pollTimeoutMs: 20_000,
       logger: { warn: (line: string) => lines.push(line) },
     } as const
-    const writer = await postgres({ ...shared, nodes: [cluster().url('primary')], monitor: { user: 'one', password: 'one' } })
     const reader = await postgres({ ...shared, nodes: cluster().urls })
+    const writer = await postgres({ ...shared, nodes: [cluster().url('primary')], monitor: { user: 'one', password: 'one' } })
     onTestFinished(async () => void (await Promise.all([writer.close(), reader.close()])))
     await expect.poll(() => lines.join()).toMatch(/cannot show its entry .*too many connections/)
     const session = writer.session()

@@ -7,6 +7,7 @@ import type { Tidemark } from '../../src/engines/mysql/index.js'
 import { COMMITTED } from '../../src/index.js'
 import { until } from '../support/database.js'
 import { describeEachFlavor } from '../support/mysql-flavors.js'
+import { slowClock } from '../support/slow-clock.js'
 import { statusFindings } from '../support/status-findings.js'
 import { REPLICA, useLabelledCluster } from './labelled-cluster.js'
 
@@ -99,7 +100,7 @@ describeEachFlavor('commit wait', flavor => {
   })
 
   test('a write is acknowledged when the replica has it, which then serves; one that skips the wait is missed', async () => {
-    const [reader, writer] = [await open(10_000), await open(10_000)]
+    const [reader, writer] = [await open(10_000, { clock: slowClock }), await open(10_000)]
     await untilReplicaServes(reader)
     const session = writer.session()
     await session.query(ADD, [++ids])

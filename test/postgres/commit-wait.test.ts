@@ -13,10 +13,12 @@ import { readYourWrites } from '../../src/http/express.js'
 import { COMMITTED, ConfigurationError } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openWaiting, until } from '../support/database.js'
+import { slowClock } from '../support/slow-clock.js'
 import { statusFindings } from '../support/status-findings.js'
 
 const REPLICA = 'replica-1'
 const BOUND_MS = 200
+const PATIENT = { commitWaitMs: 10_000, clock: slowClock }
 const LOOK = 'SELECT count(*)::int AS n, pg_is_in_recovery() AS standby FROM items WHERE id = $1'
 const ADD = 'INSERT INTO items VALUES ($1)'
 const SCHEMA = `CREATE TABLE items (id int PRIMARY KEY);
@@ -73,7 +75,7 @@ function noEntries(): Promise<void> {
 async function openPatient(): Promise<Tidemark> {
   await Promise.all([reader.close(), writer.close()])
   await noEntries()
-  return openForTest({ commitWaitMs: 10_000 })
+  return openForTest(PATIENT)
 }
 
 /** A commit flushes the log. Without one the replica would wait for the next flush. */
@@ -235,7 +237,7 @@ test('a bulk job skips the wait: others miss its write, unless they ask for late
 })
 
 test('a write is acknowledged as soon as the replica has it, and the replica serves the next read', async () => {
-  const [db, other] = [await openPatient(), await openForTest({ commitWaitMs: 10_000 })]
+  const [db, other] = [await openPatient(), await openForTest(PATIENT)]
   const id = await prepare(other)
   await cluster.resume(REPLICA)
   const session = db.session()

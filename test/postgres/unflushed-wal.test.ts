@@ -31,7 +31,8 @@ describe.each(['replica', 'logical'])('with wal_level = %s', level => {
   }
 
   beforeAll(async () => {
-    cluster = await startCluster({ replicas: 1, settings: { wal_level: level, autovacuum: 'off' } })
+    // The background writer would flush the WAL of each page that it writes.
+    cluster = await startCluster({ replicas: 1, settings: { wal_level: level, autovacuum: 'off', bgwriter_lru_maxpages: '0' } })
     outsider = new pg.Client(cluster.url('primary'))
     await outsider.connect()
     if (level === 'logical') await outsider.query("SELECT pg_create_logical_replication_slot('consumer', 'test_decoding')")

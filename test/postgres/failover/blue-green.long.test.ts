@@ -54,6 +54,8 @@ test('the library follows when every address has moved, also one whose old conne
   await until(hasSwitched, 'the switch is logged', 30_000)
   await db.session().query(SAVE, ['green'])
   expect(await green.query('primary', FIND, ['green'])).toHaveLength(1)
+  // Another session has written it, so a replica without it could serve the author.
+  await green.caughtUp()
   // There is no proof that the new system has the writes of the old one.
   const read = async () => {
     expect((await author.query(FIND, ['green'])).rows).toHaveLength(1)

@@ -1,6 +1,8 @@
 /** Nodes that restart, crash, fall silent or are cut off under load: nobody misses a write, nobody hangs, and they are used again. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { singleReplica } from '../../../src/core/routing/single-replica.js'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
+import { primary, replica } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, until } from '../../support/database.js'
 import { failure, type Load, load, settled, type Tally } from '../../support/failover.js'
@@ -100,7 +102,9 @@ describe('under load', () => {
   test('a replica stops receiving: it serves older writes, other servers serve newer ones, and later it is used again', async () => {
     working = load(db, 4, 'receiver')
     const { tally } = working
-    const before = db.session()
+    // A session would stay with replica-2, once that has served it.
+    const ladder = [singleReplica('replica-1', 0)[0]!, replica(), primary()]
+    const before = db.session(undefined, { ladder })
     await before.query(SAVE, ['received'])
     await cluster.caughtUp()
     await until(async () => {
@@ -108,7 +112,7 @@ describe('under load', () => {
       return before.lastOutcome!.node === 'replica-1'
     }, 'replica-1 is known to have it')
     await cluster.pauseReceiver('replica-1')
-    const after = db.session()
+    const after = db.session(undefined, { ladder })
     await after.query(SAVE, ['not received'])
     for (let i = 0; i < 20; i++) {
       expect((await settled(after.query(COUNT, ['not received']), 'a read')).rows).toEqual([{ n: 1 }])
