@@ -79,8 +79,13 @@ function testInSync(cluster: () => Cluster, open: Open): void {
     const off = await start({ useReplicas: false })
     await workUntil(off, off, 'the dry run', () => {
       expect(off.last.reason).toBeDefined()
-      return off.last.skipped === 1 && off.last.reason === 'replicas-off'
+      return off.last.reason === 'replicas-off'
     })
+    await cluster().pause(REPLICA)
+    onTestFinished(() => cluster().resume(REPLICA))
+    await workUntil(off, off, 'a write does not wait for the paused replica', () => off.last.reached)
+    // Only a replica that is out of sync counts as skipped.
+    expect(off.last.skipped).toBe(0)
   })
 
   test('a process that writes without waiting says so', async () => {
