@@ -265,6 +265,7 @@ test.each([
   ["SELECT set_config('app.tenant', add_item($1)::text, false)", 3],
   [`RESET ALL; ${ADD}`, 3],
   ['SELECT pg_advisory_xact_lock(1)', 3],
+  ['LISTEN items', 3],
 ])('%s is held %i times: on the pool, on a client and in a transaction', async (text, expected) => {
   const client = await writer.pool.connect()
   onTestFinished(() => client.release())

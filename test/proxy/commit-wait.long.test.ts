@@ -121,6 +121,15 @@ describe('commit wait', () => {
     expect(await held(first, id)).toMatchObject({ isEarly: false })
   })
 
+  test('holds LISTEN, which brings no notification of an earlier commit', async () => {
+    const [listener, id] = [await RawClient.open(proxy.url), ++ids]
+    await expect.poll(() => listener.read(look(id))).toBe('0 from the replica')
+    await pause()
+    await cluster.query('primary', `${add(id)}; notify news`)
+    listener.send(query('listen news'))
+    expect(await held(listener.until('C'), id)).toEqual({ last: 'C LISTEN', isEarly: false })
+  })
+
   test.each([1, 2_000])('holds the %i rows that a write returns', async count => {
     const [client, id] = [await RawClient.open(proxy.url), ++ids]
     await pause()

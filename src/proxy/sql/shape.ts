@@ -19,7 +19,7 @@ export class Shape {
   readonly statements: string[] = []
   /** Whether one of those that are left out pins a transaction to the primary, or ends it. */
   pins = false
-  /** Whether one of those that are left out is no plain read: NOTIFY, LOCK, COMMIT PREPARED. */
+  /** Whether it is held like a write, whatever the classifier says: LISTEN, NOTIFY, LOCK, COMMIT PREPARED. */
   writes = false
   /** Whether it may commit a transaction block. */
   commits = false
@@ -92,7 +92,7 @@ const BEGIN = new RegExp(`^(begin( work| transaction)?|start transaction)(?! ,)(
 const MOVABLE = /^(savepoint|release|deallocate|(rollback( work| transaction)? to))\b/
 /** These leave nothing in the session. */
 const PINNING = /^(begin|start|commit|end|rollback|abort|prepare transaction|discard|close|unlisten|lock|notify)\b/
-const WRITING = /^(lock|notify|prepare transaction|(commit|rollback) prepared)\b/
+const WRITING = /^(lock|listen|notify|prepare transaction|(commit|rollback) prepared)\b/
 
 /** A word, a name without its quotes, a string with its quotes, or a sign. */
 interface Lexeme {

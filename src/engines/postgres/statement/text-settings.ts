@@ -118,8 +118,11 @@ export function onlySetsLocally(statements: readonly Fields[], sets: readonly Se
   })
 }
 
-/** Not DECLARE, FETCH and SET CONSTRAINTS, which may run queries or triggers. */
-const OF_SESSION = /^(Variable(Set|Show)|Prepare|Deallocate|Listen|Unlisten|Discard|Load|ClosePortal)Stmt$/
+/**
+ * Not DECLARE, FETCH and SET CONSTRAINTS, which may run queries or triggers. Nor LISTEN: earlier commits bring no
+ * notification, so the next read must see them.
+ */
+const OF_SESSION = /^(Variable(Set|Show)|Prepare|Deallocate|Unlisten|Discard|Load|ClosePortal)Stmt$/
 const WITHOUT_END = /^TRANS_STMT_(BEGIN|START|SAVEPOINT|RELEASE|ROLLBACK_TO)$/
 /** Taking a lock is not among them: it tells that the last holder has committed. */
 const SESSION_FUNCTION = /^(set_config|current_setting|setseed|pg_advisory_unlock(_shared|_all)?|hashtext(extended)?)$/
