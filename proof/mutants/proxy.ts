@@ -181,6 +181,12 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
     ],
   ]),
   ...mutantsOf('src/proxy/client/prepared-statements.ts', [
+    [
+      'late-copy-reads-literals-anew',
+      'prepared && writes !== undefined ?',
+      'false ?',
+      absent('a statement that only a replica has keeps its literals if its table was locked during a SET: in a transaction'),
+    ],
     ['primary-never-catches-up', 'this.#away.size > 0', 'false', absent('a statement that only a replica has is listed')],
   ]),
   ...mutantsOf('src/proxy/client/heartbeat.ts', [

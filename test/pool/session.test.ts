@@ -64,7 +64,7 @@ describe('what replicas have shown', () => {
   async function countMisses(guarantee: Guarantee): Promise<number> {
     for (;;) {
       // However long this takes, the paused replica is not too old.
-      const ladder = [replica({ maxLagMs: 3_600_000 }), primary()]
+      const ladder = [singleReplica('replica-1', 0)[0]!, replica({ maxLagMs: 3_600_000 }), primary()]
       const session = db.session(undefined, { guarantee, ladder })
       const client = await session.pool.connect()
       try {

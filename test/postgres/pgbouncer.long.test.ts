@@ -2,10 +2,13 @@
  * Each server is reached through a PgBouncer of its own, and nothing says so to Tidemark. The engine contract runs through PgBouncer, too
  * (`test/engines/pgbouncer.long.test.ts`); here is what only a pooler does.
  */
+
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import pg from 'pg'
 import Cursor from 'pg-cursor'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { DEFAULT_LADDER } from '../../src/core/routing/fastest.js'
+import { singleReplica } from '../../src/core/routing/single-replica.js'
 import { destroy } from '../../src/engines/postgres/driver/driver.js'
 import { type PostgresSession, postgresTokenStore, type Tidemark, type TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { grantsFor } from '../../src/engines/postgres/server/grants.js'
@@ -315,7 +318,7 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
   test('the server of a pooler is down: its reads go to other servers, and later it is used again', async () => {
     await open()
     const server = async () => {
-      const session = db.session()
+      const session = db.session(undefined, { ladder: [singleReplica('replica-1', 0)[0]!, ...DEFAULT_LADDER] })
       await latest(session, 'nobody')
       return session.lastOutcome!.node
     }

@@ -158,6 +158,19 @@ describe('a statement that only a replica has', () => {
     await migration.value('commit')
     expect(await answersOf(client, [bind('s')])).toContain('D 1')
   })
+
+  test.each<[string, Trips]>([
+    ['in a transaction', [pin, [...run('s'), SYNC]]],
+    ['by SQL', [[query('execute s')]]],
+  ])('keeps its literals if its table was locked during a SET: %s', async (_, trips) => {
+    const client = await preparedAway('s', "select extract(epoch from '1970-01-01'::timestamptz)::int from three")
+    const migration = await RawClient.open(cluster.url('primary'))
+    await migration.value('begin; lock three')
+    await client.value("set timezone = 'Asia/Tokyo'")
+    await migration.value('commit')
+    expect(await answersOf(client, trips)).toContain('D 0')
+    expect(await client.value("select current_setting('timezone')")).toBe('Asia/Tokyo')
+  })
 })
 
 test('a replica that lacks a migration describes nothing', async () => {

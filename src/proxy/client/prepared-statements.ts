@@ -11,12 +11,14 @@
  * **The primary catches up before it runs anything.** Its next statement may change such a setting, or name a prepared
  * statement in SQL. A read that a driver prepares, runs and closes before then never reaches the primary.
  */
+
 import type { ServerConnection } from '../backend/server-connection.js'
 import { type Prepared, Step } from '../backend/step.js'
 import * as wire from '../wire/index.js'
 import { FRONT } from '../wire/index.js'
 import type { Request } from './request-reader.js'
 import { DIALECT, type Values } from './settings.js'
+import { withSettings } from './with-settings.js'
 
 /** `null` is there for `transform_null_equals`. */
 const LITERAL = /'|\P{ASCII}|\bnull\b/iu
@@ -32,8 +34,10 @@ export class PreparedStatements {
   readonly #known = new Map<string, Prepared>()
   /** Whether the client has sent PREPARE or EXECUTE, which share their names with the protocol. */
   usesSql = false
-  /** The named statements that only replicas have, with the settings at their Parse. */
-  readonly #away = new Map<string, Values>()
+  /** The named statements that only replicas have. */
+  readonly #away = new Set<string>()
+  /** For a statement that a replica has prepared first: the settings by which its literals were read. */
+  readonly #readBy = new WeakMap<Prepared, object>()
   readonly #connections: () => Iterable<ServerConnection>
 
   constructor(connections: () => Iterable<ServerConnection>) {
@@ -51,7 +55,11 @@ export class PreparedStatements {
 
   /** Enters a step that makes or ends a statement, when the client gets its answer. `onReplica`: the settings there. */
   change(step: Step, isDone: boolean, onReplica?: Values): void {
-    if (onReplica && isDone && step.type === FRONT.parse && step.name) this.#away.set(step.name, onReplica)
+    if (onReplica && isDone && step.type === FRONT.parse && step.name) {
+      this.#away.add(step.name)
+      if (LITERAL.test(step.prepared!.shape.text!))
+        this.#readBy.set(step.prepared!, Object.fromEntries(DIALECT.map(each => [each, onReplica.get(each)])))
+    }
     if (step.type === FRONT.close && isDone) this.forget(step.name)
     else step.applyTo(this.#known, isDone)
   }
@@ -70,7 +78,7 @@ export class PreparedStatements {
     for (let at = 0; at < request.length; at++) {
       const step = request[at]!
       if (step.type === FRONT.parse) step.prepared!.dialect = dialect
-      this.usesSql ||= step.shape?.namesPrepared === true
+      if (step.shape?.namesPrepared) this.#noteSql(primary)
       if (step.isChange || step.type === FRONT.close) continue
       const { name, portal } = step
       let source: Step | undefined
@@ -84,6 +92,12 @@ export class PreparedStatements {
       step.prepared = source !== undefined || name === undefined ? source?.prepared : this.#known.get(name)
       step.shape = step.prepared?.shape
     }
+  }
+
+  /** SQL may name any statement, also one whose {@link handOver} has failed. */
+  #noteSql({ expected }: ServerConnection): void {
+    this.usesSql = true
+    for (const name of this.#known.keys()) if (name !== '' && !expected.prepared.has(name)) this.#away.add(name)
   }
 
   /** Whether the request ends a statement that later requests would still need here, if an error makes the server skip that. */
@@ -125,11 +139,10 @@ export class PreparedStatements {
    * or may lock its table. That must not fail or delay the client's other statements, so its next use tries again.
    */
   async handOver(primary: ServerConnection): Promise<void> {
-    const copies = [...this.#away].map(([name, values]) => {
+    const copies = [...this.#away].map(name => {
       const prepared = this.#known.get(name)!
-      const settings = LITERAL.test(prepared.shape.text!) ? DIALECT.map(each => [each, values.get(each)]) : []
-      const steps = locally({ ...Object.fromEntries(settings), lock_timeout: '1ms' })
-      return primary.perform([...steps, ...copyOf(name, prepared), Step.hidden(wire.SYNC)])
+      const settings = { ...this.#readBy.get(prepared), lock_timeout: '1ms' }
+      return primary.perform([...copyOf(name, prepared, settings), Step.hidden(wire.SYNC)])
     })
     this.#away.clear()
     await Promise.allSettled(copies)
@@ -166,29 +179,18 @@ export class PreparedStatements {
     const changing = expected.changing.size === 0 ? undefined : expected.changing.get(name)
     // A hidden step that is under way may be skipped after an error. Then it must come again.
     if (changing === undefined ? expected.prepared.get(name) === prepared : !changing.isHidden) return
-    steps.push(...copyOf(name, prepared))
+    steps.push(...copyOf(name, prepared, prepared && writes !== undefined ? this.#readBy.get(prepared) : undefined))
     // A replica's answer is held back, so nothing has to wait there.
     steps.at(-1)!.isGuard = isUsed && writes !== undefined && prepared?.columns !== undefined
   }
 }
 
-function copyOf(name: string, prepared: Prepared | undefined): Step[] {
+function copyOf(name: string, prepared: Prepared | undefined, settings?: object): Step[] {
   const steps = [Step.hidden(wire.close('S', name), name)]
-  if (prepared !== undefined) steps.push(Step.hidden(prepared.bytes, name, prepared))
+  if (prepared !== undefined) steps.push(...withSettings(settings, Step.hidden(prepared.bytes, name, prepared)))
   // After a migration, PostgreSQL refuses a statement whose columns have changed. A new copy would run.
   if (prepared?.columns !== undefined) steps.push(Step.hidden(wire.describe('S', name), name, prepared))
   return steps
-}
-
-const SET_LOCALLY = `select pg_catalog.set_config(key, value, true) from pg_catalog.json_each_text($1)
-  where value operator(pg_catalog.<>) pg_catalog.current_setting(key)`
-
-/** Makes settings that last until the next Sync. By a name of its own, so the client's unnamed statement stays. */
-function locally(settings: object): Step[] {
-  const name = 'tidemark.settings'
-  const close = wire.close('S', name)
-  const run = [wire.parse(name, SET_LOCALLY), wire.bind('', name, [JSON.stringify(settings)]), wire.execute('')]
-  return [close, ...run, close].map(each => Step.hidden(each))
 }
 
 function clientsChange({ expected }: ServerConnection, name: string): Step | undefined {
