@@ -67,6 +67,7 @@ test.each([
   [6022619, 'one of two primaries with one timeline number commits a write, and is rebuilt while the answer is held'],
   [6030708, 'processes decide for different primaries at the same time, and a standby follows each'],
   [6047263, 'a standby is removed while the primary is asked for its history, and would be asked next'],
+  [7000253, 'a waking process shows its entry of commit wait while it is due to ask its authority again'],
   [6078905, 'a replica shows the rows of two primaries, and is rebuilt before its answer arrives'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))

@@ -114,6 +114,11 @@ export class Monitor {
     })
   }
 
+  /** Whether polling has ended until the next {@link start}. */
+  get isResting(): boolean {
+    return this.#state === 'resting'
+  }
+
   #goesOn(isWanted: MonitorOptions['goesOn']): boolean {
     if (this.#state !== 'resting' && isWanted?.() === false) {
       this.#state = 'resting'

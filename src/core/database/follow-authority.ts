@@ -9,7 +9,6 @@ interface Followed {
   readonly cluster: Cluster
   readonly clock: Clock
   readonly nodes: readonly EngineNode[]
-  readonly isIdle: boolean
   warn(message: string): void
 }
 
@@ -26,5 +25,5 @@ export function followAuthority(
     return monitor.refresh()
   }
   const warn = (message: string) => database.warn(message)
-  return new AuthorityFollower(authority, { cluster, clock, timeoutMs, refresh, warn, isIdle: () => database.isIdle })
+  return new AuthorityFollower(authority, { cluster, clock, timeoutMs, refresh, warn, isIdle: () => monitor.isResting })
 }
