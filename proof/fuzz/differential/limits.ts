@@ -8,6 +8,7 @@ export const LIMITS = Object.freeze({
   lateBegin: 'limit: a deferred BEGIN takes its defaults at its first statement',
   reload: 'limit: a reload takes up to a second',
   migration: 'limit: changed code is noticed within a second',
+  twoErrors: 'limit: a malformed Bind of a statement whose columns have changed gets the second error',
 })
 
 /** The time of the last two limits. */

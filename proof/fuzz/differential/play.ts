@@ -243,7 +243,8 @@ class Player {
   }
 
   #compare(twin: Twin, direct: readonly string[], proxied: readonly string[], texts: readonly string[]): void {
-    if (!isSame(direct, proxied)) {
+    if (direct[0] === 'E ERROR 08P01' && isSame(direct.with(0, 'E ERROR 0A000'), proxied)) this.#seen.count(LIMITS.twoErrors)
+    else if (!isSame(direct, proxied)) {
       if (!isSame(withoutEndedSettings(direct, texts), withoutEndedSettings(proxied, texts))) {
         const told = (lines: readonly string[], { lastError }: Connection) =>
           lines.some(isError) ? [...lines, `(${lastError})`] : lines
