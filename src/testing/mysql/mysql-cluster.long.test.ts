@@ -35,6 +35,16 @@ describeEachFlavor('a test cluster', flavor => {
 
   afterAll(() => cluster?.close())
 
+  test('each start of a server has a start time of its own', async () => {
+    const times = new Set()
+    for (let i = 0; i < 3; i++) {
+      await cluster.stop('replica-2')
+      await cluster.start('replica-2')
+      times.add((await cluster.query<{ time: number }>('replica-2', 'SELECT UUID_SHORT() >> 24 AS time'))[0]!.time)
+    }
+    expect(times.size).toBe(3)
+  })
+
   test('replicates, and is reached on loopback with its password only', async () => {
     const id = await write()
     await cluster.caughtUp()

@@ -1,12 +1,15 @@
 /** One MySQL or MariaDB server of a test cluster. */
 import { ConfigurationError } from '../../core/support/errors.js'
-import { type ServerHome, TestServer, writeAs } from '../test-server.js'
+import { type Deadline, type ServerHome, TestServer, writeAs } from '../test-server.js'
+import { until } from '../until.js'
 import { FLAVORS, type MysqlFlavor } from './flavors.js'
 import type { LogRelay } from './log-relay.js'
 
 export const DATABASE = 'app'
 export const REPLICATION_USER = 'replicator'
 const WHOLE_LOG_BYTES = 1_000_000
+/** The server's `time()` may be this far behind. */
+const CLOCK_TICK_MS = 20
 
 /** What all servers of a cluster share. */
 export interface MysqlEnvironment extends ServerHome {
@@ -32,11 +35,20 @@ export class MysqlServer extends TestServer {
   relay: LogRelay | undefined
   protected readonly signals = { fast: 'SIGTERM', immediate: 'SIGKILL' } as const
   readonly #environment: MysqlEnvironment
+  #readyInSecond = 0
 
   constructor(name: string, id: number, environment: MysqlEnvironment) {
     super(name, environment)
     this.id = id
     this.#environment = environment
+  }
+
+  /** Tidemark knows a restart by the server's start time, in whole seconds. An empty MariaDB can start thrice in one. */
+  override async start(deadline: Deadline): Promise<void> {
+    const second = () => Math.floor((Date.now() - CLOCK_TICK_MS) / 1000)
+    await until(() => second() > this.#readyInSecond, { ...deadline, describe: () => 'the next second began' })
+    await super.start(deadline)
+    this.#readyInSecond = Math.floor(Date.now() / 1000)
   }
 
   /** Forgets everything about the server's time as a replica. */
