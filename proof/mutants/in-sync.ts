@@ -40,6 +40,9 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
     ['renews-a-lapsed-lease', 'this.at(now)', 'this.#admission', missed('when an entry has come and gone between two looks')],
     ['admits-without-grace', 'now.at + GRACE_MS * (1 + CLOCK_MARGIN)', 'now.at', UNNOTICED],
   ]),
+  ...mutantsOf('src/core/execution/commit-wait.ts', [
+    ['commit-wait-without-a-margin', ' * (1 + CLOCK_MARGIN)', '', missed('from a writer with a faster clock')],
+  ]),
   ...mutantsOf('src/core/execution/recent-fences.ts', [
     [
       'old-positions-count',

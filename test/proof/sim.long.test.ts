@@ -225,10 +225,8 @@ describe('compiled', () => {
   )
 
   test('a mutant is caught, and the rule named', async () => {
-    const report = JSON.parse(await sim('--mutants', '--only', 'captured-before-commit', '--seeds', '20', '--json'))
-    expect(report.mutants).toMatchObject([
-      { name: 'captured-before-commit', rule: expect.stringMatching(/read-your-writes|fence-true/), caught: true },
-    ])
+    const report = JSON.parse(await sim('--mutants', '--only', 'signature-not-checked', '--seeds', '20', '--json'))
+    expect(report.mutants).toMatchObject([{ name: 'signature-not-checked', rule: 'forged-tokens-refused', caught: true }])
   })
 })
 

@@ -55,11 +55,6 @@ export const COMMIT_WAIT_MUTANTS: readonly Mutant[] = [
     find: '#each(holds) {',
     replace: '#each(given) { const holds = node => !node.usable || given(node);',
   }),
-  mutant('without-a-margin', 'a writer waits for the bound by its own clock, which may be faster than that of a reader', {
-    file: WRITER,
-    find: ' * (1 + CLOCK_MARGIN)',
-    replace: '',
-  }),
   mutant('ends-with-the-waiting-room', 'a hold ends when the waiting room is full or closed', {
     file: WRITER,
     find: 'if (!reached)',

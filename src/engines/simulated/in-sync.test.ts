@@ -220,6 +220,17 @@ describe('no write is missed', () => {
     await reader.read()
   })
 
+  test('from a writer with a faster clock', async () => {
+    const { pass, start, cluster } = stage({ commitWaitMs: 1_000 })
+    const [writer, reader] = [await start('writer', 'ab'), await start('reader', 'ab')]
+    await pass(SETTLED_MS)
+    writer.clock.setRate(1.04)
+    expect((await reader.read()).node).toBe('b')
+    cluster.pauseReplay('b')
+    await writer.write()
+    await reader.read()
+  })
+
   test("when the writer's entry has ended unnoticed", async () => {
     const { cluster, pass, start } = stage()
     const writer = await start('writer', 'a')
