@@ -203,8 +203,8 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/proxy/client/session-state.ts', [
     [
       'code-changes-no-setting',
-      'if (onlyReads || statement.onlySetsLocally)',
-      'if (true)',
+      'if (onlyReads || statement.onlySetsLocally',
+      'if (true',
       routing("a client's state a tenant that a trigger sets is not lost"),
     ],
     [
@@ -232,7 +232,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
     ['lock-does-not-pin', 'if (pins) transaction.leave()', '', pinned('with a table lock')],
     [
       'writing-select-not-held',
-      "writes ||= isMore && !classified.statement.onlyChangesSession && (kind !== 'session' || takesSnapshot)",
+      "writes ||= isMore && !onlyChangesSession && (kind !== 'session' || takesSnapshot)",
       "writes ||= kind === 'write'",
       held('a function in a SELECT'),
     ],

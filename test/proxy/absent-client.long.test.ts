@@ -245,6 +245,17 @@ describe('settings that a client makes for each page', () => {
     } while (countSent('pg_my_temp_schema') + countSent(SHOWN) > 0)
   })
 
+  test("are asked for once after asyncpg's reset", async () => {
+    const client = await connect()
+    const sentForPage = async () => {
+      sent = []
+      await client.value('SELECT pg_advisory_unlock_all(); CLOSE ALL; UNLISTEN *; RESET ALL;')
+      await client.value(SHOWN)
+      return countSent('pg_my_temp_schema') + countSent(SHOWN)
+    }
+    await expect.poll(sentForPage).toBe(0)
+  })
+
   test.each([
     ['an expression', ["select set_config('app.tenant', case n when 1 then 'ann' else 'nobody' end, false) from switch"]],
     ['an error', ["set app.tenant = 'ann'; select 1 / n from switch"]],

@@ -102,6 +102,20 @@ describe('commit wait', () => {
     expect(holds).toBe(earlier + 1)
   })
 
+  test('a replica that is behind can serve after a statement that only changes its session', async () => {
+    const client = await RawClient.open(proxy.url)
+    const page = async () => {
+      await cluster.resume(REPLICA)
+      await client.read(READ)
+      await pause()
+      await cluster.query('primary', add(++ids))
+      await client.value("select set_config('app.tenant', '7', false)")
+      return client.read(READ)
+    }
+    // That takes a position from before the insert. The proxy keeps none until it has admitted the replica.
+    await expect.poll(page).toBe('3 from the replica')
+  })
+
   test('holds no plain read while the catalog is not certain', async () => {
     const client = await RawClient.open(proxy.url)
     await expect.poll(() => client.read(look(0))).toBe('0 from the replica')

@@ -40,15 +40,15 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
     let writes = shape.writes || why.writes === true
     for (const text of shape.statements) {
       const classified = state.classify(text)
-      const { kind, sets, takesSnapshot, relations, declaresCursor } = classified.statement
+      const { kind, sets, takesSnapshot, relations, declaresCursor, onlyChangesSession } = classified.statement
       state.noteStatement(text, classified)
       // The transaction stays open on the primary, so it keeps what a SET has made.
       const isMore = !(kind === 'session' && sets.length > 0) && pinsTransaction(classified)
       pins ||= isMore
       // Only a migration can have made such a read a write. Its own client would see that write, and nobody waits.
       if (classified.wasPlain && classified.onlyReads) step.write = 'skips-wait'
-      else writes ||= isMore && !classified.statement.onlyChangesSession && (kind !== 'session' || takesSnapshot)
-      showsData ||= takesSnapshot && !readsNoTable(classified)
+      else writes ||= isMore && !onlyChangesSession && (kind !== 'session' || takesSnapshot)
+      showsData ||= takesSnapshot && !onlyChangesSession && !readsNoTable(classified)
       if ((kind !== 'read' && !declaresCursor) || !takesSnapshot || (sets.length > 0 && relations.length === 0)) continue
       if (isCounted) onPrimary.add(text.trim(), why.reason)
       else countPrimaryRead(context.database.cluster, primary.node, why.reason, text.trim(), onPrimary, guarantee)

@@ -127,12 +127,12 @@ export class SessionState {
   }
 
   noteStatement(text: string, classified: Classified): void {
-    const { statement, onlyReads, reachesCode } = classified
+    const { statement, onlyReads, reachesCode, leaves } = classified
     this.#changesCatalog ||= statement.changesCatalog
     // The arguments of `set_config` may have other values the next time.
     if (statement.kind !== 'session' && statement.sets.length > 0) this.earlier.loseTrack()
     for (const change of statement.sets) this.#noteSet(change)
-    if (onlyReads || statement.onlySetsLocally) return
+    if (onlyReads || statement.onlySetsLocally || (statement.onlyChangesSession && leaves === 'nothing')) return
     this.#hasWritten ||= statement.kind !== 'session'
     // Any program may replace the code, so its analysis only decides whether the session can be rebuilt.
     if (reachesCode !== false && statement.kind !== 'session') this.#expire()
