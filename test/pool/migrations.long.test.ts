@@ -1,7 +1,11 @@
 /** A migration changes what a statement does. Nobody gets another user's state by that, and its locks hold up nobody. */
 import pg from 'pg'
-import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { VirtualClock } from '../../src/core/support/virtual-clock.js'
+import { lastRows } from '../../src/engines/postgres/connections/kept-plan.js'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
+import { addBesideLocks } from '../../src/engines/postgres/statement/beside-locks.js'
+import { type AskCatalog, NameList } from '../../src/engines/postgres/statement/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openDatabase, openWaiting, until, warm } from '../support/database.js'
 import { knowsTable, withClient } from './setup.js'
@@ -145,6 +149,25 @@ test('a lock that blocks a hundred known views lets the other names be learnt ag
     await db.pool.query('CREATE OR REPLACE VIEW of_notes AS SELECT * FROM notes WHERE true')
     await until(async () => (await nodeFor('TABLE of_notes')) === 'replica-1', 'the free view is known', 30_000)
   })
+})
+
+test('a look-up runs into a lock once, and then leaves out all views that it blocks', async () => {
+  await cluster.query('primary', 'CREATE VIEW also_big AS TABLE big; CREATE VIEW unblocked AS TABLE notes')
+  const client = new pg.Client(cluster.url('primary'))
+  await client.connect()
+  onTestFinished(() => client.end())
+  await client.query('SET lock_timeout = 100')
+  const tries: string[][] = []
+  const add = async ({ used }: NameList) => {
+    tries.push([...used])
+    await client.query('SELECT pg_get_viewdef(oid) FROM pg_class WHERE relname = ANY($1)', [[...used]])
+  }
+  const ask: AskCatalog = text => lastRows(client, text)
+  const names = ['of_big', 'unblocked', 'also_big']
+  await duringLongMigration(async () => {
+    expect(await addBesideLocks(new NameList(names), add, ask, new VirtualClock())).toMatchObject({ code: '55P03' })
+  })
+  expect(tries).toEqual([names, ['unblocked']])
 })
 
 test('after DDL, a write has no tables as its scope until the catalog has been checked', async () => {
