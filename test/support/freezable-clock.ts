@@ -2,11 +2,13 @@ import { type Clock, systemClock } from '../../src/core/support/clock.js'
 
 /** The real clock, with a `freeze` that has the effect of stopping the process: time passes, and then the overdue timers run. */
 export function freezableClock(): Clock & { freeze(ms: number): void } {
+  // A copy, so that a test can put this clock in the place of the real one.
+  const system = { ...systemClock }
   let skippedMs = 0
-  const now = () => systemClock.now() + skippedMs
+  const now = () => system.now() + skippedMs
   const timers = new Set<{ readonly dueAt: number; run(): void }>()
   return {
-    ...systemClock,
+    ...system,
     now,
     setTimer(callback, delayMs, options) {
       const cancel = () => {
@@ -14,7 +16,7 @@ export function freezableClock(): Clock & { freeze(ms: number): void } {
         return timers.delete(timer)
       }
       const timer = { dueAt: now() + delayMs, run: (): void => void (cancel() && callback()) }
-      const real = systemClock.setTimer(timer.run, delayMs, options)
+      const real = system.setTimer(timer.run, delayMs, options)
       timers.add(timer)
       return { cancel }
     },
