@@ -240,7 +240,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/proxy/client/commit-gate.ts', [
     ['failed-commit-not-held', 'step?.shape?.commits', 'false', commitWait('commit wait holds an error at COMMIT')],
     ['commit-not-held', "tag === 'COMMIT' ||", '', held('COMMIT before Flush')],
-    ['error-not-held', '|| type === BACK.error', '', held('a procedure that fails behind its commit')],
+    ['error-not-held', '|| type === BACK.error', '', held('an error before Flush')],
     [
       'notification-not-held',
       'return type === BACK.notification ||',
