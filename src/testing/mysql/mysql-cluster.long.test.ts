@@ -35,7 +35,9 @@ describeEachFlavor('a test cluster', flavor => {
 
   afterAll(() => cluster?.close())
 
-  test('each start of a server has a start time of its own', async () => {
+  test('each start of a server has a start time of its own, also in a test with a fixed date', async () => {
+    vi.setSystemTime('2020-01-01')
+    onTestFinished(() => void vi.useRealTimers())
     const times = new Set()
     for (let i = 0; i < 3; i++) {
       await cluster.stop('replica-2')

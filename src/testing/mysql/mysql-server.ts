@@ -8,8 +8,8 @@ import type { LogRelay } from './log-relay.js'
 export const DATABASE = 'app'
 export const REPLICATION_USER = 'replicator'
 const WHOLE_LOG_BYTES = 1_000_000
-/** The server's `time()` may be this far behind. */
-const CLOCK_TICK_MS = 20
+/** One second, and a tick of the server's clock. */
+const SECONDS_BETWEEN_STARTS = 1.02
 
 /** What all servers of a cluster share. */
 export interface MysqlEnvironment extends ServerHome {
@@ -35,7 +35,8 @@ export class MysqlServer extends TestServer {
   relay: LogRelay | undefined
   protected readonly signals = { fast: 'SIGTERM', immediate: 'SIGKILL' } as const
   readonly #environment: MysqlEnvironment
-  #readyInSecond = 0
+  /** By `process.uptime()`, since a test may have fixed the date. */
+  #nextStartAt = 0
 
   constructor(name: string, id: number, environment: MysqlEnvironment) {
     super(name, environment)
@@ -45,10 +46,9 @@ export class MysqlServer extends TestServer {
 
   /** Tidemark knows a restart by the server's start time, in whole seconds. An empty MariaDB can start thrice in one. */
   override async start(deadline: Deadline): Promise<void> {
-    const second = () => Math.floor((Date.now() - CLOCK_TICK_MS) / 1000)
-    await until(() => second() > this.#readyInSecond, { ...deadline, describe: () => 'the next second began' })
+    await until(() => process.uptime() >= this.#nextStartAt, { ...deadline, describe: () => 'the next second began' })
     await super.start(deadline)
-    this.#readyInSecond = Math.floor(Date.now() / 1000)
+    this.#nextStartAt = process.uptime() + SECONDS_BETWEEN_STARTS
   }
 
   /** Forgets everything about the server's time as a replica. */
