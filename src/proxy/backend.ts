@@ -78,6 +78,8 @@ export interface Backend {
   secretOf(query: string, user: string): Promise<string | undefined>
   /** See {@link ServerList.replace}. */
   replaceServers(urls: ServerUrls): Promise<string[]>
+  /** Returns whether that is a change. */
+  switchReplicas(isOn: boolean): boolean
   warn(message: string): void
   /** End the sessions first. */
   close(): Promise<void>
@@ -147,6 +149,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     connect: (login, signal) => connect(context, login, signal),
     secretOf: (query, user) => secrets.ask(query, user),
     replaceServers: urls => servers.replace(specsOf(urls)),
+    switchReplicas: isOn => database.switchReplicas(isOn),
     warn,
     close,
   }

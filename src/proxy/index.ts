@@ -40,7 +40,7 @@ export interface ProxyOptions extends BackendOptions {
   readonly isInProcess?: boolean
 }
 
-export type Reloadable = Pick<ProxyOptions, 'nodes' | 'balanced' | 'users' | 'tls'>
+export type Reloadable = Pick<ProxyOptions, 'nodes' | 'balanced' | 'users' | 'tls' | 'useReplicas'>
 
 export interface RunningProxy {
   readonly host: string
@@ -50,8 +50,8 @@ export interface RunningProxy {
   readonly db: Backend['db']
   readonly listener: Pick<Listener, 'clients' | 'refusals'>
   /**
-   * Replaces the servers, the users and the certificate, and ends no client. Resolves to the changes of servers, in words.
-   * Rejects with {@link ConfigurationError}, and keeps the old values then.
+   * Replaces the servers, the users, the certificate and, if given, `useReplicas`. Ends no client. Resolves to the changes
+   * of servers, in words. Rejects with {@link ConfigurationError}, and keeps the old values then.
    */
   reload(values: Reloadable): Promise<string[]>
   /** Takes no more clients, and gives open transactions `drainMs` to end (default 0). May be called repeatedly. */
@@ -100,6 +100,8 @@ export async function startProxy(options: ProxyOptions): Promise<RunningProxy> {
     forgetDestinations()
     const next = await prepare(values)
     const changes = await backend.replaceServers(next.urls)
+    if (values.useReplicas !== undefined && backend.switchReplicas(values.useReplicas))
+      changes.push(`replicas are switched ${values.useReplicas ? 'on' : 'off'}`)
     next.useUsers()
     if (next.warning !== undefined && next.warning !== current.warning) warn(next.warning)
     current = next

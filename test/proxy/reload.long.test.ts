@@ -11,7 +11,7 @@ import { CompiledCli } from '../cli/compiled-cli.js'
 import { portOf } from '../support/database.js'
 import { tlsMissing } from '../support/tls-only.js'
 import { selfSigned } from './certificate.js'
-import { changed, clientOf, NOTES, portThatShows, proxyOf, untilOnReplica } from './installation-kit.js'
+import { changed, clientOf, NOTES, portThatShows, proxyOf, servedBy, untilOnReplica } from './installation-kit.js'
 
 let cli: CompiledCli
 let cluster: Cluster
@@ -52,7 +52,7 @@ async function startWith(files: Record<string, string>, ...args: string[]) {
     await expect.poll(() => output).toMatch(/reloaded.*\n/i)
     return output
   }
-  return { child, reload, port: Number(/Listening on .*:(\d+)/.exec(output)![1]) }
+  return { child, reload, output: () => output, port: Number(/Listening on .*:(\d+)/.exec(output)![1]) }
 }
 
 test('under load and with commit wait, passwords change, and a replica takes the place of another', async () => {
@@ -93,6 +93,50 @@ test('under load and with commit wait, passwords change, and a replica takes the
   await expect(open()).rejects.toMatchObject({ code: '28P01' })
   await untilOnReplica(await clientOf(urlAt(proxy.port, 'ann', 'new')))
   await onPrimary("alter role ann password 'pw'")
+})
+
+test('under load and with commit wait, two proxies switch replicas on and off, one after the other', async () => {
+  await cluster.lag('replica-1', 20)
+  onTestFinished(() => cluster.lag('replica-1', 0))
+  const on = ['primary', 'replica-1'].map(node => urlAt(port(node), 'proxy')).join('\n')
+  const files = { on, off: `${on}\nno-replicas` }
+  const start = () => startWith({ servers: files.off }, '--guarantee', 'commit-wait', '--commit-wait-ms', '1000')
+  const proxies = [await start(), await start()]
+  const open = (at: number) => clientOf(urlAt(proxies[at]!.port, 'proxy'))
+  const pairs = await Promise.all([0, 1].map(at => Promise.all([open(1 - at), open(at)])))
+  const ports: unknown[][] = [[], []]
+  let isOver = false
+  const load = pairs.map(async ([writer, reader], at) => {
+    while (!isOver) ports[at]!.push(await portThatShows(writer, reader).catch(String))
+  })
+  try {
+    for (const state of ['on', 'off'] as const) {
+      for (const [at, proxy] of proxies.entries()) {
+        expect(await proxy.reload({ servers: files[state] })).toContain(`Reloaded: replicas are switched ${state}.`)
+        // One read may be under way.
+        const from = ports[at]!.length + 1
+        const readsOn = (node: string) => ports[at]!.slice(from).filter(each => each === port(node)).length
+        await expect.poll(() => readsOn(state === 'on' ? 'replica-1' : 'primary'), { timeout: 60_000 }).toBeGreaterThan(10)
+        if (state === 'off') expect(readsOn('replica-1')).toBe(0)
+      }
+    }
+  } finally {
+    isOver = true
+    await Promise.all(load)
+  }
+  expect(ports.flat().filter(each => typeof each !== 'number')).toEqual([])
+})
+
+test('the flag keeps replicas off when the line has gone, and the proxy says so', async () => {
+  const proxy = await startWith(
+    { servers: 'no-replicas' },
+    '--no-replicas',
+    ...cluster.nodes.map(node => urlAt(port(node), 'proxy')),
+  )
+  expect(await proxy.reload({ servers: '' })).toContain('Reloaded.')
+  await expect.poll(proxy.output).toContain('because of --no-replicas, until a restart')
+  const client = await clientOf(urlAt(proxy.port, 'proxy'))
+  await expect.poll(() => servedBy(client)).toContain('replicas are switched off')
 })
 
 test('a broken file is refused, and every old value stays', async () => {

@@ -3,13 +3,13 @@ import type { Logger } from '../../core/database/operator-log.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { LEAST_CATALOG_CONNECTIONS } from '../../proxy/backend/catalogs.js'
 import { BACKEND_DEFAULTS } from '../../proxy/backend.js'
-import { PROXY_DEFAULTS, startProxy } from '../../proxy/index.js'
+import { PROXY_DEFAULTS, type RunningProxy, startProxy } from '../../proxy/index.js'
 import { type Command, EXIT } from '../command.js'
 import { describeError, usageErrorOf } from '../errors.js'
 import { serveHttp } from './http-port.js'
 import { DRAIN_SECONDS, MEGABYTE, settingsOf } from './settings.js'
 
-const HELP = `Serves PostgreSQL's protocol. Replicas answer reads, and no read misses a write.
+const HELP = `Serves PostgreSQL's protocol. Replicas answer reads, and no read misses an acknowledged write.
 
 Usage: tidemark proxy URL… [options]
 
@@ -43,7 +43,11 @@ Options:
 Each option has an environment variable, such as TIDEMARK_PROXY_MAX_CLIENTS=100 or TIDEMARK_PROXY_BY_TABLE=true.
 TIDEMARK_PROXY_URLS holds the URLs, so that no password stands in the command line. The command line wins.
 TIDEMARK_PROXY_SECRET signs tokens. To rotate it, give several with commas: the first signs, and all are accepted.
-SIGHUP reads the files of --servers, --users, --tls-cert and --tls-key again.`
+SIGHUP reads the files of --servers, --users, --tls-cert and --tls-key again.
+To switch replicas off or on without a restart, add or remove the line "no-replicas" in the file of --servers, and send SIGHUP.`
+
+const offLines = (offBy: string | undefined) =>
+  offBy === undefined ? [] : [`The primary serves every read, because of ${offBy}.`]
 
 export const proxyCommand: Command = {
   name: 'proxy',
@@ -52,17 +56,17 @@ export const proxyCommand: Command = {
   async run(args, terminal) {
     const logger: Logger = { info: message => terminal.warn(message), warn: message => terminal.warn(`warning: ${message}`) }
     const settings = () => settingsOf(args, terminal.env, logger.warn)
-    const { options, http, drainMs } = settings()
+    const { options, offBy, http, drainMs } = settings()
     terminal.signal.throwIfAborted()
     const starting = startProxy({ ...options, logger })
+    const reload = async (started: RunningProxy) => {
+      const next = settings()
+      const changes = await started.reload(next.options)
+      terminal.print(`Reloaded${changes.length === 0 ? '' : `: ${changes.join('; ')}`}.`, ...offLines(next.offBy))
+    }
     terminal.onHangUp = () => {
       if (terminal.signal.aborted) return
-      starting
-        .then(started => started.reload(settings().options))
-        .then(
-          changes => terminal.print(`Reloaded${changes.length === 0 ? '' : `: ${changes.join('; ')}`}.`),
-          error => logger.warn(`nothing was reloaded, and the old values stay: ${describeError(error)}`),
-        )
+      starting.then(reload).catch(error => logger.warn(`nothing was reloaded, and the old values stay: ${describeError(error)}`))
     }
     const proxy = await starting.catch(error => {
       // With a cause, a server has not answered. The command line may be right.
@@ -74,6 +78,7 @@ export const proxyCommand: Command = {
       terminal.print(
         `Listening on ${proxy.host}:${proxy.port}`,
         ...(page ? [`Dashboard, /metrics and /health: ${page.url}`] : []),
+        ...offLines(offBy),
       )
       if (!terminal.signal.aborted) await once(terminal.signal, 'abort')
       terminal.print(`Stopping. Open transactions have ${drainMs / 1_000} s to end.`)

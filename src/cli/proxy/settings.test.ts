@@ -18,6 +18,10 @@ test.each([
 test.each([
   [`${TWO} balanced`, 'nothing behind it'],
   [`${TWO}\\n`, 'nothing behind it'],
+  [`${TWO}no-replicas`, 'alone on its line'],
+  [`${TWO} no-replicas`, 'alone on its line'],
+  ['no-replicas=false', 'alone on its line'],
+  ['no_replicas', 'alone on its line'],
   ['balanced', 'cannot be parsed'],
   ['host=db-2 password=s3cret', 'keywords such as host='],
   [`${TWO}?sslMode=require`, '"sslMode"'],
@@ -29,6 +33,15 @@ test.each([
 test.each([`"${ONE} ${TWO}"`, `'${ONE}','${TWO}'\r`])('quotes in a variable are removed: %s', urls => {
   const options = optionsOf({ TIDEMARK_PROXY_URLS: urls, TIDEMARK_PROXY_MAX_CLIENTS: '"7"' })
   expect(options).toMatchObject({ nodes: [ONE, TWO], maxClients: 7 })
+})
+
+test.each([
+  ['no-replicas', true],
+  ['  --No-Replicas  # until Monday', true],
+  ['# no-replicas', undefined],
+])('the line "%s" switches replicas off: %s', (line, noReplicas) => {
+  expect(parseServersFile(Buffer.from(`${line}\r\n${ONE}`), 'servers')).toEqual({ nodes: [ONE], balanced: [], noReplicas })
+  expect(() => parseServersFile(Buffer.from(line), 'servers')).toThrow('lists no server')
 })
 
 test('several secrets stand between commas, and a short one is refused without being shown', () => {

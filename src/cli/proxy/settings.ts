@@ -54,8 +54,9 @@ export function settingsOf(args: readonly string[], env: NodeJS.ProcessEnv, warn
   }
   const amount = (name: Name, unit: number, min: number, max: number) =>
     read(name, (where, text) => unit * wholeNumber(where, text, 0, min, max))
-  const listed = read('servers', (where, path) => parsed(where, path, parseServersFile))
-  const nodes = [...(positionals.length > 0 ? positionals : urlsIn(env[variableOf('urls')] ?? '')), ...(listed?.nodes ?? [])]
+  const given = positionals.length > 0 ? positionals : urlsIn(env[variableOf('urls')] ?? '')
+  const listed = read('servers', (where, path) => parsed(where, path, bytes => parseServersFile(bytes, path, given.length > 0)))
+  const nodes = [...given, ...(listed?.nodes ?? [])]
   const balanced = [...(values.balanced ?? urlsIn(env[variableOf('balanced')] ?? '')), ...(listed?.balanced ?? [])]
   if (nodes.length + balanced.length === 0) {
     throw new UsageError(`Expected the servers' URLs, such as postgres://user:password@host/database, or ${variableOf('urls')}`)
@@ -63,6 +64,10 @@ export function settingsOf(args: readonly string[], env: NodeJS.ProcessEnv, warn
   const [cert, key] = [read('tls-cert', fileOf), read('tls-key', fileOf)]
   if ((cert === undefined) !== (key === undefined)) throw new UsageError('--tls-cert and --tls-key need each other')
   const authority = read('authority', (_, text) => text)
+  /** What keeps replicas off. A flag or a variable comes first, since no reload takes it back. */
+  const offBy =
+    read('no-replicas', (where, text) => (flagOf(where, text) ? `${where}, until a restart without it` : undefined)) ??
+    (listed?.noReplicas && 'the line no-replicas in the file of --servers')
   const options: ProxyOptions = {
     nodes,
     balanced,
@@ -78,13 +83,14 @@ export function settingsOf(args: readonly string[], env: NodeJS.ProcessEnv, warn
     allowPlaintext: read('allow-plaintext', flagOf),
     waitMs: amount('wait-ms', 1, 0, 60_000),
     latestByTable: read('by-table', flagOf) ?? false,
-    useReplicas: !read('no-replicas', flagOf),
+    useReplicas: offBy === undefined,
     deferBegin: !read('no-defer-begin', flagOf),
     maxClients: amount('max-clients', 1, 1, 1_000_000),
     maxMessageBytes: amount('max-message-mb', MEGABYTE, 1, 1_024),
     loginTimeoutMs: amount('login-timeout', 1_000, 1, 600),
   }
-  return { options, http: read('http', addressOf), drainMs: amount('drain-timeout', 1_000, 0, 86_400) ?? DRAIN_SECONDS * 1_000 }
+  const drainMs = amount('drain-timeout', 1_000, 0, 86_400) ?? DRAIN_SECONDS * 1_000
+  return { options, offBy, http: read('http', addressOf), drainMs }
 }
 
 const variableOf = (name: string) => PREFIX + name.toUpperCase().replaceAll('-', '_')
@@ -125,9 +131,9 @@ function secretsOf(text = ''): string[] | undefined {
   throw new UsageError(`${variableOf('secret')} must be a secret of at least 16 bytes, or several with commas between them`)
 }
 
-function parsed<T>(where: string, path: string, parser: (bytes: Buffer, fileName: string) => T): T {
+function parsed<T>(where: string, path: string, parser: (bytes: Buffer) => T): T {
   try {
-    return parser(fileOf(where, path), path)
+    return parser(fileOf(where, path))
   } catch (error) {
     throw usageErrorOf(error)
   }

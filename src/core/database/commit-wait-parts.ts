@@ -13,7 +13,8 @@ import { syncTeller } from './out-of-sync.js'
 const CHECK_EVERY_MS = 10_000
 
 interface Parts extends HealthContext {
-  readonly ladder: Ladder
+  /** The ladder that is in force. */
+  readonly ladder: () => Ladder
   readonly log: OperatorLog
 }
 
@@ -29,7 +30,12 @@ export function commitWaitParts<N>(
   const commitWaitMs = commitWaitMsOf(config)
   const context = { ...parts, board: boardOf(entries, byNode), pollTimeoutMs }
   if (commitWaitMs === undefined) return { onUnheldWrite: unheldWritesTeller(context) }
-  const inSync = new InSync(commitWaitMs, { ...context, readsFromReplicas: ladder.some(({ fallback }) => !fallback) })
+  const inSync = new InSync(commitWaitMs, {
+    ...context,
+    get readsFromReplicas() {
+      return ladder().some(({ fallback }) => !fallback)
+    },
+  })
   inSync.onLooked = syncTeller(inSync, cluster, clock, log)
   return { commitWaitMs, inSync }
 }

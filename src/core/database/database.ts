@@ -76,6 +76,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   readonly #byNode: Map<Node, N>
   readonly #decisions: Decisions
   readonly #membership: Membership<S, N>
+  #usesReplicas: boolean
   #stored: StoredPositions | undefined
   #expiry: Expiry | undefined
   #regions: Regions | undefined
@@ -88,6 +89,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#engine = engine
     this.#config = config
     this.#ladder = ladder
+    this.#usesReplicas = config.useReplicas !== false
     this.writePolicy = writePolicy
     this.clock = clock
     this.#log = new OperatorLog(config.name, loggerOf(config))
@@ -132,17 +134,20 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     })
     const { authority } = engine
     this.#authority = authority && followAuthority(authority, this, this.#monitor, pollTimeoutMs)
-    this.executor = this.#createExecutor(config.useReplicas === false ? withoutReplicas(ladder) : ladder)
+    this.executor = this.#createExecutor()
   }
 
   get #inSync() {
     return this.executor.context.inSync
   }
 
-  #createExecutor(ladder: Ladder): Executor<L, N> {
+  #createExecutor(): Executor<L, N> {
     const { clock, cluster } = this
     const router = new Router(cluster, this.#waitingRoom, clock)
     const connected = () => this.#regions
+    const usesReplicas = () => this.#usesReplicas
+    const primaryOnly = withoutReplicas(this.#ladder)
+    const ladder = () => (this.#usesReplicas ? this.#ladder : primaryOnly)
     router.writeQuorum = () => this.acknowledgedBy
     const readHistory = async (node: Node, epoch: number) => {
       // The node may have been removed while another one was asked.
@@ -158,11 +163,15 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       nodes: this.#byNode,
       judge: new Judge(cluster, this.#monitor, readHistory, clock),
       caches: new SessionCaches(this.#config.sessionCache),
-      ladder,
+      get ladder() {
+        return ladder()
+      },
       writePolicy: this.writePolicy,
       ...commitWaitParts(this.#config, this.#engine.entries, this.#byNode, parts),
       onFullPool: error => explainFullPool(error, this.executor.commitWait, this.#warnOfRequest),
-      useReplicas: this.#config.useReplicas,
+      get useReplicas() {
+        return usesReplicas()
+      },
       lostWrites: this.#config.lostWrites ?? 'reissue',
       pollTimeoutMs: this.#config.pollTimeoutMs ?? DATABASE_DEFAULTS.pollTimeoutMs,
       latestByTable: this.#config.latestByTable,
@@ -327,7 +336,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     await this.#authority?.start()
     this.#notices.tellProblems(patient)
     this.#expiry?.start()
-    this.#notices.start(this.#config.useReplicas)
+    this.#notices.start(() => this.#usesReplicas)
     this.#decisions.start()
     if (this.#inSync === undefined || this.#closed !== undefined) return
     await this.#inSync.start()
@@ -357,6 +366,20 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   async removeNode(name: string): Promise<void> {
     await this.wake()
     await this.#membership.remove(name)
+  }
+
+  /**
+   * @internal Changes the option `useReplicas` while everything runs. Returns whether it had the other value.
+   *
+   * No read misses a write by this. A read that is under way keeps its fence, which holds on either ladder. For commit wait
+   * it is as if all replicas had failed or recovered: the entry changes, and a replica serves by a recent position only
+   * when every writer's entry names it (`in-sync/in-sync.ts`).
+   */
+  switchReplicas(isOn: boolean): boolean {
+    if (isOn === this.#usesReplicas) return false
+    this.#usesReplicas = isOn
+    void this.#inSync?.look()
+    return true
   }
 
   /**

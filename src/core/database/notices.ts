@@ -59,7 +59,7 @@ export class Notices {
   }
 
   /** Starts to log problems that begin or end from now on. Call it when every node was asked once, after `tellProblems`. */
-  start(usesReplicas = true): void {
+  start(usesReplicas = () => true): void {
     const primaries = new Primaries(this.#cluster, message => this.#log.warn(message))
     const outages = new Outages(this.#cluster, this.#log, () => this.storeProblem(), this.#isAbroad, usesReplicas)
     this.#outages = outages

@@ -36,7 +36,7 @@ export class Outages {
   readonly #storeFails = outage(false)
   readonly #storeProblem: () => string | undefined
   readonly #effectOfNoPrimary: string
-  readonly #usesReplicas: boolean
+  readonly #usesReplicas: () => boolean
 
   /** Problems that exist now count as logged. `storeProblem`: why the token store has failed lately, if it has. */
   constructor(
@@ -44,7 +44,7 @@ export class Outages {
     log: Pick<OperatorLog, 'info' | 'warn'>,
     storeProblem: () => string | undefined,
     isAbroad: boolean,
-    usesReplicas: boolean,
+    usesReplicas: () => boolean,
   ) {
     this.#usesReplicas = usesReplicas
     this.#effectOfNoPrimary = effectOfNoPrimary(isAbroad)
@@ -70,7 +70,7 @@ export class Outages {
   /** Logs problems that have begun or ended. Call it when `node` has answered, or failed to. */
   look(node: Node, now: number): void {
     this.#lookAtWrites(now)
-    if (this.#usesReplicas) this.#lookAtReaders(now)
+    this.#lookAtReaders(now)
     this.#lookAtStore(now)
     if (!this.#cluster.nodes.includes(node)) {
       this.#nodes.delete(node)
@@ -105,7 +105,7 @@ export class Outages {
   /** Checks whether readers who have written nothing see old data. That happens only when every replica is far behind. */
   #lookAtReaders(now: number): void {
     const replicas = this.#cluster.nodes.filter(({ balanced, role, usable }) => usable && role === 'replica' && !balanced)
-    if (replicas.length === 0 || !this.#cluster.writable) this.#old.skip()
+    if (replicas.length === 0 || !this.#cluster.writable || !this.#usesReplicas()) this.#old.skip()
     else if (this.#old.update(Number(replicas.every(node => isTooOld(node, MAX_LAG_MS, this.#cluster))), now)) {
       if (!this.#old.raised) this.#log.info('readers see new data again')
       else
@@ -155,7 +155,7 @@ export class Outages {
       node.lineage !== lineage
         ? `has not been seen to follow the primary ${primary?.id}`
         : `has been more than ${FAR_BEHIND_MS / 1_000} s behind`
-    const effect = this.#usesReplicas
+    const effect = this.#usesReplicas()
       ? 'authors are served elsewhere, other readers there see older data'
       : 'no read is affected while replicas are switched off'
     this.#log.warn(

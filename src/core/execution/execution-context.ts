@@ -59,7 +59,7 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   readonly onUnheldWrite?: (() => void) | undefined
   /** Gets the error of a caller for whom the primary had no free connection, before the caller does. */
   readonly onFullPool?: ((error: unknown) => void) | undefined
-  /** `false`: no read may have another ladder than `ladder`, which has only the primary. Default true. */
+  /** `false`: no read may have another ladder than `ladder`, which has only the primary. Both may change. Default true. */
   readonly useReplicas?: boolean | undefined
   readonly lostWrites: LostWrites
   /** How long a server may take to tell its position. Milliseconds. */

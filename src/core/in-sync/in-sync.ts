@@ -47,6 +47,7 @@ const LOOK_EVERY_MS = LEASE_MS / 2
 export interface InSyncContext extends HealthContext {
   readonly board: Required<EntryBoard<Node>>
   readonly pollTimeoutMs: number
+  /** May change at any time. */
   readonly readsFromReplicas: boolean
 }
 
@@ -61,7 +62,6 @@ interface Term {
 
 export class InSync {
   readonly boundMs: number
-  readonly readsFromReplicas: boolean
   readonly choice: ReplicaChoice
   readonly lease = new ReadLease()
   /** The entries of the other processes, by the last look. */
@@ -80,11 +80,14 @@ export class InSync {
 
   constructor(boundMs: number, context: InSyncContext) {
     this.boundMs = boundMs
-    this.readsFromReplicas = context.readsFromReplicas
     this.#context = context
     this.#duties = new Duties(boundMs)
     this.choice = new ReplicaChoice(boundMs, context)
     context.cluster.onChange(node => this.#changed(node))
+  }
+
+  get readsFromReplicas(): boolean {
+    return this.#context.readsFromReplicas
   }
 
   /** Whether the last look has succeeded, but could show no entry. */

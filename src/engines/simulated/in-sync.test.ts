@@ -153,6 +153,28 @@ describe('switched off', () => {
     expect((await work(500, db, again)).nodes).toBe('bc')
   })
 
+  test('running processes switch one by one, and no read misses a write', async () => {
+    const { cluster, start, work } = stage({ useReplicas: false })
+    for (const id of 'bc') cluster.delayReplay(id, 30)
+    const [writer, reader] = [await start('writer'), await start('reader')]
+    const steps = [
+      [reader, false],
+      [reader, true],
+      [writer, true],
+      [writer, false],
+      [reader, false],
+    ] as const
+    const seen = []
+    for (const [{ core }, isOn] of steps) {
+      core.switchReplicas(isOn)
+      await work(3_300, writer, reader)
+      seen.push(await work(500, writer, reader))
+    }
+    const off = { heldMs: quick, nodes: 'a' }
+    const on = { heldMs: expect.closeTo(35, -1), nodes: 'bc' }
+    expect(seen).toEqual([off, on, on, on, off])
+  })
+
   test.each(['read-your-writes', 'monotonic-reads', 'latest', 'commit-wait'] as const)('the dry run of %s', async guarantee => {
     const { cluster, during, pass, start } = stage({ guarantee, useReplicas: false })
     const db = await start('off', 'ab')

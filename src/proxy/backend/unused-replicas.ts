@@ -7,13 +7,12 @@ import { describeError } from '../../core/support/describe-error.js'
 import { HYSTERESIS_DEFAULTS } from '../../core/support/hysteresis.js'
 import type { ProxyDatabase } from './connector.js'
 
-/** Health checks read no table, and a hint means the primary. */
-const MEANT: readonly string[] = ['no-table', 'requested']
+/** Health checks read no table, and a hint or the off switch means the primary. */
+const MEANT: readonly string[] = ['no-table', 'requested', 'replicas-off']
 const STEPS = 6
 
 /** Logs one line for each stretch of `holdMs` or more in which reads arrive and the primary serves all. Returns a function that ends it. */
 export function watchUnusedReplicas(database: ProxyDatabase, holdMs: number = HYSTERESIS_DEFAULTS.holdMs): () => void {
-  if (database.executor.context.useReplicas === false) return () => {}
   const { clock, cluster } = database
   let failure: string | undefined
   const unlisten = listen(cluster.name, {
@@ -30,8 +29,9 @@ export function watchUnusedReplicas(database: ProxyDatabase, holdMs: number = HY
     const now = countsOf(database)
     const hasReads = now.onPrimary > last.onPrimary
     last = now
-    if (now.onReplicas > start.onReplicas) isTold = false
-    if (now.onReplicas > start.onReplicas || now.onPrimary === start.onPrimary || cluster.nodes.length === 1) {
+    const isOff = database.executor.context.useReplicas === false || cluster.nodes.length === 1
+    if (isOff || now.onReplicas > start.onReplicas) isTold = false
+    if (isOff || now.onReplicas > start.onReplicas || now.onPrimary === start.onPrimary) {
       start = now
       steps = 0
       failure = undefined
