@@ -7,7 +7,7 @@ function mutant(name: string, breaks: string, edit: Edit): Mutant {
 
 export const CALLER_MUTANTS: readonly Mutant[] = [
   mutant('changes-freely', 'a caller prefers its replica, but may use any server that satisfies the fence', {
-    file: 'src/core/execution/reads.js',
+    file: 'src/core/execution/reading.js',
     find: '!callers.allows(visit, source)',
     replace: 'false',
   }),

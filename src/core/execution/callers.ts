@@ -51,14 +51,6 @@ export interface Visit {
   leaves: Node | undefined
 }
 
-/** Thrown before a read is sent: its replica is not known to have all that the caller has seen. */
-export class BehindCaller {
-  readonly source: Source
-  constructor(source: Source) {
-    this.source = source
-  }
-}
-
 export class Callers {
   readonly #context: ExecutionContext<Lease, EngineNode<Lease>>
   readonly #queries: PositionQueries

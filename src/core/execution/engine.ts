@@ -1,7 +1,7 @@
 /**
  * The interfaces that an engine implements. An engine connects Tidemark to one kind of database. It opens
  * connections, asks the servers for their positions, and sends statements. Tidemark's own code decides the order of
- * these steps, because safe reads and writes depend on the order (`reads.ts`, `writes.ts`).
+ * these steps, because safe reads and writes depend on the order (`reading.ts`, `writes.ts`).
  */
 
 import type { Authority } from '../cluster/authority.js'

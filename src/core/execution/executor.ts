@@ -28,7 +28,9 @@ import { LogFlusher } from './log-flusher.js'
 import { keepWritten } from './own-values.js'
 import { PrimaryAccess } from './primary-access.js'
 import { checkArrived, PrimaryReplaced } from './primary-replaced.js'
-import { type ReadAttempt, type ReadOptions, Reads, type RouteOptions, type SendRead } from './reads.js'
+import type { ReadOptions, RouteOptions } from './read-options.js'
+import type { Reading } from './reading.js'
+import { type ReadAttempt, Reads, type SendRead } from './reads.js'
 import { Transaction } from './transaction.js'
 import type { TransactionLink } from './transaction-steps.js'
 import { type SendWrite, type WriteOptions, Writes } from './writes.js'
@@ -68,7 +70,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     this.commitWait = inSync && new CommitWait(inSync, context, () => this.latestPosition())
     this.callers = this.#latest.callers
     this.#commits = new Commits(context)
-    this.#reads = new Reads(context, this.#fences, this.#latest, this.inFlight)
+    this.#reads = new Reads({ context, fences: this.#fences, latest: this.#latest, inFlight: this.inFlight })
     context.router.waitingRoom.onWanted = new LogFlusher(context).want
     this.#writes = new Writes(context, this.#fences, this.#primary, this.inFlight, this.#commits, this.commitWait, this.callers)
   }
@@ -141,6 +143,15 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     return this.#reads.readOwn(session, options.own, options, send)
   }
 
+  /** @internal As {@link read}, for an engine that calls the two halves itself. Returns a promise only if the read must wait. */
+  startRead(scope: ReadScope, options: RouteOptions): Reading<L, N> | Promise<Reading<L, N>> {
+    const session = typeof scope === 'object' ? scope : undefined
+    const read = { session, options, tokenless: tokenlessOf(scope, options) }
+    const isAdmitted = session === undefined || this.#admission.admitsAtOnce(session)
+    if (isAdmitted && this.#isReady(session, true)) return this.#reads.start(read)
+    return this.#whenReady(session, options.signal, async () => this.#reads.start(read))
+  }
+
   /**
    * Runs one write, or any other statement that must run on the primary. `send` is called only once for a write.
    * Rejects with the error of `send`, the signal's reason, or `NotAppliedError` (the write policy was not met in time).
@@ -186,7 +197,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
 
   #route<R>(scope: ReadScope, options: RouteOptions, isUncounted: boolean, attempt: ReadAttempt<L, R>): Promise<Served<R>> {
     const session = typeof scope === 'object' ? scope : undefined
-    const read = { session, options, attempt, isUncounted, tokenless: tokenlessOf(scope, options) }
+    const read = { session, options, attempt, isTransaction: true, isUncounted, tokenless: tokenlessOf(scope, options) }
     return this.#whenReady(session, options.signal, () => this.#reads.readServed(read))
   }
 

@@ -100,21 +100,33 @@ export class PoolRequests {
     return undefined
   }
 
-  async #run(input: QueryInput, values: readonly unknown[] | undefined): Promise<pg.QueryResult> {
-    if (typeof input === 'function')
-      throw new TypeError('Passing a function as the first parameter to pool.query is not supported')
-    if (input == null) throw new TypeError('Client was passed a null or undefined query')
-    if (this.#pool.ending) throw poolEnded()
-    const { statements, scope } = this.#options
-    const bound = values ?? (input as pg.QueryConfig).values
-    if (!this.#mustCheckOut) {
-      const leave = this.#keepsOrder ? (this.#enterNow() ?? (await this.#waitForTurn())) : undefined
-      try {
-        return await statements.run(scope(statementText(input)), input, bound)
-      } finally {
-        leave?.()
-      }
+  /** Not `async`: the usual statement needs no promise beside its own. */
+  #run(input: QueryInput, values: readonly unknown[] | undefined): Promise<pg.QueryResult> {
+    try {
+      if (typeof input === 'function')
+        throw new TypeError('Passing a function as the first parameter to pool.query is not supported')
+      if (input == null) throw new TypeError('Client was passed a null or undefined query')
+      if (this.#pool.ending) throw poolEnded()
+      const { statements, scope } = this.#options
+      const bound = values ?? (input as pg.QueryConfig).values
+      if (this.#mustCheckOut) return this.#runOnClient(input, bound)
+      return this.#keepsOrder ? this.#runInTurn(input, bound) : statements.run(scope(statementText(input)), input, bound)
+    } catch (error) {
+      return Promise.reject(error)
     }
+  }
+
+  async #runInTurn(input: QueryInput, bound: readonly unknown[] | undefined): Promise<pg.QueryResult> {
+    const { statements, scope } = this.#options
+    const leave = this.#enterNow() ?? (await this.#waitForTurn())
+    try {
+      return await statements.run(scope(statementText(input)), input, bound)
+    } finally {
+      leave()
+    }
+  }
+
+  async #runOnClient(input: QueryInput, bound: readonly unknown[] | undefined): Promise<pg.QueryResult> {
     const client = await this.#pool.connect()
     try {
       return await client.query(input as string, bound as unknown[])
