@@ -62,6 +62,24 @@ test('concurrent look-ups of many users are one statement, and so are their writ
   expect(found).toEqual(users.map((_, i) => Position.at('a', BigInt(i))))
 })
 
+test('PostgreSQL keeps the plan of the look-up, and that plan uses the index', async () => {
+  const table = newTable()
+  const filling = postgresTokenStore({ table })(query)
+  await Promise.all(Array.from({ length: 1_000 }, (_, i) => filling.raise(`user ${i}`, A1)))
+  await pool.query(`ANALYZE ${table}`)
+  const client = await pool.connect()
+  try {
+    const store = postgresTokenStore({ table })((text, values) => client.query({ name: 'look_up', text }, [...values]))
+    for (let i = 0; i < 10; i++) expect(await store.get(`user ${i}`)).toEqual(A1)
+    const plan = JSON.stringify((await client.query("EXPLAIN VERBOSE EXECUTE look_up('{somebody}')")).rows)
+    // A custom plan shows the parameter's value.
+    expect(plan).not.toContain('somebody')
+    expect(plan).toContain(`${table}_pkey`)
+  } finally {
+    client.release(true)
+  }
+})
+
 test('processes that store positions of the same users at once do not deadlock', async () => {
   const table = newTable()
   const processes = Array.from({ length: 4 }, () => postgresTokenStore({ table })(query))

@@ -71,11 +71,7 @@ export function positionTable(table: string): PositionTable {
       'touched timestamptz NOT NULL, UNIQUE (touched, user_key)) WITH (fillfactor = 70);\n' +
       `CREATE UNLOGGED TABLE IF NOT EXISTS ${missing} (reporter text PRIMARY KEY, reported timestamptz NOT NULL)`,
     raise: raiseIn(name),
-    // One snapshot covers both tables. A process withdraws its report after it has stored the positions. So a reader
-    // that does not see the report sees the positions.
-    get: `
-      SELECT user_key, key AS lineage, value AS position FROM ${name}, jsonb_each_text(positions)
-      WHERE user_key = ANY ($1::text[]) AND NOT EXISTS (SELECT FROM ${missing})`,
+    get: getFrom(name, missing),
     expire: expireFrom(name),
     shrink: `
       DELETE FROM ${name} WHERE user_key IN (
@@ -87,6 +83,24 @@ export function positionTable(table: string): PositionTable {
     abandoned: `SELECT reporter FROM ${missing} WHERE ${IS_ABANDONED}`,
     forget: `TRUNCATE ${name}; DELETE FROM ${missing} WHERE ${IS_ABANDONED}`,
   }
+}
+
+/**
+ * Returns the look-up. It runs for each request of a known user, and to plan it costs as much as to run it.
+ *
+ * PostgreSQL keeps the generic plan of a prepared statement only if custom plans seem no cheaper. It assumes ten
+ * elements for an unknown array. So with `user_key = ANY ($1)` the custom plan for one user always wins, and each
+ * look-up is planned anew. The subquery around `$1` hides the length from both plans. And each key is looked up by
+ * itself: for ten keys together, the planner would scan a small table.
+ *
+ * One snapshot covers both tables. A process withdraws its report after it has stored the positions. So a reader
+ * that does not see the report sees the positions.
+ */
+function getFrom(table: string, missing: string): string {
+  return `
+      SELECT wanted AS user_key, key AS lineage, value AS position
+      FROM unnest((SELECT $1::text[])) AS wanted, jsonb_each_text((SELECT positions FROM ${table} WHERE user_key = wanted))
+      WHERE NOT EXISTS (SELECT FROM ${missing})`
 }
 
 /**

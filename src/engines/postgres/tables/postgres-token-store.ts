@@ -1,7 +1,7 @@
 /**
  * A token store in a table on PostgreSQL's primary: see `engines/sql/table-token-store.ts`.
  *
- * **The table is UNLOGGED.** So storing a position writes no WAL, and needs neither a flush nor replication. After a
+ * **The table is UNLOGGED.** So storing a position logs only its commit, and waits for no flush or replica. After a
  * crash, and on a promoted standby, an unlogged table is empty. That is safe: an unknown user reads from the primary
  * once. A table with older rows would not be safe.
  */
