@@ -1,9 +1,10 @@
 /** One user with several devices and processes. Through a shared token store, each device sees the writes of the others. */
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { postgresTokenStore, type Tidemark, type TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { memoryTokenStore, type TokenStore } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, warm } from '../support/database.js'
+import { openDatabase, until, warm } from '../support/database.js'
 
 let cluster: Cluster
 const SAVE = 'INSERT INTO notes (author, n) VALUES ($1, $2)'
@@ -93,6 +94,25 @@ test('each request looks its user up once, also with many reads and forks; witho
     expect(lookUps).toBe(1)
     await here.session().query(LATEST, ['nobody'])
     expect(lookUps).toBe(1)
+  })
+})
+
+test("the store's look-ups are no reads of the application", async () => {
+  await withRouters(postgresTokenStore(), async here => {
+    await here.session(undefined, { user: 'looked up' }).query(SAVE, ['looked up', 1])
+    const reads: unknown[] = []
+    const note = (read: unknown) => reads.push(read)
+    subscribe('tidemark:read', note)
+    try {
+      // Only the store's answer makes this session certain.
+      await until(() => here.session(undefined, { user: 'looked up' }).ready(), 'the store answers')
+      await latest(here, undefined, 'looked up')
+    } finally {
+      unsubscribe('tidemark:read', note)
+    }
+    expect(reads).toHaveLength(1)
+    expect(JSON.stringify(here.reasons())).toContain('notes')
+    expect(JSON.stringify(here.reasons())).not.toContain('user_key')
   })
 })
 

@@ -1,6 +1,5 @@
 /** Runs the statements for Tidemark's own tables: the tables of a token store, and the table for regions. */
 import type { Database } from '../../core/database/database.js'
-import { COMMITTED } from '../../core/routing/write-policy.js'
 import { onPrimaryForStore } from '../sql/store-connection.js'
 import type { PostgresNodeSpec } from './config.js'
 import type { Lease } from './connections/lease.js'
@@ -31,6 +30,6 @@ export function storeQuery(
     onPrimaryForStore(executor, ready, (on, signal) => {
       // A text without parameters may hold several statements, which cannot be prepared.
       const input = { text, types: OWN_TYPES, ...(values.length > 0 && prepared(text, on.lease)) }
-      return statements.run('primary', input, values, { writePolicy: COMMITTED, signal }, on)
+      return statements.runOwn(input, values, on, signal)
     })
 }

@@ -1,11 +1,12 @@
 /** Sends single statements to PostgreSQL, on the connections that the executor chooses. */
 import type pg from 'pg'
 import type { Node } from '../../../core/cluster/node.js'
-import type { ReadScope, Scope } from '../../../core/execution/execution-context.js'
+import type { NodeLease, ReadScope, Scope } from '../../../core/execution/execution-context.js'
 import type { ReadAnswer, ReadForm } from '../../../core/execution/read-form.js'
 import type { SendRead } from '../../../core/execution/reads.js'
 import type { Sent } from '../../../core/execution/sent.js'
 import type { WriteOptions, WritePlan } from '../../../core/execution/writes.js'
+import { COMMITTED } from '../../../core/routing/write-policy.js'
 import {
   NO_OPTIONS,
   type PendingStatement,
@@ -72,6 +73,16 @@ export class Statements extends SqlStatements<PostgresTypes> {
       ({ statement }) => always || waitsForCatalog(statement, scope, options, executor),
       () => catalogWaitMs(scope, options, executor),
     )
+  }
+
+  /**
+   * @internal Runs a statement on Tidemark's own tables. It waits for no replica. Even a SELECT is no read of the
+   * application, so it has no outcome, and nothing counts it.
+   */
+  runOwn(input: QueryInput, values: readonly unknown[], on: NodeLease<Lease>, signal: AbortSignal): Promise<pg.QueryResult> {
+    const text = this.textOf(input)
+    const statement = { input, values, text, classified: this.classify(text), options: { signal }, on, firstSentAt: undefined }
+    return this.write('primary', statement, { on, signal, writePolicy: COMMITTED })
   }
 
   /** Without a connection, the search path is that of the connection by which Tidemark has read the catalog. */
