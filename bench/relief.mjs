@@ -2,23 +2,24 @@
 import { readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { startCluster } from '../dist/testing/index.js'
-import { atRate, busily } from './latest/load.mjs'
+import { atRate } from './latest/load.mjs'
 import { machine, postgresOf } from './machine.mjs'
 import { median, rangeOf, round } from './measure.mjs'
 import { watchChildren } from './proxy/processes.mjs'
 import { PAGES_PER_SECOND, Pages, SCHEMA } from './relief/load.mjs'
+import { hasRedis } from './relief/redis.mjs'
 import { tables } from './relief/tables.mjs'
-import { PIN_MS, PLAIN, settingsFor, TIMER, WAYS } from './relief/ways.mjs'
+import { PIN_MS, PLAIN, REDIS, settingsFor, TIMER, WAYS } from './relief/ways.mjs'
 import { unsaturatedMs, watchBusy } from './saturation.mjs'
 
-/** Longer than the pin. Each way takes seconds to settle at this lag, so it has one round. */
-const LONG_LAG_MS = 3_000
-const LAGS = [0, 30, LONG_LAG_MS]
-const WARM_UP_CLIENTS = 8
+/** The README quotes this lag. The others have one round, which keeps the run short. */
+const MAIN_LAG_MS = 30
+/** The last is longer than the pin. */
+const LAGS = [0, MAIN_LAG_MS, 3_000]
 
 export async function run({ quick, rounds = quick ? 1 : 3, rate = PAGES_PER_SECOND, only, progress }) {
   const slotMs = quick ? 500 : 2_000
-  const names = Object.keys(WAYS).filter(name => name === PLAIN || (only?.some(text => name.includes(text)) ?? true))
+  const names = namesOf(only)
   // At the long lag, `remote_apply` holds the connections of three seconds' writes. It gets enough for five.
   const maxWrites = Math.ceil(rate / 2)
   const cluster = await startCluster({ replicas: 1, settings: { ...settingsFor(1), max_connections: `${200 + maxWrites}` } })
@@ -30,15 +31,15 @@ export async function run({ quick, rounds = quick ? 1 : 3, rate = PAGES_PER_SECO
     const context = { pid: await postmasterOf(cluster), port: Number(new URL(cluster.url('primary')).port), rate, slotMs }
     for (const name of names) {
       progress(`warming up: ${name}`)
-      const way = { ...(await WAYS[name](cluster.urls, { maxWrites })), pages: new Pages() }
+      const way = await WAYS[name](cluster.urls, { maxWrites })
       ways.set(name, way)
-      // V8 compiles a function only after thousands of calls.
-      await busily(WARM_UP_CLIENTS, way.pid ? 2 * slotMs : slotMs, () => way.pages.next(way))
+      way.pages = await Pages.of(way)
+      await way.pages.warmUp(quick)
     }
     const rows = []
     for (const lagMs of LAGS) {
       await cluster.lag('replica-1', lagMs)
-      const count = lagMs === LONG_LAG_MS ? 1 : rounds
+      const count = lagMs === MAIN_LAG_MS ? rounds : 1
       const turns = []
       for (let number = 1; number <= count; number++) {
         for (const [option, way] of ways) {
@@ -53,9 +54,17 @@ export async function run({ quick, rounds = quick ? 1 : 3, rate = PAGES_PER_SECO
     const result = { machine: machine(await postgresOf(cluster)), pagesPerSecond: rate, slotMs, rounds, rows }
     return { result, table: tables(result) }
   } finally {
+    for (const way of ways.values()) way.pages?.close()
     await Promise.allSettled([...ways.values()].map(way => way.close()))
     await cluster.close()
   }
+}
+
+function namesOf(only) {
+  const names = Object.keys(WAYS).filter(name => name === PLAIN || (only?.some(text => name.includes(text)) ?? true))
+  if (!names.includes(REDIS) || hasRedis()) return names
+  console.error(`bench: '${REDIS}' is left out, since there is no redis-server. Run: npm run setup:servers`)
+  return names.filter(name => name !== REDIS)
 }
 
 async function postmasterOf(cluster) {
@@ -69,13 +78,14 @@ async function turn(way, { pid, port, rate, slotMs, settleMs }) {
     await sleep(settleMs)
     const [usedUs, busy, from] = [watchChildren(pid), watchBusy(way.pid), performance.now()]
     await sleep(slotMs)
-    return { from, busy: busy(), usedUs: usedUs() }
+    return { from, to: performance.now(), busy: busy(), usedUs: usedUs() }
   }
-  const [checked, { from, busy, usedUs }] = await Promise.all([
-    atRate(rate, settleMs + slotMs, () => way.pages.next(way)),
+  const [checked, { from, to, busy, usedUs }] = await Promise.all([
+    atRate(rate, settleMs + slotMs, () => way.pages.next()),
     watch(),
   ])
-  const pages = checked.filter(({ startedAt }) => startedAt >= from)
+  // By their end: on a saturated machine, pages that only queue would make the primary seem cheap.
+  const pages = checked.filter(({ startedAt, ms }) => startedAt + ms >= from && startedAt + ms <= to)
   const ports = pages.flatMap(page => page.ports)
   return {
     busy,

@@ -16,6 +16,7 @@ const ormOn = pool => new Kysely({ dialect: new PostgresDialect({ pool }) })
 export function pagesOf(way) {
   const writer = ormOn(way.pool)
   const readers = way.replicaPools?.map(ormOn) ?? [writer]
+  const tokens = new Map()
   let count = 0
 
   /** Resolves with the port of the server that has found the row. Separate pools for replicas stand in for each other. */
@@ -39,8 +40,15 @@ export function pagesOf(way) {
     }
   }
 
+  async function inSession(user) {
+    const session = way.db.session(tokens.get(user))
+    const page = await session.run(() => render(user))
+    if (session.changed) tokens.set(user, session.token())
+    return page
+  }
+
   return () => {
     const user = 1 + (count++ % USERS)
-    return way.serve(user, () => render(user))
+    return way.middleware === undefined ? render(user) : inSession(user)
   }
 }

@@ -1,7 +1,10 @@
 // An ordinary page: the login by key, its user by key, a list of 20 with a join, and a count. One page in ten also writes.
+import { startSite } from './site.mjs'
+
 export const PAGES_PER_SECOND = 200
 const USERS = 2_000
 const WRITES_EVERY = 10
+const WARM_UP_CLIENTS = 8
 
 export const SCHEMA = `
   create table users (id int primary key, name text);
@@ -21,19 +24,38 @@ const COUNT = `${SELECT} count(*) from posts where user_id = $1`
 
 /** The pages of one way. */
 export class Pages {
+  #site
   #count = 0
   /** Each user's last acknowledged post. */
   #lastPost = new Map()
   /** Users with a page in flight. A second page would be concurrent with the first one's write, and need not see it. */
   #busy = new Set()
 
-  /** Serves the page of a random user. `missed`: the page lacks that user's last post. */
-  async next(way) {
-    const user = this.#idleUser()
+  static async of(way) {
+    const pages = new Pages()
+    pages.#site = await startSite(way, (user, writes, access) => pages.#render(user, writes, access))
+    return pages
+  }
+
+  /** Each user comes once. Then the store knows all users, clients have tokens, and V8 has compiled the code. */
+  async warmUp(quick) {
+    let user = 0
+    const client = async () => {
+      while (user < (quick ? USERS / 10 : USERS)) await this.next(++user)
+    }
+    await Promise.all(Array.from({ length: WARM_UP_CLIENTS }, client))
+  }
+
+  close() {
+    this.#site.close()
+  }
+
+  /** Fetches the page of a user, by default a random one. `missed`: the page lacks that user's last post. */
+  async next(user = this.#idleUser()) {
     const writes = this.#count++ % WRITES_EVERY === 0
     const startedAt = performance.now()
     this.#busy.add(user)
-    const page = await way.serve(user, access => this.#render(user, writes, access))
+    const page = await this.#site.visit(user, writes)
     this.#busy.delete(user)
     return { ...page, startedAt, ms: performance.now() - startedAt }
   }

@@ -1,19 +1,27 @@
-// The ways to use a replica. `serve(user, page)` calls `page` with `read(text, values)` and `write(work)`.
+// The ways to use a replica. `serve(user, page, writes)` calls `page` with `read(text, values)` and `write(work)`.
 // An ORM gets `pool` instead, and `replicaPools` if the way has them. `pid` is the proxy's.
+// `middleware` wraps the HTTP handler. With `dropsTokens`, clients send credentials, and never return a token.
 import { randomBytes } from 'node:crypto'
 import pg from 'pg'
-import { tidemark } from '../../dist/engines/postgres/index.js'
+import { postgresTokenStore, tidemark } from '../../dist/engines/postgres/index.js'
+import { readYourWrites } from '../../dist/http/node.js'
+import { redisTokenStore } from '../../dist/stores/redis/index.js'
 import { startProxyProcess } from '../proxy/proxy-process.mjs'
+import { startRedis } from './redis.mjs'
+import { userOf } from './site.mjs'
 
 export const PLAIN = 'always the primary'
 export const TIMER = 'primary for 2 s after a write'
 export const REMOTE_APPLY = 'remote_apply'
+export const REDIS = 'sessions, Redis store'
 export const PIN_MS = 2_000
 const POOL = { max: 10, idleTimeoutMillis: 0, query_timeout: 10_000 }
 const SECRET = randomBytes(32).toString('base64url')
 
 /** Plain pools wait for a connection as long as Tidemark does by default. */
 const CONNECT_MS = 5_000
+/** A way's monitor must rest before the next way is measured. Its polls would count for that one. */
+const IDLE_AFTER_MS = 500
 
 /** The servers' settings. All replicas are synchronous standbys, but only commits that ask for `remote_apply` wait for them. */
 export const settingsFor = replicas => ({ synchronous_standby_names: `FIRST ${replicas} (*)`, synchronous_commit: 'local' })
@@ -23,7 +31,10 @@ export const WAYS = {
   'a replica, unchecked': urls => plain(urls, () => false),
   [TIMER]: urls => plain(urls, wroteAt => performance.now() - wroteAt < PIN_MS),
   [REMOTE_APPLY]: remoteApply,
-  sessions,
+  sessions: urls => sessions(urls),
+  'sessions, no token': urls => withoutTokens(urls),
+  [REDIS]: withRedis,
+  'sessions, PostgreSQL store': urls => withoutTokens(urls, { store: postgresTokenStore() }),
   'commit wait': urls => library(urls, { guarantee: 'commit-wait' }),
   latest: urls => library(urls, { guarantee: 'latest' }),
   'proxy, commit wait': urls => proxy(urls, ['--guarantee', 'commit-wait']),
@@ -68,24 +79,24 @@ function remoteApply([primary, ...replicas], { maxWrites = POOL.max } = {}) {
 }
 
 async function library([primary, ...replicas], options) {
-  const db = await tidemark({ primary, replicas, pool: POOL, ...options })
+  const db = await tidemark({ primary, replicas, pool: POOL, idleAfterMs: IDLE_AFTER_MS, ...options })
   const access = accessBy(db.pool)
   return { db, pool: db.pool, serve: (_, page) => page(access), close: () => db.close() }
 }
 
-async function sessions(urls) {
-  const { db, serve, close } = await library(urls, { secret: SECRET })
-  const tokens = new Map()
-  return {
-    pool: db.pool,
-    async serve(user, page) {
-      const session = db.session(tokens.get(user))
-      const result = await session.run(() => serve(user, page))
-      if (session.changed) tokens.set(user, session.token())
-      return result
-    },
-    close,
-  }
+async function sessions(urls, options) {
+  const way = await library(urls, { secret: SECRET, ...options })
+  return { ...way, middleware: readYourWrites(way.db, { user: userOf }) }
+}
+
+async function withoutTokens(urls, options) {
+  return { ...(await sessions(urls, options)), dropsTokens: true }
+}
+
+async function withRedis(urls) {
+  const { client, stop } = await startRedis()
+  const way = await withoutTokens(urls, { store: redisTokenStore({ client }) })
+  return { ...way, close: () => way.close().finally(stop) }
 }
 
 async function proxy(urls, options) {
@@ -95,15 +106,17 @@ async function proxy(urls, options) {
   return { pool, pid: running.pid, serve: (_, page) => page(access), close: () => pool.end().then(() => running.stop()) }
 }
 
-/** As the middleware does: one connection for each page, with a SET before it and a SHOW after it. */
+/** As the middleware does: one connection for each page, with a SET before it and a SHOW after it. A POST reads `latest`. */
 async function proxyWithTokens(urls) {
   const { pool, pid, close } = await proxy(urls, [])
   const tokens = new Map()
-  const serve = (user, page) =>
+  const serve = (user, page, writes) =>
     onClient(pool, async client => {
       await client.query(`SET tidemark.token = ${client.escapeLiteral(tokens.get(user) ?? 'none')}`)
+      if (writes) await client.query('SET tidemark.guarantee = latest')
       const result = await page({ read: (text, values) => client.query(text, values), write: work => work(client) })
       const token = (await client.query('SHOW tidemark.token')).rows[0]['tidemark.token']
+      if (writes) await client.query('RESET tidemark.guarantee')
       if (token !== 'none') tokens.set(user, token)
       return result
     })

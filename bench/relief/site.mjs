@@ -1,0 +1,41 @@
+// A way behind a real HTTP server, and its users' clients. All ways get one, so that their page times can be compared.
+import { once } from 'node:events'
+import { Agent, createServer, request } from 'node:http'
+import { text } from 'node:stream/consumers'
+
+export const userOf = req => Number(req.url.slice(1))
+
+/** `render(user, writes, access)` makes a page. `visit(user, writes)` fetches it, by POST if it writes. */
+export async function startSite({ serve, middleware = handler => handler, dropsTokens = false }, render) {
+  const server = createServer(
+    middleware(async (req, res) => {
+      const [user, writes] = [userOf(req), req.method === 'POST']
+      try {
+        res.end(JSON.stringify(await serve(user, access => render(user, writes, access), writes)))
+      } catch (error) {
+        res.writeHead(500).end(error.stack)
+      }
+    }),
+  )
+  server.keepAliveTimeout = 0
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  const target = { host: '127.0.0.1', port: server.address().port, agent: new Agent({ keepAlive: true }) }
+  const cookies = new Map()
+  return {
+    async visit(user, writes) {
+      const headers = dropsTokens ? { authorization: `Bearer ${user}` } : { cookie: cookies.get(user) ?? '' }
+      const sent = request({ ...target, method: writes ? 'POST' : 'GET', path: `/${user}`, headers })
+      const [response] = await once(sent.end(), 'response')
+      const body = await text(response)
+      if (response.statusCode !== 200) throw new Error(body)
+      // A user has one page in flight, so a new token replaces the last one. The other lines remove cookies.
+      const cookie = response.headers['set-cookie']?.map(line => line.split(';')[0]).find(pair => !pair.endsWith('='))
+      if (cookie !== undefined) cookies.set(user, cookie)
+      return JSON.parse(body)
+    },
+    close() {
+      target.agent.destroy()
+      server.close()
+    },
+  }
+}
