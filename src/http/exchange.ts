@@ -9,24 +9,16 @@ import { ConfigurationError } from '../core/support/errors.js'
 import { ANYTHING, FLAG, GUARANTEE, HEADER, LADDER, number, oneOf, TEXT } from '../core/support/kinds.js'
 import { checkOptions, type Kind, type Kinds } from '../core/support/options.js'
 import { EMPTY_HISTORY, sameHistory } from '../core/token/history.js'
-import { tokensInBaggage } from './baggage.js'
 import { keepFromSharedCaches } from './cache-control.js'
-import {
-  isMark,
-  isOfAnotherUser,
-  isTokenText,
-  listItems,
-  MAX_TOKENS,
-  REPLACES_SUFFIX,
-  readToken,
-  TOKEN_HEADER,
-  tokenName,
-} from './carrier.js'
+import { TOKEN_HEADER } from './carrier.js'
 import { type CookieOptions, cookieParts, type SetCookie, TokenCookies } from './cookies.js'
-import { isStreamed, withMutableHeaders } from './fetch-response.js'
+import { afterBody, isStreamed, withMutableHeaders } from './fetch-response.js'
 import type { HeaderReader, HeaderWriter } from './headers.js'
-import { LateWrites, mayWrite } from './late-writes.js'
-import { combinedToken, isOfAnotherKey, tokensReplacedBy } from './replaced-tokens.js'
+import { LateWrites } from './late-writes.js'
+import { combinedToken } from './replaced-tokens.js'
+import { CREDENTIALS, HttpRequestFacts, isEventStream, mayWrite } from './request-facts.js'
+import { requestProblemsOf } from './request-problems.js'
+import { carriersOf, type Line, linesFor, logoutLines, type Reply, readTokens } from './token-headers.js'
 
 /** A session whose method `run` makes it the current session (`db.currentSession`) while a function runs. */
 export interface HttpSession extends Session {
@@ -36,9 +28,22 @@ export interface HttpSession extends Session {
 /** The part of a database that the HTTP layer needs. */
 export interface HttpDatabase<S extends HttpSession = HttpSession> {
   session(tokens?: Tokens, options?: SessionOptions): S
+  /** @internal */
+  readonly currentSession?: Session | undefined
 }
 
-export interface ExchangeOptions extends Pick<SessionOptions, 'guarantee' | 'ladder'> {
+export interface ExchangeOptions extends Pick<SessionOptions, 'ladder'> {
+  /**
+   * The guarantee of these requests, whatever their method. Default: the database's, but methods other than GET, HEAD and
+   * OPTIONS read `latest` unless the database has commit wait. Name `read-your-writes` only for routes that never write
+   * what they have read.
+   */
+  readonly guarantee?: SessionOptions['guarantee']
+  /**
+   * The headers that carry credentials. A request with one of them and without a token asks the primary for its position.
+   * Default: `Authorization`, `X-API-Key`, `API-Key`, `ApiKey`, `X-Auth-Token` and `X-Access-Token`.
+   */
+  readonly credentials?: readonly string[]
   /**
    * How to send new tokens. They are always read from both cookies and headers. Default `auto`.
    *
@@ -72,10 +77,14 @@ export interface Client {
   readonly overTls?: boolean
   /** The client's address. See `SessionOptions`. */
   readonly address?: SessionOptions['address']
-  /** The request's method. A streamed response to GET, HEAD or OPTIONS is not expected to write. Default: one that may write. */
+  /** The request's method. All but GET, HEAD and OPTIONS may write, and so read `latest`. Default: one that may write. */
   readonly method?: string | undefined
   /** The request's URL or path, for lines in the log. Default: none. */
   readonly url?: string | undefined
+  /** @internal The response's headers, as far as the handler has set them. */
+  readonly response?: HeaderReader
+  /** @internal The request has come over the network. So a current session is another client's, whose context has leaked. */
+  readonly isFromNetwork?: boolean
 }
 
 /** What the caller of {@link Exchange.apply} knows about the response. */
@@ -87,12 +96,21 @@ export interface ApplyOptions {
 /** The id of a user, as an application may have it. */
 export type UserId = string | number | bigint | null | undefined
 
-const CLIENT: Kinds<Client> = { user: ANYTHING, overTls: FLAG, address: ANYTHING, method: TEXT, url: TEXT }
+const CLIENT: Kinds<Client> = {
+  user: ANYTHING,
+  overTls: FLAG,
+  address: ANYTHING,
+  method: TEXT,
+  url: TEXT,
+  response: ANYTHING,
+  isFromNetwork: FLAG,
+}
 const OPTIONS: Kinds<ExchangeOptions> = {
   carrier: oneOf('auto', 'cookie', 'header', 'both'),
   header: HEADER,
   cookie: ANYTHING,
   guarantee: GUARANTEE,
+  credentials: { expected: 'a list of names of HTTP headers', fits: value => Array.isArray(value) && value.every(HEADER.fits) },
   ladder: LADDER,
   lateWritesMs: WINDOW,
   socketWritesMs: WINDOW,
@@ -128,9 +146,11 @@ export interface Exchange<S extends HttpSession = HttpSession> {
   draft(headers: HeaderWriter, status: number): void
   /** @internal The names of the cookies and of the header. */
   readonly carriers: readonly string[]
+  /** @internal Whether the application has tried to name the user. */
+  expectsUser: boolean
   /**
-   * Call this when the response has ended or the client has disconnected. It logs a warning if the client
-   * has no token for a write.
+   * Call this when the response has ended or the client has disconnected. The session's later reads are `latest`. It
+   * logs a warning if the client has no token for a write.
    */
   finish(): void
 }
@@ -154,15 +174,18 @@ export function tokenExchange<S extends HttpSession>(
   own: Readonly<Record<string, Kind>> = {},
 ): (request: HeaderReader, client?: Client) => Exchange<S> {
   checkOptions<ExchangeOptions>('the middleware', options, { ...OPTIONS, ...own })
-  const { carrier = 'auto', header = TOKEN_HEADER, guarantee, ladder } = options
+  const { carrier = 'auto', header = TOKEN_HEADER, guarantee, ladder, credentials = CREDENTIALS } = options
   const { lateWritesMs = DEFAULTS.lateWritesMs, socketWritesMs = DEFAULTS.socketWritesMs } = options
   const cookies = new TokenCookies(options.cookie)
   const carriers = [`cookie ${options.cookie?.name ?? 'tidemark'}`, header.toLowerCase()]
+  const problems = requestProblemsOf(db)
 
   return (request, client = {}) => {
     checkOptions('the client of a request', client, CLIENT)
     const received = readTokens(request, header, cookies)
-    const session = db.session(received.tokens, { user: userOf(client.user), address: client.address, guarantee, ladder })
+    const facts = new HttpRequestFacts(request, client.method, credentials, client.response)
+    const { address } = client
+    const session = db.session(received.tokens, { user: userOf(client.user), address, guarantee, ladder, request: facts })
     // Some of the client's tokens were not read, so the session may have a write that is not known. It becomes
     // uncertain, but only if at least one token was valid. Otherwise anybody could direct reads to the primary
     // by sending garbage.
@@ -171,6 +194,12 @@ export function tokenExchange<S extends HttpSession>(
     const { doubts } = session
     const reply: Reply = { session, received, lacksTokens, header, cookies, overTls: client.overTls ?? false }
     const late = new LateWrites(session, client)
+    const outer = client.isFromNetwork ? undefined : db.currentSession
+    if (outer !== undefined) session.nestIn(outer)
+    facts.inherit(outer?.precaution)
+    // An inner request needs no token: the outer response carries its writes.
+    const watched = outer ? undefined : { session, headers: request, facts, client, number: problems.begin(session) }
+    let isCounted = false
 
     function tokenLines(status: number): readonly Line[] {
       // A new reason to be uncertain, such as a write of unknown position, needs a new token even if the session was
@@ -192,14 +221,27 @@ export function tokenExchange<S extends HttpSession>(
         if (expected > 0) late.expect(expected, status === 101 ? 'socketWritesMs' : 'lateWritesMs')
         draft(response, status)
         late.sent()
+        if (status === 101 || isEventStream(response.get('Content-Type'))) facts.end()
+        if (session.changed) outer?.merge(session)
+        if (watched) problems[late.hasWritten ? 'wrote' : 'read'](watched)
+        isCounted = late.hasWritten || session.lastOutcome !== undefined
+        if (watched && exchange.expectsUser) problems.answered(watched, status)
       } catch (error) {
         late.refused(error)
       }
     }
 
+    function finish(): void {
+      // A streamed page reads after its headers.
+      if (watched && !isCounted) problems.read(watched)
+      facts.end()
+      late.closed()
+    }
+
     function respond(response: Response): Response {
       const sent = withMutableHeaders(response)
       apply(sent.headers, sent.status, { streams: mayWrite(client.method) && isStreamed(sent) })
+      afterBody(sent, finish)
       return sent
     }
 
@@ -210,7 +252,9 @@ export function tokenExchange<S extends HttpSession>(
       handle: (handler, setCookie) => handle(exchange, late, handler, carrier === 'header' ? undefined : setCookie),
       draft,
       carriers,
-      finish: () => late.closed(),
+      // Adapters have the option `user`. A caller of this function names the user itself.
+      expectsUser: 'user' in ('user' in own ? options : client),
+      finish,
     }
     return exchange
   }
@@ -226,94 +270,8 @@ async function handle(exchange: Exchange, late: LateWrites, ...[handler, setCook
     const append = (name: string, line: string) => name === 'Set-Cookie' && setCookie!(...cookieParts(line))
     if (setCookie !== undefined && status >= 300 && status < 400) exchange.apply({ get: () => null, set() {}, append }, status)
     else late.threw()
+    exchange.finish()
     throw thrown
-  }
-}
-
-/** Everything that the token headers of one response depend on. */
-interface Reply {
-  readonly session: Session
-  readonly received: Received
-  /** The session has become uncertain, because some of the client's tokens were not read. */
-  readonly lacksTokens: boolean
-  readonly header: string
-  readonly cookies: TokenCookies
-  readonly overTls: boolean
-}
-
-/** The headers that give `token` to the client, and remove the tokens that it replaces. */
-function linesFor(token: string, by: ReturnType<typeof carriersOf>, reply: Reply): readonly Line[] {
-  const { session, received, lacksTokens, header, cookies, overTls } = reply
-  const lines: Line[] = []
-  if (by.cookie) {
-    if (!received.cookies.includes(token)) lines.push(['Set-Cookie', cookies.add(token, overTls)])
-    for (const old of tokensReplacedBy(session, token, received.cookies)) lines.push(['Set-Cookie', cookies.remove(old, overTls)])
-  }
-  if (by.header) {
-    const old = [...tokensReplacedBy(session, token, received.header), ...(lacksTokens ? received.marks : [])]
-    lines.push([header, token], ...replaces(header, old))
-  }
-  return lines
-}
-
-/** The headers for a user who logs out: they remove the user's tokens from the client. Tokens of other users stay. */
-function logoutLines({ session, received, header, cookies, overTls }: Reply): readonly Line[] {
-  const own = readToken(session.token())
-  // A token must go if it could include a write of the user who logs out. So only tokens that are bound to
-  // another user, and those of another database, stay.
-  const mustGo = (text: string) => {
-    const old = readToken(text)
-    return old === undefined || own === undefined || !(isOfAnotherUser(old, own) || isOfAnotherKey(session, old))
-  }
-  const removed = received.cookies.filter(mustGo).map((old): Line => ['Set-Cookie', cookies.remove(old, overTls)])
-  return [...removed, ...replaces(header, received.header.filter(mustGo))]
-}
-
-function replaces(header: string, tokens: readonly string[]): readonly Line[] {
-  return tokens.length === 0 ? [] : [[header + REPLACES_SUFFIX, tokens.map(tokenName).join(', ')]]
-}
-
-/** One header of a response. */
-type Line = readonly [name: string, value: string]
-
-/** The tokens that came with a request. */
-interface Received {
-  /** The request has the token header, so the response should have it, too. */
-  readonly hasTokenHeader: boolean
-  readonly cookies: readonly string[]
-  readonly header: readonly string[]
-  /** All tokens of the request, each once. */
-  readonly tokens: readonly string[]
-  /** The marks that the client sent instead of tokens that it had to drop. See `UNCERTAIN_PREFIX`. */
-  readonly marks: readonly string[]
-  /** The client has dropped tokens, or sent more than are read. */
-  readonly incomplete: boolean
-}
-
-const NO_TOKENS: Received = { hasTokenHeader: false, cookies: [], header: [], tokens: [], marks: [], incomplete: false }
-
-function readTokens(request: HeaderReader, headerName: string, tokenCookies: TokenCookies): Received {
-  const listed = request.get(headerName)
-  const baggage = request.get('Baggage')
-  const inCookies = tokenCookies.read(request.get('Cookie'))
-  // Most requests have one cookie, or none.
-  if (listed === null && baggage === null && inCookies.length <= 1) return { ...NO_TOKENS, cookies: inCookies, tokens: inCookies }
-  const items = listItems(listed).filter(isTokenText)
-  const inHeader = items.filter(item => !isMark(item))
-  // If there are too many, the newest count. Browsers and Tidemark's own client send the oldest first.
-  const header = inHeader.slice(-MAX_TOKENS)
-  const cookies = inCookies.slice(-MAX_TOKENS)
-  const marks = items.filter(isMark).slice(-MAX_TOKENS)
-  // Baggage comes from another service, not from the client. So tokens beyond the limit do not make the
-  // client's tokens incomplete.
-  const inBaggage = tokensInBaggage(baggage, headerName).slice(-MAX_TOKENS)
-  return {
-    hasTokenHeader: listed !== null,
-    cookies,
-    header,
-    tokens: [...new Set([...cookies, ...header, ...inBaggage])],
-    marks,
-    incomplete: marks.length > 0 || inHeader.length > MAX_TOKENS || inCookies.length > MAX_TOKENS,
   }
 }
 
@@ -328,13 +286,4 @@ export function userOf(user: UserId): string | undefined {
   throw new ConfigurationError(
     `user must give the id of the authenticated user, as a string or a whole number, not ${describeValue(user)}; for example user: req => req.user?.id`,
   )
-}
-
-/** Whether to send new tokens by cookie, by header, or both. */
-function carriersOf(option: NonNullable<ExchangeOptions['carrier']>, received: Received, status: number) {
-  if (option !== 'auto') return { cookie: option !== 'header', header: option !== 'cookie' }
-  // `fetch` follows a redirect by itself and does not show its headers to the client's code. A cookie arrives
-  // all the same.
-  const isRedirect = status >= 300 && status < 400
-  return { cookie: !received.hasTokenHeader || isRedirect || received.cookies.length > 0, header: received.hasTokenHeader }
 }

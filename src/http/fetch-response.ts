@@ -1,4 +1,5 @@
 /** What the token exchange needs to know of the Fetch API's `Response`. */
+import { finished } from 'node:stream'
 
 /**
  * Whether the application may still be producing the body.
@@ -7,7 +8,8 @@
  * blob and the answer of `fetch`. The streams that handlers write to are ordinary ones, which refuse a BYOB reader.
  * Nothing is read. A handler's own byte stream counts as complete, so a write behind it becomes a line in the log.
  */
-export function isStreamed({ body }: Response): boolean {
+export function isStreamed(response: Response): boolean {
+  const body = openBodyOf(response)
   if (body === null) return false
   try {
     body.getReader({ mode: 'byob' }).releaseLock()
@@ -15,6 +17,22 @@ export function isStreamed({ body }: Response): boolean {
   } catch {
     return true
   }
+}
+
+/** Calls `listener` when the body has been sent or cancelled. Reads nothing. If the runtime cannot tell, calls it at once. */
+export function afterBody(response: Response, listener: () => void): void {
+  const body = openBodyOf(response)
+  try {
+    if (body === null) listener()
+    else finished(body as unknown as NodeJS.ReadableStream, () => listener())
+  } catch {
+    listener()
+  }
+}
+
+/** A body whose length is known has been produced already. */
+function openBodyOf(response: Response): Response['body'] {
+  return response.headers.has('Content-Length') ? null : response.body
 }
 
 /** The response itself if its headers can be changed, or else a copy. Those of `Response.redirect()` and `fetch` cannot. */

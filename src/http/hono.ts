@@ -3,9 +3,9 @@ import type { Context, MiddlewareHandler } from 'hono'
 import { NotReadyError } from '../core/routing/degrade.js'
 import { CALLBACK } from '../core/support/kinds.js'
 import { type ExchangeOptions, type HttpDatabase, type HttpSession, tokenExchange } from './exchange.js'
-import { isStreamed } from './fetch-response.js'
-import { mayWrite } from './late-writes.js'
-import { findSession, identify, keepSession, requireSession, type UserOf } from './request-session.js'
+import { afterBody, isStreamed } from './fetch-response.js'
+import { mayWrite } from './request-facts.js'
+import { findExchange, keepSession, mountAgain, requireSession, type UserOf } from './request-session.js'
 import { retryAfter } from './retry-later.js'
 
 export interface HonoOptions extends ExchangeOptions {
@@ -35,8 +35,8 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
   const { address = addressOfConnection } = options
   return async (c, next) => {
     const user = await options.user?.(c)
-    const known = findSession(db, c)
-    if (known !== undefined) return identify(known, user).run(next)
+    const known = findExchange(db, c)
+    if (known !== undefined) return mountAgain(known, options, user).run(next)
     const request = { get: (name: string) => c.req.header(name) ?? null }
     const { method, path: url } = c.req
     const exchange = open(request, {
@@ -47,7 +47,7 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
       url,
     })
     keepSession(db, c, exchange)
-    onEnd(c, exchange.finish)
+    const isEndReported = onEnd(c, exchange.finish)
 
     await exchange.session.run(next)
     if (c.error instanceof NotReadyError && c.res.status === 500) {
@@ -63,6 +63,7 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
       append: (name: string, value: string) => c.header(name, value, { append: true }),
     }
     exchange.apply(response, c.res.status, { streams: mayWrite(method) && isStreamed(c.res) })
+    if (!isEndReported) afterBody(c.res, exchange.finish)
   }
 }
 
@@ -77,10 +78,10 @@ function addressOfConnection(c: Context): string | undefined {
 }
 
 /**
- * Calls `listener` when the response has ended. Only Hono's server for Node reports that; on other servers it
- * is never called.
+ * Calls `listener` when the response has ended. Only Hono's server for Node reports that; on other servers this
+ * returns false.
  */
-function onEnd(c: Context, listener: () => void): void {
+function onEnd(c: Context, listener: () => void): boolean {
   const env = c.env as { readonly outgoing?: { once?(event: 'close', listener: () => void): unknown } } | undefined
-  env?.outgoing?.once?.('close', listener)
+  return env?.outgoing?.once?.('close', listener) !== undefined
 }

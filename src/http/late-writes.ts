@@ -15,19 +15,8 @@
  * An older release sees only the uncertainty. It asks the primary once, and forgets the time.
  */
 import type { Session } from '../core/session/session.js'
+import { describeRequest, type RequestLine } from './request-facts.js'
 
-/** The request, as a log line names it. */
-export interface RequestLine {
-  readonly method?: string | undefined
-  readonly url?: string | undefined
-}
-
-/** Whether a request with this method may write. An unknown method may. */
-export function mayWrite(method: string | undefined): boolean {
-  return method === undefined || !/^(GET|HEAD|OPTIONS)$/i.test(method)
-}
-
-const MAX_PATH_LENGTH = 100
 const TOO_LATE = 'after the headers of its response had been sent'
 const ADVICE = 'Write before the response begins, configure a token store, or use db.background for work that nobody reads back'
 
@@ -46,6 +35,10 @@ export class LateWrites {
     this.#session = session
     this.#request = request
     session.onWrite = this.#wrote.bind(this)
+  }
+
+  get hasWritten(): boolean {
+    return this.#hasWritten
   }
 
   /** Makes the session's token cover the writes of the next `ms` milliseconds. `option` is the setting that `ms` comes from. */
@@ -95,11 +88,8 @@ export class LateWrites {
   #warn(): void {
     if (this.#hasWarned || !this.#session.reliesOnToken) return
     this.#hasWarned = true
-    const { method = 'a request', url } = this.#request
-    // The query may hold secrets.
-    const path = url === undefined ? '' : ` ${url.split('?')[0]!.slice(0, MAX_PATH_LENGTH)}`
     this.#session.warn(
-      `${method}${path} wrote ${this.#problem}. The client has no token for that write, and its next read may miss it. ${this.#advice}`,
+      `${describeRequest(this.#request)} wrote ${this.#problem}. The client has no token for that write, and its next read may miss it. ${this.#advice}`,
     )
   }
 }

@@ -11,9 +11,9 @@ import { describeValue } from '../core/support/describe-value.js'
 import { ConfigurationError } from '../core/support/errors.js'
 import { TokenCookies } from './cookies.js'
 import type { HttpDatabase } from './exchange.js'
-import { mayWrite } from './late-writes.js'
 import { sharedWorkDetector, showEndOfHandler } from './next-server.js'
 import { type NodeOptions, nodeExchange } from './node-exchange.js'
+import { mayWrite } from './request-facts.js'
 
 /** Next.js bundles a module several times, and loads it again after each edit. All copies share this map. */
 const DATABASES = Symbol.for('tidemark/next')

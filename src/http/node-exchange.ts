@@ -1,11 +1,12 @@
 /** The common part of the middleware for all frameworks on Node's `http` module. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import { Socket } from 'node:net'
 import { CALLBACK } from '../core/support/kinds.js'
 import type { Kind } from '../core/support/options.js'
 import { type ExchangeOptions, type HttpDatabase, type HttpSession, tokenExchange, type UserId } from './exchange.js'
-import { mayWrite } from './late-writes.js'
-import { applyBeforeHeaders, applyWhenHeadersLeave, lowerCase, textOf } from './node-headers.js'
-import { findSession, identify, keepSession, type UserOf } from './request-session.js'
+import { applyBeforeHeaders, applyWhenHeadersLeave, headersOf, lowerCase, textOf } from './node-headers.js'
+import { mayWrite } from './request-facts.js'
+import { findExchange, keepSession, mountAgain, type UserOf } from './request-session.js'
 
 export interface NodeOptions<R> extends ExchangeOptions {
   /**
@@ -24,8 +25,8 @@ export interface NodeOptions<R> extends ExchangeOptions {
  * The function returns a promise only if it has to wait for `user`. A promise would cost more time than the rest of
  * this function.
  *
- * A request that already has a session keeps it, and the session learns its user. So an application can use the
- * middleware twice: before it reads the login from the database, and again when the user is known. The first use
+ * A request that already has a session keeps it, and the session learns its user and guarantee. So an application
+ * can use the middleware twice: before it reads the login from the database, and again when the user is known. The first use
  * gives the read of the login a session.
  */
 export function nodeExchange<S extends HttpSession, R>(
@@ -35,11 +36,19 @@ export function nodeExchange<S extends HttpSession, R>(
 ): (req: IncomingMessage, res: ServerResponse, request: R, overTls: boolean) => S | Promise<S> {
   const open = tokenExchange(db, options, { user: CALLBACK, ...own })
   const begin = (req: IncomingMessage, res: ServerResponse, request: R, user: UserId, overTls: boolean) => {
-    const known = findSession(db, req)
-    if (known !== undefined) return identify(known, user)
+    const known = findExchange(db, req)
+    if (known !== undefined) return mountAgain(known, options, user)
     const exchange = open(
       { get: name => textOf(req.headers[lowerCase(name)]) },
-      { user, overTls, address: () => addressOf(request, req), method: req.method, url: req.url },
+      {
+        user,
+        overTls,
+        address: () => addressOf(request, req),
+        method: req.method,
+        url: (req as { readonly originalUrl?: string }).originalUrl ?? req.url,
+        response: headersOf(res),
+        isFromNetwork: req.socket instanceof Socket,
+      },
     )
     const { session } = exchange
     keepSession(db, req, exchange)

@@ -42,7 +42,6 @@ export function applyWhenHeadersLeave(exchange: Exchange, res: ServerResponse): 
   })
 
   const leave = (goesOn: boolean) => {
-    if (streams !== undefined) return
     streams = goesOn && !(ENDS in res)
     if (draft === undefined || typeof head._header !== 'string' || head._headerSent !== false) return
     head._header = corrected(head._header, draft, own => exchange.apply(own, res.statusCode, { streams }))
@@ -50,11 +49,18 @@ export function applyWhenHeadersLeave(exchange: Exchange, res: ServerResponse): 
   for (const name of ['write', 'flushHeaders', 'end'] as const) {
     const original = res[name] as (...args: unknown[]) => never
     const noticing = (...args: unknown[]) => {
-      leave(name !== 'end')
+      if (streams === undefined) leave(name !== 'end' && !isWholeBody(res, args))
       return original.apply(res, args)
     }
     res[name] = noticing
   }
+}
+
+/** Whether the first `write`, with these arguments, sends all that `Content-Length` announces. */
+function isWholeBody(res: ServerResponse, [chunk, encoding]: readonly unknown[]): boolean {
+  if (typeof chunk !== 'string' && !(chunk instanceof Uint8Array)) return false
+  const bytes = Buffer.byteLength(chunk, typeof encoding === 'string' ? (encoding as BufferEncoding) : undefined)
+  return bytes >= Number(res.getHeader('content-length'))
 }
 
 function hasKnownLength(res: ServerResponse): boolean {

@@ -1,6 +1,6 @@
 /** Remembers which session belongs to a request. */
 import { ConfigurationError } from '../core/support/errors.js'
-import { type Exchange, type HttpDatabase, type HttpSession, type UserId, userOf } from './exchange.js'
+import { type Exchange, type ExchangeOptions, type HttpDatabase, type HttpSession, type UserId, userOf } from './exchange.js'
 
 /** Returns the user of a request. The request is the framework's own object. */
 export type UserOf<R> = (request: R) => UserId | Promise<UserId>
@@ -18,11 +18,11 @@ interface Kept {
   readonly next: Kept | undefined
 }
 
-/** The request's session for this database; `undefined` when it has none. */
-export function findSession<S extends HttpSession>(db: HttpDatabase<S>, request: object): S | undefined {
+/** The request's exchange for this database; `undefined` when it has none. */
+export function findExchange<S extends HttpSession>(db: HttpDatabase<S>, request: object): Exchange<S> | undefined {
   let kept = (request as { [SESSIONS]?: Kept })[SESSIONS]
   while (kept !== undefined && kept.db !== db) kept = kept.next
-  return kept?.exchange.session as S | undefined
+  return kept?.exchange as Exchange<S> | undefined
 }
 
 export function keepSession<S extends HttpSession>(db: HttpDatabase<S>, request: object, exchange: Exchange<S>): void {
@@ -42,16 +42,19 @@ function sharesTokens(a: Exchange, b: Exchange): boolean {
 
 /** The request's session for this database. Throws `ConfigurationError` when the middleware has not run for this request. */
 export function requireSession<S extends HttpSession>(db: HttpDatabase<S>, request: object): S {
-  const session = findSession(db, request)
+  const session = findExchange(db, request)?.session
   if (session !== undefined) return session
   throw new ConfigurationError(
     'this request has no session of this database: put readYourWrites(db) before the handlers that need it',
   )
 }
 
-/** Tells a session its user, if there is one, and returns the session. For a session that began before its user was known. */
-export function identify<S extends HttpSession>(session: S, user: UserId): S {
+/** For a request that passes the middleware again: applies that mount's `user` and `guarantee`, and returns the session. */
+export function mountAgain<S extends HttpSession>(exchange: Exchange<S>, options: ExchangeOptions, user: UserId): S {
+  const { session } = exchange
   const id = userOf(user)
   if (id !== undefined) session.identify(id)
+  if (options.guarantee !== undefined) session.choose(options.guarantee, 'in-request')
+  exchange.expectsUser ||= 'user' in options
   return session
 }

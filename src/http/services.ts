@@ -4,8 +4,8 @@ import type { Session } from '../core/session/session.js'
 import { EMPTY_HISTORY, sameHistory } from '../core/token/history.js'
 import { listItems, TOKEN_HEADER } from './carrier.js'
 import { followRedirects, type Step } from './follow-redirects.js'
-import { mayWrite } from './late-writes.js'
 import { checkHeader, checkOrigins } from './origins.js'
+import { mayWrite } from './request-facts.js'
 
 export interface ServicesOptions {
   /**

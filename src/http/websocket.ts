@@ -89,7 +89,7 @@ function handshakes(db: HttpDatabase, options: WebSocketOptions): HandshakeOf {
     const { headers, socket, method, url } = request
     try {
       const client = { user: options.user?.(request), overTls: 'encrypted' in socket, address: socket.remoteAddress, method, url }
-      return open({ get: name => headers[name.toLowerCase()]?.toString() ?? null }, client)
+      return open({ get: name => headers[name.toLowerCase()]?.toString() ?? null }, { ...client, isFromNetwork: true })
     } catch (error) {
       // Nobody catches an error in a server's listener. One client's handshake would end the process.
       db.session().warn(`a WebSocket was closed, because the option user failed for its handshake: ${error}`)

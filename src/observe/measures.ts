@@ -157,6 +157,9 @@ export const MEASURES: readonly Measure[] = Object.freeze([
   counter('tokens.rejected', '{token}', 'Rejected tokens, by reason.', ['reason'], ({ tokens }) =>
     each(tokens.rejected, 'reason'),
   ),
+  counter('request_problems', '{request}', 'Requests whose token or user was missing by a mistake.', ['problem'], stats =>
+    each({ 'token-not-returned': 0, 'no-token': 0, 'no-user': 0, ...stats.requestProblems }, 'problem'),
+  ),
   counter('quorum.reads', '{read}', 'Quorum reads, by the number of nodes that answered.', ['size'], ({ quorums }) =>
     each(quorums, 'size'),
   ),

@@ -47,6 +47,14 @@ export interface Events {
   'tidemark:token': About & { readonly issued: number; readonly accepted: number; readonly merged: number }
   /** A token was refused. The request continues as if it had brought no token. */
   'tidemark:token-rejected': About & { readonly reason: TokenRejection }
+  /**
+   * A request has shown a mistake in the application's use of sessions. The log names the route.
+   *
+   * - `token-not-returned`: a client drops new tokens, so it may miss its writes
+   * - `no-token`: a client with credentials drops all tokens, so each of its requests asks the primary
+   * - `no-user`: the middleware's option `user` never names anybody
+   */
+  'tidemark:request-problem': About & { readonly problem: 'token-not-returned' | 'no-token' | 'no-user' }
   /** A session's write may be lost: as far as is known, the cluster's present history does not include it. */
   'tidemark:possibly-lost': About & { readonly position: string; readonly verdict: Verdict; readonly lineage: string | undefined }
   /**

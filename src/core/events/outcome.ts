@@ -49,10 +49,11 @@ export interface Outcome {
   /** How long the read waited for replication, in milliseconds. 0 when it was served at once. */
   readonly waitedMs: number
   /**
-   * The guarantee that holds for this read. It is `eventual` in four cases:
+   * The guarantee that holds for this read. It is `eventual` in five cases:
    *
    * - the session asked for no guarantee
    * - the caller's ladder has a rung that gives less, and that rung served
+   * - the middleware wanted the latest commits for the request, and there was no primary
    * - a write of the session may be lost (see `possiblyLost`, which a transaction that may write does not set)
    * - a write of the session in another region has not arrived in this one (`fallback` is `other-region`)
    */

@@ -5,6 +5,9 @@ export const PRIMARY_REASONS = Object.freeze({
   behind: 'no replica was known to have every commit that it must see',
   'no-replica': 'no replica is usable',
   'replica-failed': 'a replica failed, or answered with an error',
+  'may-write': 'its request may write, so it must see every commit',
+  'no-token': 'its client has credentials or a user, and has brought no token',
+  'outlives-request': 'it runs in a WebSocket, in an event stream or after the response, so it must see every commit',
   transaction: 'its transaction may write, or is pinned to the primary',
   isolation: 'its isolation level needs the primary',
   'primary-only': 'it locks, calls a volatile function, or uses an object that only the primary has',
@@ -18,3 +21,6 @@ export const PRIMARY_REASONS = Object.freeze({
 })
 
 export type PrimaryReason = keyof typeof PRIMARY_REASONS
+
+/** Why a request's read must see more than the request's tokens: see `session/request-needs.ts`. */
+export type Precaution = Extract<PrimaryReason, 'may-write' | 'no-token' | 'outlives-request'>

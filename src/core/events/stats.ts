@@ -60,6 +60,8 @@ export interface Stats {
     readonly skippedReplica?: number
   }
   readonly tokens: { readonly issued: number; readonly accepted: number; readonly merged: number; readonly rejected: Counts }
+  /** The events `tidemark:request-problem`, by problem. Absent while there is none. */
+  readonly requestProblems?: Counts
   /** Quorum reads, by the number of nodes that were asked. */
   readonly quorums: Counts
   /** Look-ups in caches by their result. `fenced`: the shared cache. `session`: the cache of each user's own recent values. */
@@ -131,6 +133,7 @@ export class StatsCollector {
   readonly #unreached = new Counter()
   readonly #heldBy = new Counter()
   readonly #rejected = new Counter()
+  readonly #requestProblems = new Counter()
   readonly #quorums = new Counter()
   readonly #caches = { fenced: new Counter(), session: new Counter() }
   readonly #lost = new Counter()
@@ -191,6 +194,7 @@ export class StatsCollector {
         ...(plain.skippedReplica > 0 && { skippedReplica: plain.skippedReplica }),
       },
       tokens: { issued: plain.issued, accepted: plain.accepted, merged: plain.merged, rejected: this.#rejected.snapshot() },
+      ...(this.#requestProblems.entries().length > 0 && { requestProblems: this.#requestProblems.snapshot() }),
       quorums: this.#quorums.snapshot(),
       cache: { fenced: this.#caches.fenced.snapshot(), session: this.#caches.session.snapshot() },
       lostWrites: this.#lost.snapshot(),
@@ -248,6 +252,7 @@ export class StatsCollector {
         plain.merged += merged
       },
       'tidemark:token-rejected': ({ reason }) => this.#rejected.add(reason),
+      'tidemark:request-problem': ({ problem }) => this.#requestProblems.add(problem),
       'tidemark:quorum': ({ size }) => this.#quorums.add(String(size)),
       'tidemark:cache': ({ cache, result }) => this.#caches[cache].add(result),
       'tidemark:possibly-lost': ({ verdict }) => this.#lost.add(verdict),

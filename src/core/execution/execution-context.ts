@@ -34,10 +34,10 @@ export type ReadScope = Session | 'eventual' | TokenlessGuarantee
 /** The guarantee of a read in this scope, with these options, if it holds for the writes of all users. */
 export function tokenlessOf(
   scope: Scope,
-  options?: { readonly guarantee?: 'latest' | undefined },
+  options?: { readonly guarantee?: 'latest' | undefined; readonly skipsPrecaution?: boolean },
 ): TokenlessGuarantee | undefined {
   if (options?.guarantee === 'latest') return 'latest'
-  if (typeof scope === 'object') return scope.tokenless
+  if (typeof scope === 'object') return options?.skipsPrecaution ? undefined : scope.tokenless
   return scope === 'primary' || scope === 'eventual' ? undefined : scope
 }
 

@@ -26,6 +26,7 @@ import { InFlight } from './in-flight.js'
 import { LatestFences } from './latest-fences.js'
 import { LogFlusher } from './log-flusher.js'
 import { keepWritten } from './own-values.js'
+import { readWithPrecaution } from './precautions.js'
 import { PrimaryAccess } from './primary-access.js'
 import { checkArrived, PrimaryReplaced } from './primary-replaced.js'
 import type { ReadOptions, RouteOptions } from './read-options.js'
@@ -136,6 +137,12 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     if (!hasWaited && !this.#isReady(session, true)) {
       return this.#whenReady(session, options.signal, () => this.read(scope, options, send, true))
     }
+    if (!session?.exceedsAsked || options.guarantee !== undefined) return this.#readNow(scope, options, send)
+    return readWithPrecaution(session, options, this.ladder, own => this.#readNow(scope, own, send))
+  }
+
+  #readNow<R>(scope: ReadScope, options: ReadOptions<R>, send: SendRead<L, R>): Promise<R> {
+    const session = typeof scope === 'object' ? scope : undefined
     // No value in the session cache is known to show the commits of others.
     const tokenless = tokenlessOf(scope, options)
     if (tokenless !== undefined) return this.#reads.read({ session, options, send, tokenless })
@@ -161,6 +168,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     const session = typeof scope === 'object' ? scope : undefined
     if (session !== undefined && !this.#admission.admitsAtOnce(session))
       return this.#admission.admit(session, options.signal, () => this.write(scope, options, send))
+    if (session?.writeError !== undefined && options.isRead !== true) return Promise.reject(session.writeError)
     if (this.#isReady(session)) return this.#writes.write(scope, options, send)
     return this.#whenReady(session, options.signal, () => this.#writes.write(scope, options, send), options.isRead !== true)
   }
@@ -197,8 +205,20 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
 
   #route<R>(scope: ReadScope, options: RouteOptions, isUncounted: boolean, attempt: ReadAttempt<L, R>): Promise<Served<R>> {
     const session = typeof scope === 'object' ? scope : undefined
-    const read = { session, options, attempt, isTransaction: true, isUncounted, tokenless: tokenlessOf(scope, options) }
-    return this.#whenReady(session, options.signal, () => this.#reads.readServed(read))
+    const read = (own: RouteOptions) =>
+      this.#reads.readServed({
+        session,
+        options: own,
+        attempt,
+        isTransaction: true,
+        isUncounted,
+        tokenless: tokenlessOf(scope, own),
+      })
+    return this.#whenReady(session, options.signal, () =>
+      session?.exceedsAsked && options.guarantee === undefined
+        ? readWithPrecaution(session, options, this.ladder, read)
+        : read(options),
+    )
   }
 
   /**
@@ -206,6 +226,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    * `LostWriteError` or `NotArrivedError`.
    */
   acquirePrimary(signal?: AbortSignal, session?: Session): Promise<NodeLease<L>> {
+    if (session?.writeError !== undefined) return Promise.reject(session.writeError)
     return this.#whenReady(session, signal, async () => checkArrived(session, await this.#primary.acquire(signal, session)), true)
   }
 

@@ -11,7 +11,7 @@ import type { PrimaryReason } from '../events/primary-reason.js'
 import type { PrimaryStatements } from '../events/primary-statements.js'
 import type { Position } from '../position/position.js'
 import { type Fence, isLeftMeanwhile, NO_FENCE } from '../routing/fence.js'
-import { primaryReasonFor } from '../routing/outcome-of.js'
+import { primaryReasonFor, withPrecaution } from '../routing/outcome-of.js'
 import type { Session } from '../session/session.js'
 import type { TokenlessGuarantee } from '../token/history.js'
 
@@ -50,7 +50,7 @@ export function noteRead(read: PrimaryRead, position: Position | undefined, clus
   if ((possiblyLost || fence.kind === 'primary') && position !== undefined)
     session?.settle(position, doubts, fence.kind === 'possibly-lost' ? fence.position : undefined)
   const asked = read.guarantee ?? session?.guarantee ?? 'eventual'
-  const outcome: Outcome = {
+  const plain: Outcome = {
     node: node.id,
     rung: 'primary',
     fallback: fence.lacksAbroad ? 'other-region' : fallback,
@@ -63,6 +63,7 @@ export function noteRead(read: PrimaryRead, position: Position | undefined, clus
     tooOld: false,
     reroutes: reroutes ?? (fallback === undefined ? 0 : 1),
   }
+  const outcome = withPrecaution(plain, session?.precaution)
   if (session !== undefined) session.lastOutcome = outcome
   if (session?.quiet !== true) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
   return outcome

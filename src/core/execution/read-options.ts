@@ -31,6 +31,8 @@ export interface RouteOptions {
   readonly isUncounted?: boolean
   /** @internal The caller whose reads must not go backwards (`callers.ts`). Default: the session, if it has commit wait. */
   readonly bookmark?: Bookmark | undefined
+  /** @internal The session's precaution cannot be met: see `precautions.ts`. */
+  readonly skipsPrecaution?: boolean
   /** @internal Rows reach the caller before the answer is whole. */
   readonly isStream?: boolean | undefined
   /** @internal For a caller with sockets of its own: the server that its socket to a balanced address leads to. */

@@ -150,6 +150,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const { latest, fences } = this.#parts
     if (read.tokenless === 'commit-wait') return latest.recent(session, options, this.#ladderOf(read))
     if (read.tokenless === 'latest') return latest.of(session, options, this.#ladderOf(read))
+    if (options.skipsPrecaution && session?.onlyLacksToken) return NO_FENCE
     return session === undefined ? NO_FENCE : fences.of(session, options.scopes, options.signal)
   }
 
@@ -163,7 +164,8 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     return {
       fence,
       ladder: this.#ladderOf(read),
-      guarantee: read.tokenless ?? session?.guarantee,
+      guarantee: options.skipsPrecaution ? undefined : (read.tokenless ?? session?.guarantee),
+      precaution: session?.precaution,
       signal: options.signal,
       by: session,
       prefers: this.#visit?.bookmark,

@@ -5,6 +5,7 @@ import type { FallbackReason, Outcome } from '../events/outcome.js'
 import type { PrimaryReason } from '../events/primary-reason.js'
 import { type Fence, fenceOf, NO_FENCE, opens } from '../routing/fence.js'
 import type { Session } from '../session/session.js'
+import { isTokenless } from '../token/history.js'
 import type { EngineNode, Lease } from './engine.js'
 import type { ExecutionContext } from './execution-context.js'
 import { noteRead } from './read-on-primary.js'
@@ -34,7 +35,10 @@ export class TransactionReads<L extends Lease> {
 
   /** Whether the replica may lack a write that the session has made since the transaction began, on another connection. */
   lacksWritesOf(session: Session | undefined): boolean {
-    if (session === undefined || session.tokenless !== undefined || this.#routed?.guarantee === 'eventual') return false
+    const routed = this.#routed?.guarantee
+    if (session === undefined || routed === 'eventual') return false
+    // The session may have become `latest` since the transaction began.
+    if (session.tokenless !== undefined) return routed !== undefined && !isTokenless(routed)
     return !opens(fenceOf(session.here, 'read-your-writes', this.#context.cluster), this.#node)
   }
 

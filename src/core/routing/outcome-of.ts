@@ -2,7 +2,7 @@
 import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../cluster/node.js'
 import type { FallbackReason, Outcome } from '../events/outcome.js'
-import type { PrimaryReason } from '../events/primary-reason.js'
+import type { Precaution, PrimaryReason } from '../events/primary-reason.js'
 import { isLeftMeanwhile } from './fence.js'
 import type { Rung } from './ladder.js'
 import { isTooOld } from './pick-replica.js'
@@ -20,7 +20,7 @@ export function outcomeOf(walk: Walk, node: Node | undefined, rung: Rung, cluste
   // A failover during the read can also mean a loss, because the fence was computed for the history before it.
   const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
   const fallback = fallbackReason(walk, node, rung, cluster)
-  return {
+  const outcome: Outcome = {
     node: node?.id ?? SESSION_CACHE,
     rung: reportedRungName(walk, node, rung, cluster),
     fallback,
@@ -33,6 +33,19 @@ export function outcomeOf(walk: Walk, node: Node | undefined, rung: Rung, cluste
     tooOld: node !== undefined && rung.maxLagMs !== undefined && isTooOld(node, rung.maxLagMs, cluster),
     reroutes: walk.reroutes,
   }
+  return node === cluster.primary ? withPrecaution(outcome, walk.request.precaution) : outcome
+}
+
+/**
+ * Names the request's precaution as the reason of a read on the primary. Any lag sends such a read there, so it is no
+ * fallback. A dry run names the precaution even while no replica lags.
+ */
+export function withPrecaution(outcome: Outcome, precaution: Precaution | undefined): Outcome {
+  const { reason, fallback } = outcome
+  if (precaution === undefined || (reason !== 'behind' && reason !== 'replicas-off')) return outcome
+  return fallback === 'possibly-lost' || fallback === 'other-region'
+    ? outcome
+    : { ...outcome, reason: precaution, fallback: undefined }
 }
 
 /** Why the primary has served a read with this `fallback`. Without one, the ladder has chosen the primary. */

@@ -1,7 +1,7 @@
 /** The state of one read on its way down the ladder. */
 import type { Node } from '../cluster/node.js'
 import type { Outcome } from '../events/outcome.js'
-import type { PrimaryReason } from '../events/primary-reason.js'
+import type { Precaution, PrimaryReason } from '../events/primary-reason.js'
 import type { Caller, Leave } from '../fairness/fair-queue.js'
 import type { Guarantee } from '../token/history.js'
 import type { Fence } from './fence.js'
@@ -16,6 +16,8 @@ export interface ReadRequest {
   readonly signal?: AbortSignal | undefined
   /** On whose behalf the read runs, for taking turns on the primary. All reads without a caller count as one caller. */
   readonly by?: { readonly caller: Caller } | undefined
+  /** @internal Why the fence is higher than the session's tokens. */
+  readonly precaution?: Precaution | undefined
   /** @internal Names the replica that the read's caller stays with. */
   readonly prefers?: { readonly replica: Node | undefined } | undefined
   /** Publish no event for this read. See `Session.quiet`. */

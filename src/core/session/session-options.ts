@@ -2,9 +2,10 @@
 
 import type { Ladder } from '../routing/ladder.js'
 import type { WritePolicy } from '../routing/write-policy.js'
-import { CALLBACK, FLAG, GUARANTEE, LADDER, WRITE_POLICY } from '../support/kinds.js'
+import { ANYTHING, CALLBACK, FLAG, GUARANTEE, LADDER, WRITE_POLICY } from '../support/kinds.js'
 import type { Kinds } from '../support/options.js'
 import type { Guarantee } from '../token/history.js'
+import type { RequestFacts } from './request-needs.js'
 
 export interface SessionOptions {
   /**
@@ -36,6 +37,8 @@ export interface SessionOptions {
    * Default false.
    */
   readonly quiet?: boolean | undefined
+  /** @internal The request that the session serves. */
+  readonly request?: RequestFacts | undefined
 }
 
 export const SESSION_OPTIONS: Kinds<SessionOptions> = {
@@ -53,4 +56,5 @@ export const SESSION_OPTIONS: Kinds<SessionOptions> = {
   ladder: LADDER,
   writePolicy: WRITE_POLICY,
   quiet: FLAG,
+  request: ANYTHING,
 }

@@ -6,20 +6,17 @@ import { Position } from '../position/position.js'
 import type { Ladder } from '../routing/ladder.js'
 import type { Author } from '../routing/session-cache.js'
 import type { WritePolicy } from '../routing/write-policy.js'
-import { ConfigurationError } from '../support/errors.js'
 import { checkOptions } from '../support/options.js'
 import type { ConsistencyToken, TokenCodec } from '../token/codec.js'
 import {
   allWrites,
   EMPTY_HISTORY,
-  type Guarantee,
   type History,
   includesHistory,
   isTokenless,
   joinHistories,
   mapHistory,
   sameHistory,
-  type TokenlessGuarantee,
   UNCERTAIN_HISTORY,
   withoutPastLateWrites,
 } from '../token/history.js'
@@ -28,16 +25,13 @@ import { type AcceptedTokens, acceptTokens, openToken } from './accept-tokens.js
 import { Bookmark } from './bookmark.js'
 import { SOMEWHERE } from './causal-history.js'
 import type { LastWrite } from './last-write.js'
-import { ServedReads } from './served-reads.js'
+import { SessionGuarantee } from './session-guarantee.js'
 import { SESSION_OPTIONS, type SessionOptions } from './session-options.js'
 import type { SharedBySessions } from './shared-by-sessions.js'
 import type { StoredPositions } from './stored-positions.js'
 
 /** How far the clock of the host that reads a token may be ahead, without ending its late writes too early. */
 const CLOCKS_MAY_DIFFER_MS = 5_000
-
-const NO_COMMIT_WAIT =
-  "session(): the guarantee 'commit-wait' holds only if writes wait. Give the database the option commitWaitMs, in every process"
 
 export type { SessionOptions }
 export type SessionContext = SharedBySessions<Session>
@@ -51,8 +45,7 @@ export type Tokens = ConsistencyToken | readonly ConsistencyToken[] | undefined
  *
  * Concurrent work may share a session. Each read must see what the session had written when the read began.
  */
-export class Session extends ServedReads {
-  readonly guarantee: Guarantee
+export class Session extends SessionGuarantee {
   readonly ladder: Ladder | undefined
   /** See {@link SessionOptions}. */
   readonly writePolicy: WritePolicy | undefined
@@ -89,22 +82,18 @@ export class Session extends ServedReads {
   /** Whether this session has fetched the primary's position. That position includes all earlier writes of the user. */
   #settled = false
   #ended = false
+  /** The session of the request that has made this session's request, in the same process. */
+  #outer: Session | undefined
   #token: { readonly of: History; readonly text: ConsistencyToken } | undefined
 
   constructor(context: SessionContext, tokens: Tokens, options: SessionOptions, origin?: Session) {
-    super()
-    checkOptions('session()', options, SESSION_OPTIONS)
+    super(context, checked(options), origin)
     this.#context = context
     this.bookmark = origin?.bookmark ?? new Bookmark()
     this.#user = origin === undefined ? options.user : origin.user
-    // Tidemark's own sessions read back their own writes, and need no more.
-    const inherited = options.quiet && isTokenless(context.guarantee) ? undefined : context.guarantee
-    this.guarantee = options.guarantee ?? inherited ?? 'read-your-writes'
-    if (this.guarantee === 'commit-wait' && context.hasCommitWait !== true) throw new ConfigurationError(NO_COMMIT_WAIT)
     this.ladder = options.ladder
     this.writePolicy = options.writePolicy
     this.quiet = options.quiet ?? false
-    if (this.#needsTokens && !this.quiet) context.missSecret?.()
     this.#client = origin === undefined ? { address: options.address } : origin.#client
     this.#author = origin?.author ?? authorOf(this.#user)
     if (origin === undefined) {
@@ -115,7 +104,8 @@ export class Session extends ServedReads {
       this.grewAt = brought.issuedAt
       const { length } = brought.accepted
       if (length > 0) publish('tidemark:token', () => ({ db: this.db, issued: 0, accepted: length, merged: length - 1 }))
-      this.#received = this.#withDoubt(brought.history, brought.ofUser)
+      const isUnproven = this.onlyLacksToken && !isTokenless(this.guarantee)
+      this.#received = isUnproven ? UNCERTAIN_HISTORY : this.#withDoubt(brought.history, brought.ofUser)
     } else {
       this.admitted = true
       this.onWrite = isWrite => origin.onWrite?.(isWrite)
@@ -136,6 +126,16 @@ export class Session extends ServedReads {
   /** The user or tenant of this session, if that is known. */
   get user(): string | undefined {
     return this.#user
+  }
+
+  /** @internal */
+  get hasUser(): boolean {
+    return this.#user !== undefined
+  }
+
+  /** @internal See `SessionFacts`. */
+  get hasToken(): boolean {
+    return this.hasUser ? this.#brought.ofUser : this.accepted.length > 0
   }
 
   /** @internal Whose cached values this session may use: its user's. Without a user, its own and those of its copies. */
@@ -176,7 +176,7 @@ export class Session extends ServedReads {
    * more. But if the session's positions have changed since it began, the session keeps all positions, also those from
    * other users' tokens. They only make reads wait longer.
    *
-   * Throws {@link ConfigurationError} when `user` is not a valid id.
+   * Throws `ConfigurationError` when `user` is not a valid id.
    */
   identify(user: string): void {
     checkOptions('identify()', { user }, { user: SESSION_OPTIONS.user })
@@ -191,6 +191,16 @@ export class Session extends ServedReads {
     this.#noteUnsure(left.history, this.#isOnNewDevice)
   }
 
+  /** @internal This session's request runs inside that of `outer`. It sees the writes of `outer`, and gives its own back. */
+  nestIn(outer: Session): void {
+    this.#outer = outer
+    this.merge(outer)
+    // The token store has not answered yet. The primary's position includes that answer.
+    if (outer.arriving !== undefined && outer.user !== this.user) this.doubt()
+    if (outer.guarantee === 'latest' && this.chosen === undefined) this.choose('latest', undefined)
+    this.onWrite = isWrite => outer.merge(this).onWrite?.(isWrite)
+  }
+
   /** @internal Makes this session's tokens cover what it writes in the next `ms` milliseconds: see `History.lateUntil`. */
   expectLateWrites(ms: number): void {
     this.join({ ...EMPTY_HISTORY, lateUntil: Math.ceil(this.#context.clock.wallNow() + ms + CLOCKS_MAY_DIFFER_MS) })
@@ -198,7 +208,7 @@ export class Session extends ServedReads {
 
   /** @internal Whether the user's next request can learn of this session's writes only by a token. */
   get reliesOnToken(): boolean {
-    return this.#needsTokens && !this.#ended && !this.isStored
+    return this.needsTokens && !this.#ended && !this.isStored
   }
 
   /** @internal */
@@ -212,20 +222,9 @@ export class Session extends ServedReads {
     else this.#context.warn(message)
   }
 
-  /** @internal The guarantee of a read that begins now, if it holds for the writes of all users. */
-  get tokenless(): TokenlessGuarantee | undefined {
-    if (this.history.lateUntil !== undefined) return 'latest'
-    return isTokenless(this.guarantee) ? this.guarantee : undefined
-  }
-
   /** @internal A position that includes every commit that was acknowledged before this call. `undefined`: not known. */
   async latestPosition(): Promise<Position | undefined> {
     return this.#context.latestPosition?.()
-  }
-
-  /** Whether the guarantee relies on tokens. With `latest` and commit wait, only writes in other regions do. */
-  get #needsTokens(): boolean {
-    return !isTokenless(this.guarantee) || this.#context.hasRegions === true
   }
 
   /** The name of the session's database. */
@@ -236,7 +235,7 @@ export class Session extends ServedReads {
   /** Whether the client needs a new token: what the session's reads must see has changed since the session began. */
   get changed(): boolean {
     // No other process could read the token, and none needs it.
-    if (this.#context.missSecret !== undefined && !this.#needsTokens) return false
+    if (this.#context.missSecret !== undefined && !this.needsTokens) return false
     // If the session began uncertain, one more write of unknown position changes nothing visible. It still needs a new
     // token: another response, which knows nothing of this write, may replace the old token by a certain one.
     return !sameHistory(this.history, this.#received) || (this.history.uncertain && this.doubts > 0)
@@ -319,7 +318,14 @@ export class Session extends ServedReads {
   override wrote(position: Position, scopes?: readonly ScopeId[], isWrite = true): Promise<void> | undefined {
     super.wrote(position, scopes)
     this.onWrite?.(isWrite)
-    return this.#store(position)
+    return this.#storeWrite(position)
+  }
+
+  /** An inner request may not know the user of the outer one. */
+  #storeWrite(position: Position): Promise<void> | undefined {
+    const own = this.#store(position)
+    if (this.#outer === undefined) return own
+    return this.#outer.#storeWrite(position)?.then(() => own) ?? own
   }
 
   /**
@@ -411,6 +417,11 @@ export class Session extends ServedReads {
     }
     this.#arriving = undefined
   }
+}
+
+function checked(options: SessionOptions): SessionOptions {
+  checkOptions('session()', options, SESSION_OPTIONS)
+  return options
 }
 
 function authorOf(user: string | undefined): Author {

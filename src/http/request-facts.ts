@@ -1,0 +1,73 @@
+/** Takes from an HTTP request the facts that decide what its reads must see: see `core/session/request-needs.ts`. */
+import type { Precaution } from '../core/events/primary-reason.js'
+import type { RequestFacts } from '../core/session/request-needs.js'
+import type { HeaderReader } from './headers.js'
+
+/** The headers that carry credentials, unless the option `credentials` names others. */
+export const CREDENTIALS: readonly string[] = Object.freeze([
+  'Authorization',
+  'X-API-Key',
+  'API-Key',
+  'ApiKey',
+  'X-Auth-Token',
+  'X-Access-Token',
+])
+
+/** The request, as a log line names it. */
+export interface RequestLine {
+  readonly method?: string | undefined
+  readonly url?: string | undefined
+}
+
+const MAX_PATH_LENGTH = 100
+
+/** The method and the path. The query is left out, because it may hold secrets. */
+export function describeRequest({ method = 'a request', url }: RequestLine): string {
+  return url === undefined ? method : `${method} ${url.split('?')[0]!.slice(0, MAX_PATH_LENGTH)}`
+}
+
+/** Whether a request with this method may write. An unknown method may. */
+export function mayWrite(method: string | undefined): boolean {
+  return method === undefined || !/^(GET|HEAD|OPTIONS)$/i.test(method)
+}
+
+/** Only the first type counts: GraphQL clients list event streams in the `Accept` of every query. */
+export function isEventStream(mediaTypes: string | null | undefined): boolean {
+  return mediaTypes != null && /^\s*text\/event-stream/i.test(mediaTypes)
+}
+
+export class HttpRequestFacts implements RequestFacts {
+  /** The value of the first header with credentials. */
+  readonly credentials: string | undefined
+  mayWrite: boolean
+  #isOver: boolean
+  #response: HeaderReader | undefined
+
+  /** `response`: the headers that the handler has set so far. An event stream may read before they leave. */
+  constructor(headers: HeaderReader, method: string | undefined, credentials: readonly string[], response?: HeaderReader) {
+    for (const name of credentials) this.credentials ??= headers.get(name) || undefined
+    this.mayWrite = mayWrite(method)
+    this.#isOver = isEventStream(headers.get('Accept')) || headers.get('Upgrade')?.toLowerCase() === 'websocket'
+    this.#response = response
+  }
+
+  get hasCredentials(): boolean {
+    return this.credentials !== undefined
+  }
+
+  get isOver(): boolean {
+    return this.#isOver || isEventStream(this.#response?.get('Content-Type'))
+  }
+
+  /** The request runs inside another one, which has this precaution and may use its result. */
+  inherit(outer: Precaution | undefined): void {
+    this.mayWrite ||= outer === 'may-write'
+    this.#isOver ||= outer === 'outlives-request'
+  }
+
+  /** From now on the session outlives its request. */
+  end(): void {
+    this.#isOver = true
+    this.#response = undefined
+  }
+}
