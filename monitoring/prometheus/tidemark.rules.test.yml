@@ -281,3 +281,17 @@ tests:
             exp_annotations:
               summary: 'The replica far of shop is out of sync: other servers take its reads'
               runbook: docs/runbook.md#tidemarkreplicaoutofsync
+
+  - name: a client that keeps dropping its tokens; not a single request
+    interval: 1m
+    input_series:
+      - { series: 'tidemark_request_problems_total{db="shop",problem="token-not-returned"}', values: '0+1x30' }
+      - { series: 'tidemark_request_problems_total{db="shop",problem="no-token"}', values: '0x9 1x20' }
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: TidemarkRequestProblems
+        exp_alerts:
+          - exp_labels: { severity: ticket, db: shop, problem: token-not-returned }
+            exp_annotations:
+              summary: 'Requests to shop lack their token or their user (token-not-returned). The log names the route'
+              runbook: docs/runbook.md#tidemarkrequestproblems

@@ -161,3 +161,11 @@ groups:
         annotations:
           summary: 'Many tokens of {{ $labels.db }} are rejected: {{ $labels.reason }}'
           runbook: docs/runbook.md#tidemarktokensrejected
+
+      # A count and no share: one kind of client must show among many good browsers.
+      - alert: TidemarkRequestProblems
+        expr: sum by (db, problem) (increase(tidemark_request_problems_total[1h])) >= 5
+        labels: { severity: ticket }
+        annotations:
+          summary: 'Requests to {{ $labels.db }} lack their token or their user ({{ $labels.problem }}). The log names the route'
+          runbook: docs/runbook.md#tidemarkrequestproblems

@@ -2,5 +2,6 @@ import { IN_SYNC_MUTANTS } from './in-sync.js'
 import type { SourceMutant } from './mutant.js'
 import { PLANNER_MUTANTS } from './planner.js'
 import { PROXY_MUTANTS } from './proxy.js'
+import { REQUEST_MUTANTS } from './requests.js'
 
-export const MUTANTS: readonly SourceMutant[] = [...IN_SYNC_MUTANTS, ...PLANNER_MUTANTS, ...PROXY_MUTANTS]
+export const MUTANTS: readonly SourceMutant[] = [...IN_SYNC_MUTANTS, ...PLANNER_MUTANTS, ...PROXY_MUTANTS, ...REQUEST_MUTANTS]

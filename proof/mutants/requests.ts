@@ -1,0 +1,50 @@
+/** The rules that say what a request's reads must see. */
+import { mutantsOf, type SourceMutant } from './mutant.js'
+
+const rule = (name: string) => ['test/http/request-rules.long.test.ts', name] as const
+const through = (adapter: string, name: string) => rule(`with a store: false ${adapter} ${name}`)
+const told = (name: string) => ['test/http/request-problems.test.ts', name] as const
+const INNER = rule('an inner request of Fetch has the outer writes, and gives its own back')
+const NO_PRIMARY = rule('without a primary, replicas serve and say so; a POST cannot write what it has read there')
+
+export const REQUEST_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/core/session/request-needs.ts', [
+    [
+      'post-reads-old',
+      'request.mayWrite &&',
+      'false &&',
+      through('Express', 'a POST sees the write of another, and is no fallback'),
+    ],
+    ['credentials-prove-nothing', 'request.hasCredentials ||', '', rule('the option credentials replaces the usual headers')],
+    ['stream-keeps-its-token', 'request.isOver &&', 'false &&', through('Express', 'an event stream sees a later write')],
+  ]),
+  ...mutantsOf('src/http/exchange.ts', [
+    ['response-never-ends', 'afterBody(sent, finish)', '', through('Fetch', 'work after the response sees a later write')],
+    ['page-ends-at-once', 'afterBody(sent, finish)', 'finish()', through('Fetch', 'a streamed page stays on the replica')],
+    ['inner-request-alone', 'session.nestIn(outer)', 'void 0', INNER],
+  ]),
+  ...mutantsOf('src/http/request-session.ts', [
+    [
+      'second-mount-ignored',
+      'options.guarantee !== undefined',
+      'false',
+      rule("a second mount's guarantee counts, in both directions"),
+    ],
+  ]),
+  ...mutantsOf('src/core/execution/precautions.ts', [
+    ['ladder-lacks-primary', '[...rungs, PRIMARY]', 'rungs', rule('a ladder without the primary fails no request')],
+    ['writes-after-old-read', 'session.noteOldRead(error)', '', NO_PRIMARY],
+  ]),
+  ...mutantsOf('src/http/node-headers.ts', [
+    ['whole-body-streams', '!isWholeBody(res, args)', 'true', told('a whole body with its length announces no late writes')],
+  ]),
+  ...mutantsOf('src/http/request-problems.ts', [
+    ['dropped-token-untold', 'writer.points + 1', '0', told('one client that drops its token shows among good browsers')],
+    [
+      'neighbours-blamed',
+      'writer.points - POINTS_TO_TELL',
+      'writer.points',
+      told('people behind one address, and a webhook, raise nothing'),
+    ],
+  ]),
+]

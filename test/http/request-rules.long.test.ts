@@ -1,0 +1,205 @@
+/** What a request's reads see, through each adapter, with default options and a paused replica. */
+import { createServer } from 'node:http'
+import express from 'express'
+import Fastify from 'fastify'
+import { Hono } from 'hono'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import * as mysql from '../../src/engines/mysql/index.js'
+import { tokenExchange } from '../../src/http/exchange.js'
+import { readYourWrites } from '../../src/http/express.js'
+import * as onFastify from '../../src/http/fastify.js'
+import * as onHono from '../../src/http/hono.js'
+import { memoryTokenStore, notReady, replica } from '../../src/index.js'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
+import { chromiumMissing, launch } from '../dashboard/kit.js'
+import { configOf, openDatabase, warm } from '../support/database.js'
+import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
+import { closing, listening, type RunningApp, running } from './apps/app.js'
+import { fetchHandler, nodeHandler, RULES_APPS } from './apps/rules-apps.js'
+import { type Stage, testRequestRules } from './request-rules.js'
+
+const TABLE = 'create table rule_notes (id int)'
+const BEARER = { authorization: 'Bearer ann' }
+let cluster: Cluster
+let notes = 1_000_000
+
+beforeAll(async () => {
+  cluster = await startCluster({ replicas: 1 })
+  await cluster.query('primary', TABLE)
+  await cluster.caughtUp()
+})
+afterAll(() => cluster?.close())
+
+async function serve(listener) {
+  const server = await listening(createServer(await listener))
+  return running(server, () => closing(server))
+}
+
+describe.each([false, true])('with a store: %s', hasStore => {
+  describe.each(Object.keys(RULES_APPS))('%s', name => {
+    let app: RunningApp
+    beforeAll(async () => {
+      const db = await openDatabase(cluster, hasStore ? { store: memoryTokenStore() } : {})
+      app = await serve(RULES_APPS[name](db))
+      return () => app.close().then(() => db.close())
+    })
+    testRequestRules(() => ({ url: `${app.origin}/`, cluster }), hasStore)
+  })
+})
+
+describeFlavor('mysql', 'Express', flavor => {
+  let stage: Stage
+  beforeAll(async () => {
+    const cluster = await startMysqlCluster({ flavor, replicas: 1 })
+    await cluster.query('primary', TABLE)
+    await cluster.caughtUp()
+    const db = await mysql.tidemark(configOf(cluster))
+    const promised = {
+      pool: db.pool.promise(),
+      get currentSession() {
+        return db.currentSession
+      },
+    }
+    const app = await serve(express().use(readYourWrites(db, { user: req => req.get('x-user') }), nodeHandler(promised)))
+    stage = { url: `${app.origin}/`, cluster }
+    return () => Promise.all([app.close(), db.close()]).then(() => cluster.close())
+  }, MYSQL_START_MS)
+  testRequestRules(() => stage, false)
+})
+
+/** A database whose replica lacks the note `id`. */
+async function lagging(config = {}) {
+  const log = []
+  const db = await openDatabase(cluster, { logger: { warn: line => log.push(line) }, ...config })
+  onTestFinished(() => db.close())
+  await warm(db, 'select id from rule_notes where id = 0')
+  await cluster.pause('replica-1')
+  const id = ++notes
+  await cluster.query('primary', `insert into rule_notes values (${id})`)
+  const read = async (method, headers = {}, options = {}) =>
+    (await tokenExchange(db, options)(new Headers(headers), { method }).handle(() => fetchHandler(db, `/?id=${id}`))).json()
+  return { db, id, log, read }
+}
+
+test("a second mount's guarantee counts, in both directions", async () => {
+  const { db, id } = await lagging()
+  const routes = express().use(readYourWrites(db))
+  for (const guarantee of ['latest', 'read-your-writes']) routes.use(`/${guarantee}`, readYourWrites(db, { guarantee }))
+  const app = await serve(routes.use(nodeHandler(db)))
+  onTestFinished(app.close)
+  const finds = async (method, path) => (await (await fetch(`${app.origin}/${path}?id=${id}`, { method })).json()).found
+  expect([await finds('GET', ''), await finds('GET', 'latest')]).toEqual([false, true])
+  expect([await finds('POST', ''), await finds('POST', 'read-your-writes')]).toEqual([true, false])
+})
+
+test('the option credentials replaces the usual headers', async () => {
+  const { read } = await lagging()
+  expect(await read('GET', { 'x-shop-key': 'k' }, { credentials: ['X-Shop-Key'] })).toMatchObject({ reason: 'no-token' })
+  expect(await read('GET', BEARER, { credentials: [] })).toMatchObject({ rung: 'replica' })
+})
+
+test("a WebSocket with a store sees its user's later write, also in a fork", async () => {
+  const { db } = await lagging({ store: memoryTokenStore() })
+  const { session, apply } = tokenExchange(db)(new Headers(), { method: 'GET', user: 'ann' })
+  const fork = session.fork()
+  apply(new Headers(), 101)
+  await db.session(undefined, { user: 'ann' }).query(`insert into rule_notes values (${++notes})`)
+  for (const each of [session, fork]) {
+    expect((await each.query(`select id from rule_notes where id = ${notes}`)).rowCount).toBe(1)
+    expect(each.lastOutcome.reason).toBe('outlives-request')
+  }
+})
+
+test.each([
+  ['Fetch', db => url => tokenExchange(db)(new Headers(), { method: 'GET' }).handle(() => fetchHandler(db, url))],
+  ['Hono', db => new Hono().use(onHono.readYourWrites(db)).get('/', c => fetchHandler(db, c.req.url)).request],
+  [
+    'Fastify',
+    db => {
+      const app = Fastify().register(onFastify.readYourWrites(db))
+      app.get('/', request => fetchHandler(db, request.url))
+      return url => app.inject(url).then(response => response)
+    },
+  ],
+])('an inner request of %s has the outer writes, and gives its own back', async (_, appOf) => {
+  const { db, id } = await lagging({ store: memoryTokenStore() })
+  const inner = appOf(db)
+  const finds = async (send, id) => (await (await send(`/?id=${id}`)).json()).found
+  const outer = (client, work) => tokenExchange(db)(new Headers(), client).session.run(work)
+  const here = url => fetchHandler(db, url)
+  expect(await outer({ method: 'GET' }, () => finds(inner, id))).toBe(false)
+  expect(await outer({ method: 'POST' }, () => finds(inner, id))).toBe(true)
+  expect(await outer({ method: 'GET' }, () => here(`/?do=write&id=${++notes}`).then(() => finds(inner, notes)))).toBe(true)
+  const ann = { method: 'GET', user: 'ann' }
+  expect(await outer({ method: 'GET' }, () => inner(`/?do=write&id=${++notes}`).then(() => finds(here, notes)))).toBe(true)
+  await outer(ann, () => inner(`/?do=write&id=${++notes}`))
+  expect(await outer(ann, () => finds(here, notes))).toBe(true)
+})
+
+test('a read-only transaction that outlives its request moves to the primary', async () => {
+  const { db, id } = await lagging()
+  const { session, finish } = tokenExchange(db)(new Headers(), { method: 'GET' })
+  const work = async transaction => {
+    const count = async () => (await transaction.query(`select id from rule_notes where id = ${id}`)).rowCount
+    const before = await count()
+    finish()
+    return [before, await count()]
+  }
+  expect(await session.transaction(work, { readOnly: true })).toEqual([0, 1])
+})
+
+test('a ladder without the primary fails no request', async () => {
+  const { read } = await lagging({ ladder: [replica(), notReady()] })
+  expect(await read('POST')).toMatchObject({ found: true, reason: 'may-write' })
+  expect(await read('GET', BEARER)).toMatchObject({ found: true, reason: 'no-token' })
+})
+
+test('a dry run names each precaution', async () => {
+  const { db, read } = await lagging({ useReplicas: false })
+  await read('POST')
+  await read('GET', BEARER)
+  await read('GET', { accept: 'text/event-stream' })
+  expect(await read('GET', { accept: 'application/json, text/event-stream' })).toMatchObject({ reason: 'replicas-off' })
+  expect(db.stats().reads.onPrimary).toMatchObject({ 'may-write': 1, 'no-token': 1, 'outlives-request': 1 })
+  expect(db.reasons().map(({ reason }) => reason)).toEqual(expect.arrayContaining(['may-write', 'no-token', 'outlives-request']))
+})
+
+test.skipIf(chromiumMissing)('a page on another origin sees its writes with a bearer token, and is told of without', async () => {
+  const { db, log } = await lagging()
+  const cors = (req, res, next) => {
+    res.set({ 'access-control-allow-origin': '*', 'access-control-allow-headers': 'authorization' })
+    return req.method === 'OPTIONS' ? res.end() : next()
+  }
+  const api = await serve(express().use(readYourWrites(db), cors, nodeHandler(db)))
+  const site = await serve((_, res) => res.end('<p>site'))
+  const browser = await launch()
+  onTestFinished(() => Promise.all([browser.close(), api.close(), site.close()]))
+  const page = await browser.newPage()
+  await page.goto(site.origin)
+  const saveAndLoad = async ([origin, id, headers]) => {
+    await fetch(`${origin}/?do=write&id=${id}`, { method: 'POST', headers })
+    return (await (await fetch(`${origin}/?id=${id}`, { headers })).json()).found
+  }
+  for (let i = 0; i < 3; i++) {
+    expect(await page.evaluate(saveAndLoad, [api.origin, ++notes, BEARER])).toBe(true)
+    expect(await page.evaluate(saveAndLoad, [api.origin, ++notes, {}])).toBe(false)
+  }
+  expect(db.stats().requestProblems).toEqual({ 'no-token': 1, 'token-not-returned': 1 })
+  expect(log).toContainEqual(expect.stringMatching(/GET \/: .*Chrome.* may miss its own writes.*withConsistency/))
+})
+
+test('without a primary, replicas serve and say so; a POST cannot write what it has read there', async () => {
+  const { db, id, log, read } = await lagging()
+  await cluster.stop('primary')
+  expect(await read('POST')).toMatchObject({ found: false, rung: 'replica', guarantee: 'eventual' })
+  expect(await read('GET', BEARER)).toMatchObject({ found: false, rung: 'replica', guarantee: 'eventual' })
+  expect(log).toContainEqual(expect.stringContaining('Its reads may be old'))
+  await expect(read('POST', {}, { guarantee: 'latest' })).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
+
+  const { session } = tokenExchange(db)(new Headers(), { method: 'POST' })
+  await session.query(`select id from rule_notes where id = ${id}`)
+  await cluster.start('primary')
+  await expect.poll(() => read('POST')).toMatchObject({ found: true })
+  await expect(session.query('delete from rule_notes')).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
+  await expect(session.transaction(async () => {})).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
+})
