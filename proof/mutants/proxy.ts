@@ -124,7 +124,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/proxy/client/replica-read.ts', [
     [
       'transaction-changes-replica',
-      ': client.bookmarks.of(scope)',
+      ': client.bookmarks.of(this.#scope)',
       ': undefined',
       rules('with eventual, a transaction stays on its replica'),
     ],
@@ -134,7 +134,15 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       'false',
       faults("a new connection is checked: the replica's address may lead to a server that is behind"),
     ],
-    ['portal-cut-short', 'more.question.rows.length === 0 &&', '', conversation('a portal in a transaction')],
+    [
+      'loss-not-told',
+      'if (outcome?.possiblyLost)',
+      'if (false)',
+      commitWait('tokens tell of a write that a failover has lost, once'),
+    ],
+  ]),
+  ...mutantsOf('src/proxy/client/replica-answer.ts', [
+    ['portal-cut-short', 'more.rows.length > 0 ||', '', conversation('a portal in a transaction')],
     [
       'cancelled-read-repeated',
       "code !== '57014'",
@@ -146,12 +154,6 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       'onOtherColumns(): void {',
       'onOtherColumns(): void { return;',
       routing("a client's state its prepared statement is refused when a migration has changed the columns"),
-    ],
-    [
-      'loss-not-told',
-      'if (outcome?.possiblyLost)',
-      'if (false)',
-      commitWait('tokens tell of a write that a failover has lost, once'),
     ],
   ]),
   ...mutantsOf('src/proxy/backend/socket-check.ts', [

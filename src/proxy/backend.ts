@@ -72,6 +72,7 @@ export interface BackendOptions extends ServerUrls, Pick<TidemarkConfig, Shared 
 export interface Backend {
   /** For metrics and the dashboard. */
   readonly db: Observed & Pick<ProxyDatabase, 'explain'>
+  readonly shortWay: Readonly<Context['shortWay']>
   /** Opens the client's connection to the primary. Rejects with a {@link Refusal}. */
   connect(login: Login, signal: AbortSignal): Promise<ClientSession>
   /** Runs a query for a user's secret on the primary. One call at a time. */
@@ -125,6 +126,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     catalogs,
     serverSettings: new ServerSettings(database),
     lockWaits: new LockWaits(database),
+    shortWay: { reads: 0 },
     statementsOf: login => statements.memo(`${login.user}\0${login.database}`),
     guarantee,
     hasSecret: config.secret !== undefined,
@@ -146,6 +148,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   const warn = (message: string) => database.warn(message)
   return {
     db: observed(database),
+    shortWay: context.shortWay,
     connect: (login, signal) => connect(context, login, signal),
     secretOf: (query, user) => secrets.ask(query, user),
     replaceServers: urls => servers.replace(specsOf(urls)),

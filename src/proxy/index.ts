@@ -48,6 +48,8 @@ export interface RunningProxy {
   /** The first server's URL, with the proxy's address and without options. It holds the password. */
   readonly url: string
   readonly db: Backend['db']
+  /** Shows that a test has taken the short way. */
+  readonly shortWay: Backend['shortWay']
   readonly listener: Pick<Listener, 'clients' | 'refusals'>
   /**
    * Replaces the servers, the users, the certificate and, if given, `useReplicas`. Ends no client. Resolves to the changes
@@ -114,6 +116,7 @@ export async function startProxy(options: ProxyOptions): Promise<RunningProxy> {
     port: address.port,
     url: `postgres://${login}@${shown}:${address.port}/${encodeURIComponent(database)}`,
     db: backend.db,
+    shortWay: backend.shortWay,
     listener,
     reload(values) {
       const done = reloads.then(() => reload(values))

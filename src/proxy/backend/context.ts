@@ -13,6 +13,8 @@ export interface Context {
   readonly catalogs: Catalogs
   readonly serverSettings: ServerSettings
   readonly lockWaits: LockWaits
+  /** How many reads were sent to a replica without any wait (`client/replica-read.ts`). */
+  readonly shortWay: { reads: number }
   /** The reads on the primary of a login's user and database. No client sees those of another. */
   statementsOf(login: Login): PrimaryStatements
   /** The guarantee of clients that choose none. */

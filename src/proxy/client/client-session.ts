@@ -10,7 +10,7 @@ import { GUARANTEE, GUARANTEES, MISUSES, TOKEN } from '../sql/own-settings.js'
 import * as wire from '../wire/index.js'
 import { FRONT, Refusal, STATUS } from '../wire/index.js'
 import { Bookmarks } from './bookmarks.js'
-import type { Client } from './client.js'
+import { type Client, type Routed, UNDER_WAY } from './client.js'
 import { CommitGate } from './commit-gate.js'
 import { Heartbeat } from './heartbeat.js'
 import { Output } from './output.js'
@@ -169,7 +169,7 @@ export class ClientSession implements Client, Receiver {
     try {
       while (this.#phase === 'routing' && this.#routeNext());
     } catch (error) {
-      this.#fail(error)
+      this.fail(error)
     }
     if (this.#isEnded) return
     const socket = this.#socket!
@@ -203,24 +203,30 @@ export class ClientSession implements Client, Receiver {
     // An authority or the operator may take the role away before another server has it.
     if (primary !== undefined && !this.context.connector.isPrimary(primary) && this.#isIdle) this.#lose(undefined)
     const left = this.#isEnded ? request : this.#router.route(request)
-    this.#waiting = left instanceof Promise ? undefined : left
-    if (left instanceof Promise) this.#await(left)
+    if (left === UNDER_WAY || left instanceof Promise) {
+      if (this.#phase === 'routing') this.#phase = 'busy'
+      this.#waiting = undefined
+      this.resume(left)
+    } else this.#waiting = left
     this.heartbeat.noteActivity()
     return left === undefined
   }
 
-  #await(work: Promise<Request | undefined>): void {
-    if (this.#phase === 'routing') this.#phase = 'busy'
-    const goOn = (left: Request | undefined) => {
+  resume(left: Routed): void {
+    if (left instanceof Promise) {
+      left.then(
+        known => this.resume(known),
+        error => this.fail(error),
+      )
+    } else if (left !== UNDER_WAY) {
       if (this.#phase === 'busy') this.#phase = 'routing'
       this.#waiting = left
       this.heartbeat.noteActivity()
       this.#work()
     }
-    work.then(goOn, error => this.#fail(error))
   }
 
-  #fail(error: unknown): void {
+  fail(error: unknown): void {
     if (!(error instanceof Refusal)) this.context.database.warn('the proxy has closed a client after an error of its own', error)
     this.end(error instanceof Refusal ? error : new Refusal({ code: 'XX000', message: 'internal error in the proxy' }))
   }

@@ -5,10 +5,18 @@ import type { Bookmarks } from './bookmarks.js'
 import type { CommitGate } from './commit-gate.js'
 import type { Output } from './output.js'
 import type { PreparedStatements } from './prepared-statements.js'
+import type { Request } from './request-reader.js'
 import type { Servers } from './servers.js'
 import type { SessionState } from './session-state.js'
 import type { Tokens } from './tokens.js'
 import type { Transaction } from './transaction.js'
+
+/** A replica may serve the request. {@link Client.resume} follows when that read has ended. */
+export const UNDER_WAY = Symbol('under way')
+
+/** What is left to do for a request: nothing, or to route these steps when the primary is quiet. It may take a wait to know. */
+export type Routed = Left | Promise<Left>
+export type Left = Request | undefined | typeof UNDER_WAY
 
 /** The parts of one client's session. */
 export interface Client {
@@ -28,6 +36,10 @@ export interface Client {
   readonly status: number
   /** Opens another connection to the primary, or ends the session. Never rejects. */
   reconnect(): Promise<void>
+  /** Goes on after a request that was {@link UNDER_WAY}. */
+  resume(left: Routed): void
+  /** Ends the session for an error. The log gets any error but a {@link Refusal}. */
+  fail(error: unknown): void
   /** Ends the session. */
   end(refusal?: Refusal): void
 }

@@ -12,18 +12,14 @@ import { Step } from '../backend/step.js'
 import { COMMIT_WAIT } from '../sql/own-settings.js'
 import * as wire from '../wire/index.js'
 import { FRONT, Refusal, STATUS } from '../wire/index.js'
-import type { Client } from './client.js'
+import { type Client, type Left, type Routed, UNDER_WAY } from './client.js'
 import { answerTo, leadingStatement, type Result, runLocally } from './local-answer.js'
 import { because, COMPUTED_NAME, type Obstacle, obstacleTo, PENDING } from './obstacle.js'
 import { onlyCloses, onlyPrepares, preparingSteps, withSync } from './preparation.js'
 import { type Fallback, noteOnPrimary, startsStatement } from './primary-request.js'
 import { askedGuarantee } from './read-scope.js'
-import { ReplicaRead } from './replica-read.js'
+import { type ReadEnd, ReplicaRead } from './replica-read.js'
 import type { Request } from './request-reader.js'
-
-/** What is left to do for a request: nothing, or to route these steps when the primary is quiet. It may take a wait to know. */
-export type Routed = Left | Promise<Left>
-type Left = Request | undefined
 
 /**
  * What becomes of the next request while the primary has yet to answer:
@@ -34,6 +30,9 @@ type Left = Request | undefined
  * - `discarding`: the client has seen an error, and expects that all is skipped up to its own Sync.
  */
 type Flow = 'pipelined' | 'barrier' | 'own-sync' | 'discarding'
+
+/** Sends the request to the primary after all. */
+type OnPrimary = (why: Fallback) => Routed
 
 const CANCELLED = wire.errorResponse({ severity: 'ERROR', code: '57014', message: 'canceling statement due to user request' })
 const OPEN_REQUEST = because('not-understood', 'an earlier part of the request ran there')
@@ -170,42 +169,48 @@ export class Router {
     return length === request.length ? undefined : request.slice(length)
   }
 
-  async #toReplica(
-    request: Request,
-    primary: ServerConnection,
-    known: Obstacle | string[],
-    onPrimary: (why: Fallback) => Routed,
-  ): Promise<Left> {
-    const client = this.#client
-    const { context, state } = client
+  #toReplica(request: Request, primary: ServerConnection, known: Obstacle | string[], onPrimary: OnPrimary): Routed {
+    const { context, state } = this.#client
     this.#current = 'waiting'
     const refreshing = Array.isArray(known) ? context.serverSettings.refresh(primary.node) : undefined
     state.noteReloads(context.serverSettings.reloadsOf(primary.node))
-    const isKnown = Array.isArray(known) && refreshing === undefined && state.settings !== undefined
-    const found = isKnown ? known : await this.#learn(request, primary).catch((error: Error) => error)
-    let why: Fallback | Error = NO_SETTINGS
-    if (!Array.isArray(found)) why = found
-    else if (state.settings !== undefined && this.#current === 'waiting' && !primary.isClosed) {
-      this.#read = new ReplicaRead(client, request, {
-        settings: state.settings,
-        names: found,
-        surprises: state.catalog.surprises,
-      })
-      client.heartbeat.noteActivity()
-      const served = await this.#read.run()
-      const { hasError } = this.#read
-      this.#read = undefined
-      if ('node' in served) {
-        this.#current = 'none'
-        if (hasError && !request.at(-1)!.isFinal) this.#flow = 'discarding'
-        if (onlyPrepares(request)) return undefined
-        this.#lastNode = served.node
-        this.#lastWords = served.words
-        return undefined
-      }
-      why = served
+    if (Array.isArray(known) && refreshing === undefined && state.settings !== undefined && !primary.isClosed) {
+      if (this.#startRead(request, primary, known, onPrimary)) context.shortWay.reads++
+      return UNDER_WAY
     }
-    return this.#goOn(request, primary, why, () => onPrimary(why as Fallback))
+    const goOn = (found: Obstacle | string[] | Error): Routed => {
+      if (!Array.isArray(found)) return this.#goOn(request, primary, found, () => onPrimary(found as Obstacle))
+      if (state.settings === undefined || this.#current !== 'waiting' || primary.isClosed) return goOn(NO_SETTINGS)
+      this.#client.heartbeat.noteActivity()
+      this.#startRead(request, primary, found, onPrimary)
+      return UNDER_WAY
+    }
+    return this.#learn(request, primary).then(goOn, goOn)
+  }
+
+  /** Returns as {@link ReplicaRead.start} does. `names`: the settings that the request reads. */
+  #startRead(request: Request, primary: ServerConnection, names: string[], onPrimary: OnPrimary): boolean {
+    const client = this.#client
+    const needs = { settings: client.state.settings!, names, surprises: client.state.catalog.surprises }
+    this.#read = new ReplicaRead(client, request, needs, end => {
+      try {
+        client.resume(this.#afterRead(request, primary, end, onPrimary))
+      } catch (error) {
+        client.fail(error)
+      }
+    })
+    return this.#read.start()
+  }
+
+  #afterRead(request: Request, primary: ServerConnection, end: ReadEnd, onPrimary: OnPrimary): Routed {
+    this.#read = undefined
+    if (!('node' in end)) return this.#goOn(request, primary, end, () => onPrimary(end))
+    this.#current = 'none'
+    if (end.hasError && !request.at(-1)!.isFinal) this.#flow = 'discarding'
+    if (onlyPrepares(request)) return undefined
+    this.#lastNode = end.node
+    this.#lastWords = end.words
+    return undefined
   }
 
   /** Finds out what is missing to judge the request. Rejects as `SessionState.ask` does. */
