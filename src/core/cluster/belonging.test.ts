@@ -74,8 +74,50 @@ describe('a new system behind the same addresses', () => {
     cluster.lose(r, { reason: 'late' }, true)
     expect(cluster.writable).toBe(false)
     fallSilent(cluster, 'r')
-    cluster.observe(r, answer('replica', 100, 20))
     expect([cluster.system, cluster.writable, r.usable]).toEqual(['8', true, false])
+  })
+
+  test.each([['8'], ['8', '9']])('is left when a silent replica returns with the former system: %#', (...systems) => {
+    const { cluster, p, r } = running()
+    fallSilent(cluster, 'r')
+    for (const system of systems) cluster.observe(p, answer('primary', 5, 10, { system, incarnation: system }))
+    expect(cluster.writable).toBe(true)
+    cluster.observe(r, answer('replica', 100, 20))
+    expect([cluster.system, cluster.lineage, cluster.writable, r.usable]).toEqual([SYSTEM, T1, false, true])
+    fallSilent(cluster, 'r')
+    expect([cluster.system, cluster.writable]).toEqual([SYSTEM, false])
+    fallSilent(cluster, 'p')
+    cluster.observe(r, answer('primary', 100, 30, { epoch: 2 }))
+    expect([cluster.primary, cluster.writable]).toEqual([r, true])
+  })
+
+  test.each(['rebuilt', 'removed'])('is used again when that replica is %s', how => {
+    const { cluster, p, r } = running()
+    fallSilent(cluster, 'r')
+    cluster.observe(p, answer('primary', 5, 10, GREEN))
+    cluster.observe(r, answer('replica', 100, 20))
+    if (how === 'removed') cluster.remove(r)
+    else cluster.observe(r, answer('replica', 5, 30, { ...GREEN, incarnation: 'copy' }))
+    cluster.observe(p, answer('primary', 5, 40, GREEN))
+    expect([cluster.system, cluster.writable]).toEqual(['8', true])
+  })
+
+  test('stays once a standby has named it', () => {
+    const { cluster, p, r } = running()
+    fallSilent(cluster, 'r')
+    cluster.observe(p, answer('primary', 5, 10, GREEN))
+    cluster.observe(r, answer('replica', 5, 20, { ...GREEN, incarnation: 'copy' }))
+    cluster.observe(r, answer('replica', 100, 30))
+    expect([cluster.system, cluster.writable, r.usable]).toEqual(['8', true, false])
+  })
+
+  test('does not give way to a deposed primary of the former system', () => {
+    const { cluster, p, r } = withConfiguredPrimary()
+    cluster.observe(p, answer('primary', 100, 0, { epoch: 2 }))
+    fallSilent(cluster, 'r')
+    cluster.observe(p, answer('primary', 5, 10, GREEN))
+    cluster.observe(r, answer('primary', 50, 20))
+    expect([cluster.system, cluster.writable]).toEqual([SYSTEM, false])
   })
 
   test('needs the configured primary', () => {

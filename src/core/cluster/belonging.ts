@@ -12,6 +12,11 @@
  * every other node that answers name that system: a restart would choose it, too. One wrong address never suffices while
  * the old system answers at another. After a failover, the primary in use must name the new system as well. Otherwise an
  * empty server, installed at the old primary's address, would take over while the real primary restarts.
+ *
+ * **Silence is no consent.** A primary that has lost its volume looks like one after `pg_upgrade`, as long as the replicas are
+ * down. To refuse both would fail every write until the upgraded replicas are rebuilt. So a switch past silent nodes is
+ * provisional until a standby names the new system. If one of those nodes names the former system first, the switch is taken
+ * back, and that node's later silence does not repeat it.
  */
 import type { Observation } from '../position/lineage.js'
 import { SILENT_AFTER } from './choose-primary.js'
@@ -31,9 +36,17 @@ export class Belonging {
   readonly #members: Members
   #hasConfiguredAnswered = false
   readonly #answers = new WeakMap<Node, Observation>()
+  #provisional: { readonly former: string; readonly silent: readonly Node[] } | undefined
+  /** For each node whose answer has taken a switch back: the system that it has spoken against. */
+  readonly #objections = new WeakMap<Node, string | undefined>()
 
   constructor(members: Members) {
     this.#members = members
+  }
+
+  /** The system before a switch that may still be taken back. */
+  get former(): string | undefined {
+    return this.#provisional?.former
   }
 
   /** Takes in a node's answer. Returns true if the answer replaces the system that was assumed until now. */
@@ -44,6 +57,7 @@ export class Belonging {
     const isDefining = node.definesCluster && !this.#hasConfiguredAnswered
     this.#hasConfiguredAnswered ||= isDefining
     if (isMuteReplica(seen) || this.#awaited(node, seen) !== undefined) return false
+    if (seen.role === 'replica' && seen.system === assumed) this.#provisional = undefined
     // A primary that stops telling positions does not name its system any more. It is still the primary.
     const decides = (isDefining && appointed === undefined) || (node === primary && seen.refusal !== undefined)
     if (assumed === undefined || decides) this.system = seen.system
@@ -51,10 +65,27 @@ export class Belonging {
   }
 
   /**
-   * Changes to a new system if the nodes agree on one, and returns their last answers. `inUse`: the last primary.
-   * `undefined`: the system stays.
+   * Changes to a new system if the nodes agree on one, or back to the former one, and returns their last answers. `inUse`: the
+   * last primary. `undefined`: the system stays.
    */
   followSwitch(inUse: Node | undefined): ReadonlyMap<Node, Observation> | undefined {
+    return this.#switchBack() ?? this.#switchToNew(inUse)
+  }
+
+  #switchBack(): ReadonlyMap<Node, Observation> | undefined {
+    if (this.#provisional === undefined) return undefined
+    const { former, silent } = this.#provisional
+    const answering = this.#members.nodes.filter(node => node.reachable && this.#answers.has(node))
+    const answers = new Map(answering.map(node => [node, this.#answers.get(node)!]))
+    const witness = silent.find(node => answers.get(node)?.system === former)
+    if (witness === undefined) return undefined
+    this.#objections.set(witness, this.system)
+    this.#provisional = undefined
+    this.system = former
+    return answers
+  }
+
+  #switchToNew(inUse: Node | undefined): ReadonlyMap<Node, Observation> | undefined {
     const { nodes } = this.#members
     const leader = nodes.find(({ definesCluster }) => definesCluster) ?? inUse
     const next = leader && this.#answers.get(leader)
@@ -64,8 +95,12 @@ export class Belonging {
       const seen = node.reachable ? this.#answers.get(node) : undefined
       const abstains = seen === undefined ? node.unanswered >= SILENT_AFTER : isMuteReplica(seen)
       if (seen?.system === next.system) answers.set(node, seen)
-      else if (!abstains || node === leader || node === inUse) return undefined
+      else if (!abstains || node === leader || node === inUse || this.#objections.get(node) === next.system) return undefined
     }
+    // A server without a volume is a new system after each of its starts.
+    const former = this.former ?? this.system
+    const silent = nodes.filter(node => !node.reachable)
+    this.#provisional = former === undefined || former === next.system || silent.length === 0 ? undefined : { former, silent }
     this.system = next.system
     return answers
   }

@@ -56,6 +56,8 @@ export class Cluster extends ClusterPositions {
   #succession = new Succession(this.nodes)
   /** Whether {@link resume} is recording the answers of all nodes. The primary is chosen after the last one. */
   #isEntering = false
+  /** Brings back what was known of the system before a provisional switch (`belonging.ts`). */
+  #restoreFormer: (() => void) | undefined
 
   constructor(nodes: readonly NodeConfig[], options: ClusterOptions = {}) {
     super(options.name ?? DEFAULT_NAME, nodes)
@@ -317,11 +319,32 @@ export class Cluster extends ClusterPositions {
     if (node === this.#succession.held?.node) this.#succession.answered(seen.sentAt)
   }
 
-  /** Starts afresh if the addresses lead to a new system. Returns whether they do. */
+  /**
+   * Returns the function that brings back what is known of the primary now. A fresh start would take a deposed primary of this
+   * system, and would not cut the connections to the other system's.
+   */
+  #saveSystem(): () => void {
+    const { primary, lineage, ancestry } = this
+    const [succession, lastPrimary, nodes] = [this.#succession, this.#lastPrimary, [...this.nodes]]
+    return () => {
+      succession.appointed = this.#succession.appointed
+      for (const node of nodes) if (!this.nodes.includes(node)) succession.leave(node)
+      this.#succession = succession
+      this.#lastPrimary = lastPrimary
+      this.primary = this.nodes.find(node => node === primary)
+      this.lineage = lineage
+      this.ancestry = ancestry
+    }
+  }
+
+  /** Starts afresh if the addresses lead to a new system, or goes on with the former one. Returns whether the system has changed. */
   #followSwitch(): boolean {
+    const { former } = this.#belonging
     const answers = this.#belonging.followSwitch(this.#lastPrimary)
     if (answers === undefined) return false
+    if (former === undefined) this.#restoreFormer = this.#saveSystem()
     this.#leaveSystem([...answers.keys()])
+    if (this.system === former) this.#restoreFormer!()
     this.resume(() => {
       for (const [node, seen] of answers) this.observe(node, seen)
     })

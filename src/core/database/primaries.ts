@@ -8,6 +8,7 @@ export class Primaries {
   readonly #warn: (message: string) => void
   #primary: Node | undefined
   #system: string | undefined
+  readonly #formerSystems = new Set<string | undefined>()
   /** Disputes that were logged: several servers could be the primary. Cleared when a primary is known. */
   #disputes = new Set<string>()
   /**
@@ -31,7 +32,12 @@ export class Primaries {
     const { primary, isContested, nodes, dispute, system } = this.#cluster
     // A primary that refuses position queries names no system, and has a line of its own.
     if (system !== this.#system && primary !== undefined && primary.refusal === undefined) {
-      if (this.#system !== undefined)
+      this.#formerSystems.add(this.#system)
+      if (this.#formerSystems.has(system))
+        this.#warn(
+          `the former system (${system}) is back, and is used from now on. It lacks the writes that ${this.#system} has taken`,
+        )
+      else if (this.#system !== undefined)
         this.#warn(`${primary.id} leads to a new system (${system}, after ${this.#system}), which is used from now on`)
       this.#system = system
     }

@@ -36,7 +36,7 @@ async function installation() {
   const log: string[] = []
   const logger = { warn: (line: string) => log.push(line) }
   const hasSwitched = () => log.some(line => line.includes('leads to a new system'))
-  return { writer, reader, hasSwitched, config: { primary: writer.url, replicas: [reader.url], logger } }
+  return { writer, reader, log, hasSwitched, config: { primary: writer.url, replicas: [reader.url], logger } }
 }
 
 test('the library follows when every address has moved, also one whose old connections stay open', async () => {
@@ -86,4 +86,29 @@ test.each(['latest', 'commit-wait'] as const)("with %s, the proxy's next client 
   await client.query(SAVE, [guarantee])
   expect((await client.query(FIND, [guarantee])).rows).toHaveLength(1)
   expect(await green.query('primary', FIND, [guarantee])).toHaveLength(1)
+})
+
+// The last test: it promotes the replica.
+test('an empty primary gets no more writes once the real replica is back', async () => {
+  const { writer, log, hasSwitched, config } = await installation()
+  const db = await tidemark({ ...config, secret: SECRET, pollTimeoutMs: 10_000, idleAfterMs: 60_000 })
+  onTestFinished(() => db.close())
+  await blue.stop('replica-1')
+  writer.move().cut()
+  await until(hasSwitched, 'the switch is logged', 30_000)
+  const client = await db.background.pool.connect()
+  onTestFinished(() => client.release())
+  await client.on('error', () => {}).query('BEGIN')
+  await client.query(SAVE, ['repaired'])
+
+  await blue.start('replica-1')
+  await until(() => /the former system .* is back/.test(log.join()), 'the switch is taken back', 30_000)
+  await expect(client.query('COMMIT')).rejects.toThrow()
+  await expect(db.session().query(SAVE, ['repaired'])).rejects.toMatchObject({ code: 'TIDEMARK_NO_PRIMARY' })
+
+  await blue.promote('replica-1')
+  await until(() => /is the primary now/.test(log.join()), 'the promoted replica takes over', 30_000)
+  await db.session().query(SAVE, ['repaired'])
+  expect(await blue.query('replica-1', FIND, ['repaired'])).toHaveLength(1)
+  expect(await green.query('primary', FIND, ['repaired'])).toEqual([])
 })
