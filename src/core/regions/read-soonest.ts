@@ -12,15 +12,15 @@ import type { OtherRegion } from './regions.js'
 
 /**
  * How long this region's answer is held back if it may lack the user's write. Another region may still give a complete
- * answer. Milliseconds.
+ * answer, and may have to open a connection first: up to ten round trips, of up to 400 ms each. Milliseconds.
  */
-const ELSEWHERE_MS = 1_000
+const ELSEWHERE_MS = 5_000
 
 interface TravellersRead<R> {
   readonly session: Session & { fork(): Session }
   readonly signal: AbortSignal | undefined
   readonly clock: Clock
-  /** The regions that have the write. */
+  /** The regions that may have the write. */
   readonly elsewhere: readonly OtherRegion[]
   /** Reads in this region. */
   readonly here: (own: Session, signal: AbortSignal) => Promise<R>
@@ -34,6 +34,8 @@ export async function readSoonest<R>({ session, signal: ended, clock, elsewhere,
   const signal = ended === undefined ? isAnswered.signal : AbortSignal.any([ended, isAnswered.signal])
   const token = session.token()
   const readIn = async (other: OtherRegion) => {
+    await other.asked()
+    if (!other.isReachable) throw new Error('this region does not answer')
     const own = other.session(token, { user, guarantee, ladder, quiet })
     const result = await there(own, signal)
     if (own.lastOutcome?.guarantee !== guarantee) throw new Error('this answer may be incomplete')

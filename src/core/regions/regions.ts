@@ -128,12 +128,16 @@ export class Regions {
     return session.arriving !== undefined || this.#missing(session) !== undefined
   }
 
-  /** The other regions that have the session's writes which are missing here, and that could serve its next read. */
+  /**
+   * The other regions that may have the session's writes which are missing here. After a start or an idle time, only
+   * `asked()` tells whether they can serve its next read.
+   */
   elsewhere(session: Session): readonly OtherRegion[] {
     const missing = this.#missing(session)
     if (missing === undefined || missing.isUnsure) return []
-    const has = (other: OtherRegion) => missing.abroad.entries.some(({ lineage }) => other.writes(lineage))
-    return this.#options.others.filter(other => other.isReachable && has(other))
+    const { others } = this.#options
+    const mayWrite = (other: OtherRegion, lineage: string) => other.writes(lineage) ?? !others.some(each => each.writes(lineage))
+    return others.filter(other => missing.abroad.entries.some(({ lineage }) => mayWrite(other, lineage)))
   }
 
   #missing(session: Session): Missing | undefined {

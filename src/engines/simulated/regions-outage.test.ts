@@ -21,6 +21,17 @@ test('after another region was down for a minute, the process asks it again', as
   expect(after.lastOutcome).toMatchObject({ guarantee: 'read-your-writes' })
 })
 
+test('a region that was down when it was last asked serves the first read of a write that does not arrive', async () => {
+  const { eu, us, read, write, pass, cutOff, heal, replication } = await twoRegions()
+  cutOff('us', 'eu')
+  replication['us to eu'].isPaused = true
+  await pass(60_000)
+  heal('us', 'eu')
+  const home = us.session()
+  await write(home, 'k', 'new')
+  expect(await read(eu.session(home.token()), 'k')).toBe('new')
+})
+
 test('a region that was never reached delays only the first request', async () => {
   const { open, write, pass, timed, cutOff } = simulatedRegions(['eu', 'us', 'ap'])
   cutOff('ap', 'eu')

@@ -1,7 +1,7 @@
 /** What a process with several regions says when it starts, and when it ends soon after. */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
 import { CREATE_REGION_TABLE } from '../../../src/engines/postgres/regions/region-table.js'
 import { type Regions, startRegions } from '../../../src/testing/index.js'
@@ -52,6 +52,23 @@ test('Tidemark.open() becomes ready', async () => {
   } finally {
     await db.close()
   }
+})
+
+test.each(['session', 'pool'])("a traveller's first read finds a write that does not arrive: %s", async how => {
+  await onEu('ALTER SUBSCRIPTION from_us DISABLE')
+  onTestFinished(() => onEu('ALTER SUBSCRIPTION from_us ENABLE'))
+  await expect.poll(() => regions.cluster('eu').query('primary', 'SELECT pid FROM pg_stat_subscription')).toEqual([{ pid: null }])
+  const open = async (region: string) => {
+    const db = await tidemark({ region, regions: await regions.addresses(region), secret: SECRET, logger })
+    onTestFinished(() => db.close())
+    return db
+  }
+  const home = (await open('us')).session()
+  await home.query('INSERT INTO photos VALUES ($1)', [how.length])
+  const session = (await open('eu')).session(home.token())
+  const find = `SELECT id FROM photos WHERE id = ${how.length}`
+  expect((await (how === 'pool' ? session.pool.query(find) : session.query(find))).rows).toHaveLength(1)
+  expect(await regions.cluster('eu').query('primary', find)).toEqual([])
 })
 
 test('a region that cannot be reached makes its travellers wait, and no write fail', async () => {

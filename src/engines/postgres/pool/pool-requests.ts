@@ -11,6 +11,7 @@ import { type Driver, type QueryInput, setPipelined, statementText } from '../dr
 import { connectTimedOut } from '../driver/driver-errors.js'
 import { isSubmittable, type Submittable } from '../driver/submittable.js'
 import type { Statements } from '../send/statements.js'
+import { mayLeaveRegion } from '../send/waits-for-catalog.js'
 import { Checkout } from './checkout.js'
 import type { CheckoutOptions } from './checkout-options.js'
 import { RoutedClient } from './routed-client.js'
@@ -58,7 +59,8 @@ export class PoolRequests {
     try {
       const opening = statements.readyFor(scope())
       if (opening !== undefined) await opening
-      if (scope() === 'primary' || this.hasOneWriter) return await this.#lendPrimary(leave)
+      const hasNoChoice = this.hasOneWriter && !mayLeaveRegion(scope(), {}, statements.executor)
+      if (scope() === 'primary' || hasNoChoice) return await this.#lendPrimary(leave)
       return this.#hasUsableNode ? this.#routedClient(leave) : await this.#tryPrimary(leave)
     } catch (error) {
       leave?.()
@@ -150,7 +152,8 @@ export class PoolRequests {
    * Statements of different users or addresses have no order to keep, and take turns.
    */
   get #keepsOrder(): boolean {
-    return this.#options.nodes().length > 1 && this.primary.pool.options.max === 1
+    const { nodes, statements } = this.#options
+    return (nodes().length > 1 || statements.executor.hasRegions) && this.primary.pool.options.max === 1
   }
 
   /** Takes the turn if it is free. So the first caller's connection is under way when his call returns. */

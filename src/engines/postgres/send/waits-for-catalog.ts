@@ -1,11 +1,11 @@
 /** Decides whether a statement waits until its names have been looked up. Normally the primary serves it meanwhile. */
-import type { Scope } from '../../../core/execution/execution-context.js'
+import { type Scope, tokenlessOf } from '../../../core/execution/execution-context.js'
 import type { Executor } from '../../../core/execution/executor.js'
 import { COMMITTED } from '../../../core/routing/write-policy.js'
 import type { QueryOptions } from '../../sql/query-options.js'
 import type { Statement } from '../statement/index.js'
 
-type Context = Pick<Executor, 'cluster' | 'ladder' | 'writePolicy' | 'commitWait'>
+type Context = Pick<Executor, 'cluster' | 'ladder' | 'writePolicy' | 'commitWait' | 'elsewhere'>
 
 /** Enough for a look-up on a server that is well. */
 const LOOK_UP_MS = 1_000
@@ -13,12 +13,18 @@ const LOOK_UP_MS = 1_000
 /** Whether knowing the statement could change more than the clean-up of its connection. */
 export function needsCatalog(scope: Scope, options: QueryOptions, context: Context): boolean {
   const hasChoice = scope !== 'primary' && (context.cluster.nodes.length > 1 || context.cluster.primary === undefined)
-  return hasChoice || catalogWaitMs(scope, options, context) > 0
+  return hasChoice || catalogWaitMs(scope, options, context) > 0 || mayLeaveRegion(scope, options, context)
+}
+
+/** This region's primary may lack a traveller's write. Another region gets only a statement that is known to be a read. */
+export function mayLeaveRegion(scope: Scope, options: QueryOptions, context: Context): boolean {
+  return typeof scope === 'object' && tokenlessOf(scope, options) === undefined && (context.elsewhere(scope)?.length ?? 0) > 0
 }
 
 /** Whether this is a read that the primary cannot or must not serve in the meantime. */
 export function waitsForCatalog({ kind, hint }: Statement, scope: Scope, options: QueryOptions, context: Context): boolean {
   if (kind !== 'read') return false
+  if (mayLeaveRegion(scope, options, context)) return true
   const ladder = options.ladder ?? (typeof scope === 'object' ? scope.ladder : undefined) ?? context.ladder
   const isForReplicas = options.on === 'replica' || hint === 'replica' || !ladder.some(rung => rung.fallback || rung.isAnyWay)
   return isForReplicas || context.cluster.primary?.reachable !== true
