@@ -35,6 +35,17 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
     ],
     ['skips-beside-0-2-0', 'oldServers !== undefined', 'false', missed('beside release 0.2.0, for which no replica is skipped')],
   ]),
+  ...mutantsOf('src/core/in-sync/awaited-replicas.ts', [
+    [
+      'skips-an-unknown-replica',
+      'nodes.some(node => this.#choice.keyOf(node) === key && holds(node))',
+      'nodes.every(node => this.#choice.keyOf(node) !== key || holds(node))',
+      [
+        'src/engines/simulated/in-sync.test.ts',
+        'a process that has never seen a replica pays the bound alone if it does not list it',
+      ],
+    ],
+  ]),
   ...mutantsOf('src/core/in-sync/read-lease.ts', [
     ['leases-never-end', 'isWithin(LEASE_MS, this.#looked, now)', 'true', missed('by a reader that cannot look')],
     ['renews-a-lapsed-lease', 'this.at(now)', 'this.#admission', missed('when an entry has come and gone between two looks')],

@@ -30,7 +30,12 @@ export async function changeMembers(
   }
 }
 
-/** Takes a standby off the list of one router for a while. As {@link changeMembers}, it does nothing during a change of roles. */
+/**
+ * Takes a standby off the list of one router for a while. As {@link changeMembers}, it does nothing during a change of roles.
+ *
+ * In half of the cases the router's entry of commit wait ignores what others read from, as an older release's does. Its writes
+ * then skip a replica that is well, which tests the readers' leases hardest.
+ */
 export async function unlist(
   id: string,
   router: SimWorld['routers'][number],
@@ -40,6 +45,8 @@ export async function unlist(
 ): Promise<void> {
   if (world.changingMembers || world.changingRoles) return
   happens(router.id, id)
+  const choice = router.running?.db.core.executor.context.inSync?.choice
+  if (choice !== undefined && ms % 2 === 0) choice.entry = choice.entry.bind(choice, [])
   await router.removeNode(id).catch(error => {
     if (!(error instanceof ConfigurationError)) throw error
   })

@@ -75,6 +75,12 @@ function testInSync(cluster: () => Cluster, open: Open): void {
     await workUntil(writer, reader, 'the replica is back', isBack)
   })
 
+  test('a process that lists only the primary pays the bound, and says why', async () => {
+    const [web, job] = [await start(), await start({ nodes: [cluster().url('primary')] })]
+    const pays = () => /does not list or cannot reach/.test(job.last.log) && !job.last.reached
+    await workUntil(job, web, 'the job pays, and the replica serves', () => pays() && web.last.reason === undefined)
+  })
+
   test('switched off, the primary serves, and no write waits', async () => {
     const off = await start({ useReplicas: false })
     await workUntil(off, off, 'the dry run', () => {

@@ -1,9 +1,10 @@
 /** Commit wait between two instances that share nothing. `test/postgres/commit-wait.test.ts` has what is the same for all engines. */
 
 import { once } from 'node:events'
-import type { Connection } from 'mysql2/promise'
-import { expect, test } from 'vitest'
+import { type Connection, createConnection } from 'mysql2/promise'
+import { expect, onTestFinished, test } from 'vitest'
 import type { Tidemark } from '../../src/engines/mysql/index.js'
+import { showText, takeSlot } from '../../src/engines/mysql/server/entries.js'
 import { COMMITTED } from '../../src/index.js'
 import { until } from '../support/database.js'
 import { describeEachFlavor } from '../support/mysql-flavors.js'
@@ -112,12 +113,17 @@ describeEachFlavor('commit wait', flavor => {
   })
 
   test('db.status() and tidemark status name the connection that keeps a replica out', async () => {
-    const nodes = [kit.cluster.url('primary')]
-    const both = [await open(), await open(200, { nodes })] as const
+    const other = await createConnection(kit.cluster.url('primary'))
+    onTestFinished(() => other.end())
+    const ask = async (sql: string) => (await other.query(sql))[0] as never
+    await showText(ask, undefined, 'tidemark cw 200 /')
+    await takeSlot(ask)
+    await ask('SET SESSION wait_timeout = DEFAULT')
+    const db = await open()
     await expect
-      .poll(() => statusFindings(kit.cluster.urls, both), { timeout: 30_000 })
+      .poll(() => statusFindings(kit.cluster.urls, [db]), { timeout: 30_000 })
       .toMatch(/is out of sync.*\(connection \d+.*other processes find it healthy/)
-    const outOfSync = () => Promise.all(both.map(db => db.wake())).then(() => both[0].status()[1]!.outOfSync)
+    const outOfSync = () => db.wake().then(() => db.status()[1]!.outOfSync)
     await expect
       .poll(outOfSync, { timeout: 30_000 })
       .toEqual({ reason: 'not-waited-for', because: expect.stringMatching(/connection \d+/) })

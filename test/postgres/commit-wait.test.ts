@@ -303,8 +303,10 @@ test('a bound that makes no sense is refused, and so is the guarantee where writ
 })
 
 test('db.status() and tidemark status name the connection that keeps a replica out', async () => {
-  const nodes = [cluster.url('primary')]
-  const both = [await openForTest({}), await openForTest({ nodes })] as const
+  const other = new pg.Client({ connectionString: cluster.url('primary'), application_name: `tidemark cw ${BOUND_MS} /` })
+  onTestFinished(() => other.end())
+  await other.connect()
+  const both = [await openForTest({}), { wake: async () => void (await other.query('SELECT 1')) }] as const
   await expect
     .poll(() => statusFindings(cluster.urls, both), { timeout: 30_000 })
     .toMatch(/is out of sync.*\(backend \d+.*other processes find it healthy/)

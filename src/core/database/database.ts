@@ -134,14 +134,14 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     })
     const { authority } = engine
     this.#authority = authority && followAuthority(authority, this, this.#monitor, pollTimeoutMs)
-    this.executor = this.#createExecutor()
+    this.executor = this.#createExecutor(isAbroad)
   }
 
   get #inSync() {
     return this.executor.context.inSync
   }
 
-  #createExecutor(): Executor<L, N> {
+  #createExecutor(isAbroad: boolean): Executor<L, N> {
     const { clock, cluster } = this
     const router = new Router(cluster, this.#waitingRoom, clock)
     const connected = () => this.#regions
@@ -167,7 +167,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
         return ladder()
       },
       writePolicy: this.writePolicy,
-      ...commitWaitParts(this.#config, this.#engine.entries, this.#byNode, parts),
+      ...(!isAbroad && commitWaitParts(this.#config, this.#engine.entries, this.#byNode, parts)),
       onFullPool: error => explainFullPool(error, this.executor.commitWait, this.#warnOfRequest),
       get useReplicas() {
         return usesReplicas()

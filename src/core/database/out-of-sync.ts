@@ -51,7 +51,9 @@ export function syncTeller(inSync: InSync, cluster: Cluster, clock: Clock, log: 
     if (warning === undefined) log.info(relief)
     else log.warn(warning)
   }
+  const tellOfUnknown = unknownReplicaTeller(inSync, clock, log)
   return (): void => {
+    tellOfUnknown()
     const own = cluster.nodes.length > 1 || inSync.failure !== undefined ? ownProblem(inSync) : undefined
     if (own !== undefined || inSync.hasTerm)
       tell(inSync, own && String(inSync.isHidden), own, 'commit wait shows its entry again')
@@ -67,6 +69,24 @@ export function syncTeller(inSync: InSync, cluster: Cluster, clock: Clock, log: 
   }
 }
 
+/** After a replica's restart, the others name its old incarnation for a moment. So only a lasting difference is told. */
+function unknownReplicaTeller(inSync: InSync, clock: Clock, log: Pick<OperatorLog, 'info' | 'warn'>): () => void {
+  let since: number | undefined
+  let isTold = false
+  return () => {
+    const reader = inSync.choice.readerOfUnknown(inSync.others)
+    since = reader === undefined ? undefined : (since ?? clock.now())
+    const isLasting = since !== undefined && clock.now() - since >= DIFFERENCE_MS
+    if (isLasting === isTold) return
+    isTold = isLasting
+    if (reader === undefined) log.info('this process knows every replica that others read from again')
+    else
+      log.warn(
+        `commit wait holds each write for the whole ${inSync.boundMs} ms, because another process (${reader.by}) reads from a replica that this one does not list or cannot reach. List that replica here, or repair the connection`,
+      )
+  }
+}
+
 function ownProblem({ failure, isHidden }: InSync): string | undefined {
   const cost = 'So its writes wait for every replica, also for a dead one'
   if (isHidden)
@@ -76,9 +96,9 @@ function ownProblem({ failure, isHidden }: InSync): string | undefined {
 }
 
 const ADVICE: Readonly<Record<OutOfSync['reason'], string>> = {
-  unusable: 'Writes stop waiting for it, and it returns by itself',
+  unusable: 'Writes stop waiting for it unless other processes read from it, and it returns by itself',
   lagging: 'Writes stop waiting for it. Look for paused replay, a long query on it, or a broken connection to its primary',
-  'not-waited-for': 'It serves few reads until every process lists it and reaches it',
+  'not-waited-for': 'It serves few reads until every process waits for it',
 }
 
 function warningOf(node: Node, out: OutOfSync | undefined, inSync: InSync): string | undefined {

@@ -18,6 +18,9 @@
  * the other entries read from, with their bounds. Each process shows its entry before it looks, so of two new ones, one sees
  * the other. A process that can show no entry stays in this state, and so do all while release 0.2.0 shows one.
  *
+ * **In another region a process shows no entry.** The argument needs the entries of those that hold writes or admit replicas.
+ * There it does neither: its reads have a token's fence, and it writes only rows of positions, which no such read looks for.
+ *
  * **Known limit.** A new writer cannot see a reader whose entry has just ended with its connection. That reader's positions
  * count for one more bound. It can miss the write if it also has a replica or a greater bound that the writer lacks.
  */
@@ -199,7 +202,8 @@ export class InSync {
   async #show(primary: Node): Promise<boolean> {
     const { board, clock, cluster, pollTimeoutMs } = this.#context
     const sent = momentOf(clock)
-    const entry = this.choice.entry(this.others)
+    // Entries from before an idle time may name incarnations that have ended. Each would cost the writes of a lease the bound.
+    const entry = this.choice.entry(this.hasTerm ? this.others : [])
     // A new writer trusts what the entry reads from, as soon as it stands.
     const admitted = [...(this.lease.at(sent)?.incarnations.keys() ?? [])]
     if (!admitted.every(node => entry.readsFrom.includes(this.choice.keyOf(node)))) this.lease.end()

@@ -1,4 +1,11 @@
-/** Chooses the replicas that this process names in its entry. Any choice is safe. */
+/**
+ * Chooses the replicas that this process names in its entry. Any choice is safe: a write waits for the whole bound if it
+ * cannot see a named replica (`awaited-replicas.ts`).
+ *
+ * A replica that one entry leaves out is lost to all readers. So an entry names the replicas that *any* process reads from,
+ * unless this process has found fault with one. A process that does not list or reach a replica then pays the bound alone.
+ * Only `readsFrom` is taken over, never `waitsFor`: two entries would keep a dead replica's key alive for each other.
+ */
 import type { Node } from '../cluster/node.js'
 import { ALL_SERVERS, type Entry, type EntryBoard, keyOf, MAX_SERVERS, type OtherEntry } from './entry.js'
 import { type HealthContext, ReplicaHealth } from './replica-health.js'
@@ -42,29 +49,42 @@ export class ReplicaChoice {
     return this.#judged.get(node) !== before
   }
 
-  /** A process that reads from no replica waits only for those that others read from. */
   entry(others: readonly OtherEntry[]): Entry {
     const { cluster, readsFromReplicas } = this.#context
-    const keysOf = (nodes: readonly Node[]) => [...new Set(nodes.map(node => this.keyOf(node)))].sort()
-    const healthy = cluster.nodes.filter(node => this.#isHealthy(node))
+    const healthy = this.#keysOf(cluster.nodes.filter(node => this.#isHealthy(node)))
+    const faulty = this.#keysOf(cluster.nodes.filter(node => this.#isFaulty(node)))
     const read = readsFromReplicas ? healthy : []
-    const isKept = (node: Node) =>
-      read.includes(node) || (healthy.includes(node) && this.#isInUse(node, others)) || this.isCutOff(node, others)
-    const waitsFor = keysOf(cluster.nodes.filter(isKept)).slice(0, MAX_SERVERS)
-    return { boundMs: this.#boundMs, waitsFor, readsFrom: keysOf(read).filter(key => waitsFor.includes(key)) }
+    const taken = others.flatMap(keysReadBy).filter(key => healthy.includes(key) || !faulty.includes(key))
+    // Sorted, so that all processes keep the same ones if there are too many.
+    const waitsFor = [...new Set([...read, ...taken])].sort().slice(0, MAX_SERVERS)
+    return { boundMs: this.#boundMs, waitsFor, readsFrom: waitsFor.filter(key => read.includes(key)) }
   }
 
   /** Whether only this process cannot use the replica. It then pays the bound, and the others keep their replica. */
   isCutOff(node: Node, others: readonly OtherEntry[]): boolean {
-    const trouble = this.health.troubleOf(node)
-    return trouble?.reason === 'unusable' && this.#context.clock.now() - trouble.since >= AGREED_MS && this.#isInUse(node, others)
+    return !node.usable && this.entry(others).waitsFor.includes(this.keyOf(node))
   }
 
-  #isInUse(node: Node, others: readonly OtherEntry[]): boolean {
-    return others.some(({ readsFrom }) => readsFrom.includes(this.keyOf(node)))
+  /** A process that reads from a replica which this one does not list, or has not reached in its present incarnation. */
+  readerOfUnknown(others: readonly OtherEntry[]): OtherEntry | undefined {
+    const known = this.#keysOf(this.#context.cluster.nodes)
+    return others.find(other => keysReadBy(other).some(key => !known.includes(key)))
+  }
+
+  #keysOf(nodes: readonly Node[]): string[] {
+    return nodes.map(node => this.keyOf(node))
+  }
+
+  /** Lag counts whatever the others read from: a process that does not write times no commits. */
+  #isFaulty(node: Node): boolean {
+    const trouble = this.health.troubleOf(node)
+    return trouble !== undefined && (trouble.reason === 'lagging' || this.#context.clock.now() - trouble.since < AGREED_MS)
   }
 
   #isHealthy(node: Node): boolean {
     return node.usable && (node.role === 'replica' || node.balanced) && this.health.troubleOf(node) === undefined
   }
 }
+
+/** None for an entry that is not understood. It keeps every replica out, so waiting would help no reader. */
+const keysReadBy = ({ readsFrom, waitsFor }: Entry) => readsFrom.filter(key => waitsFor.includes(key))

@@ -14,10 +14,8 @@ import type { Clock } from '../support/clock.js'
 
 /** A replica leaves when it has been late for this long. One that cannot be used leaves at once. */
 const LEAVE_MS = 500
-/** It returns after this time without trouble. The time doubles whenever it leaves again within `SETTLED_MS`. */
+/** It returns when it has given no reason to leave for this long. A longer time would let recurring stalls keep it out for good. */
 const RETURN_MS = 3_000
-const MAX_RETURN_MS = 24_000
-const SETTLED_MS = 10_000
 
 export interface Trouble {
   readonly reason: 'unusable' | 'lagging'
@@ -30,8 +28,6 @@ interface Health {
   late?: { readonly since: number; readonly position: Position } | undefined
   isAsked?: boolean
   troubledAt: number
-  returnedAt: number
-  returnMs: number
 }
 
 export interface HealthContext {
@@ -62,15 +58,12 @@ export class ReplicaHealth {
     const { late, trouble } = health
     const now = this.#context.clock.now()
     const isLate = late !== undefined && this.#lacks(node, late.position)
-    if (!node.usable || (isLate && (trouble !== undefined || node.observedAt - late.since >= LEAVE_MS))) {
+    if (!node.usable || (isLate && node.observedAt - late.since >= LEAVE_MS)) {
       const reason = node.usable ? 'lagging' : 'unusable'
-      if (trouble === undefined)
-        health.returnMs = now - health.returnedAt < SETTLED_MS ? Math.min(MAX_RETURN_MS, 2 * health.returnMs) : RETURN_MS
       if (trouble?.reason !== reason) health.trouble = { reason, since: now }
       health.troubledAt = now
-    } else if (trouble !== undefined && now - health.troubledAt >= health.returnMs) {
+    } else if (trouble !== undefined && now - health.troubledAt >= RETURN_MS) {
       health.trouble = health.late = undefined
-      health.returnedAt = now
     }
   }
 
@@ -105,8 +98,7 @@ export class ReplicaHealth {
   }
 
   #of(node: Node): Health {
-    const never = Number.NEGATIVE_INFINITY
-    if (!this.#known.has(node)) this.#known.set(node, { troubledAt: never, returnedAt: never, returnMs: RETURN_MS })
+    if (!this.#known.has(node)) this.#known.set(node, { troubledAt: Number.NEGATIVE_INFINITY })
     return this.#known.get(node)!
   }
 }

@@ -1,7 +1,9 @@
 /** In-sync replicas on virtual time. The primary is `a`, and the replicas are `b` and `c`. */
-import { describe, expect, test, vi } from 'vitest'
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { simulatedRegions } from '../../../test/engines/regions-kit.js'
 import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
 import { LEASE_MS } from '../../core/in-sync/entry.js'
+import { ReplicaChoice } from '../../core/in-sync/replica-choice.js'
 import { primary } from '../../core/routing/primary.js'
 import { replica } from '../../core/routing/replica.js'
 import { SimulatedCluster } from './cluster.js'
@@ -61,6 +63,15 @@ function stage(shared: Partial<SimulatedDatabaseConfig> = {}) {
   return { ...world, start, work, delayLooks }
 }
 
+/** Entries name only their process's own replicas, as an older release's do. Returns the function that ends this. */
+function ignoreOtherReaders(): () => void {
+  const { entry } = ReplicaChoice.prototype
+  const spy = vi.spyOn(ReplicaChoice.prototype, 'entry').mockImplementation(function (this: ReplicaChoice) {
+    return entry.call(this, [])
+  })
+  return () => spy.mockRestore()
+}
+
 const quick = expect.toSatisfy((ms: number) => ms < 20)
 const wholeBound = expect.closeTo(105, -0.5)
 
@@ -96,6 +107,24 @@ describe('a replica stops costing writes, and returns by itself', () => {
     expect(await work(500, writer, reader)).toEqual({ heldMs: quick, nodes: 'c' })
   })
 
+  test('after each of many stalls, also if it is late for a moment in between', async () => {
+    const { cluster, start, work } = stage()
+    const db = await start('writer', 'ab')
+    const stall = async (ms: number) => {
+      cluster.pauseReplay('b')
+      await work(ms, db, db)
+      cluster.resumeReplay('b')
+    }
+    for (let round = 0; round < 4; round++) {
+      await stall(1_500)
+      expect(db.outOfSync()).toEqual({ b: 'lagging' })
+      await work(2_000, db, db)
+      await stall(300)
+      await work(1_500, db, db)
+      expect(db.outOfSync()).toEqual({})
+    }
+  })
+
   test('replicas that stay beyond the bound stay out, and replicas within it stay in', async () => {
     const { cluster, start, work } = stage()
     const db = await start('writer')
@@ -117,7 +146,60 @@ test('a process that is cut off from a replica pays the bound, and the others ke
   expect(writer.lines).toContainEqual(expect.stringContaining('other processes still read from it'))
 })
 
-test.each(['idle', 'frozen'])('a process that lacks a replica keeps it out, but not when it is %s', async how => {
+describe('a process that has never seen a replica', () => {
+  test.each([
+    ['does not list it', 'a'],
+    ['cannot reach it', 'ab'],
+  ])('pays the bound alone if it %s', async (_, ids) => {
+    const { cluster, start, work } = stage()
+    cluster.delayReplay('b', 30)
+    cluster.cut('job', 'b')
+    const [web, job] = [await start('web', 'ab'), await start('job', ids)]
+    await work(7_500, job, web)
+    expect(await work(500, job, web)).toEqual({ heldMs: wholeBound, nodes: 'b' })
+    expect(await work(500, web, web)).toEqual({ heldMs: expect.closeTo(35, -1), nodes: 'b' })
+    expect([web.outOfSync(), web.lines]).toEqual([{}, []])
+    expect(job.lines.filter(line => line.includes('does not list or cannot reach'))).toHaveLength(1)
+  })
+
+  test('stops paying when the replica dies, also beside another such process', async () => {
+    const { cluster, start, work } = stage()
+    const [web, job] = [await start('web', 'ab'), await start('job', 'a'), await start('other job', 'a')]
+    await work(SETTLED_MS, job, web)
+    cluster.crash('b')
+    await work(4_500, job, web)
+    expect((await work(500, job, web)).heldMs).toEqual(quick)
+  })
+})
+
+test('a process that wakes does not wait for an incarnation that has ended meanwhile', async () => {
+  const { cluster, pass, start, work } = stage()
+  const [web, job] = [await start('web', 'ab'), await start('job', 'ab', { idleAfterMs: 1_000 })]
+  await pass(5_000)
+  cluster.crash('b')
+  cluster.restart('b')
+  await work(6_000, web, web)
+  await job.write()
+  await pass(SETTLED_MS / 4)
+  expect(await job.write()).toEqual(quick)
+})
+
+test('in another region a process shows no entry, and warns of none', async () => {
+  const { clusters, open, pass, read, write } = simulatedRegions(['eu', 'us'])
+  const lines: string[] = []
+  const config = { guarantee: 'commit-wait', logger: { warn: (line: string) => lines.push(line) } } as const
+  const [eu, us] = [await open('eu', config), await open('us', config)]
+  const home = eu.session()
+  await write(home, 'k', 'new')
+  for (const guarantee of ['read-your-writes', 'commit-wait'] as const)
+    expect(await read(us.session(home.token(), { guarantee }), 'k')).toBe('new')
+  await pass(SETTLED_MS)
+  expect([...clusters.eu.primary!.backends].filter(({ entry }) => entry !== undefined)).toHaveLength(1)
+  expect(lines).toEqual([])
+})
+
+test.each(['idle', 'frozen'])('an entry that lacks a replica keeps it out, but not when its process is %s', async how => {
+  onTestFinished(ignoreOtherReaders())
   const { start, work } = stage()
   const [short, db] = [await start('short', 'ab', { idleAfterMs: how === 'idle' ? 1_000 : 60_000 }), await start('reader')]
   expect(await work(7_500, short, db)).toEqual({ heldMs: quick, nodes: expect.stringContaining('b') })
@@ -196,6 +278,9 @@ describe('switched off', () => {
 
 /** Each schedule aims at one rule. The bound is long, so the reader's position from before the write is young throughout. */
 describe('no write is missed', () => {
+  // The rules hold for any choice of replicas. This one lets a writer skip a replica that a reader uses.
+  beforeEach(ignoreOtherReaders)
+
   async function withReader() {
     const world = stage({ commitWaitMs: 10_000 })
     const reader = await world.start('reader', 'ab')

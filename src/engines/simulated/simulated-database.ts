@@ -79,10 +79,13 @@ export class SimulatedDatabase {
     const specs = config.nodes ?? cluster.ids.map(id => ({ id, region: cluster.server(id).region }))
     cluster.place(config.from, config.region)
     const logger = { warn: (message: string) => cluster.simulation.note(message) }
-    const database = new Database<SimulatedLease, SimulatedNodeSpec, SimulatedNode>(simulatedEngine(cluster, config), specs, {
-      logger,
-      ...config,
-    })
+    const engine = simulatedEngine(cluster, config)
+    const database = new Database<SimulatedLease, SimulatedNodeSpec, SimulatedNode>(
+      engine,
+      specs,
+      { logger, ...config },
+      isAbroad,
+    )
     if (config.store !== undefined) database.keepPositionsIn(config.store)
     this.#database = database
     this.#config = config

@@ -43,7 +43,7 @@ export function keptOut(shown: readonly ShownEntry[], incarnation: string, serve
       found: `is out of sync: the writes of a process do not wait for it (${other.by} on the primary)`,
       why: 'it serves reads with commit wait only while it has every commit',
       advice: isWanted
-        ? 'other processes find it healthy. Check that this one lists it and reaches it'
+        ? 'other processes find it healthy. The log of this one says whether it finds the replica slow, or cannot reach it'
         : `check that it lags by less than ${other.boundMs} ms, and that the processes list it and reach it`,
     },
   ]
