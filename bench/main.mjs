@@ -6,6 +6,7 @@ const BENCHMARKS = {
   outage: () => import('./outage.mjs'),
   overhead: engine => import(engine === 'mysql' ? './mysql-overhead.mjs' : './overhead.mjs'),
   latest: () => import('./latest.mjs'),
+  entries: () => import('./entries.mjs'),
   callers: () => import('./callers.mjs'),
   proxy: () => import('./proxy.mjs'),
   clients: () => import('./clients.mjs'),
@@ -28,6 +29,7 @@ Benchmarks:
   outage    Write times, failed and stale pages while a replica dies, returns, lags and recovers (on Linux)
   overhead  What Tidemark costs over the driver's own pool
   latest    The replicas' share of reads with the guarantee latest, under steady writes (on Linux)
+  entries   The primary's CPU for the entries of commit wait, by its number of connections (on Linux)
   callers   The replicas' shares with commit wait, for callers that send every tenth read to the primary
   proxy     What tidemark proxy costs, against PgBouncer and pgpool-II, and its memory (on Linux)
   clients   Django, Rails, JDBC and others through two proxies: missed writes, and the replicas' share

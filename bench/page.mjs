@@ -5,6 +5,7 @@
 //   npm run --silent bench -- outage --json > docs/data/outage.json
 //   npm run --silent bench -- overhead --rounds 7 --json > docs/data/overhead.json
 //   npm run --silent bench -- overhead --engine mysql --rounds 7 --json > docs/data/overhead-mysql.json
+//   npm run --silent bench -- entries --json > docs/data/entries.json
 //   npm run --silent bench -- latest --json > docs/data/latest.json
 //   npm run --silent bench -- proxy --json > docs/data/proxy.json
 //   npm run --silent bench -- clients --json > docs/data/clients.json
@@ -13,7 +14,7 @@ import { fileURLToPath } from 'node:url'
 import { tables as latestTables } from './latest/tables.mjs'
 import { picture as outagePicture } from './outage/picture.mjs'
 import { tables as outageTables } from './outage/tables.mjs'
-import { overhead, where, withBlock } from './page/blocks.mjs'
+import { entries, overhead, where, withBlock } from './page/blocks.mjs'
 import { clientsTable, proxyTables } from './proxy/tables.mjs'
 import { picture as reliefPicture } from './relief/picture.mjs'
 import { headline, tables as reliefTables } from './relief/tables.mjs'
@@ -28,6 +29,7 @@ const TABLES = {
   outage: result => `${outageImage('pictures')}\n\n${outageTables(result)}`,
   overhead,
   'overhead-mysql': overhead,
+  entries,
   latest: latestTables,
   proxy: proxyTables,
   clients: clientsTable,

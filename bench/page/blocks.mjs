@@ -1,5 +1,5 @@
 // The measured parts of docs/performance.md and of the README, as Markdown.
-import { ratio, table, withRange } from '../markdown.mjs'
+import { count, milliseconds, percent, ratio, table, withRange } from '../markdown.mjs'
 
 /** The line under a table. */
 export function where({ machine: { cpu, cores, node, postgres, mysql } }, file) {
@@ -29,6 +29,18 @@ export function overhead({ ratios }) {
       Object.entries(ratios).map(([path, results]) => [PATHS[path] ?? path, ...cellsOf(results[count])]),
     )
   return inFlight.map(tableOf).join('\n\n')
+}
+
+export function entries({ rows }) {
+  const fleets = [50, 100]
+  return table(
+    ['Connections', 'CPU for one query, ms', ...fleets.map(processes => `Of a core, ${processes} processes`)],
+    rows.map(({ connections, cpuMs, range }) => [
+      count(connections),
+      withRange(milliseconds, cpuMs, range),
+      ...fleets.map(processes => percent((processes * cpuMs) / 1_000)),
+    ]),
+  )
 }
 
 /** Returns the page with `text` between the comments `<!-- name -->` and `<!-- /name -->`. */

@@ -37,11 +37,14 @@ export function watchAllChildren(pid) {
   return () => total() - before
 }
 
+/** The exact CPU time of a process with one thread, in microseconds. */
+export const runUsOf = pid => Number.parseInt(readFileSync(`/proc/${pid}/schedstat`, 'utf8'), 10) / 1_000
+
 function runTimes(pid) {
   const times = new Map()
   for (const child of childrenOf(pid)) {
     try {
-      times.set(child, Number.parseInt(readFileSync(`/proc/${child}/schedstat`, 'utf8'), 10) / 1_000)
+      times.set(child, runUsOf(child))
     } catch {
       // It has just ended.
     }
