@@ -2,7 +2,7 @@
 import type { Connection, ResultSetHeader } from 'mysql2'
 import type { Lease as EngineLease } from '../../../core/execution/engine.js'
 import type { Position } from '../../../core/position/position.js'
-import { breaksConnection, isReadOnlyServer, isServerError } from '../driver/driver-errors.js'
+import { breaksConnection, isInterrupted, isReadOnlyServer, isServerError } from '../driver/driver-errors.js'
 import { type Answer, answerTo, type Request } from '../driver/request.js'
 import { AUTOCOMMIT, IN_TRANSACTION } from '../driver/server-status.js'
 import type { Wire } from '../driver/wire.js'
@@ -88,10 +88,25 @@ export class PooledLease implements Lease {
   }
 
   send(request: Request): Promise<Answer> {
-    return answerTo(request, this.connection, this.#note)
+    return answerTo(request, this.connection, this.#onAnswer)
   }
 
-  readonly #note = ({ error, rows, fields }: Answer): void => {
+  /**
+   * When MySQL shuts down, some statements end with the error of KILL QUERY. A killed read must not run again, but the read
+   * of a stopping replica must. A ping tells them apart: only the shutdown also ends the connection.
+   */
+  readonly #onAnswer = (answer: Answer): Answer | Promise<Answer> => {
+    this.#note(answer)
+    if (answer.error === undefined || this.writes !== undefined || !isInterrupted(answer.error)) return answer
+    return new Promise(resolve => {
+      this.connection.ping(error => {
+        if (error) this.#note({ error })
+        resolve(error ? { error } : answer)
+      })
+    })
+  }
+
+  #note({ error, rows, fields }: Answer): void {
     if (error !== undefined) this.#traces.hasId = true
     if (error !== undefined && breaksConnection(error)) this.wire.isBroken = true
     // As in mysql2's pool: the address may lead to a new primary by now.

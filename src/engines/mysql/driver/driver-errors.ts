@@ -12,6 +12,8 @@ interface DriverError {
 const FULL = new Set([1040, 1203, 1226])
 /** The server shuts down, or ends the connection. */
 const ENDING = new Set([1053, 1152, 1184, 1927, 4031])
+/** The statement, or its sort, was interrupted: by KILL QUERY, or because the server shuts down. */
+const INTERRUPTED = new Set([1028, 1317])
 /** The server, or this connection, takes no writes. */
 const READ_ONLY = new Set([1290, 1792, 1836])
 /** A lock was not free in time. On a replica, the applier holds it. */
@@ -36,6 +38,7 @@ export function errnoOf(error: unknown): number {
 
 export const isServerError = (error: unknown): boolean => errnoOf(error) > 0
 export const isMissingTable = (error: unknown): boolean => errnoOf(error) === 1146
+export const isInterrupted = (error: unknown): boolean => INTERRUPTED.has(errnoOf(error))
 export const isFull = (error: unknown): boolean => FULL.has(errnoOf(error))
 export const isReadOnlyError = (error: unknown): boolean => READ_ONLY.has(errnoOf(error))
 export const isReadOnlyServer = (error: unknown): boolean => isReadOnlyError(error) && errnoOf(error) !== 1792

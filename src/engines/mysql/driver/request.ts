@@ -36,14 +36,14 @@ export function requestOf(method: 'query' | 'execute', input: string | QueryOpti
   }
 }
 
-/** Sends a request, and shows the answer to `note` first. Never rejects, also if the driver throws for a value. */
-export function answerTo(request: Request, connection: Connection, note: (answer: Answer) => void): Promise<Answer> {
+/** Sends a request, and resolves to what `note` makes of the answer. Never rejects, also if the driver throws for a value. */
+export function answerTo(
+  request: Request,
+  connection: Connection,
+  note: (answer: Answer) => Answer | Promise<Answer>,
+): Promise<Answer> {
   return new Promise(resolve => {
-    const done: Done = (error, rows, fields) => {
-      const answer = error ? { error } : { rows, fields }
-      note(answer)
-      resolve(answer)
-    }
+    const done: Done = (error, rows, fields) => resolve(note(error ? { error } : { rows, fields }))
     try {
       request.send(connection, done)
     } catch (error) {
