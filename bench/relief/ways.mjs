@@ -79,7 +79,14 @@ function remoteApply([primary, ...replicas], { maxWrites = POOL.max } = {}) {
 }
 
 async function library([primary, ...replicas], options) {
-  const db = await tidemark({ primary, replicas, pool: POOL, idleAfterMs: IDLE_AFTER_MS, ...options })
+  const db = await tidemark({
+    primary,
+    replicas,
+    pool: POOL,
+    connectTimeoutMs: CONNECT_MS,
+    idleAfterMs: IDLE_AFTER_MS,
+    ...options,
+  })
   const access = accessBy(db.pool)
   return { db, pool: db.pool, serve: (_, page) => page(access), close: () => db.close() }
 }

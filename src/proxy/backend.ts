@@ -1,4 +1,5 @@
 /** Everything between clients that have logged in and the servers. */
+
 import { LRUCache } from 'lru-cache'
 import { Database } from '../core/database/database.js'
 import { DATABASE_DEFAULTS } from '../core/database/database-config.js'
@@ -17,6 +18,7 @@ import { nodeSpecs } from '../engines/postgres/node-specs.js'
 import { postgresEngine } from '../engines/postgres/postgres-engine.js'
 import { statusOf } from '../engines/postgres/server/status.js'
 import { loadParser } from '../engines/postgres/statement/index.js'
+import { connectLimitOf } from '../engines/sql/config.js'
 import { Catalogs } from './backend/catalogs.js'
 import { Connector, type ProxyDatabase } from './backend/connector.js'
 import type { Context } from './backend/context.js'
@@ -115,8 +117,8 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   const engine = postgresEngine(driver, systemClock, config, undefined, () => catalogs.main.classifier.invalidate())
   const database: ProxyDatabase = new Database(proxyEngine(engine, parts), specs, config)
   const catalogs: Catalogs = new Catalogs(database, driver, config.latestByTable === true, catalogConnections)
-  const connector = new Connector(database, connectTimeoutMs, () => catalogs.connections.makeRoom())
-  const secrets = new Secrets(database, connectTimeoutMs)
+  const connector = new Connector(database, connectLimitOf(config), () => catalogs.connections.makeRoom())
+  const secrets = new Secrets(database, connectLimitOf(config))
   const servers = new ServerList(database, specs, driver, connectTimeoutMs)
   const stopWatching = watchUnusedReplicas(database, unusedReplicasMs)
   const statements = new LRUCache<string, PrimaryStatements>({ max: MAX_LOGINS, memoMethod: () => new PrimaryStatements() })

@@ -53,6 +53,8 @@ export class Cluster extends ClusterPositions {
   #lastPrimary: Node | undefined
   /** Why none of the servers that take writes is used as the primary. `undefined`: one is used, or none takes writes. */
   dispute: string | undefined
+  /** @internal Called when a request has waited for a connection to the primary, and waits on. `Database` sets this function. */
+  onLongWait: (waitedMs: number) => void = () => {}
   #succession = new Succession(this.nodes)
   /** Whether {@link resume} is recording the answers of all nodes. The primary is chosen after the last one. */
   #isEntering = false

@@ -11,7 +11,7 @@
  * - Otherwise: every `pollIntervalMs`.
  *
  * A node that does not answer counts as unreachable. It is still asked again and again, and is used again after its
- * first answer.
+ * first answer. That only routes: a silent primary still gets the requests that no other server can serve.
  *
  * **All nodes are polled, or none.** After a rest, polling begins only with `start`. A process that polled just the
  * standbys would see a promotion, and miss that the primary was silent. Then the old primary's next answer would make the
@@ -25,7 +25,7 @@
 import { publish } from '../events/events.js'
 import type { Observation, Probe } from '../position/lineage.js'
 import type { Clock, Timer } from '../support/clock.js'
-import { freezeDetector } from '../support/freeze-detector.js'
+import { measureStandstill } from '../support/measure-standstill.js'
 import type { Cluster } from './cluster.js'
 import { inFlightOn, type Node } from './node.js'
 import { Renewal } from './renewal.js'
@@ -80,6 +80,8 @@ const RANDOM_SHARE = 0.5
 const KNOWN_SILENCE_MS = 250
 /** How often an interrupted poll is repeated. A process that is always overloaded must still notice a dead server. */
 const MAX_REPEATS = 2
+/** A finer watch would take the ordinary delay of timers for a standstill. */
+const MIN_TICK_MS = 100
 /** A shorter gap between two polls is taken for load, and not for a freeze. */
 const MIN_FREEZE_MS = 3_000
 
@@ -337,7 +339,8 @@ class Poller {
     this.#dueAt = Number.POSITIVE_INFINITY
     if (this.#wasFrozen) this.#rest()
     const { clock, accessTo, probe, wake } = this.#context
-    const wasInterrupted = freezeDetector(clock, timeoutMs)
+    const tickMs = Math.max(MIN_TICK_MS, timeoutMs / 10)
+    const standstillMs = measureStandstill(clock, tickMs)
     this.#activeAt = clock.now()
     let answer: Answer
     try {
@@ -347,7 +350,9 @@ class Poller {
     } catch (error) {
       answer = { error }
     }
-    if (wasInterrupted() && repeats > 0 && !this.#stopped) {
+    // A short standstill may have cost the poll its time. After a long one, even an answer is out of date.
+    const wasInterrupted = standstillMs() > (answer.seen === undefined ? 2 * tickMs : timeoutMs + 4 * tickMs)
+    if (wasInterrupted && repeats > 0 && !this.#stopped) {
       if (this.#wasFrozen) wake()
       return this.ask(timeoutMs, repeats - 1)
     }

@@ -38,7 +38,7 @@ import { loggerOf } from './deprecated-config.js'
 import { appliedByAll, Expiry } from './expiry.js'
 import { type ExplainOptions, explainNextRead } from './explain-next-read.js'
 import { followAuthority } from './follow-authority.js'
-import { explainFullPool } from './full-pool.js'
+import { describeLongWait, explainFullPool } from './full-pool.js'
 import { Membership } from './membership.js'
 import { type NodeStatus, statusOf } from './node-status.js'
 import { Notices } from './notices.js'
@@ -149,6 +149,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     const primaryOnly = withoutReplicas(this.#ladder)
     const ladder = () => (this.#usesReplicas ? this.#ladder : primaryOnly)
     router.writeQuorum = () => this.acknowledgedBy
+    cluster.onLongWait = waitedMs => this.#warnOfRequest(describeLongWait(waitedMs, this.executor.commitWait))
     const readHistory = async (node: Node, epoch: number) => {
       // The node may have been removed while another one was asked.
       const target = this.#byNode.get(node)

@@ -288,9 +288,20 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    * Resolves to whether it has. For a read on a connection that the caller has kept. Rejects only when `signal` aborts.
    * With a budget of 0, the replica is asked once for its position.
    * `isRecentEnough`: the read has commit wait, so only the writes that were acknowledged with it count.
+   * `isPinned`: no other server can serve the read, so it also waits for a silent primary.
    */
-  reachesLatest(node: Node, lease: L, budgetMs: number, signal?: AbortSignal, isRecentEnough = false): Promise<boolean> {
-    return this.#whenReady(undefined, signal, () => this.#latest.reaches(node, lease, budgetMs, signal, isRecentEnough))
+  reachesLatest(
+    node: Node,
+    lease: L,
+    budgetMs: number,
+    signal?: AbortSignal,
+    isRecentEnough = false,
+    isPinned = false,
+  ): Promise<boolean> {
+    const askPatiently = isPinned ? () => this.#primary.position(signal) : undefined
+    return this.#whenReady(undefined, signal, () =>
+      this.#latest.reaches(node, lease, budgetMs, signal, isRecentEnough, askPatiently),
+    )
   }
 
   /** Lets sessions that wait behind a flood go on. Await it before the pools are closed. `undefined`: none waits. */

@@ -87,15 +87,28 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** See `Executor.reachesLatest`. */
-  async reaches(node: Node, lease: L, budgetMs: number, signal: AbortSignal | undefined, isRecent: boolean): Promise<boolean> {
+  async reaches(
+    node: Node,
+    lease: L,
+    budgetMs: number,
+    signal: AbortSignal | undefined,
+    isRecent: boolean,
+    askPatiently?: () => Promise<Position | undefined>,
+  ): Promise<boolean> {
     const { cluster, router, monitor } = this.#context
     const recent = isRecent ? this.#recent?.fence() : undefined
-    const latest = recent && !isOvertaken(recent, cluster, node) ? recent : await untilAborted(this.#questions.ask(), signal)
+    const asked = recent && !isOvertaken(recent, cluster, node) ? recent : await untilAborted(this.#questions.ask(), signal)
+    const late = asked === undefined ? await askPatiently?.() : undefined
+    const latest = late?.isZero === false ? splitPosition(late) : asked
     if (latest === undefined) return false
     const fence = fenceAt(latest, NO_FENCE, false)
     if (!opens(fence, node) && budgetMs === 0) await untilAborted(monitor.ask(node), signal)
     else if (!opens(fence, node)) await router.waitingRoom.waitForAll(entriesOf(latest), budgetMs, signal, replicaTarget(node.id))
-    return opens(fence, node) && lease.incarnation === node.incarnation && latest.lineage === cluster.lineage
+    return (
+      opens(fence, node) &&
+      lease.incarnation === node.incarnation &&
+      (late?.entries ?? [latest]).some(({ lineage }) => lineage === cluster.lineage)
+    )
   }
 
   /**

@@ -5,6 +5,7 @@
 
 import type { Node } from '../cluster/node.js'
 import type { Unsubscribe } from '../cluster/node-list.js'
+import type { Position } from '../position/position.js'
 import type { Session } from '../session/session.js'
 import { settleWithin } from '../support/settle-within.js'
 import { untilAborted } from '../support/until-aborted.js'
@@ -78,6 +79,29 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
     }
     monitor.nudge()
     throw new NoPrimaryError(cluster)
+  }
+
+  /**
+   * Asks the primary for its position, and waits for the answer as a write would. `undefined`: the primary has refused, or
+   * was replaced. Rejects only when `signal` aborts.
+   */
+  position(signal: AbortSignal | undefined): Promise<Position | undefined> {
+    const { cluster, nodes } = this.#context
+    const ask = async ({ lease, node }: NodeLease<L>) => {
+      const use = this.#inFlight.enter(node, lease, false)
+      const seen = await nodes
+        .get(node)
+        ?.locate(lease)
+        .catch(() => undefined)
+      const counts = seen !== undefined && use.successor === undefined && this.#writesHere(lease, node)
+      this.#inFlight.leave(use)
+      lease.release(!counts)
+      return counts ? cluster.positionOf(seen) : undefined
+    }
+    return untilAborted(
+      this.acquire(signal).then(ask, () => undefined),
+      signal,
+    )
   }
 
   /**

@@ -204,7 +204,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const { signal } = this.#read.options
     let lease: L | undefined
     try {
-      lease = await this.#parts.inFlight.arrival(node, target.acquired(undefined, signal))
+      lease = await this.#parts.inFlight.arrival(node, target.acquired(undefined, signal, this.#stop?.caller))
     } catch (error) {
       throw signal?.aborted ? error : rerouted(error, node, true, this.#parts.context)
     }
@@ -262,7 +262,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     walk.waitedMs += context.clock.now() - startedAt
     const fence = raised ?? (await untilAborted(Promise.resolve(latest.of(session, options, request.ladder)), options.signal))
     walk.request = { ...request, fence }
-    walk.index = 0
+    walk.restartAt(0)
   }
 
   #judge(pass: Pass<L>, answer: ReadAnswer<unknown>, isFenced: boolean): void {

@@ -8,6 +8,9 @@ import type { Lease } from './engine.js'
 
 /** Whether the node may still serve the read, on this very connection. The node may have changed since the router chose it. */
 export function stillServes(cluster: Cluster, node: Node, lease: Lease, rung: Rung, fence: Fence): boolean {
+  // A silent primary serves a read on any connection that it would take a write on.
+  if (node === cluster.primary && !node.reachable)
+    return lease.incarnation === node.incarnation && lease.writes === cluster.lineage
   if (!node.usable || (!node.balanced && lease.incarnation !== node.incarnation)) return false
   if (node === cluster.primary) return true
   if (rung.fallback) return false

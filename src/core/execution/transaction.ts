@@ -44,7 +44,14 @@ interface TransactionContext<L extends Lease> extends Pick<Commits<L, EngineNode
   readonly commitWait: CommitWait | undefined
   readonly callers: Callers
   waitForOtherRegions(session: Session, mayWrite: boolean, signal: AbortSignal | undefined): Promise<void> | undefined
-  reachesLatest(node: Node, lease: L, budgetMs: number, signal?: AbortSignal, isRecentEnough?: boolean): Promise<boolean>
+  reachesLatest(
+    node: Node,
+    lease: L,
+    budgetMs: number,
+    signal?: AbortSignal,
+    isRecentEnough?: boolean,
+    isPinned?: boolean,
+  ): Promise<boolean>
 }
 
 /** A statement, and whether a transaction will be open after it, by its text. */
@@ -226,7 +233,14 @@ export class Transaction<L extends Lease, K extends L = L> {
     const { callers } = this.#host
     // Meanwhile the caller may have read on another connection.
     const hasSeenMore = this.bookmark !== undefined && !callers.allows(callers.visit(this.bookmark, true), this.#source)
-    const hasLatest = await this.#host.reachesLatest(this.node, this.lease, budgetMs, signal, this.isRecentEnough && !hasSeenMore)
+    const hasLatest = await this.#host.reachesLatest(
+      this.node,
+      this.lease,
+      budgetMs,
+      signal,
+      this.isRecentEnough && !hasSeenMore,
+      !canMove,
+    )
     if (hasLatest || canMove) return hasLatest
     const why = `${this.node.id} runs this read-only transaction, and is not known to have that commit`
     throw new NotServedError('the latest commit', [why], clock.now() - startedAt)

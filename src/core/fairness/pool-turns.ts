@@ -14,6 +14,8 @@ import { type Caller, FairQueue, type HasRoom, type Leave } from './fair-queue.j
 export interface PoolInTurns<L> {
   /** How long a request may wait, here and in the pool together. */
   readonly timeoutMs: number
+  /** @internal Sets that deadline. Default: a plain timer. */
+  deadline?(onLate: () => void): Timer
   /** Makes the error for a request that has waited that long. */
   timedOut(): Error
   /** Whether one more request would get a connection, also a new one, without waiting for another caller's. */
@@ -76,7 +78,8 @@ export class PoolTurns<L extends { release(): void }> {
       }
       withdraw = this.#queue.join(caller, this.#hasRoom, ask)
       if (withdraw === undefined) return
-      timer = this.#clock.setTimer(() => end(this.#pool.timedOut()), this.#pool.timeoutMs, { keepAlive: true })
+      const onLate = () => end(this.#pool.timedOut())
+      timer = this.#pool.deadline?.(onLate) ?? this.#clock.setTimer(onLate, this.#pool.timeoutMs, { keepAlive: true })
     })
   }
 }

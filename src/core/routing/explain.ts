@@ -7,6 +7,7 @@ import type { Node } from '../cluster/node.js'
 import { Position } from '../position/position.js'
 import { entriesOf, type Fence, opens } from './fence.js'
 import type { Ladder, Step } from './ladder.js'
+import { usesPrimary } from './primary.js'
 import type { Router } from './router.js'
 import type { ReadRequest } from './walk.js'
 
@@ -31,6 +32,9 @@ export function explainRead(router: Router, ladder: Ladder, fence: Fence): Expla
     answer = answerOf(step, rung.fenced)
     if (answer !== undefined) break
   }
+  const lastResort = { ...router.situation(request), isLastResort: true }
+  if (ladder.some(rung => usesPrimary(rung) && rung.step({ ...lastResort, hasTurn: rung.hasDefaultLimits })?.kind === 'node'))
+    answer ??= 'It would wait for the primary, as a write does.'
   return {
     answer: answer ?? 'No rung of the ladder would serve it. The read would fail with TIDEMARK_NOT_SERVED.',
     needs: describeFence(fence),

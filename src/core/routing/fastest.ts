@@ -18,7 +18,7 @@ import { NEAR_REPLICA } from '../cluster/target.js'
 import { checkOptions } from '../support/options.js'
 import type { Ladder, Rung, Situation, Step } from './ladder.js'
 import { isReadable, pickReplica } from './pick-replica.js'
-import { PRIMARY_OPTIONS, type PrimaryOptions, serveInTurn, turnLimits, usablePrimary } from './primary.js'
+import { hasDefaultLimits, PRIMARY_OPTIONS, type PrimaryOptions, serveInTurn, turnLimits, usablePrimary } from './primary.js'
 import { MAX_LAG_MS, REPLICA_OPTIONS, type ReplicaOptions } from './replica.js'
 
 /** How long a read waits for a replica when no other node can serve it. Milliseconds. */
@@ -46,6 +46,7 @@ export function fastest(options: FastestOptions = {}): Rung {
     name: 'fastest',
     fenced: true,
     isAnyWay: true,
+    hasDefaultLimits: hasDefaultLimits(options),
     maxLagMs,
     step(situation) {
       const ready = situation.needsPrimary ? undefined : pickReplica(situation, situation.fence, { maxLagMs })

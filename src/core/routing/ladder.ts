@@ -51,6 +51,8 @@ export interface Situation {
   readonly lacksConnection?: boolean | undefined
   /** This read has waited for its turn and has a place on the primary. */
   readonly hasTurn?: boolean | undefined
+  /** @internal No rung has served the read. So the primary may serve it, even if it has not answered the monitor. */
+  readonly isLastResort?: boolean | undefined
   /** This read has waited for a replica, but none caught up in time. */
   readonly hasWaited?: boolean | undefined
   /** A replica refused the statement because it writes. So only the primary can run it. */
@@ -138,6 +140,8 @@ export interface Rung {
   readonly isAnyWay?: boolean
   /** A replica that is further behind than this serves only when all other replicas are, too. Milliseconds. */
   readonly maxLagMs?: number
+  /** @internal The user has not limited the rung's reads on the primary. The default limits fail no read. */
+  readonly hasDefaultLimits?: boolean
   /** Decides about one read. It must be quick and must not change anything. */
   step(situation: Situation): Step
 }

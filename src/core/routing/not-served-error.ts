@@ -1,11 +1,14 @@
 /** The error of a read that no rung of its ladder could serve. */
+
 import type { Cluster } from '../cluster/cluster.js'
+import { isLater } from '../position/lineage.js'
 import { Position } from '../position/position.js'
 import { TidemarkError } from '../support/errors.js'
 import { entriesOf, type Fence } from './fence.js'
+import { usesPrimary } from './primary.js'
 import type { Walk } from './walk.js'
 
-/** No rung of the ladder could serve the read. The message says what the read needed and why each node could not serve it. */
+/** No server could serve the read. The message says what the read needed and why each node could not serve it. */
 export class NotServedError extends TidemarkError {
   declare readonly code: 'TIDEMARK_NOT_SERVED'
   /** What a node must have applied to serve the read, in words. */
@@ -13,11 +16,11 @@ export class NotServedError extends TidemarkError {
   /** For each node, its role and position, or the reason why it is not used, in words. */
   readonly nodes: readonly string[]
   readonly waitedMs: number
-  constructor(required: string, nodes: readonly string[], waitedMs: number, options?: ErrorOptions) {
+  constructor(required: string, nodes: readonly string[], waitedMs: number, options?: ErrorOptions & { readonly why?: string }) {
+    const why = options?.why === undefined ? '' : `: ${options.why}`
     super(
       'TIDEMARK_NOT_SERVED',
-      `no rung of the ladder could serve this read; it needs ${required}. ${nodes.join('; ')}. ` +
-        'Repair the nodes, raise the budget of a rung, or add a rung that accepts less (stale, notReady).',
+      `no server could serve this read${why}. The read needs ${required}. ${nodes.join('; ')}.`,
       options,
     )
     this.required = required
@@ -33,7 +36,22 @@ export function notServed(walk: Walk, cluster: Cluster): NotServedError {
     const where = node.lineage === undefined ? 'position not known' : `at ${node.lineage}@${node.applied}`
     return `${node.id}: ${node.usable ? `${node.role}, ${where}` : node.problem?.reason}`
   })
-  return new NotServedError(required, nodes, walk.waitedMs, { cause: walk.lastCause })
+  return new NotServedError(required, nodes, walk.waitedMs, { cause: walk.lastCause, why: whyNotPrimary(walk, cluster) })
+}
+
+function whyNotPrimary({ request, excluded, lastCause, reroutes, isLastResort }: Walk, cluster: Cluster): string {
+  const { primary, dispute } = cluster
+  const { fence, ladder } = request
+  if (!isLastResort) return `servers have failed or restarted ${reroutes} times meanwhile`
+  if (!ladder.some(rung => usesPrimary(rung) && !rung.pins))
+    return 'no replica is ready, and the option "ladder" has no fallback to the primary'
+  if (primary === undefined) return dispute === undefined ? 'no primary is known' : 'it is not clear which server is the primary'
+  const subject = `the primary (${primary.id})`
+  if (excluded?.has(primary)) return `${subject} did not answer it${lastCause instanceof Error ? ` (${lastCause.message})` : ''}`
+  if (fence.kind === 'at' && isLater(fence.lineage, cluster.lineage))
+    return `${subject} was replaced, and its successor cannot be reached`
+  if (!primary.usable) return `${subject} ${primary.reachable ? 'cannot be used' : 'does not answer'}`
+  return `${subject} is busy, and had no free slot within the limits maxInFlight and turnMs`
 }
 
 function requiredBy(fence: Fence): string {

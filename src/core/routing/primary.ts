@@ -10,6 +10,13 @@
  * read waited for the transaction's place, neither would ever end. So a transaction that may write takes no place, and
  * one that only reads gives its place back as soon as it has its connection. A single read may wait on the server for a
  * transaction's lock. Then the reads behind it wait, too, but no longer than `turnMs`.
+ *
+ * **The last resort.** A silent or full primary passes a read to the next rung. At the end of the ladder the read would
+ * fail, where a plain pool waits. So the router asks these rungs again, and the read goes the way of a write:
+ *
+ * - It goes to a silent primary. Silence deposes no primary, and `execution/in-flight.ts` moves the read if a successor
+ *   takes over. To wait for the monitor instead would starve on a primary that answers every poll too late.
+ * - It needs no place, unless the user has set a limit. It takes turns with other callers for the pool's connections.
  */
 import type { Node } from '../cluster/node.js'
 import { hasFairShare } from '../fairness/fair-queue.js'
@@ -26,7 +33,10 @@ export interface PrimaryOptions {
    * Apart from this limit, reads leave one connection to writes, if the pool has two or more.
    */
   readonly maxInFlight?: number
-  /** How long a read waits for its turn. After that, the next rung is tried. Milliseconds, default 10 000. */
+  /**
+   * How long a read waits for its turn. After that, the next rung is tried. Milliseconds, default 10 000. If no rung is
+   * left, and neither this option nor `maxInFlight` is set, the read waits for a connection as a write does.
+   */
   readonly turnMs?: number
 }
 
@@ -44,8 +54,18 @@ export function primary(options: PrimaryOptions = {}): Rung {
     name: 'primary',
     fenced: true,
     fallback: true,
+    hasDefaultLimits: hasDefaultLimits(options),
     step: situation => serveInTurn(situation, usablePrimary(situation), limit),
   }
+}
+
+/** Whether the rung may send a read to the primary. */
+export function usesPrimary({ fallback, isAnyWay }: Rung): boolean {
+  return fallback === true || isAnyWay === true
+}
+
+export function hasDefaultLimits({ maxInFlight, turnMs }: PrimaryOptions): boolean {
+  return maxInFlight === undefined && turnMs === undefined
 }
 
 /** The options with their defaults. */
@@ -76,8 +96,13 @@ export function hasRoomOnPrimary(situation: Situation, maxInFlight: number): boo
  * The primary, if this read may use it. If the fence names a later log history than this router knows, a newer
  * primary exists. Then the known one is outdated and must not serve.
  */
-export function usablePrimary({ cluster, excluded, fence }: Situation): Node | undefined {
+export function usablePrimary({ cluster, excluded, fence, isLastResort }: Situation): Node | undefined {
   const node = cluster.primary
-  if (node === undefined || !node.usable || node.role !== 'primary' || excluded?.has(node)) return undefined
+  if (node === undefined || node.role !== 'primary' || excluded?.has(node)) return undefined
+  if (!node.usable) {
+    if (node.reachable || !isLastResort) return undefined
+    // The session may have written on a successor. Only a poll's answer could rule that out.
+    if (fence.kind === 'primary' && fence.position?.entries.some(({ lineage }) => !cluster.isWritten(lineage))) return undefined
+  }
   return fence.kind === 'at' && isLater(fence.lineage, cluster.lineage) ? undefined : node
 }

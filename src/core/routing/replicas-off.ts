@@ -11,7 +11,7 @@ import type { ReadRequest } from './walk.js'
 
 /** The ladder that replaces all others. It keeps the limits of the configured rung `primary()`. */
 export function withoutReplicas(configured: Ladder): Ladder {
-  return [configured.find(({ fallback }) => fallback) ?? primary()]
+  return [configured.find(({ fallback, pins }) => fallback && !pins) ?? primary()]
 }
 
 /**

@@ -13,8 +13,10 @@ import { DEFAULT_LADDER } from './fastest.js'
 import { type Fence, NO_FENCE } from './fence.js'
 import type { Ladder, Rung } from './ladder.js'
 import { NotServedError } from './not-served-error.js'
+import { PRESET_NAMES, PRESETS } from './presets.js'
 import { primary } from './primary.js'
 import { replica } from './replica.js'
+import { withoutReplicas } from './replicas-off.js'
 import { Reroute } from './reroute.js'
 import { Router } from './router.js'
 import { wait } from './wait.js'
@@ -300,13 +302,63 @@ describe('down the ladder', () => {
 })
 
 describe('the end of the ladder', () => {
+  const refuse = () => Promise.reject(new Reroute('unreachable', new Error('refused')))
+
+  test('a silent primary gets a read only when no further rung takes it', async () => {
+    const bench = new Bench(clusterAt(100, 100))
+    bench.cluster.lose(bench.cluster.node('p'), { reason: 'silent' })
+    const nodeFor = async (ladder: Ladder) => (await bench.read({ fence: { kind: 'primary' }, ladder })).outcome.node
+    expect(await nodeFor(DEFAULT_LADDER)).toBe('p')
+    expect(await nodeFor([primary({ turnMs: 5 }), replica()])).toBe('p')
+    expect(await nodeFor([primary(), stale({ maxLagMs: 1_000 })])).toBe('r1')
+    await expect(nodeFor([primary(), notReady()])).rejects.toThrow(NotReadyError)
+    await expect(nodeFor([replica()])).rejects.toThrow('no fallback to the primary')
+    await bench.expectIdle()
+  })
+
+  test.each<Fence>([at(1, T2), { kind: 'primary', position: Position.at(T2, 1n) }])(
+    'but not after a write on its successor',
+    async fence => {
+      const bench = new Bench(clusterAt(100))
+      bench.cluster.lose(bench.cluster.node('p'), { reason: 'silent' })
+      await expect(bench.read({ fence })).rejects.toThrow(NotServedError)
+    },
+  )
+
+  test("a full primary fails a read only by the user's own limits", async () => {
+    const bench = new Bench(clusterAt(100))
+    bench.cluster.node('p').connectionsFor = () => 2
+    const { attempt, release } = gate()
+    const holder = bench.read({}, attempt)
+    const reads = [{}, { turnMs: 10_000 }, { maxInFlight: 1 }].map(options =>
+      bench.read({ ladder: [primary(options)] }).then(
+        ({ result }) => result,
+        error => error.message,
+      ),
+    )
+    await bench.clock.advance(9_999)
+    expect(bench.tried).toEqual(['p'])
+    await bench.clock.advance(1)
+    const busy = expect.stringContaining('the primary (p) is busy')
+    expect(await Promise.all(reads)).toEqual(['p', busy, busy])
+    release()
+    await holder
+    await bench.expectIdle()
+  })
+
+  test.each(PRESET_NAMES)('a dry run of %s serves a visitor', async name => {
+    const ladder = withoutReplicas(PRESETS[name].ladder)
+    expect((await new Bench(clusterAt(100, 100)).read({ ladder })).result).toBe('p')
+  })
+
   test('says what was needed and what each node had to say', async () => {
     const bench = new Bench(clusterAt(100, 50, 60))
     bench.cluster.lose(bench.cluster.node('p'), { reason: 'cut off' })
     bench.cluster.observe(bench.cluster.node('r2'), answer('replica', undefined, 1, { incarnation: 'life 2' }))
-    const error = await bench.read({ fence: at(95), ladder: [replica(), primary()] }).catch(error => error)
+    const error = await bench.read({ fence: at(95), ladder: [replica(), primary()] }, refuse).catch(error => error)
     expect(error).toBeInstanceOf(NotServedError)
     expect(error).toMatchObject({
+      message: expect.stringMatching(/^no server could serve this read: the primary \(p\) did not answer it \(refused\)/),
       code: 'TIDEMARK_NOT_SERVED',
       required: `${T1}@95`,
       nodes: ['p: cut off', `r1: replica, at ${T1}@50`, 'r2: replica, position not known'],

@@ -2,6 +2,7 @@
  * Walks a read down its ladder: chooses the next node for it, and waits where a rung says so. Each rung decides by a
  * pure function (`ladder.ts`). The class `Reads` sends the read to the chosen node.
  */
+
 import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../cluster/node.js'
 import type { Target } from '../cluster/target.js'
@@ -15,6 +16,7 @@ import { entriesOf } from './fence.js'
 import type { Cached, Gather, Rung, Situation, Step, Turn, Vain, Wait } from './ladder.js'
 import { notServed } from './not-served-error.js'
 import { outcomeOf } from './outcome-of.js'
+import { usesPrimary } from './primary.js'
 import { Reroute } from './reroute.js'
 import type { ReadRequest, Walk } from './walk.js'
 
@@ -24,6 +26,8 @@ export interface Stop {
   readonly to: Node | Gather | Cached
   /** Call this when the node has answered the read, or has failed. Until then the read counts as in progress on the node. */
   readonly leave: Leave
+  /** Set for a read without a place on the primary. It takes turns for a connection as this caller. */
+  readonly caller?: Caller | undefined
 }
 
 /**
@@ -69,7 +73,10 @@ export class Router {
     // A caller that stays takes no turn. Otherwise pages of two reads would all begin on the same one of two replicas.
     walk.turn ??= request.prefers?.replica === undefined ? this.#turn++ : this.#turn
     const [rung, step] = this.#choose(walk, this.situation(request, walk, walk.turn))
-    if (step.kind === 'node') return { rung, to: step, leave: this.#enter(step, rung, walk) }
+    if (step.kind === 'node') {
+      const caller = needsPlace(walk, rung) ? undefined : callerOf(request)
+      return { rung, to: step, leave: this.#enter(step, rung, walk), caller }
+    }
     // The read may have waited for a place on the primary. It goes elsewhere now, so it gives the place back.
     walk.leavePlace()
     if (step.kind === 'refusal') throw this.#refused(walk, step.error)
@@ -105,7 +112,7 @@ export class Router {
     // The node has a new incarnation, and has just told its new position. It may well qualify again.
     if (reason !== 'new-incarnation') walk.exclude(node)
     walk.needsPrimary ||= reason === 'needs-primary'
-    walk.index = reason === 'needs-primary' ? primaryRung(walk) : 0
+    walk.restartAt(reason === 'needs-primary' ? primaryRung(walk) : 0)
   }
 
   /** How many of the primary's connections may serve reads at the same time. One is left to writes, if there are several. */
@@ -120,9 +127,13 @@ export class Router {
    */
   #choose(walk: Walk, situation: Situation): readonly [Rung, Exclude<Step, Vain | undefined>] {
     for (; ; walk.index++) {
+      if (walk.index >= walk.request.ladder.length && !walk.isLastResort) {
+        walk.isLastResort = true
+        walk.index = 0
+      }
       const rung = walk.request.ladder[walk.index]
       if (rung === undefined) throw this.#refused(walk, notServed(walk, this.cluster))
-      const step = rung.step(situation)
+      const step = walk.isLastResort ? lastResortOf(walk, rung, situation) : rung.step(situation)
       if (step === undefined) continue
       if (step.kind !== 'vain') return [rung, step]
       walk.wait ??= 'skipped'
@@ -184,7 +195,7 @@ export class Router {
     if (woken === 'in-turn') return
     walk.wait = 'succeeded'
     walk.servedByWait = rung
-    walk.index = 0
+    walk.restartAt(0)
   }
 
   #waitForReplica({ fence }: ReadRequest, leftMs: number, signal: AbortSignal | undefined, target?: Target): Promise<Woken> {
@@ -231,7 +242,7 @@ export class Router {
     const onPrimary = node === this.cluster.primary
     if (!onPrimary) walk.leavePlace()
     else if (couldUseReplica(walk)) this.waitingRoom.passedBy(walk.request.fence.kind === 'at' ? walk.request.fence : undefined)
-    const place = onPrimary ? (walk.place ?? this.#turns.enter(callerOf(walk.request))) : undefined
+    const place = walk.place ?? (onPrimary && needsPlace(walk, rung) ? this.#turns.enter(callerOf(walk.request)) : undefined)
     walk.place = undefined
     node.inFlight++
     this.#pinShare += (Number(rung.pins === true && onPrimary) - this.#pinShare) / PIN_WINDOW
@@ -249,12 +260,22 @@ export class Router {
   }
 }
 
+/** Asks a rung again when no rung has served the read: see `primary.ts`. */
+function lastResortOf(walk: Walk, rung: Rung, situation: Situation): Step {
+  const hasTurn = situation.hasTurn || !needsPlace(walk, rung)
+  return usesPrimary(rung) ? rung.step({ ...situation, isLastResort: true, hasTurn }) : undefined
+}
+
+function needsPlace({ isLastResort }: Walk, { hasDefaultLimits }: Rung): boolean {
+  return !isLastResort || hasDefaultLimits !== true
+}
+
 /**
  * The index of the first rung that may use the primary. A read that only the primary can run continues at this rung,
  * so the rung's limits apply to it.
  */
 function primaryRung({ request: { ladder } }: Walk): number {
-  const index = ladder.findIndex(rung => rung.fallback === true || rung.isAnyWay === true)
+  const index = ladder.findIndex(usesPrimary)
   return index < 0 ? ladder.length : index
 }
 

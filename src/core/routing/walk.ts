@@ -54,6 +54,8 @@ export class Walk {
   excluded: Set<Node> | undefined
   /** A replica refused the statement because it writes. */
   needsPrimary = false
+  /** The read has reached the end of its ladder, and tries the rungs for the primary again (`primary.ts`). */
+  isLastResort = false
   /** Why the last node that was tried did not serve. */
   primaryReason: PrimaryReason | undefined
   /** The rung whose wait for a replica succeeded. */
@@ -72,6 +74,11 @@ export class Walk {
     const deadline = this.#deadlines[kind].get(rung) ?? first
     this.#deadlines[kind].set(rung, deadline)
     return deadline
+  }
+  /** Puts the read back on an earlier rung. */
+  restartAt(index: number): void {
+    this.index = index
+    this.isLastResort = false
   }
   leavePlace(): void {
     this.place?.()

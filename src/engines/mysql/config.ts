@@ -48,8 +48,8 @@ export interface TidemarkConfig extends Omit<SqlConfig<NodeAddress>, 'scopes' | 
   /** Options of mysql2's `createPool()` for all nodes, such as `connectionLimit` or `ssl`. Default: mysql2's own. */
   readonly pool?: PoolOptions
   /**
-   * How long to wait for a connection, in milliseconds. Default: 5 000 for a new connection and for a replica's; a busy
-   * primary's connections are awaited without a limit, as in mysql2's pool.
+   * How long to wait for a connection, in milliseconds. Default: 5 000 for a replica. The primary has only the limit of
+   * mysql2's pool: 10 seconds for the greeting on a new connection.
    */
   readonly connectTimeoutMs?: number
 }

@@ -3,7 +3,7 @@ import type pg from 'pg'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { ANYTHING, FLAG, having, object } from '../../core/support/kinds.js'
 import { checkOptions, type Kinds } from '../../core/support/options.js'
-import { DEFAULTS, MONITOR_OPTIONS, NODES, SQL_OPTIONS, unquoted } from '../sql/config.js'
+import { MONITOR_OPTIONS, NODES, SQL_OPTIONS, unquoted } from '../sql/config.js'
 import { type Addressing, joiningServer, type Server, serversIn, serversOf, toOptions } from '../sql/node-specs.js'
 import type { NodeAddress, NodeOptions, PostgresNodeSpec, TidemarkConfig } from './config.js'
 import { checkDriver } from './driver/check-driver.js'
@@ -102,7 +102,7 @@ function refuseSharedServers(config: TidemarkConfig, driver: Driver): void {
 /** The driver's options for a connection that Tidemark opens: its defaults, then the option `pool`, then `own`. */
 export function clientConfigOf(own: pg.PoolConfig, config: TidemarkConfig): pg.PoolConfig {
   return {
-    connectionTimeoutMillis: config.connectTimeoutMs ?? DEFAULTS.connectTimeoutMs,
+    ...(config.connectTimeoutMs !== undefined && { connectionTimeoutMillis: config.connectTimeoutMs }),
     // Only a fallback, so that `PGAPPNAME` counts.
     fallback_application_name: 'tidemark',
     keepAlive: true,

@@ -1,7 +1,9 @@
 /** The functions by which `src/core`, the part of Tidemark for any kind of database, uses PostgreSQL. */
+
 import type { Engine } from '../../core/execution/engine.js'
 import type { Clock } from '../../core/support/clock.js'
-import { DEFAULTS, type PostgresNodeSpec, type TidemarkConfig } from './config.js'
+import { connectLimitOf } from '../sql/config.js'
+import type { PostgresNodeSpec, TidemarkConfig } from './config.js'
 import { authorityOf } from './connections/authority.js'
 import { ENTRY_BOARD } from './connections/entry-board.js'
 import { PostgresNode } from './connections/postgres-node.js'
@@ -23,12 +25,12 @@ export function postgresEngine(
   onNode?: (node: PostgresNode) => void,
   onSchemaChange: () => void = () => {},
 ): Engine<PostgresNodeSpec, PostgresNode> {
-  const connectTimeoutMs = config.connectTimeoutMs ?? DEFAULTS.connectTimeoutMs
+  const limit = connectLimitOf(config)
   const log = new TableLog(clock, onSchemaChange)
   return {
     authority: authorityOf(config, driver, clock),
     connect(spec, cluster) {
-      const node = new PostgresNode(spec, cluster, driver, clock, connectTimeoutMs)
+      const node = new PostgresNode(spec, cluster, driver, clock, limit)
       onNode?.(node)
       return node
     },

@@ -1,4 +1,5 @@
 /** The configuration that all SQL engines share: its options and their checks. */
+import type { ConnectLimit } from '../../core/cluster/connect-deadlines.js'
 import { DATABASE_DEFAULTS, DATABASE_OPTIONS, type DatabaseConfig } from '../../core/database/database-config.js'
 import { ANYTHING, having, NAME, object, oneOf } from '../../core/support/kinds.js'
 import type { Kind, Kinds } from '../../core/support/options.js'
@@ -71,7 +72,10 @@ export interface SqlConfig<NodeAddress> extends DatabaseConfig {
    * - `allow`: nothing.
    */
   readonly writesWithoutSession?: WritesWithoutSession
-  /** How long to wait for a connection, in milliseconds. Default 5 000. */
+  /**
+   * How long to wait for a connection, in milliseconds. Default: no limit for the primary, as in the driver's pool, and
+   * 5 000 for any other server.
+   */
   readonly connectTimeoutMs?: number
 }
 
@@ -103,6 +107,10 @@ export const SQL_OPTIONS: Kinds<SqlConfig<unknown> & { monitor: unknown; store: 
 }
 
 export const DEFAULTS = Object.freeze({ ...DATABASE_DEFAULTS, connectTimeoutMs: 5_000 })
+
+export function connectLimitOf({ connectTimeoutMs }: { readonly connectTimeoutMs?: number | undefined }): ConnectLimit {
+  return { timeoutMs: connectTimeoutMs ?? DEFAULTS.connectTimeoutMs, isStrict: connectTimeoutMs !== undefined }
+}
 
 export const UNDEFINED_PRIMARY = 'the option primary is undefined; check that the variable which should hold its URL is set'
 

@@ -1,10 +1,13 @@
 /** Opens the connections of clients, and checks each before its first use. */
+
 import { setTimeout as pause } from 'node:timers/promises'
+import type { ConnectLimit } from '../../core/cluster/connect-deadlines.js'
 import type { Node } from '../../core/cluster/node.js'
 import type { Database } from '../../core/database/database.js'
 import type { Observation } from '../../core/position/lineage.js'
 import { type Fence, NO_FENCE } from '../../core/routing/fence.js'
 import { Reroute } from '../../core/routing/reroute.js'
+import { setDeadline } from '../../core/support/deadline.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
 import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
 import { type Login, openServer } from '../login/open-server.js'
@@ -22,6 +25,7 @@ const RETRY_MS = 100
 
 export class Connector {
   readonly timeoutMs: number
+  readonly #isStrict: boolean
   readonly #database: ProxyDatabase
   /** The question whether a server takes new connections, while it is under way. */
   readonly #asking = new Map<Node, Promise<boolean>>()
@@ -30,7 +34,7 @@ export class Connector {
   readonly #makeRoom: () => Promise<boolean>
 
   /** `makeRoom` closes connections of the proxy's own to the primary, and resolves to whether there were any. */
-  constructor(database: ProxyDatabase, timeoutMs: number, makeRoom: () => Promise<boolean>) {
+  constructor(database: ProxyDatabase, { timeoutMs, isStrict }: ConnectLimit, makeRoom: () => Promise<boolean>) {
     this.#check = new SocketCheck(database)
     this.#makeRoom = makeRoom
     database.cluster.onChange(node => {
@@ -38,15 +42,20 @@ export class Connector {
     })
     this.#database = database
     this.timeoutMs = timeoutMs
+    this.#isStrict = isStrict
   }
 
-  /** Runs `work` with a signal that also aborts at the time limit for connecting. */
-  async within<T>(signal: AbortSignal, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  /** Runs `work` with a signal that also aborts at the time limit for connecting. While `waitsOn`, the default limit begins anew. */
+  async within<T>(signal: AbortSignal, work: (signal: AbortSignal) => Promise<T>, waitsOn?: () => boolean): Promise<T> {
     signal.throwIfAborted()
     const own = new AbortController()
     const abort = () => own.abort(signal.reason)
-    const late = () => own.abort(new Error(`no answer within ${this.timeoutMs} ms`))
-    const timer = this.#database.clock.setTimer(late, this.timeoutMs)
+    const begin = () => setDeadline(this.#database.clock, late, this.timeoutMs, { keepAlive: false })
+    const late = (): void => {
+      if (!this.#isStrict && waitsOn?.()) timer = begin()
+      else own.abort(new Error(`no answer within ${this.timeoutMs} ms`))
+    }
+    let timer = begin()
     signal.addEventListener('abort', abort)
     try {
       return await work(own.signal)
@@ -96,10 +105,15 @@ export class Connector {
     return balanced.admit(connection, fence)
   }
 
-  /** Opens a connection to the primary. Waits for one until the time limit, as a failover may be under way. Rejects with a {@link Refusal}. */
+  /**
+   * Opens a connection to the primary. If there is none, or it refuses, tries until the time limit: a failover may be under
+   * way. A primary that is only silent is awaited, as by a client without the proxy. Rejects with a {@link Refusal}.
+   */
   async openPrimary(login: Login, outer: AbortSignal): Promise<ServerConnection> {
     const { cluster, monitor } = this.#database.executor.context
     let reason = 'no server is known to be the primary'
+    let refusals = 0
+    const isSilent = () => cluster.primary !== undefined && refusals === 0
     const search = async (signal: AbortSignal) => {
       for (; ; await pause(RETRY_MS, undefined, { signal })) {
         await untilAborted(this.#database.wake(), signal)
@@ -113,10 +127,11 @@ export class Connector {
           if (error instanceof Refusal && !error.code.startsWith('57')) throw error
           reason = `${node!.id}: ${(error as Error).message}`
         }
+        if (node === cluster.primary) refusals++
         monitor.nudge()
       }
     }
-    return this.within(outer, search).catch(error => {
+    return this.within(outer, search, isSilent).catch(error => {
       if (error instanceof Refusal) throw error
       throw new Refusal({ code: '57P03', message: wireText(`the proxy cannot reach a primary (${reason})`) })
     })

@@ -5,8 +5,11 @@
  * lock other users out, so the monitor's open connection serves then. It is only the second choice, because a slow query
  * would delay the polls. Remembered secrets would not do: they lack new users, and keep revoked passwords.
  */
+
 import { setTimeout as pause } from 'node:timers/promises'
 import type pg from 'pg'
+import type { ConnectLimit } from '../../core/cluster/connect-deadlines.js'
+import { LateError } from '../../engines/postgres/driver/dialer.js'
 import { OWN_TYPES } from '../../engines/postgres/driver/driver.js'
 import { codeOf } from '../../engines/postgres/driver/driver-errors.js'
 import type { ProxyDatabase } from './connector.js'
@@ -18,10 +21,12 @@ const LOGIN_REFUSED = new Set(['28000', '28P01', '53300'])
 export class Secrets {
   readonly #database: ProxyDatabase
   readonly #timeoutMs: number
+  readonly #isStrict: boolean
   #kept: { readonly to: unknown; readonly connection: KeptConnection } | undefined
   #isClosed = false
 
-  constructor(database: ProxyDatabase, timeoutMs: number) {
+  constructor(database: ProxyDatabase, { timeoutMs, isStrict }: ConnectLimit) {
+    this.#isStrict = isStrict
     this.#database = database
     this.#timeoutMs = timeoutMs
   }
@@ -40,7 +45,8 @@ export class Secrets {
         // The database's encoding lacks a character of the name.
         if (codeOf(error) === '22P05') return undefined
         const isFinal = error instanceof RangeError || /^(?!57)\d[\dA-Z]{4}$/.test(codeOf(error))
-        if (isFinal || this.#isClosed || clock.now() >= deadline) throw error
+        const waitsOn = !this.#isStrict && error instanceof LateError && this.#primary?.node.reachable === false
+        if (isFinal || this.#isClosed || (clock.now() >= deadline && !waitsOn)) throw error
       }
     }
   }
@@ -62,7 +68,7 @@ export class Secrets {
   }
 
   get #primary() {
-    return this.#database.nodes.find(({ node }) => node === this.#database.cluster.primary && node.usable)
+    return this.#database.nodes.find(({ node }) => node === this.#database.cluster.primary && (node.usable || !node.reachable))
   }
 
   #connection(): KeptConnection {

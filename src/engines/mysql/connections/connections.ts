@@ -2,8 +2,10 @@
  * A pool of checked connections to one server. It follows the options of mysql2's pool. That pool itself cannot serve:
  * it hands out a connection before its check, and its reset erases what the application and Tidemark have set up.
  */
+
 import type { EventEmitter } from 'node:events'
 import type { PoolOptions } from 'mysql2'
+import type { ConnectDeadlines } from '../../../core/cluster/connect-deadlines.js'
 import type { Clock, Timer } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { settleWithin } from '../../../core/support/settle-within.js'
@@ -24,7 +26,9 @@ export interface ConnectionsContext extends Pick<LeaseHome, 'positionElsewhere'>
   readonly options: PoolOptions
   /** Gets `acquire` and `release`, as mysql2's pool emits them. `undefined`: the pool is for Tidemark's own use. */
   readonly events: EventEmitter | undefined
-  /** How long a new connection and its check may take, or a reset. */
+  /** For a new connection and its check. */
+  readonly deadlines: ConnectDeadlines
+  /** How long a reset may take, or the wait for room on a full server. */
   readonly connectTimeoutMs: number
   /** How long a request may wait for a connection. */
   waitMs(): number
@@ -161,7 +165,7 @@ export class Connections implements LeaseHome {
     }
     this.#wires.add(wire)
     try {
-      const checked = await this.#comes(wire, () => wire.opened().then(() => check(wire)))
+      const checked = await this.#comes(wire, true, () => wire.opened().then(() => check(wire)))
       const lease = new PooledLease(wire, checked, this)
       this.#leases.add(lease)
       void wire.closed.then(() => this.#forget(lease))
@@ -184,9 +188,10 @@ export class Connections implements LeaseHome {
   }
 
   /** Counts the connection as coming until `work` settles. At the deadline it is cut, which ends `work`. */
-  async #comes<T>(wire: Wire, work: () => Promise<T>): Promise<T> {
+  async #comes<T>(wire: Wire, isNew: boolean, work: () => Promise<T>): Promise<T> {
+    const { clock, connectTimeoutMs, deadlines } = this.#context
     const late = () => wire.cut(Object.assign(new Error('connect ETIMEDOUT'), { code: 'ETIMEDOUT' }))
-    const timer = this.#context.clock.setTimer(late, this.#context.connectTimeoutMs)
+    const timer = isNew ? deadlines.forOpening(late) : clock.setTimer(late, connectTimeoutMs)
     this.#coming.add(wire)
     try {
       return await work()
@@ -198,7 +203,7 @@ export class Connections implements LeaseHome {
 
   #clean(lease: PooledLease): void {
     inBackground(() =>
-      this.#comes(lease.wire, () => lease.clean()).then(
+      this.#comes(lease.wire, false, () => lease.clean()).then(
         isClean => (isClean ? this.#offer(lease) : this.#end(lease)),
         () => this.#end(lease, true),
       ),

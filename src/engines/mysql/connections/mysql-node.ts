@@ -1,7 +1,9 @@
 /** One server: the application's connections, and a few of Tidemark's own. */
+
 import { EventEmitter } from 'node:events'
 import type { PoolOptions } from 'mysql2'
 import type { Cluster } from '../../../core/cluster/cluster.js'
+import { ConnectDeadlines } from '../../../core/cluster/connect-deadlines.js'
 import type { Node } from '../../../core/cluster/node.js'
 import type { EngineNode, LatestAnswer } from '../../../core/execution/engine.js'
 import type { Caller } from '../../../core/fairness/fair-queue.js'
@@ -253,7 +255,9 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     const { settings } = this
     const tellsSettings = !isOwn || purpose === 'catalog' || (purpose === 'monitor' && spec.monitor === undefined)
     const context = { observer: this.#observer, cluster, clock, onlyReads: spec.balanced, settings, tellsSettings, onConnection }
+    const isStrict = isOwn || this.#context.waitMs !== undefined || Number(options.connectTimeout) > 0
     return new Connections({
+      deadlines: new ConnectDeadlines(node, cluster, clock, { timeoutMs: spec.connectTimeoutMs, isStrict }),
       driver,
       clock,
       options,

@@ -1,7 +1,7 @@
 /** Tidemark's own connections to one server. Each purpose has its own, so none waits behind the application, or another. */
 import type { PoolOptions } from 'mysql2'
 import type { Clock } from '../../../core/support/clock.js'
-import { settleWithin } from '../../../core/support/settle-within.js'
+import { answerWithin } from '../../../core/support/settle-within.js'
 import type { MysqlNodeSpec } from '../config.js'
 import type { Connections } from './connections.js'
 import type { Lease } from './lease.js'
@@ -82,12 +82,14 @@ export async function within<T>(
   work: (lease: Lease) => Promise<T>,
 ): Promise<T> {
   const until = clock.now() + timeoutMs
-  const got = await settleWithin(clock, connectMs, () => coming)
+  const got = await answerWithin(clock, connectMs, () => coming)
   if ('cause' in got) {
     coming.then(late => late.release()).catch(() => {})
     throw got.cause
   }
-  const done = await settleWithin(clock, Math.max(1, Math.round(until - clock.now())), () => work(got.value))
+  // If the connection has come after the limit, this process has stood still.
+  const leftMs = Math.ceil(until - clock.now())
+  const done = await answerWithin(clock, leftMs > 0 ? leftMs : timeoutMs, () => work(got.value))
   got.value.release('cause' in done)
   if ('cause' in done) throw done.cause
   return done.value

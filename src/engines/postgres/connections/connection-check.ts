@@ -2,6 +2,7 @@
  * Checks every new connection before its first use: which server answers there, and which position has it reached?
  * `connections.ts` says why this is needed.
  */
+import type { ConnectDeadlines } from '../../../core/cluster/connect-deadlines.js'
 import { lineageOf, type Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { type Connection, destroy, processIdOf, sendAndWait, setPipelined } from '../driver/driver.js'
@@ -17,7 +18,7 @@ export class ConnectionCheck {
   pooler: Pooler | undefined
   readonly #tags = new WeakMap<Connection, Tag>()
   readonly #clock: Clock
-  readonly #timeoutMs: number
+  readonly #deadlines: ConnectDeadlines
   readonly #identify: Identify
   readonly #onAnswer: (seen: Observation, identity: ServerIdentity) => void
 
@@ -27,12 +28,12 @@ export class ConnectionCheck {
    */
   constructor(
     clock: Clock,
-    timeoutMs: number,
+    deadlines: ConnectDeadlines,
     identify: Identify,
     onAnswer: (seen: Observation, identity: ServerIdentity) => void,
   ) {
     this.#clock = clock
-    this.#timeoutMs = timeoutMs
+    this.#deadlines = deadlines
     this.#identify = identify
     this.#onAnswer = onAnswer
   }
@@ -45,7 +46,7 @@ export class ConnectionCheck {
   /** Asks which server answers on a connection, and for its position. Rejects when there is no answer in time. */
   async run(connection: Connection): Promise<Tag> {
     const sentAt = this.#clock.now()
-    const timer = this.#clock.setTimer(() => destroy(connection), this.#timeoutMs, { keepAlive: true })
+    const timer = this.#deadlines.forOpening(() => destroy(connection))
     try {
       const ask = async (question: Question) => (await sendAndWait(connection, question)).rows[0] as CheckRow | undefined
       const { row, questions, isPooled } = await this.#identify(processIdOf(connection), ask, !this.#tags.has(connection))

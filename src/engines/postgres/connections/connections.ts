@@ -15,8 +15,10 @@
  * Connections of Tidemark's own pools stay out of the pool for a moment after use (`recent-leases.ts`). The pool's
  * limits still hold: a connection goes back at once when a caller waits for one, and after a second at the latest.
  */
+
 import type pg from 'pg'
 import type { Cluster } from '../../../core/cluster/cluster.js'
+import { ConnectDeadlines, type ConnectLimit } from '../../../core/cluster/connect-deadlines.js'
 import type { Node } from '../../../core/cluster/node.js'
 import { StaggeredStart } from '../../../core/cluster/staggered-start.js'
 import { lineageOf, type Observation } from '../../../core/position/lineage.js'
@@ -25,6 +27,7 @@ import { inBackground } from '../../../core/support/in-background.js'
 import type { PostgresNodeSpec } from '../config.js'
 import { type Connection, type Driver, destroy } from '../driver/driver.js'
 import { connectTimedOut } from '../driver/driver-errors.js'
+import { limitLogins } from '../driver/limit-logins.js'
 import type { ServerIdentity } from '../server/position-query.js'
 import { ConnectionCheck } from './connection-check.js'
 import type { Identify } from './identifier.js'
@@ -44,6 +47,7 @@ const CLOSE_GRACE_MS = 5_000
 
 export class Connections {
   readonly pool: pg.Pool
+  readonly deadlines: ConnectDeadlines
   /** Called when a caller has given a connection back. */
   onGivenBack: (() => void) | undefined
   readonly #owned: boolean
@@ -54,7 +58,6 @@ export class Connections {
   readonly #keepsRecent: boolean
   readonly #node: Node
   readonly #clock: Clock
-  readonly #timeoutMs: number
   readonly #check: ConnectionCheck
   readonly #setUps: SetUps
   readonly #staggered: StaggeredStart
@@ -74,17 +77,20 @@ export class Connections {
     cluster: Cluster,
     driver: Driver,
     clock: Clock,
-    timeoutMs: number,
+    { timeoutMs, isStrict }: ConnectLimit,
     identify: Identify,
   ) {
     this.#node = node
     this.#clock = clock
-    this.#timeoutMs = timeoutMs
     this.#owned = spec.pool === undefined
     this.pool = spec.pool ?? new driver.Pool({ ...spec.clientConfig, ...PIPELINED })
+    const ofPoolMs = this.pool.options.connectionTimeoutMillis || 0
+    const limit = { timeoutMs: Math.max(timeoutMs, ofPoolMs), isStrict: isStrict || ofPoolMs > 0 }
+    this.deadlines = new ConnectDeadlines(node, cluster, clock, limit)
+    if (this.#owned && ofPoolMs === 0) limitLogins(this.pool, onLate => this.deadlines.forOpening(onLate))
     this.#setUps = new SetUps(this.pool)
     this.#resets = new Resets(this.#setUps, clock, timeoutMs)
-    this.#check = new ConnectionCheck(clock, timeoutMs, identify, (seen, identity) => {
+    this.#check = new ConnectionCheck(clock, this.deadlines, identify, (seen, identity) => {
       this.keepThroughRestart(seen, identity)
       cluster.observe(node, seen)
     })
@@ -265,6 +271,7 @@ export class Connections {
     this.#resets.endWait()
     if (this.#resets.size > 0 && this.pool.waitingCount > 0) await this.#resets.ended()
     this.#closing = true
+    this.deadlines.close()
     this.#staggered.stop()
     this.#recent.clear()
     if (!this.#owned) return
@@ -301,18 +308,13 @@ export class Connections {
   }
 
   #connect(callback: (error: unknown, connection: Connection | undefined) => void): void {
-    // An application's pool may let callers wait for ever. Tidemark always has a deadline.
     let expired = false
-    const timer = this.pool.options.connectionTimeoutMillis
-      ? undefined
-      : this.#clock.setTimer(
-          () => {
-            expired = true
-            callback(connectTimedOut(), undefined)
-          },
-          this.#timeoutMs,
-          { keepAlive: true },
-        )
+    const onLate = () => {
+      expired = true
+      callback(connectTimedOut(), undefined)
+    }
+    const hasDeadline = this.pool.options.connectionTimeoutMillis || (this.#owned && this.#wouldOpenNew)
+    const timer = hasDeadline ? undefined : this.deadlines.forQueue(onLate)
     // A new socket would keep this caller's context for all its later users.
     inBackground(() =>
       this.pool.connect((error, connection) => {

@@ -7,8 +7,10 @@
  * snapshots before its client is told of the commit. So two equal snapshots prove that no commit was acknowledged
  * between them.
  */
+
 import type { LatestAnswer } from '../../../core/execution/engine.js'
 import type { Clock } from '../../../core/support/clock.js'
+import { setDeadline } from '../../../core/support/deadline.js'
 import { destroy, OWN_TYPES, sendAndWait } from '../driver/driver.js'
 import { sendPlan } from '../driver/send-plan.js'
 import type { Reply } from '../driver/steps.js'
@@ -38,7 +40,7 @@ export function withinOn<T>(
       if (inUse !== undefined) destroy(inUse.connection)
       reject(new Error(`no answer within ${timeoutMs} ms`))
     }
-    const timer = clock.setTimer(giveUp, timeoutMs, { keepAlive: true })
+    const timer = setDeadline(clock, giveUp, timeoutMs)
     const end = (hasFailed: boolean) => {
       timer.cancel()
       inUse?.release(hasFailed)

@@ -1,12 +1,14 @@
 /** One server: the application's connections, the monitor's connection, and the requests that end a running statement. */
+
 import type pg from 'pg'
 import type { Cluster, Decision } from '../../../core/cluster/cluster.js'
+import type { ConnectLimit } from '../../../core/cluster/connect-deadlines.js'
 import type { Node } from '../../../core/cluster/node.js'
 import type { EngineNode, LatestAnswer } from '../../../core/execution/engine.js'
 import type { Caller } from '../../../core/fairness/fair-queue.js'
 import { PoolTurns } from '../../../core/fairness/pool-turns.js'
 import type { Observation } from '../../../core/position/lineage.js'
-import type { Clock } from '../../../core/support/clock.js'
+import type { Clock, Timer } from '../../../core/support/clock.js'
 import { keepAliveFor } from '../../../core/support/keep-alive.js'
 import type { PostgresNodeSpec } from '../config.js'
 import { type Driver, destroy, OWN_TYPES, processIdOf, send, sendAndWait } from '../driver/driver.js'
@@ -59,7 +61,8 @@ export class PostgresNode implements EngineNode<Lease> {
   readonly #prober: Prober
   readonly #lookUps: SharedConnection
 
-  constructor(spec: PostgresNodeSpec, cluster: Cluster, driver: Driver, clock: Clock, connectTimeoutMs: number) {
+  constructor(spec: PostgresNodeSpec, cluster: Cluster, driver: Driver, clock: Clock, limit: ConnectLimit) {
+    const connectTimeoutMs = limit.timeoutMs
     this.spec = spec
     this.node = cluster.node(spec.id)
     this.#driver = driver
@@ -73,9 +76,10 @@ export class PostgresNode implements EngineNode<Lease> {
     this.settings = settings
     const identifier = new Identifier(node, cluster, hasMonitorUser ? asMonitor : undefined, settings)
     this.#identifier = identifier
-    this.#connections = new Connections(spec, node, cluster, driver, clock, connectTimeoutMs, identifier.ofApplication)
+    this.#connections = new Connections(spec, node, cluster, driver, clock, limit, identifier.ofApplication)
     this.#turns = new PoolTurns<Lease>(clock, {
       timeoutMs: this.connectTimeoutMs,
+      deadline: onLate => this.queueDeadline(onLate),
       timedOut: connectTimedOut,
       hasFree: () => this.#connections.freeCount > 0,
       acquire: callback => this.#connections.acquire(callback),
@@ -122,9 +126,14 @@ export class PostgresNode implements EngineNode<Lease> {
     return this.#connections.idleCount
   }
 
-  /** How long a caller may wait for a connection. */
+  /** The limit for connecting. `ConnectDeadlines` says whether it binds a caller. */
   get connectTimeoutMs(): number {
     return this.pool.options.connectionTimeoutMillis || this.#connectTimeoutMs
+  }
+
+  /** @internal Calls `onLate` when a caller has waited too long for a free connection. */
+  queueDeadline(onLate: () => void): Timer {
+    return this.#connections.deadlines.forQueue(onLate, this.connectTimeoutMs)
   }
 
   /** Requests that wait for a connection of their own. */
@@ -185,10 +194,11 @@ export class PostgresNode implements EngineNode<Lease> {
   }
 
   #ownPool(max: number, config: pg.PoolConfig): Connections {
-    const clientConfig = { ...config, min: 0, max, allowExitOnIdle: true }
+    const limit = { timeoutMs: this.#connectTimeoutMs, isStrict: true }
+    const clientConfig = { connectionTimeoutMillis: limit.timeoutMs, ...config, min: 0, max, allowExitOnIdle: true }
     const spec = { ...this.spec, pool: undefined, clientConfig }
     const { ofOwnPool } = this.#identifier
-    return new Connections(spec, this.node, this.#cluster, this.#driver, this.#clock, this.#connectTimeoutMs, ofOwnPool)
+    return new Connections(spec, this.node, this.#cluster, this.#driver, this.#clock, limit, ofOwnPool)
   }
 
   async probe(timeoutMs: number): Promise<Observation> {

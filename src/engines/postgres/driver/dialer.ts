@@ -6,8 +6,10 @@
  * on for as long as the pool's would, and a later poll takes its connection. Each poll still makes an attempt of its
  * own, since the late one may never be answered.
  */
+
 import type pg from 'pg'
 import type { Clock, Timer } from '../../../core/support/clock.js'
+import { setDeadline } from '../../../core/support/deadline.js'
 import { connectClient, destroy } from './driver.js'
 
 /** A server has not answered by the deadline. */
@@ -20,7 +22,7 @@ export class LateError extends Error {
 /** Settles like `work`, or rejects with {@link LateError} at the deadline. Does not end `work`. */
 export function byDeadline<T>(work: Promise<T>, deadline: number, clock: Clock): Promise<T> {
   return new Promise((resolve, reject) => {
-    const timer = clock.setTimer(() => reject(new LateError()), Math.max(1, deadline - clock.now()), { keepAlive: true })
+    const timer = setDeadline(clock, () => reject(new LateError()), Math.max(1, deadline - clock.now()))
     work.finally(() => timer.cancel()).then(resolve, reject)
   })
 }

@@ -2,6 +2,7 @@
 
 import type pg from 'pg'
 import { FairQueue, type Leave } from '../../../core/fairness/fair-queue.js'
+import type { Timer } from '../../../core/support/clock.js'
 import { type Callback, callBack } from '../../sql/callback.js'
 import { inThisContext } from '../../sql/callers-context.js'
 import type { PoolParts } from '../../sql/dialect.js'
@@ -165,7 +166,12 @@ export class PoolRequests {
   async #waitForTurn(): Promise<Leave> {
     const scope = this.#options.scope()
     const caller = typeof scope === 'object' && typeof scope.caller === 'string' ? scope.caller : this
-    const leave = await this.#oneAtATime!.wait(caller, taken => taken === 0, this.primary.connectTimeoutMs)
+    let timer: Timer | undefined
+    const leave = await new Promise<Leave | undefined>(resolve => {
+      const withdraw = this.#oneAtATime!.join(caller, taken => taken === 0, resolve)
+      timer = withdraw && this.primary.queueDeadline(() => resolve(void withdraw()))
+    })
+    timer?.cancel()
     if (leave !== undefined) return leave
     const error = connectTimedOut()
     this.#options.statements.executor.context.onFullPool?.(error)

@@ -1,0 +1,24 @@
+import type pg from 'pg'
+import type { Timer } from '../../../core/support/clock.js'
+import { destroy } from './driver.js'
+
+type ClientClass = new (config: pg.ClientConfig) => pg.Client
+
+/**
+ * Gives each login of a pool a deadline, with the pool's own error. `connectionTimeoutMillis` cannot serve: it also limits
+ * the wait for a free connection, whatever the server's role. And the pool shows a client only after its login.
+ */
+export function limitLogins(pool: pg.Pool, deadline: (onLate: () => void) => Timer): void {
+  const maker = pool as pg.Pool & { Client: ClientClass }
+  maker.Client = new Proxy(maker.Client, {
+    construct(Client, [config]) {
+      const client = new Client(config)
+      const timer = deadline(() => destroy(client, new Error('Connection terminated due to connection timeout')))
+      const stop = () => {
+        timer.cancel()
+        client.off('connect', stop).off('end', stop)
+      }
+      return client.on('connect', stop).on('end', stop)
+    },
+  })
+}
