@@ -13,8 +13,6 @@ const MAX_SHARED_CONNECTIONS = 10
 export const UNDISTURBED = {
   // The run causes lag, pauses and a failover on purpose. Warnings about them would only confuse.
   logger: { warn: () => {} },
-  // A machine that runs a whole cluster and its clients may stall for a moment.
-  pollTimeoutMs: 5_000,
 }
 
 export { PRESET_NAMES }

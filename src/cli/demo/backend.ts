@@ -51,8 +51,6 @@ export class Backend {
           nodes: cluster.nodes.map(address),
           pool: { max: 10 },
           secret,
-          // A laptop that runs a whole cluster may stall for a moment. The demo must not take that for a failed node.
-          pollTimeoutMs: 5_000,
           logger: { warn: onWarning },
         }),
       )

@@ -24,8 +24,7 @@ export async function runProxyDemo(options: ProxyDemoOptions, terminal: Terminal
     await cluster.caughtUp()
     for (const node of cluster.replicas) await cluster.lag(node, lagMs)
     const nodes = cluster.nodes.map(node => cluster.url(node))
-    // A laptop that runs a whole cluster may stall for a moment. The demo must not take that for a failed node.
-    const proxy = await startProxy({ nodes, host, port, waitForCatalog: true, pollTimeoutMs: 5_000, logger: { warn: onWarning } })
+    const proxy = await startProxy({ nodes, host, port, waitForCatalog: true, logger: { warn: onWarning } })
     try {
       terminal.print(
         `${count(replicas, 'replica')}, ${duration(lagMs)} behind the primary. Connect to the proxy:`,

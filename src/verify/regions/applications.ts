@@ -50,8 +50,6 @@ export class Applications {
       secret: this.#secret,
       // The run disturbs the servers on purpose. Warnings about that would only confuse.
       logger: { warn: () => {} },
-      // A machine that runs all regions and their clients may stall for a moment.
-      pollTimeoutMs: 5_000,
       pool: { max: MAX_CONNECTIONS, query_timeout: QUERY_TIMEOUT_MS },
       ...this.#configOf(region),
     })

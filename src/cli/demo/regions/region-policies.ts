@@ -40,8 +40,6 @@ export class RegionPolicies {
       region,
       regions: Object.fromEntries(REGIONS.map(each => [each, named(each, addresses[each]!)])),
       secret,
-      // A laptop that runs three regions may stall for a moment. The demo must not take that for a failed server.
-      pollTimeoutMs: 5_000,
       logger: { warn: message => onWarning(`${PLACES[region].city}: ${message}`) },
     })
     return new RegionPolicies(db, driver, region, addresses)
