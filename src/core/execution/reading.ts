@@ -82,6 +82,8 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   #stop: Stop | undefined
   #connection: NodeLease<L> | undefined
   #pass: Pass<L> | undefined
+  /** The timeline of the primary that the read has waited for as its last resort. */
+  #awaited: string | undefined
 
   constructor(parts: ReadingParts<L, N>, read: WantedRead, cached?: CacheEntry) {
     const { session, options, tokenless } = read
@@ -103,10 +105,13 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       if (fence instanceof Promise) return untilAborted(fence, this.#read.options.signal).then(known => this.#begin(known))
       this.#begin(fence)
     }
+    const { cluster } = this.#parts.context
     for (;;) {
+      if (this.#awaited !== undefined && this.#awaited !== cluster.lineage) return this.#fenceAnew(this.#walk!)
       const stop = this.#stop ?? this.#parts.context.router.next(this.#walk!)
       if (stop instanceof Promise) return stop.then(known => (this.#stop = known))
       this.#stop = stop
+      if (this.#walk!.isLastResort && this.#fence.kind !== 'possibly-lost') this.#awaited = cluster.lineage
       if (stop.to.kind === 'cached') return stop.to
       try {
         const connecting = this.#connection === undefined ? this.#connect(stop.to) : undefined
@@ -262,6 +267,16 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     walk.waitedMs += context.clock.now() - startedAt
     const fence = raised ?? (await untilAborted(Promise.resolve(latest.of(session, options, request.ladder)), options.signal))
     walk.request = { ...request, fence }
+    walk.restartAt(0)
+  }
+
+  /** The wait for a silent primary has ended in a failover. The session's writes need their verdict before the successor serves. */
+  async #fenceAnew(walk: Walk): Promise<void> {
+    this.#awaited = undefined
+    this.#connection?.lease.release()
+    if (this.#stop !== undefined) this.#leave()
+    const fence = await untilAborted(Promise.resolve(this.#fenceOf(this.#read)), this.#read.options.signal)
+    walk.request = { ...walk.request, fence, cached: undefined }
     walk.restartAt(0)
   }
 

@@ -1,0 +1,38 @@
+/** A read that only a silent primary can serve. */
+import { expect, test } from 'vitest'
+import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { SimulatedCluster } from './cluster.js'
+import { simulatedDatabase } from './simulated-database.js'
+
+async function waitingRead(signal?: AbortSignal) {
+  const { cluster, simulation, during, pass } = simulatedWorld(simulation => new SimulatedCluster(simulation))
+  const limits = { connectTimeoutMs: 50_000, statementTimeoutMs: 50_000 }
+  const config = { from: 'router', clock: simulation.clock('router'), secret: 'a secret for simulated tokens', ...limits }
+  const session = (await during(() => simulatedDatabase(cluster, { ...config, lostWrites: 'error' }))).session()
+  for (const id of ['b', 'c']) cluster.cut('a', id)
+  await during(() => session.write([['k', '1']]))
+  cluster.freeze('a')
+  await pass(3_000)
+  const read = session.read(['k'], { signal }).catch(error => error)
+  await pass(20_000)
+  return { cluster, ended: () => during(() => read) }
+}
+
+test('is served when the primary answers', async () => {
+  const { cluster, ended } = await waitingRead()
+  cluster.thaw('a')
+  expect(await ended()).toMatchObject([{ value: '1' }])
+})
+
+test("ends by its caller's signal", async () => {
+  const caller = new AbortController()
+  const { ended } = await waitingRead(caller.signal)
+  caller.abort('given up')
+  expect(await ended()).toBe('given up')
+})
+
+test('is told of a write that the successor lacks', async () => {
+  const { cluster, ended } = await waitingRead()
+  cluster.promote('b')
+  expect(await ended()).toMatchObject({ code: 'TIDEMARK_LOST_WRITE' })
+})
