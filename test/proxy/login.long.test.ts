@@ -1,4 +1,5 @@
 /** What happens at the proxy before the first statement. */
+
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { once } from 'node:events'
 import { chmodSync } from 'node:fs'
@@ -17,6 +18,7 @@ import { createWorkspace } from '../../src/testing/workspace.js'
 import { tlsMissing } from '../support/tls-only.js'
 import { selfSigned } from './certificate.js'
 import { psqlMissing, runPsql } from './psql.js'
+import { RawClient } from './raw-client.js'
 
 /** SASLprep changes the first. It would change the second, but forbids its last character. */
 const [PREPARED, FORBIDDEN] = ['\u2168\u00a0pa\u00adß', '\u2168\u{1f600}']
@@ -250,6 +252,17 @@ describe('limits', () => {
   test('a message that is too large is refused by its header', async () => {
     const client = await open({}, await another({ maxMessageBytes: 1_000 }))
     await expect(client.query(`select '${'x'.repeat(1_000)}'`)).rejects.toMatchObject({ severity: 'FATAL', code: '08P01' })
+  })
+
+  test('a client that reads only when it has sent a message that is too large gets the error, and the log tells', async () => {
+    const log: string[] = []
+    const proxy = await another({ maxMessageBytes: 1_000, logger: { warn: line => log.push(line) } })
+    const client = await RawClient.open(proxy.url)
+    // More than the sockets' buffers hold.
+    const failure = await new Promise(resolve => client.socket.write(wire.query(' '.repeat(2 ** 25)), resolve))
+    expect(failure).toBeFalsy()
+    expect(await client.until()).toEqual(['E FATAL 08P01', 'closed'])
+    expect(log).toContainEqual(expect.stringMatching(/was closed: .*33554437 bytes.*--max-message-mb/))
   })
 
   test('a full proxy refuses clients, takes cancel requests by the right key only, and has room again when one leaves', async () => {

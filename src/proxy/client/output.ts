@@ -1,10 +1,14 @@
 /** The way to one client. While the client does not read, its servers are not read either. */
 import type { Socket } from 'node:net'
 import type { ServerConnection } from '../backend/server-connection.js'
-import type { Refusal } from '../wire/index.js'
+import { MessageTooLongError, type Refusal } from '../wire/index.js'
 
 /** How long a client may take to read its last bytes. */
 const GOODBYE_MS = 5_000
+/** How long a client may take to send the rest of a message that is too long. */
+const DISCARD_MS = 60_000
+/** After a silence of this length, that client has sent all. */
+const SILENCE_MS = 500
 
 const MAX_HELD_BYTES = 64 * 1024
 
@@ -86,15 +90,22 @@ export class Output {
   /** Closes the connection behind all that was written. In the middle of a row, no error can follow. */
   end(refusal?: Refusal): void {
     if (refusal !== undefined && !this.#replica?.isInMessage && !this.#primary()?.isInMessage) this.write(refusal.bytes)
-    if (this.held === undefined) this.#close()
-    else void this.held.then(() => this.#close())
+    const isSending = refusal instanceof MessageTooLongError
+    if (this.held === undefined) this.#close(isSending)
+    else void this.held.then(() => this.#close(isSending))
   }
 
-  #close(): void {
+  /**
+   * Bytes that reach a closed socket reset the connection. A client that `isSending` would then fail with EPIPE, and never
+   * read its error. So its bytes are discarded until it closes the connection itself. Even our half stays open while it
+   * sends: libpq drops the error if the end of the stream arrives during a write.
+   */
+  #close(isSending: boolean): void {
     const socket = this.#socket
     if (socket.destroyed) return
-    socket.destroySoon()
-    const timer = setTimeout(() => socket.destroy(), GOODBYE_MS).unref()
+    if (isSending) socket.setTimeout(SILENCE_MS, () => socket.end()).resume()
+    else socket.destroySoon()
+    const timer = setTimeout(() => socket.destroy(), isSending ? DISCARD_MS : GOODBYE_MS).unref()
     socket.once('close', () => clearTimeout(timer))
   }
 }

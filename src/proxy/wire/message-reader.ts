@@ -1,4 +1,4 @@
-import { ProtocolError } from './refusal.js'
+import { MessageTooLongError, ProtocolError } from './refusal.js'
 import { HEADER_BYTES } from './types.js'
 
 const NOTHING: Buffer = Buffer.alloc(0)
@@ -65,7 +65,8 @@ export class MessageReader {
     const length = this.#bytes.readInt32BE(this.#at + typeBytes)
     if (length < 4) throw new ProtocolError('invalid message length')
     if (length > this.#maxBytes) {
-      throw new ProtocolError(`invalid message length: ${length} bytes, and the proxy's limit is ${this.#maxBytes}`, this.#hint)
+      const message = `invalid message length: ${length} bytes, and the proxy's limit is ${this.#maxBytes}`
+      throw new MessageTooLongError(message, this.#hint)
     }
     return this.buffered < typeBytes + length ? undefined : this.#take(typeBytes + length)
   }

@@ -21,3 +21,6 @@ export class ProtocolError extends Refusal {
     super({ code: '08P01', message, hint })
   }
 }
+
+/** A message's header names more bytes than are allowed. The sender may still be writing them. */
+export class MessageTooLongError extends ProtocolError {}
