@@ -110,6 +110,15 @@ async function pauseReplica(): Promise<void> {
   onTestFinished(() => cluster.resume(REPLICA))
 }
 
+/** Resolves to the address of a note that only the primary has. */
+async function unreplicatedNote(app: string): Promise<string> {
+  await pauseReplica()
+  await cluster.query('primary', `insert into notes values (${++lastId})`)
+  return `${app}/notes/${lastId}`
+}
+
+const statusOf = async (url: string, init?: RequestInit) => (await fetch(url, init)).status
+
 /** An author writes to both applications at once, and then reads each row from the other one. Visitors only read. */
 async function visit(apps: readonly string[], { visitors = 4, losesCookies = false } = {}) {
   const browsers = Array.from({ length: 1 + visitors }, () => new Browser())
@@ -187,6 +196,47 @@ for (const framework of FRAMEWORKS) {
       expect(await author.read(app, id)).toBe('found on the primary')
     })
 
+    test('a request that may write reads latest, and a route can say otherwise', async ({ skip }) => {
+      const note = await unreplicatedNote((await appsOr(skip))[0])
+      for (const method of ['PUT', 'PATCH', 'DELETE']) expect(await statusOf(note, { method }), method).toBe(200)
+      expect(await statusOf(`${note}?latest=true`)).toBe(200)
+      for (const method of ['GET', 'HEAD', 'OPTIONS']) expect(await statusOf(note, { method }), method).toBe(404)
+      expect(await statusOf(`${note}?latest=false`, { method: 'PUT' })).toBe(404)
+    })
+
+    test('a route that leaves latest still sees the writes of its client', async ({ skip }) => {
+      const [app] = await appsOr(skip)
+      const note = await unreplicatedNote(app)
+      expect(await statusOf(`${note}?latest=false`, { method: 'PUT', headers: { authorization: 'Bearer a' } })).toBe(200)
+      expect((await new Browser().post(app, '?latest=false')).response.status).toBe(200)
+    })
+
+    test('a client with credentials and no valid token misses no write', async ({ skip }) => {
+      const note = await unreplicatedNote((await appsOr(skip))[0])
+      for (const name of ['Authorization', 'X-API-Key', 'API-Key', 'ApiKey', 'X-Auth-Token', 'X-Access-Token'])
+        expect(await statusOf(note, { headers: { [name]: 'a' } }), name).toBe(200)
+      const forged = { 'tidemark-token': `${'A'.repeat(60)}, it's, \xff, latest, unsure, uncertain-abcdefgh` }
+      expect(await statusOf(note, { headers: { ...forged, authorization: 'Bearer a' } })).toBe(200)
+      expect(await statusOf(note, { headers: forged })).toBe(404)
+    })
+
+    test('a client with credentials that returns its token reads from replicas', async ({ skip }) => {
+      const [one, other] = await appsOr(skip)
+      const authorization = 'Bearer a'
+      const token = (await fetch(`${one}/notes/0`, { headers: { authorization } })).headers.get('tidemark-token')!
+      const note = await unreplicatedNote(other)
+      await expect.poll(() => statusOf(note, { headers: { authorization, 'tidemark-token': token } })).toBe(404)
+      const afterDrop = await fetch(note, { headers: { authorization, 'tidemark-token': `${token}, uncertain-abcdefgh` } })
+      expect(afterDrop.status).toBe(200)
+      expect(afterDrop.headers.get('tidemark-token-replaces')!.split(',').sort()).toEqual([token.slice(-8), 'abcdefgh'].sort())
+    })
+
+    test('a streamed body reads latest', async ({ skip }) => {
+      const note = await unreplicatedNote((await appsOr(skip))[0])
+      expect(await (await fetch(`${note}?stream`)).text()).toBe('1')
+      expect(await statusOf(note)).toBe(404)
+    })
+
     test('a Node service shares the cookies', async ({ skip }) => {
       const [app] = await appsOr(skip)
       const db = await tidemark({ waitForCatalog: true, nodes: cluster.urls, secret: SECRET })
@@ -223,6 +273,12 @@ describe('behind PgBouncer', () => {
     expect(await visitor.value(read)).toBe('0')
     return author.value(read)
   }
+
+  test('the reported token names latest, so that a pooler restores that too', async () => {
+    const client = await RawClient.open(proxies[0]!.url)
+    expect(await client.query("set tidemark.token = 'none, latest'")).toContain('S tidemark.token latest,none')
+    expect(await client.value('show tidemark.token')).toBe('none')
+  })
 
   test('session mode is safe', async ({ skip }) => {
     skip(pgBouncerMissing !== undefined, pgBouncerMissing)

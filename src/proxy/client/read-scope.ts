@@ -6,7 +6,7 @@ import type { Client } from './client.js'
 /** The client's tokens, or else its `tidemark.guarantee`. A `latest` that the client has set includes every token. */
 export function askedGuarantee({ context, state, tokens }: Client): ReadScope {
   const own = state.lastValue(GUARANTEE)
-  if (own === 'latest') return own
+  if (own === 'latest' || tokens.isLatest) return 'latest'
   const named = own || context.guarantee
   return tokens.session ?? (named === 'eventual' || named === 'commit-wait' ? named : 'latest')
 }

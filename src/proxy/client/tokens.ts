@@ -10,6 +10,14 @@ import { TOKEN } from '../sql/own-settings.js'
 import * as wire from '../wire/index.js'
 
 const NONE = 'none'
+/** Beside the tokens: reads use `latest`. Unlike a SET of the guarantee, that costs the primary nothing, and ends with them. */
+const LATEST = 'latest'
+/** Beside the tokens: the user may have written. Unless one of them is genuine, the session is uncertain. */
+const UNSURE = 'unsure'
+/** Begins the mark that an HTTP client sends for tokens that it had to drop. It counts only beside a genuine one. */
+const DROPPED = 'uncertain-'
+/** Each is shorter than a token, so a middleware does not pass it on from a client. */
+const WORDS: readonly string[] = [NONE, LATEST, UNSURE]
 /** A client may send any text. Each token costs a signature check. */
 const MAX_TOKENS = 100
 /** PgBouncer does not restore a longer value, and says nothing. */
@@ -21,6 +29,8 @@ const OPTIONS = Object.freeze({ guarantee: 'read-your-writes' } as const)
 export class Tokens {
   /** `undefined`: the client has the default guarantee. */
   session: Session | undefined
+  /** Whether reads use `latest`. The session still gets the positions of writes. */
+  isLatest = false
   readonly #context: Context
   #reported = ''
 
@@ -30,10 +40,16 @@ export class Tokens {
 
   /** No tokens bring the default guarantee back. */
   set(tokens: readonly string[]): void {
-    const real = tokens.filter(token => token.toLowerCase() !== NONE && !token.startsWith(UNKNOWN))
+    const hasWord = (word: string) => tokens.some(token => token.toLowerCase() === word)
+    const hasMark = (start: string) => tokens.some(token => token.startsWith(start))
+    const real = tokens.filter(
+      token => !WORDS.includes(token.toLowerCase()) && !token.startsWith(UNKNOWN) && !token.startsWith(DROPPED),
+    )
+    this.isLatest = hasWord(LATEST)
     this.session =
       tokens.length === 0 ? undefined : new Session(this.#context.database.sessions, real.slice(0, MAX_TOKENS), OPTIONS)
-    if (real.length > MAX_TOKENS || tokens.some(token => token.startsWith(UNKNOWN))) this.session!.doubt()
+    const lacksTokens = this.session?.accepted.length ? hasMark(DROPPED) : hasWord(UNSURE)
+    if (lacksTokens || real.length > MAX_TOKENS || hasMark(UNKNOWN)) this.session!.doubt()
   }
 
   /**
@@ -61,10 +77,11 @@ export class Tokens {
 
   /** A ParameterStatus, if the token has changed. By that, a pooler in front keeps each token with its client. */
   report(): Buffer | undefined {
-    const value = this.session === undefined ? '' : textOf(this.session)
+    const start = this.isLatest ? `${LATEST},` : ''
+    const value = this.session === undefined ? '' : start + textOf(this.session)
     if (value === this.#reported) return undefined
     this.#reported = value
-    return wire.parameterStatus(TOKEN, value.length > MAX_REPORTED ? UNKNOWN + randomUUID() : value)
+    return wire.parameterStatus(TOKEN, value.length > MAX_REPORTED ? start + UNKNOWN + randomUUID() : value)
   }
 }
 

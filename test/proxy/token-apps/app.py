@@ -8,7 +8,7 @@ from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
 from django.db import connection, models
-from django.http import HttpResponse
+from django.http import HttpResponse, StreamingHttpResponse
 from django.urls import path
 
 exec(os.environ["MIDDLEWARE"])
@@ -35,6 +35,10 @@ def note(request, id):
         Note.objects.create(id=id)
         if "fail" in request.GET:
             raise RuntimeError("after the write")
+    if "latest" in request.GET:
+        read_latest(request.GET["latest"] == "true")
+    if "stream" in request.GET:
+        return StreamingHttpResponse(str(Note.objects.filter(id=each).count()) for each in [id])
     found = Note.objects.filter(id=id).exists()
     with connection.cursor() as cursor:
         cursor.execute("SHOW tidemark.last")

@@ -15,7 +15,7 @@ class App < Rails::Application
   initializer('tidemark') { eval(ENV.fetch('MIDDLEWARE'), TOPLEVEL_BINDING) }
 end
 App.initialize!
-App.routes.draw { match 'notes/:id', to: 'notes#show', via: %i[get post] }
+App.routes.draw { match 'notes/:id', to: 'notes#show', via: :all }
 
 class Note < ActiveRecord::Base; end
 
@@ -24,8 +24,19 @@ class NotesController < ActionController::API
     Note.create!(id: params[:id]) if request.post?
     raise 'after the write' if params.key?(:fail)
 
+    TidemarkTokens.read_latest(params[:latest] == 'true') if params.key?(:latest)
+    return stream(params[:id]) if params.key?(:stream)
+
     found = Note.exists?(params[:id])
     render plain: Note.connection.select_value('SHOW tidemark.last'), status: found ? 200 : 404
+  end
+
+  private
+
+  def stream(id)
+    # Without this header, Rack::ETag reads the whole body within the request.
+    headers['Last-Modified'] = Time.now.httpdate
+    self.response_body = Enumerator.new { |body| body << Note.where(id: id).count.to_s }
   end
 end
 
