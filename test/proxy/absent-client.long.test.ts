@@ -230,6 +230,44 @@ test('a balancer before the primary sees traffic while a replica runs a read', a
   expect((await client.until()).slice(1)).toEqual(['E ERROR 57014', 'Z I'])
 })
 
+describe('an empty query', () => {
+  const PING = '-- ping'
+  const reachesPrimary = async (client: RawClient, text = PING) => {
+    sent = []
+    await client.query(text)
+    return countSent(text) > 0
+  }
+
+  test.each<[string, Trips]>([
+    ['alone', ['', ';', ' ; ;', PING].map(text => [query(text)])],
+    ['before an unnamed statement is used', [[parse('', READ), SYNC], [query(PING)], [...run(''), SYNC]]],
+    ['in a transaction that has only read', ['begin', READ, PING, 'commit'].map(text => [query(text)])],
+  ])('is answered by the proxy as by a server: %s', async (_, trips) => {
+    const expected = await answersOf(await RawClient.open(cluster.url('primary')), trips)
+    const client = await connect()
+    do {
+      sent = []
+      expect(await answersOf(client, trips)).toEqual(expected)
+    } while (countSent(PING) > 0)
+  })
+
+  test('reaches the primary now and then', async () => {
+    const client = await connect()
+    await expect.poll(() => reachesPrimary(client)).toBe(false)
+    await expect.poll(() => reachesPrimary(client)).toBe(true)
+  })
+
+  test.each([
+    ['select pg_advisory_lock(7)', PING],
+    ['begin; lock notes', PING],
+    ['select 1', '/* tidemark: primary */'],
+  ])('reaches the primary after "%s" as "%s"', async (first, ping) => {
+    const client = await connect()
+    await client.value(first)
+    expect(await reachesPrimary(client, ping)).toBe(true)
+  })
+})
+
 describe('settings that a client makes for each page', () => {
   const SHOWN = "select current_setting('app.tenant', true) from three"
   const page = async (client: RawClient, ...texts: string[]) => {

@@ -236,6 +236,10 @@ test("the reads on the primary are counted as the servers count them, and a user
   expect([sum(after) - sum(before), after.total - before.total]).toEqual([onPrimary, onPrimary! + onReplica!])
   expect(await client.query('show tidemark.reasons')).toContain('D 3|transaction|select count(*) from orders where n = 1')
   expect((await other.query('show tidemark.reasons')).join()).not.toContain('orders')
+  const totals = (await other.query('show tidemark.totals')).filter(line => line[0] === 'D').map(line => line.slice(2).split('|'))
+  const counts = Object.fromEntries(totals.map(([count, , server, reason]) => [reason || server, Number(count)]))
+  expect(counts).toEqual({ replica: after.total - sum(after), ...after.onPrimary })
+  expect(totals.reduce((all, [, percent]) => all + Number(percent), 0)).toBeCloseTo(100, 0)
 })
 
 describe('after a restart of the primary', () => {

@@ -87,6 +87,11 @@ export class ServerConnection implements SocketLease {
     return this.expected.first === undefined
   }
 
+  /** Whether every step and every {@link ping} has its answer, and the server has not ended the session. */
+  get hasAnsweredAll(): boolean {
+    return this.isQuiet && this.#pings === 0 && this.#refusal === undefined && this.server.socket.writable
+  }
+
   /** Whether only a part of a message has been forwarded. */
   get isInMessage(): boolean {
     return this.#passing > 0

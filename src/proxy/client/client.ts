@@ -25,7 +25,7 @@ export interface Client {
   readonly state: SessionState
   readonly statements: PreparedStatements
   readonly transaction: Transaction
-  readonly heartbeat: { noteActivity(): void }
+  readonly heartbeat: { readonly isAlive: boolean; noteActivity(): void }
   readonly bookmarks: Bookmarks
   readonly tokens: Tokens
   readonly gate: CommitGate

@@ -30,6 +30,12 @@ export class Heartbeat {
     this.#isWorking = isWorking
   }
 
+  /** Whether the client's session on the primary has answered something that was sent within the last second. */
+  get isAlive(): boolean {
+    const { context, servers } = this.#client
+    return servers.primary?.hasAnsweredAll === true && context.database.clock.now() < this.#heardAt + MAX_INTERVAL_MS
+  }
+
   /** Call it when a request has been routed, when it goes to a replica, and when its wait is over. */
   noteActivity(): void {
     const now = this.#client.context.database.clock.now()

@@ -1,12 +1,13 @@
 /** Answers a statement in the server's place. */
 import type { Step } from '../backend/step.js'
-import { COLUMNS, REASONS, TOKEN, tokensIn } from '../sql/own-settings.js'
+import { COLUMNS, REASONS, TOKEN, TOTALS, tokensIn } from '../sql/own-settings.js'
 import type { Shape } from '../sql/shape.js'
 import * as wire from '../wire/index.js'
 import { BACK, FRONT, STATUS } from '../wire/index.js'
 import type { Client } from './client.js'
 import { hasTimeLimit } from './obstacle.js'
 import type { Request } from './request-reader.js'
+import { totalsOf } from './totals.js'
 
 /** What a statement gives. */
 export type Result = { readonly tag: string; readonly rows?: readonly (readonly string[])[] } | { readonly error: Buffer }
@@ -44,14 +45,24 @@ export function runLocally(step: Step, client: Client, last: () => string): Resu
     return { tag: status === STATUS.failed ? 'ROLLBACK' : tag }
   }
   if (status === STATUS.failed) return undefined
+  if (tag === 'EMPTY') return step.type === FRONT.query && mayAnswerPing(client) ? { tag } : undefined
   if (tag === 'DEALLOCATE') return deallocate(step.shape!.deallocates[0]!, client)
   if (shows === TOKEN || token !== undefined) return runForToken(step, client)
   if (shows === REASONS)
     return { tag, rows: client.onPrimary.top().map(({ count, reason, text }) => [String(count), reason, text]) }
+  if (shows === TOTALS) return { tag, rows: totalsOf(context.database.stats().reads) }
   if (tag === 'SHOW') return { tag, rows: [[last()]] }
   if (!context.deferBegin || status !== STATUS.idle || hasTimeLimit(client)) return undefined
   transaction.begin(text!)
   return { tag }
+}
+
+/**
+ * Pools check a connection with an empty query, often before each page. A session that may hold locks asks whether it still
+ * has them, and only the primary can say that. It also gets the extended protocol's form, whose portal may be used again.
+ */
+function mayAnswerPing({ heartbeat, servers, state }: Client): boolean {
+  return servers.primary!.status === STATUS.idle && heartbeat.isAlive && !state.hasUnlisted
 }
 
 /** A transaction that is open on the primary sees the statement itself, if the primary can run it. */
@@ -80,6 +91,7 @@ export function tokensOf({ shape, prepared, bytes }: Step): string[] {
 }
 
 const NO_PARAMETERS = wire.message(BACK.parameterDescription, wire.int16(0))
+const EMPTY_QUERY = wire.message(BACK.emptyQuery)
 const PLAIN = new Map([
   [FRONT.parse, wire.message(BACK.parseComplete)],
   [FRONT.bind, wire.message(BACK.bindComplete)],
@@ -93,6 +105,7 @@ export function answerTo({ type, name, shape }: Step, result: Result): Buffer[] 
   const columns = shape!.shows && wire.rowDescription(COLUMNS[shape!.shows])
   if (type === FRONT.describe) return [...(name === undefined ? [] : [NO_PARAMETERS]), columns ?? wire.message(BACK.noData)]
   if ('error' in result) return []
+  if (result.tag === 'EMPTY') return [EMPTY_QUERY]
   const rows = result.rows?.map(row => wire.dataRow(row.map(wire.wireText))) ?? []
   return [...(type === FRONT.query && columns ? [columns] : []), ...rows, wire.commandComplete(result.tag)]
 }

@@ -4,6 +4,7 @@ export const GUARANTEES: readonly string[] = ['latest', 'commit-wait', 'eventual
 export const COMMIT_WAIT = 'tidemark.commit_wait'
 export const LAST = 'tidemark.last'
 export const REASONS = 'tidemark.reasons'
+export const TOTALS = 'tidemark.totals'
 export const TOKEN = 'tidemark.token'
 
 export const SETTABLE: readonly string[] = [GUARANTEE, COMMIT_WAIT, TOKEN]
@@ -14,6 +15,7 @@ export const COLUMNS = Object.freeze({
   [LAST]: [LAST],
   [TOKEN]: [TOKEN],
   [REASONS]: ['count', 'reason', 'statement'],
+  [TOTALS]: ['count', 'percent', 'server', 'reason', 'meaning'],
 })
 
 export type OwnShow = keyof typeof COLUMNS

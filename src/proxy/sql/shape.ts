@@ -11,8 +11,8 @@ import { COMMIT_WAIT, GUARANTEE, GUARANTEES, isOwnShow, type Misuse, type OwnSho
 export class Shape {
   /** For the classifier. `undefined`: the text is not understood. */
   text: string | undefined
-  /** If the proxy can answer the text itself: the tag of the answer. */
-  tag: 'BEGIN' | 'START TRANSACTION' | 'COMMIT' | 'ROLLBACK' | 'SHOW' | 'SET' | 'RESET' | 'DEALLOCATE' | undefined
+  /** If the proxy can answer the text itself: the tag of the answer. `EMPTY`: the text has no statement. */
+  tag: 'BEGIN' | 'START TRANSACTION' | 'COMMIT' | 'ROLLBACK' | 'SHOW' | 'SET' | 'RESET' | 'DEALLOCATE' | 'EMPTY' | undefined
   /** The proxy's own setting, if the text is only a SHOW of it. */
   shows: OwnShow | undefined
   /** Its statements, for the classifier. Those that only control the transaction or release something are left out. */
@@ -116,11 +116,12 @@ function read(text: string): Shape {
   for (const [at, each] of statements.entries()) readStatement(shape, each, sentences[at]!)
   // The tokens are cut out of the text, so no other statement may have strings. A pooler sends several SETs at once.
   if (shape.token === 'set' && !sentences.every(each => /^(re)?set /.test(each))) shape.misuses = TOKEN
-  if (statements.length !== 1) return shape
-  const shown = /^show (\S+)$/.exec(sentences[0]!)?.[1]
+  if (statements.length > 1) return shape
+  const [sentence] = sentences
+  const shown = /^show (\S+)$/.exec(sentence ?? '')?.[1]
   shape.shows = isOwnShow(shown) ? shown : undefined
   // With a hint, BEGIN keeps its whole transaction on the primary.
-  if (!/tidemark ?: ?primary/i.test(text) || shape.token !== undefined) shape.tag = tagOf(sentences[0]!, shape)
+  if (!/tidemark ?: ?primary/i.test(text) || shape.token !== undefined) shape.tag = tagOf(sentence, shape)
   return shape
 }
 
@@ -130,7 +131,8 @@ function sentenceOf(lexemes: readonly Lexeme[]): string {
   return /^(set|reset|show) /.test(sentence) ? sentence.replace(/ \. |"/g, sign => (sign === '"' ? '' : '.')) : sentence
 }
 
-function tagOf(sentence: string, { shows, token, resets, misuses }: Shape): Shape['tag'] {
+function tagOf(sentence: string | undefined, { shows, token, resets, misuses }: Shape): Shape['tag'] {
+  if (sentence === undefined) return 'EMPTY'
   if (BEGIN.test(sentence)) return sentence.startsWith('begin') ? 'BEGIN' : 'START TRANSACTION'
   if (/^(commit|end)( work| transaction)?$/.test(sentence)) return 'COMMIT'
   if (/^(rollback|abort)( work| transaction)?$/.test(sentence)) return 'ROLLBACK'
