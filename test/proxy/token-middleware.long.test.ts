@@ -258,6 +258,24 @@ for (const framework of FRAMEWORKS) {
   })
 }
 
+test.each([
+  ['latest', 'may-write', ';'],
+  ['latest', 'may-write', 'begin'],
+  ['unsure', 'no-token', ';'],
+])('the word %s gives a read the reason %s, which is no fallback (after "%s")', async (word, reason, first) => {
+  const { db, url } = proxies[0]!
+  await unreplicatedNote('')
+  const client = await RawClient.open(url)
+  const before = db.stats().reads
+  // The primary has another reason while the catalog is uncertain.
+  do {
+    for (const text of [`set tidemark.token = '${word}'`, first]) await client.value(text)
+    expect(await client.value(`select count(*) from notes where id = ${lastId}`)).toBe('1')
+    expect(db.stats().reads.fallbacks).toEqual(before.fallbacks)
+    await client.value('rollback')
+  } while (db.stats().reads.onPrimary[reason] === before.onPrimary[reason])
+})
+
 describe('behind PgBouncer', () => {
   /** The author writes and takes the token. Then a visitor's request comes between the author's SET and the author's read. */
   async function authorReads(settings: Settings): Promise<string | undefined> {

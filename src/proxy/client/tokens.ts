@@ -1,6 +1,6 @@
 /**
  * `tidemark.token` of one client: the positions that fence its reads in place of the default guarantee. The tokens and
- * the session are the library's, so the same rules hold for joins, forged tokens and failovers.
+ * the session are the library's, so the same rules hold for joins, forged tokens, failovers and the needs of a request.
  */
 import { randomUUID } from 'node:crypto'
 import { Session } from '../../core/session/session.js'
@@ -29,8 +29,6 @@ const OPTIONS = Object.freeze({ guarantee: 'read-your-writes' } as const)
 export class Tokens {
   /** `undefined`: the client has the default guarantee. */
   session: Session | undefined
-  /** Whether reads use `latest`. The session still gets the positions of writes. */
-  isLatest = false
   readonly #context: Context
   #reported = ''
 
@@ -45,10 +43,12 @@ export class Tokens {
     const real = tokens.filter(
       token => !WORDS.includes(token.toLowerCase()) && !token.startsWith(UNKNOWN) && !token.startsWith(DROPPED),
     )
-    this.isLatest = hasWord(LATEST)
-    this.session =
-      tokens.length === 0 ? undefined : new Session(this.#context.database.sessions, real.slice(0, MAX_TOKENS), OPTIONS)
-    const lacksTokens = this.session?.accepted.length ? hasMark(DROPPED) : hasWord(UNSURE)
+    const request = { mayWrite: hasWord(LATEST), hasCredentials: hasWord(UNSURE), isOver: false }
+    // As the session's own option, the guarantee would turn the rule for `mayWrite` off.
+    const shared = { ...this.#context.database.sessions, ...OPTIONS }
+    this.session = tokens.length === 0 ? undefined : new Session(shared, real.slice(0, MAX_TOKENS), { request })
+    // The doubt must show in the token: a pooler, or a second SET, carries nothing else on.
+    const lacksTokens = this.session?.accepted.length ? hasMark(DROPPED) : request.hasCredentials
     if (lacksTokens || real.length > MAX_TOKENS || hasMark(UNKNOWN)) this.session!.doubt()
   }
 
@@ -77,7 +77,7 @@ export class Tokens {
 
   /** A ParameterStatus, if the token has changed. By that, a pooler in front keeps each token with its client. */
   report(): Buffer | undefined {
-    const start = this.isLatest ? `${LATEST},` : ''
+    const start = this.session?.precaution === 'may-write' ? `${LATEST},` : ''
     const value = this.session === undefined ? '' : start + textOf(this.session)
     if (value === this.#reported) return undefined
     this.#reported = value
