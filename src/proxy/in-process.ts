@@ -13,7 +13,10 @@ import { destinationOf, withLibpqModes } from './login/destination.js'
 
 /** Options of {@link startProxy}. */
 export interface ProxyConfig extends Pick<DatabaseConfig, 'name' | 'commitWaitMs' | 'useReplicas' | 'logger'> {
-  /** The primary's URL. `sslmode` means what it means to libpq. `PGPASSWORD` is read, and `.pgpass` is not. */
+  /**
+   * The primary's URL. Without `sslmode` there is no TLS. `prefer` means `require`, `allow` means `verify-full`, and the other
+   * modes are libpq's. `PGPASSWORD` is read, and `.pgpass` is not.
+   */
   readonly primary: string
   /** The replicas' URLs, in a list or with commas between them. Empty and `undefined` entries are left out. Default none. */
   readonly replicas?: readonly (string | undefined)[] | string | undefined
