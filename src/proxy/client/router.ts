@@ -276,7 +276,7 @@ export class Router {
     const isAlone = request[0]!.type === FRONT.query && primary.isQuiet && !primary.expected.isOpen
     this.#client.state.earlier.begin(isAlone && primary.status === STATUS.idle ? request[0]!.bytes : undefined)
     noteOnPrimary(request, why, this.#client)
-    if (request.some(step => startsStatement(step) && step.shape?.tag === undefined)) {
+    if (request.some(step => startsStatement(step) && (step.shape?.tag === undefined || step.shape.tag === 'EMPTY'))) {
       this.#lastNode = primary.node
       this.#lastWords = why.words
     }
