@@ -265,4 +265,7 @@ test('a server that refuses position queries is used like a plain pool, with one
   expect(questions).toBe(0)
   expect(lines).toEqual([expect.stringMatching(/^main refuses .* like a plain pool.*permission denied for function/)])
   expect(db.status()[1]).toMatchObject({ usable: false, problem: expect.stringMatching(/refuses position queries/) })
+  // The second authority may tell its system identifier.
+  for (const authority of [url, cluster.url('primary')])
+    expect(await writeAndRead((await open({ primary: { url, name: 'main' }, authority })).db)).toBe('main')
 })

@@ -12,12 +12,15 @@ import { DEFAULTS, type TidemarkConfig } from '../config.js'
 import { checkTls } from '../driver/check-tls.js'
 import { destinationOf } from '../driver/client-config.js'
 import type { Driver } from '../driver/driver.js'
+import { codeOf } from '../driver/driver-errors.js'
 import { onOwnConnection } from '../driver/own-connection.js'
 import { clientConfigOf } from '../node-specs.js'
 import { patroniAuthority } from '../server/patroni-authority.js'
-import { type CheckRow, isSameStart, startOf } from '../server/position-query.js'
+import { PLAIN_CHECK, SYSTEM } from '../server/plain-questions.js'
+import { type CheckRow, isSameStart, type ServerStart, startOf } from '../server/position-query.js'
 import { CHECK_QUERY } from '../server/questions.js'
 import { splitList, splitUrls } from '../split-urls.js'
+import { REFUSALS } from './identifier.js'
 
 const HTTP = /^https?:/i
 
@@ -89,16 +92,31 @@ function addressAuthority(own: pg.ClientConfig, config: TidemarkConfig, driver: 
   const name = destinationOf(clientConfig, driver).address
   checkTls(clientConfig, driver)
   const timeoutMs = config.pollTimeoutMs ?? DEFAULTS.pollTimeoutMs
+  // See `identifier.ts`. Each refused question would leave an error in the server's log.
+  let hasRefused = false
+  const question = async (client: pg.Client) => {
+    try {
+      if (!hasRefused) return await client.query<CheckRow>({ ...CHECK_QUERY })
+    } catch (error) {
+      if (!REFUSALS.has(codeOf(error))) throw error
+      hasRefused = true
+    }
+    return client.query<CheckRow>({ ...PLAIN_CHECK })
+  }
   return {
     name,
     async ask() {
-      const question = (client: pg.Client) => client.query<CheckRow>({ ...CHECK_QUERY })
       const { rows } = await onOwnConnection(driver, clientConfig, timeoutMs, clock, question)
       const server = startOf(rows[0]!.incarnation)
       return {
         name: `the server behind ${name}`,
-        isAt: ({ incarnation }) => incarnation !== undefined && isSameStart(startOf(incarnation), server),
+        isAt: ({ incarnation }) => incarnation !== undefined && isSameServer(startOf(incarnation), server),
       }
     },
   }
+}
+
+/** A server may refuse its system identifier to one user and tell it to another. Then the start alone identifies it. */
+function isSameServer(one: ServerStart, other: ServerStart): boolean {
+  return isSameStart(one, one.system === SYSTEM || other.system === SYSTEM ? { ...other, system: one.system } : other)
 }

@@ -27,7 +27,7 @@ export type Identify = (processID: number | undefined, ask: Ask, isNew: boolean)
 /** Runs `work` on a new connection, as the user of the option `monitor`. */
 export type AsMonitor = <T>(work: (client: pg.Client) => Promise<T>) => Promise<T>
 
-const REFUSALS = new Set([
+export const REFUSALS = new Set([
   '0A000', // feature_not_supported
   '42501', // insufficient_privilege
   '42883', // undefined_function

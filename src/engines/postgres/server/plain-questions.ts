@@ -6,7 +6,7 @@ import { OWN_TYPES } from './own-types.js'
 import type { Ask, IdentifiedServer, Question, Questions } from './questions.js'
 
 /** Stands for the id of the system, which the server may refuse, too. No server has this id. */
-const SYSTEM = '0'
+export const SYSTEM = '0'
 
 /** A primary counts as writing timeline 1. Without positions, no timelines are ever compared. */
 const WHERE = `pg_catalog.pg_is_in_recovery() AS recovering, NULL AS received, NULL AS applied,
@@ -26,6 +26,8 @@ const QUESTIONS: Questions = {
   whichServer: position,
   record: question('SELECT NULL AS timeline'),
 }
+
+export const PLAIN_CHECK = QUESTIONS.check
 
 /** As `identifyServer`, without any question for a position. `refusal`: the server's reason for refusing those. */
 export async function identifyPlainly(processID: number | undefined, ask: Ask, refusal: string): Promise<IdentifiedServer> {
