@@ -41,7 +41,7 @@ export function describeReport({ ok, nodes, findings, authority }: StatusReport,
     ...(authority === undefined ? [] : ['', describeAuthority(authority)]),
     '',
     ...findings.map(finding => describeFinding(finding, paint)),
-    verdict(ok, findings, paint),
+    verdict({ ok, nodes, findings }, paint),
   ]
 }
 
@@ -66,8 +66,14 @@ function describeFinding({ severity, region, node, found, why, advice }: Finding
   return `${paint(style, mark)} ${what} ${why.charAt(0).toUpperCase()}${why.slice(1)}. To do: ${printable(advice)}.`
 }
 
-function verdict(ok: boolean, findings: readonly Finding[], paint: Paint): string {
+function verdict({ ok, nodes, findings }: Omit<StatusReport, 'authority'>, paint: Paint): string {
   if (!ok) return paint('red', 'The guarantee cannot be given.')
   if (findings.some(({ mayMissWrites }) => mayMissWrites)) return paint('yellow', 'Reads may miss writes: see above.')
+  const usable = nodes.filter(node => node.usable)
+  const alone = usable.filter(({ region }) => !usable.some(other => other.region === region && other.role === 'replica'))
+  if (alone.length > 0) {
+    const where = alone.length === usable.length ? '' : ` in region ${alone.map(({ region }) => region).join(' or ')}`
+    return paint('yellow', `No replica can be used${where}: the primary serves every read, and so gives the guarantee.`)
+  }
   return findings.length === 0 ? paint('green', 'Fine: nothing endangers the guarantee.') : 'The guarantee can be given.'
 }
