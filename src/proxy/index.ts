@@ -98,6 +98,8 @@ export async function startProxy(options: ProxyOptions): Promise<RunningProxy> {
   const { user, password, database } = destinationOf(nodes[0]!)
   const shown = address.family === 'IPv6' ? `[${address.address}]` : address.address
   const login = [user, ...(password === undefined ? [] : [password])].map(encodeURIComponent).join(':')
+  // `pg` does not decode %2B and the like in a path.
+  const path = encodeURI(database).replace(/[?#]/g, encodeURIComponent)
   const reload = async (values: Reloadable) => {
     forgetDestinations()
     const next = await prepare(values)
@@ -114,7 +116,7 @@ export async function startProxy(options: ProxyOptions): Promise<RunningProxy> {
   return {
     host: shown,
     port: address.port,
-    url: `postgres://${login}@${shown}:${address.port}/${encodeURIComponent(database)}`,
+    url: `postgres://${login}@${shown}:${address.port}/${path}`,
     db: backend.db,
     shortWay: backend.shortWay,
     listener,
@@ -123,7 +125,8 @@ export async function startProxy(options: ProxyOptions): Promise<RunningProxy> {
       reloads = done.catch(() => {})
       return done
     },
-    close: ({ drainMs = 0 } = {}) => (closed ??= Promise.all([listener.close(drainMs), reloads]).then(() => backend.close())),
+    close: ({ drainMs = 0 } = {}) =>
+      (closed ??= Promise.all([listener.close(drainMs, isInProcess), reloads]).then(() => backend.close())),
   }
 }
 

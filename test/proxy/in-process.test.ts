@@ -1,5 +1,6 @@
 /** `tidemark/proxy`. `npm run check:package` runs it as it is installed, beside an old `pg` and without one. */
 import { readFileSync, writeFileSync } from 'node:fs'
+import pg from 'pg'
 import postgres from 'postgres'
 import { type ProxyConfig, startProxy } from 'tidemark/proxy'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
@@ -68,6 +69,23 @@ test('closing lets a transaction end, and leaves no connection', async () => {
   expect((await client.query('commit')).command).toBe('COMMIT')
   await closed
   await expect.poll(() => cluster.query('primary', "select from pg_stat_activity where usename = 'app'")).toEqual([])
+})
+
+test('closing right after the end of a pool sends its clients no error', async () => {
+  const proxy = await started()
+  const errors: unknown[] = []
+  const pool = new pg.Pool({ connectionString: proxy.url }).on('error', error => errors.push(error))
+  await Promise.all([pool.query('select 1'), pool.query('select 2')])
+  await pool.end()
+  await proxy.close()
+  expect(errors).toEqual([])
+})
+
+test('the URL names the same database, whatever its characters', async () => {
+  const name = 'a+$&,=@; é%'
+  await cluster.query('primary', `create database "${name}"`)
+  const { url } = await started({ primary: changed(urlOf('primary'), { pathname: encodeURI(name) }), replicas: [] })
+  expect((await (await clientOf(url)).query('select current_database() as name')).rows).toEqual([{ name }])
 })
 
 test.each([

@@ -135,7 +135,7 @@ export class ClientSession implements Client, Receiver {
    */
   drain(): void {
     this.#isDraining = true
-    if (this.#phase !== 'busy' && this.#isIdle && (this.#waiting ?? this.held) === undefined) this.end(STOPPING)
+    if (this.#phase === 'routing' && this.#isIdle && (this.#waiting ?? this.held) === undefined) this.end(STOPPING)
   }
 
   destroy(): void {

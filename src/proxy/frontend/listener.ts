@@ -2,7 +2,10 @@
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
+import { setImmediate } from 'node:timers/promises'
 import { TLSSocket } from 'node:tls'
+import { systemClock } from '../../core/support/clock.js'
+import { settleWithin } from '../../core/support/settle-within.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
 import { Conversation } from '../login/conversation.js'
 import type { Credential, Login } from '../login/open-server.js'
@@ -17,6 +20,7 @@ import type { Users } from './users.js'
 const SPARE_OPENINGS = 100
 /** A socket that is closed with unread bytes is reset, and the client may lose the error. So it has this long to close first. */
 const LINGER_MS = 1_000
+const LEAVING_MS = 100
 const KEEP_ALIVE_MS = 60_000
 /** Anybody can fail to log in, so the log gets at most one such line in this time. */
 const QUIET_MS = 10_000
@@ -100,13 +104,21 @@ export class Listener {
   /**
    * Takes no more clients. Ends each one once it is outside a transaction, and all after `drainMs`. The port stays open
    * until then: a cancel request comes on a new connection.
+   *
+   * `mayBeLeaving`: `pool.end()` of `pg` resolves before its clients' Terminate messages have arrived. An error that crosses
+   * such a message would crash the application. So the clients get a moment to leave by themselves.
    */
-  async close(drainMs: number): Promise<void> {
+  async close(drainMs: number, mayBeLeaving = false): Promise<void> {
     const drained = new Promise<void>(resolve => {
       this.#onDrained = resolve
     })
     const proving = [...this.#strangers].filter(login => this.#proving.has(login))
     for (const login of [...proving, ...this.#connecting]) login.abort(STOPPING)
+    if (mayBeLeaving && this.#clients.size > 0) {
+      await settleWithin(systemClock, LEAVING_MS, () => drained)
+      // In a busy process, the timer fires before the sockets are read.
+      await setImmediate()
+    }
     for (const served of this.#clients.values()) served.drain()
     let ends: Promise<unknown>[] = []
     const deadline = setTimeout(() => {
