@@ -8,6 +8,7 @@ const BENCHMARKS = {
   latest: () => import('./latest.mjs'),
   entries: () => import('./entries.mjs'),
   callers: () => import('./callers.mjs'),
+  catalog: () => import('./catalog.mjs'),
   proxy: () => import('./proxy.mjs'),
   clients: () => import('./clients.mjs'),
 }
@@ -31,6 +32,7 @@ Benchmarks:
   latest    The replicas' share of reads with the guarantee latest, under steady writes (on Linux)
   entries   The primary's CPU for the entries of commit wait, by its number of connections (on Linux)
   callers   The replicas' shares with commit wait, for callers that send every tenth read to the primary
+  catalog   What the checks of the catalog cost the primary with many schemas (on Linux)
   proxy     What tidemark proxy costs, against PgBouncer and pgpool-II, and its memory (on Linux)
   clients   Django, Rails, JDBC and others through two proxies: missed writes, and the replicas' share
 

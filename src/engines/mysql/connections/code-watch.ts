@@ -7,8 +7,10 @@
  * statement counts as reaching code. A name never leaves the list, since a replica may still have the dropped object.
  */
 import type { Clock } from '../../../core/support/clock.js'
+import { describeError } from '../../../core/support/describe-error.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { settleWithin } from '../../../core/support/settle-within.js'
+import { stopwatch } from '../../../core/support/stopwatch.js'
 import { type Ask, isMariadb, NAMES_WITH_CODE, NAMES_WITH_SEQUENCE, type Row, seesTriggers } from '../server/questions.js'
 import { HARMLESS } from '../statement/builtins.js'
 import type { Statement } from '../statement/statement.js'
@@ -19,6 +21,9 @@ const FRESH_MS = 1_000
 const FRESH_PER_MS = 20
 /** How long after its question a list is awaited. A reset is quicker than a longer wait. */
 const AWAITED_MS = 250
+/** The pause after a failed list grows to this multiple of the time that the list has taken. */
+export const MAX_PAUSE_FACTOR = 4
+const TOLD_AFTER = 3
 
 /** A promise: the verdict needs a list that is being read. It never rejects. */
 export type ReachesCode = boolean | Promise<boolean>
@@ -27,6 +32,7 @@ export interface CodeWatchContext {
   readonly clock: Clock
   /** Runs `work` on a connection of Tidemark's own to the primary. `row`: the connection's check. */
   onPrimary<T>(work: (ask: Ask, row: Row) => Promise<T>): Promise<T> | undefined
+  isPrimaryWell(): boolean
   /** New code may have run unnoticed since the last list. */
   onNewCode(): void
   warn(message: string): void
@@ -44,6 +50,7 @@ export class CodeWatch {
   /** Settles when the list that is being read has come, or is late. */
   #reading: Promise<unknown> | undefined
   #isLate = false
+  #failures = 0
 
   constructor(context: CodeWatchContext) {
     this.#context = context
@@ -88,6 +95,7 @@ export class CodeWatch {
 
   async #read(): Promise<void> {
     const { clock, onPrimary, onNewCode, warn } = this.#context
+    const tookMs = stopwatch(clock)
     try {
       await onPrimary(async (ask, row) => {
         const askedAt = clock.now()
@@ -103,16 +111,23 @@ export class CodeWatch {
         if (!sees && (this.#seesTriggers || !this.#hasListed)) warn(HIDDEN_TRIGGERS)
         this.#seesTriggers = sees
         this.#hasListed = true
+        this.#failures = 0
         if (askedAt <= this.#changedAt) return
-        const freshMs = Math.max(FRESH_MS, (clock.now() - askedAt) * FRESH_PER_MS)
+        const freshMs = Math.max(FRESH_MS, Math.min(tookMs(), clock.now() - askedAt) * FRESH_PER_MS)
         this.#dueAt = askedAt + freshMs / 2
         this.#freshUntil = askedAt + freshMs
       })
-    } catch {
-      this.#dueAt = clock.now() + FRESH_MS
+    } catch (error) {
+      this.#dueAt = clock.now() + Math.max(FRESH_MS, tookMs() * Math.min(this.#failures, MAX_PAUSE_FACTOR))
+      // The monitor tells of a server that is down.
+      if (this.#context.isPrimaryWell() && ++this.#failures === TOLD_AFTER) warn(`${NO_LIST}: ${describeError(error)}`)
+    } finally {
+      tookMs()
     }
   }
 }
 
+const NO_LIST =
+  'each statement is followed by a reset of its connection, because the primary does not list its views and triggers'
 const HIDDEN_TRIGGERS =
   'each write is followed by a reset of its connection, because MySQL hides triggers from this user. For faster writes, grant him TRIGGER on his database'

@@ -12,10 +12,11 @@ import type { Clock } from '../../../core/support/clock.js'
 import { describeError } from '../../../core/support/describe-error.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { settleWithin } from '../../../core/support/settle-within.js'
+import { stopwatch } from '../../../core/support/stopwatch.js'
 import { describeFilter, type Filter, mayDrop, privilegesForFilters } from '../server/filters.js'
 import { isOn, type Row, tablesQuestion } from '../server/questions.js'
 import type { Statement } from '../statement/statement.js'
-import type { CodeWatchContext } from './code-watch.js'
+import { type CodeWatchContext, MAX_PAUSE_FACTOR } from './code-watch.js'
 import type { MysqlNode } from './mysql-node.js'
 
 /** How long a list lasts. A new MEMORY table lacks nothing before a restart, so that list may be older. */
@@ -48,6 +49,7 @@ export class UnreplicatedTables {
   #changedAt = Number.NEGATIVE_INFINITY
   #reading: Promise<void> | undefined
   #isAwaited = false
+  #failures = 0
 
   constructor(context: Context) {
     this.#context = context
@@ -103,7 +105,10 @@ export class UnreplicatedTables {
   noteUnlogged({ words }: Statement): void {
     this.#tell(UNLOGGED)
     this.#isAllUnlogged ||= words === undefined || this.#unlogged.size > MAX_WORDS
-    if (this.#isAllUnlogged) return
+    if (this.#isAllUnlogged) {
+      this.#tell(ALL_UNLOGGED)
+      return
+    }
     const known = this.#unlogged.size
     for (const word of words!) if (!/^\d+$/.test(word)) this.#unlogged.add(word)
     if (this.#unlogged.size > known) this.#addReason()
@@ -128,18 +133,23 @@ export class UnreplicatedTables {
 
   async #read(): Promise<void> {
     const { clock, onPrimary } = this.#context
+    const tookMs = stopwatch(clock)
     try {
       await onPrimary(async (ask, { db }) => {
         const [askedAt, reasons] = [clock.now(), this.#reasons]
         this.#add(await ask(tablesQuestion(reasons > 0)), db ?? '')
         this.#listedReasons = reasons
         this.#hasListed = true
+        this.#failures = 0
         if (askedAt <= this.#changedAt) return
-        this.#dueAt = clock.now() + Math.max(reasons > 0 ? FILTERED_MS : UNFILTERED_MS, (clock.now() - askedAt) * LASTS_PER_MS)
+        const listMs = Math.min(tookMs(), clock.now() - askedAt)
+        this.#dueAt = clock.now() + Math.max(reasons > 0 ? FILTERED_MS : UNFILTERED_MS, listMs * LASTS_PER_MS)
       })
     } catch (error) {
-      this.#dueAt = clock.now() + FILTERED_MS
+      this.#dueAt = clock.now() + Math.max(FILTERED_MS, tookMs() * Math.min(this.#failures++, MAX_PAUSE_FACTOR))
       if (this.#listedReasons < this.#reasons) this.#tell(`${NO_LIST}: ${describeError(error)}`, NO_LIST)
+    } finally {
+      tookMs()
     }
   }
 
@@ -172,6 +182,8 @@ export class UnreplicatedTables {
 
 const IN_MEMORY = 'a restart of a replica empties MEMORY tables'
 const NO_LIST = 'the primary serves all reads, because it does not list the tables that replicas may lack'
+const ALL_UNLOGGED =
+  'the primary serves all reads of this process, because it cannot tell which tables were written with sql_log_bin off'
 const UNLOGGED =
   'a statement has written with sql_log_bin off, so no replica gets its changes. This process reads the tables that it names from the primary. Other processes, and this one after a restart, miss those rows on replicas'
 

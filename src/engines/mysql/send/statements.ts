@@ -58,7 +58,7 @@ export class Statements extends SqlStatements<MysqlTypes> {
     const onNewCode = () => {
       for (const node of cluster.nodes) executor.targetOf(node).resetConnections()
     }
-    this.#code = new CodeWatch({ clock, warn, onPrimary, onNewCode })
+    this.#code = new CodeWatch({ clock, warn, onPrimary, onNewCode, isPrimaryWell: () => cluster.primary?.reachable === true })
     this.#unreplicated = new UnreplicatedTables({ clock, warn, onPrimary })
     this.dropped = new DroppedState(warn)
     cluster.onChange(node => {

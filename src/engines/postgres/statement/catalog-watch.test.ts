@@ -15,22 +15,24 @@ function watchWith(takesMs: number) {
   const clock = new VirtualClock()
   const cluster = newCluster([])
   cluster.observe(cluster.node('p'), answer('primary', 100, 0))
-  const server = { lookUps: 0, answers: true, snapshot: '1:1:', fingerprints: 0 }
-  const ask = async (text: string) => {
+  const server = { lookUps: 0, answers: true, snapshot: '1:1:', fingerprints: 0, timesOut: '' }
+  const lines: string[] = []
+  const ask = async (text: string, where = 'on its own') => {
     if (!text.includes('hashtext')) return text === SNAPSHOT_QUERY ? [{ snapshot: server.snapshot }] : []
     server.fingerprints++
+    if ([where, 'everywhere'].includes(server.timesOut)) throw Object.assign(new Error('statement timeout'), { code: '57014' })
     return [{ sum: '0', objects: 0 }]
   }
   const node = {
     node: cluster.node('p'),
-    askBehindMonitor: (text: string) => (server.answers ? ask(text) : Promise.reject(new Error('silent'))),
+    askBehindMonitor: (text: string) => (server.answers ? ask(text, 'behind the monitor') : Promise.reject(new Error('silent'))),
     async askMany(work: (ask: AskCatalog) => Promise<unknown>) {
       server.lookUps++
       await new Promise<void>(resolve => clock.setTimer(resolve, takesMs))
       return work(ask as AskCatalog)
     },
   } as unknown as PostgresNode
-  const options = { cluster, clock, nodes: () => [node], tableScopes: false, warn() {} }
+  const options = { cluster, clock, nodes: () => [node], tableScopes: false, warn: (line: string) => lines.push(line) }
   const watch = new CatalogWatch(options)
   const learn = async (name: string, meanwhile = async () => {}) => {
     watch.want(new NameList([name]))
@@ -40,7 +42,7 @@ function watchWith(takesMs: number) {
     await clock.advance(takesMs / 2)
     await done
   }
-  return { clock, options, server, watch, learn }
+  return { clock, lines, options, server, watch, learn }
 }
 
 test('a check does not vouch for names whose look-up began before the DDL, and ended after the check', async () => {
@@ -128,4 +130,49 @@ test('a program that uses new names all the time keeps the server busy for a ten
   // The last look-up may go beyond the limit.
   expect((server.lookUps - 1) * 500).toBeLessThanOrEqual(13_000)
   expect(server.lookUps).toBeGreaterThan(2)
+})
+
+test('a blocked event loop does not count as the time of a look-up', async () => {
+  const { clock, server, watch, learn } = watchWith(10)
+  const now = clock.now.bind(clock)
+  await learn('first', async () => {
+    clock.now = () => now() + 7_000
+  })
+  watch.want(new NameList(['second']))
+  await clock.advance(100)
+  expect(server.lookUps).toBe(2)
+})
+
+test('a long pause between look-ups is told, and those that statements waited for do not add up', async () => {
+  const { clock, lines, watch, learn } = watchWith(1_000)
+  for (let n = 0; n < 20; n++) await learn(`name ${n}`)
+  watch.want(new NameList(['last']))
+  await clock.advance(11_000)
+  expect(watch.catalog.names.used).toContain('last')
+  expect(lines).toEqual([expect.stringContaining('the catalog is slow to read')])
+})
+
+test('a check that times out behind the monitor runs on a connection of its own', async () => {
+  const { clock, lines, server, watch, learn } = watchWith(10)
+  await learn('first')
+  await clock.advance(2_000)
+  server.timesOut = 'behind the monitor'
+  void watch.check()
+  await clock.advance(10)
+  expect([watch.isCertain(), lines]).toEqual([true, []])
+})
+
+test('checks that fail back off however often reads ask, are told once, and recover', async () => {
+  const { clock, lines, server, watch, learn } = watchWith(500)
+  const askFor = async (ms: number) => {
+    for (const until = clock.now() + ms; clock.now() < until; await clock.advance(100)) void watch.check()
+  }
+  await learn('first')
+  server.timesOut = 'everywhere'
+  await askFor(60_000)
+  expect(server.lookUps).toBeLessThan(12)
+  expect([watch.isCertain(), lines]).toEqual([false, [expect.stringMatching(/cannot be checked: .*statement timeout/)]])
+  server.timesOut = ''
+  await askFor(12_000)
+  expect(watch.isCertain()).toBe(true)
 })

@@ -10,16 +10,18 @@
 import type { Cluster } from '../../../core/cluster/cluster.js'
 import type { Clock, Timer } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
+import { stopwatch } from '../../../core/support/stopwatch.js'
 import { addBesideLocks, LOCK_NOT_AVAILABLE } from './beside-locks.js'
 import { codeOf } from './error-code.js'
+import { FingerprintChecks } from './fingerprint-checks.js'
 import { type AskCatalog, type Catalog, NameList } from './index.js'
-import { type CheckedServer, Knowledge } from './knowledge.js'
+import { type CatalogSource, Knowledge } from './knowledge.js'
 import { leavesMoreThan } from './reached-use.js'
 
 /** The shortest time between two checks of the fingerprint. With more than 1,000 known objects it grows with their number. */
 const CHECK_EVERY_MS = 400
 const MS_PER_OBJECT = 0.4
-/** A check counts for this long after the next one is due. */
+/** A check counts for this long after the next one is due, or for half of the time between them. */
 const GRACE_MS = 600
 /** A look-up begins this long after the first new name. So it takes many names along, and the first answers come first. */
 const GATHER_MS = 50
@@ -27,23 +29,13 @@ const GATHER_MS = 50
 const READING_SHARE = 0.1
 /** How much may go beyond that share: at the start, and after a migration. */
 const SPARE_READING_MS = 3_000
+/** A longer pause for the sake of that share is logged, once. */
+const TOLD_PAUSE_MS = 5_000
 const LOOK_UP_TIMEOUT_MS = 10_000
 /** The pauses after look-ups that have failed. The last one repeats. After a lock the second does, since other names wait. */
 const RETRY_PAUSES_MS = [0, 1_000, 2_000, 4_000]
 /** With more names, Tidemark forgets them all, and learns again those that are still in use. */
 const MAX_NAMES = 50_000
-
-/** A server whose catalog can be read. */
-export interface CatalogSource extends CheckedServer {
-  /** Runs `work` on a connection of its own. `keepAlive`: whether that keeps the process alive. */
-  askMany<T>(
-    work: (ask: AskCatalog) => Promise<T>,
-    timeoutMs: number,
-    options: { readonly signal?: AbortSignal; readonly keepAlive?: boolean },
-  ): Promise<T>
-  /** Makes the server's connections lose their state before their next use. */
-  resetConnections(): void
-}
 
 export interface CatalogWatchOptions {
   readonly cluster: Cluster
@@ -58,6 +50,7 @@ export interface CatalogWatchOptions {
 
 export class CatalogWatch {
   readonly #options: CatalogWatchOptions
+  readonly #checks: FingerprintChecks
   #known = new Knowledge()
   #wanted = new NameList()
   #changes = 0
@@ -71,11 +64,13 @@ export class CatalogWatch {
   #retryAt = Number.NEGATIVE_INFINITY
   /** The time at which the look-ups so far will be within their share again. */
   #withinShareAt = 0
+  #hasToldPause = false
   #isStopped = false
   #learningSince = 0
 
   constructor(options: CatalogWatchOptions) {
     this.#options = options
+    this.#checks = new FingerprintChecks(options.clock, options.warn)
     options.cluster.onChange(node => {
       if (node === this.#learning?.from.node && !node.reachable) this.#learning.stop.abort(new Error('its server is silent'))
       if (node === this.#sources()[0]?.node) this.#checkIfDue(options.clock.now())
@@ -91,7 +86,7 @@ export class CatalogWatch {
     const now = this.#options.clock.now()
     const { isOutdated, checked, changesSeen } = this.#known
     if (now - checked.at >= this.#everyMs || changesSeen !== this.#changes) this.#checkIfDue(now - GRACE_MS / 2)
-    return !isOutdated && changesSeen === this.#changes && now - checked.at < this.#everyMs + GRACE_MS
+    return !isOutdated && changesSeen === this.#changes && now - checked.at < this.#countsForMs
   }
 
   /** Whether the last word on the catalog was the primary's. */
@@ -146,6 +141,10 @@ export class CatalogWatch {
     return Math.max(CHECK_EVERY_MS, this.#known.objects * MS_PER_OBJECT)
   }
 
+  get #countsForMs(): number {
+    return this.#everyMs + Math.max(GRACE_MS, this.#everyMs / 2)
+  }
+
   /** The primary comes first, since it has the newest catalog. That of a replica is better than none. */
   #sources(): CatalogSource[] {
     const usable = this.#isStopped ? [] : this.#options.nodes().filter(({ node }) => node.usable)
@@ -165,7 +164,7 @@ export class CatalogWatch {
     this.#askedAt = asked.at
     if (source === undefined || catalog.names.size === 0) return
     if (!known.isOutdated) {
-      const matches = await known.matches(source, known.changesSeen !== asked.changes).catch(() => undefined)
+      const matches = await this.#checks.run(known, source, known.changesSeen !== asked.changes, this.#countsForMs)
       if (matches === undefined) return
       known.isOutdated = !matches
       known.checked = asked
@@ -178,7 +177,13 @@ export class CatalogWatch {
     if (this.#isStopped || this.#timer !== undefined || this.#learning !== undefined) return
     const { clock } = this.#options
     const allowedAt = Math.max(this.#retryAt, this.#withinShareAt - SPARE_READING_MS / READING_SHARE)
-    this.#timer = clock.setTimer(() => void this.#learn(), Math.max(GATHER_MS, allowedAt - clock.now()))
+    const pauseMs = Math.max(GATHER_MS, allowedAt - clock.now())
+    this.#timer = clock.setTimer(() => void this.#learn(), pauseMs)
+    if (pauseMs < TOLD_PAUSE_MS || this.#hasToldPause) return
+    this.#hasToldPause = true
+    this.#options.warn(
+      `statements with new names run on the primary for ${Math.round(pauseMs / 1_000)} s, because the catalog is slow to read. Tidemark reads it for at most a tenth of the time`,
+    )
   }
 
   #learn(): Promise<void> {
@@ -192,6 +197,7 @@ export class CatalogWatch {
     const begunAt = clock.now()
     this.#learningSince = begunAt
     const stop = new AbortController()
+    const tookMs = stopwatch(clock)
     const done = inBackground(() => this.#read(from, stop.signal))
       .then(
         () => {
@@ -201,7 +207,9 @@ export class CatalogWatch {
       )
       .then(() => {
         this.#learning = undefined
-        this.#withinShareAt = Math.max(this.#withinShareAt, begunAt) + (clock.now() - begunAt) / READING_SHARE
+        // A look-up that a statement waits for skips its pause. Such pauses must not add up.
+        const since = Math.min(Math.max(this.#withinShareAt, begunAt), begunAt + SPARE_READING_MS / READING_SHARE)
+        this.#withinShareAt = since + tookMs() / READING_SHARE
         this.#wanted = this.#wanted.without(this.catalog.names)
         if (this.#wanted.size > 0) this.#schedule()
       })

@@ -33,13 +33,18 @@ const versionOfFunction = (id: string) => `(select p.xmin from pg_proc p where p
  * their row, too, and nothing that matters here. Temporary tables do not count, since they come and go all the time.
  * The name of each object's schema counts, since ALTER SCHEMA … RENAME changes no row of the object.
  */
-export const fingerprintQuery = (names: NameList): string => `${catalogSettings(BY_BITMAP)} ${fingerprintSelect(names)}`
+export const fingerprintQuery = (names: NameList): string => `${LONG_CHECK_SETTINGS} ${fingerprintSelect(names)}`
 
 /** A plain index scan would read a page again for each of its rows. A bitmap scan reads it once. */
 const BY_BITMAP = { enable_indexscan: 'off' }
 
 /** The monitor waits behind a check. So the check must end before the monitor gives the server up. */
-export const CHECK_SETTINGS = catalogSettings({ ...BY_BITMAP, statement_timeout: '500' })
+export const QUICK_CHECK_MS = 500
+export const CHECK_SETTINGS = catalogSettings({ ...BY_BITMAP, statement_timeout: String(QUICK_CHECK_MS) })
+
+/** For a connection of its own. */
+export const LONG_CHECK_MS = 10_000
+export const LONG_CHECK_SETTINGS = catalogSettings({ ...BY_BITMAP, statement_timeout: String(LONG_CHECK_MS) })
 
 export const fingerprintSelect = (names: NameList): string => `
 with ${nameTables(names)},

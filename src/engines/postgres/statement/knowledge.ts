@@ -2,7 +2,7 @@
 import type { Node } from '../../../core/cluster/node.js'
 import { Catalog } from './catalog.js'
 import type { AskCatalog } from './catalog-query.js'
-import { CHECK_SETTINGS, type FingerprintRow, fingerprintSelect, SNAPSHOT_QUERY } from './fingerprint-query.js'
+import { type FingerprintRow, fingerprintSelect, SNAPSHOT_QUERY } from './fingerprint-query.js'
 import { lookUp } from './look-up.js'
 import type { NameList } from './name-list.js'
 
@@ -13,13 +13,22 @@ export interface CatalogQuery {
   readonly select: string
 }
 
-export interface CheckedServer {
+/** A server whose catalog can be read. */
+export interface CatalogSource {
   readonly node: Node
   /**
    * Runs a quick query, behind the monitor's question. Rejects if there is no connection for it. `parts` are those of a
    * text that will come again, so that its plan is worth keeping.
    */
   askBehindMonitor<R>(text: string, parts?: CatalogQuery): Promise<readonly R[]>
+  /** Runs `work` on a connection of its own. `keepAlive`: whether that keeps the process alive. */
+  askMany<T>(
+    work: (ask: AskCatalog) => Promise<T>,
+    timeoutMs: number,
+    options: { readonly signal?: AbortSignal; readonly keepAlive?: boolean },
+  ): Promise<T>
+  /** Makes the server's connections lose their state before their next use. */
+  resetConnections(): void
 }
 
 /** A catalog, and the fingerprint of its names. */
@@ -61,16 +70,18 @@ export class Knowledge {
    * commit between the two then changes the next snapshot. In the other order it would never be noticed.
    * `isAfterDdl`: one has ended for certain.
    */
-  async matches(source: CheckedServer, isAfterDdl = false): Promise<boolean> {
+  async matches(
+    source: CatalogSource,
+    isAfterDdl: boolean,
+    ask: (select: string) => Promise<readonly FingerprintRow[]>,
+  ): Promise<boolean> {
     const { sum, catalog } = this
     const { size } = catalog.names
-    const settings = CHECK_SETTINGS
     const select = fingerprintSelect(catalog.names)
     const [{ snapshot } = {}] = isAfterDdl ? [] : await source.askBehindMonitor<{ snapshot?: string }>(SNAPSHOT_QUERY)
     const at = snapshot && `${source.node.incarnation} ${snapshot} ${size}`
     if (at !== undefined && at === this.#matchedAt) return true
-    // Parsing and planning it cost the server more than running it.
-    const [row] = await source.askBehindMonitor<FingerprintRow>(settings + select, { settings, select })
+    const [row] = await ask(select)
     const matches = BigInt(row!.sum) === sum
     this.#matchedAt = matches ? at : undefined
     return matches
