@@ -40,6 +40,18 @@ async function withConnection<T>(db: Tidemark, work: (connection: Connection) =>
 describeEachFlavor('the pool', flavor => {
   const kit = useLabelledCluster(flavor, SCHEMA)
 
+  test('a read that is too long to parse is counted as a read, and runs in a snapshot', async () => {
+    const db = await kit.open()
+    const long = WHERE + ' '.repeat(300_000)
+    expect(await one(db.session(), long)).toBe('primary')
+    expect(db.stats()).toMatchObject({ reads: { onPrimary: { 'not-understood': 1 } }, writes: { certain: 0 } })
+    await withConnection(db, async connection => {
+      await connection.query('START TRANSACTION READ ONLY')
+      expect([await one(connection, WHERE), await one(connection, long)]).toEqual(['replica', 'replica'])
+      await connection.query('COMMIT')
+    })
+  })
+
   describe('a session reads its write while the replica lacks it', () => {
     type Write = (connection: Connection, title: string) => Promise<unknown>
     const inOrder =

@@ -231,7 +231,7 @@ test('the parser crashes on one text: there is a warning, and other texts are re
       await session.query(`SELECT count(*), ${Math.random()} FROM notes`)
       return session.lastOutcome?.node.startsWith('replica') === true
     }, 'a new text runs on a replica')
-    expect(warnings).toHaveLength(1)
+    expect(warnings.filter(line => line.includes('crashed'))).toHaveLength(1)
     expect(warnings[0]).toMatch(/^the SQL parser crashed on a statement of \d+ characters.*SELECT 1\+1/)
   } finally {
     await own.close()

@@ -24,6 +24,7 @@ interface Entry {
 
 const MAX_ENTRIES = 400
 const MAX_CHARACTERS = 1_000
+const MAX_READ_CHARACTERS = 1024 * 1024
 const UNREADABLE = '(a text that could not be read)'
 
 const rankOf = ({ startRank, count }: Entry) => startRank + count
@@ -54,7 +55,7 @@ export class PrimaryStatements {
   }
 
   #entryFor(original: string | undefined, reason: PrimaryReason, entries: Map<string, Entry>): Entry {
-    const cut = ((original && this.#withoutValues(original)) ?? UNREADABLE).slice(0, MAX_CHARACTERS)
+    const cut = ((original && this.#withoutValues(original.slice(0, MAX_READ_CHARACTERS))) ?? UNREADABLE).slice(0, MAX_CHARACTERS)
     const known = entries.get(cut)
     if (known !== undefined) return known
     if (this.#size === MAX_ENTRIES) this.#dropRarerHalf()

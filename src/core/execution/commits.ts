@@ -23,6 +23,7 @@ export interface SentCommit {
   readonly acknowledged: boolean
   /** See `WriteOptions.isPending`. */
   readonly isPending?: boolean | undefined
+  readonly isSkimmedRead?: boolean | undefined
 }
 
 /** The pause before a server that gave no position is asked again. Milliseconds. */
@@ -30,6 +31,7 @@ const ASK_AGAIN_MS = 50
 
 export class Commits<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
+  #hasToldOfMissing = false
 
   constructor(context: ExecutionContext<L, N>) {
     this.#context = context
@@ -47,7 +49,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     session: Session | undefined,
     position: Position | undefined,
     scopes: readonly ScopeId[] | undefined,
-    { node, sentAt, lineage, acknowledged, isPending }: SentCommit,
+    { node, sentAt, lineage, acknowledged, isPending, isSkimmedRead }: SentCommit,
   ): Promise<void> | undefined {
     const { caches, cluster, monitor } = this.#context
     if (position !== undefined) {
@@ -60,7 +62,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     }
     // No event for a statement that only read, or failed. Its position is recorded all the same: the statement may have
     // written after all.
-    if (position === undefined || acknowledged) {
+    if (position === undefined || (acknowledged && !isSkimmedRead)) {
       publish('tidemark:write', () => ({ db: cluster.name, node: node.id, position: position?.toString() }))
     }
     if (session === undefined) return undefined
@@ -94,14 +96,20 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
   async #askAgain(session: Session, node: Node, lineage: string): Promise<void> {
     const { clock } = this.#context
     const until = clock.now() + LOCATE_TIMEOUT_MS
+    let position: Position | undefined
     await settleWithin(clock, LOCATE_TIMEOUT_MS, async () => {
       while (clock.now() < until) {
-        const position = await this.#locate(node, lineage).catch(() => undefined)
+        position = await this.#locate(node, lineage).catch(() => undefined)
         if (position?.offsetIn(lineage) !== undefined) return session.wrote(position)
         if (position !== undefined) return session.wrote(position.join(Position.at(lineage, MAX_OFFSET)))
         await new Promise<void>(resolve => clock.setTimer(resolve, ASK_AGAIN_MS, { keepAlive: true }))
       }
     })
+    if (position !== undefined || this.#hasToldOfMissing) return
+    this.#hasToldOfMissing = true
+    this.#context.warn(
+      `the token store lacks a write, because ${node.id} has not told its position within ${LOCATE_TIMEOUT_MS} ms. The user's other devices may miss it until the replicas have it`,
+    )
   }
 
   async #locate(node: Node, lineage: string): Promise<Position | undefined> {

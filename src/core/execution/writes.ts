@@ -55,6 +55,8 @@ export interface WriteOptions<R, L extends Lease = Lease> {
   readonly mayWrite?: boolean
   /** The statement looks like a read, and may write only because the engine has not judged it yet. Default false. */
   readonly isPending?: boolean | undefined
+  /** @internal It may write only because it is too long to parse. It is not counted as a write. */
+  readonly isSkimmedRead?: boolean | undefined
   /** Why the replica that was tried first did not serve. Default: no replica was tried. */
   readonly fallback?: FallbackReason | undefined
   /** Why such a read runs on the primary. By default it follows from `fallback`. */
@@ -161,6 +163,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
       lineage: lease.writes,
       acknowledged: mayWrite && error === undefined,
       isPending: options.isPending,
+      isSkimmedRead: options.isSkimmedRead,
     }
     const stored = capture ? this.#commits.entered(session, captured, options.scopes, commit) : undefined
     if (turn !== undefined) {

@@ -27,8 +27,9 @@ const EQUAL_ROWS = /\b(values\s*(\([^()"]*\)))(?:\s*,\s*\2)+/gi
  * Returns `text` with `1` for each number and `''` for each string. A list behind IN, and equal rows behind VALUES,
  * become one. Comments become empty, unless they may be hints. No string or comment of the result holds a quote or a
  * semicolon. `text` has one byte in each character. `undefined`: a string, a name or a comment does not end.
+ * `orParameters`: `$1` and the like count as numbers.
  */
-export function withoutValues(text: string): string | undefined {
+export function withoutValues(text: string, orParameters = false): string | undefined {
   let result = ''
   let copied = 0
   let values = 0
@@ -52,8 +53,10 @@ export function withoutValues(text: string): string | undefined {
     } else if (code === DOUBLE_QUOTE) at = text.indexOf('"', at) + 1
     else if (code === DOLLAR) {
       const tag = text.slice(start, endOf(DOLLAR_TAG, text, start) || start)
-      if (tag === '') while (isDigit(text.charCodeAt(at))) at++
-      else {
+      if (tag === '') {
+        while (isDigit(text.charCodeAt(at))) at++
+        if (orParameters) standIn = '1'
+      } else {
         const end = text.indexOf(tag, start + tag.length)
         at = end < 0 ? 0 : end + tag.length
         standIn = ` ${stringFor(text, start + tag.length - 1, end + 1)}`

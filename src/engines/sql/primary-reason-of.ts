@@ -12,10 +12,11 @@ interface Sent {
 
 /** `isPinned`: the statement's client keeps a connection. `text` is needed only for a BEGIN. */
 export function primaryReasonOf({ classified, scope, options }: Sent, isPinned: boolean, text = ''): PrimaryReason {
-  const { kind, readOnly, hint } = classified.statement
+  const { kind, readOnly, hint, isSkimmed } = classified.statement
   if (kind === 'begin' && !readOnly) return /\bonly\b/i.test(text) && /\bserializable\b/i.test(text) ? 'isolation' : 'transaction'
   if (options.on === 'primary' || hint === 'primary') return 'requested'
   if (scope === 'primary') return 'no-session'
+  if (isSkimmed) return 'not-understood'
   if (kind === 'read' && !classified.standby) return classified.isPending ? 'catalog-pending' : 'primary-only'
   return isPinned ? 'connection-state' : 'no-replica'
 }

@@ -19,6 +19,7 @@ import type { Classifier } from './classified.js'
 import type { Opening } from './opening.js'
 import { primaryReasonOf } from './primary-reason-of.js'
 import type { CallersOptions, QueryOptions } from './query-options.js'
+import { tellOfLongRead } from './skim.js'
 import type { Input, NodeOf, SqlTypes, Values } from './sql-types.js'
 
 /** Thrown by an engine when a replica cannot run a read, so that the primary runs it. */
@@ -141,6 +142,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
   /** To be called when a read has been served. Enters it into {@link reasons} if the primary has answered. */
   noteServed(scope: Scope, text: string | undefined, { reason }: Outcome): void {
     if (reason !== undefined && !(typeof scope === 'object' && scope.quiet)) this.reasons.add(text, reason)
+    if (reason === 'not-understood') tellOfLongRead(this.executor)
   }
 
   /** Judges a text. For engines where that depends on the connection. */
@@ -257,7 +259,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
       guarantee: options.guarantee,
       // A SELECT that calls a function may write. So may a statement that a replica has refused.
       mayWrite: !isRead || classified.onlyReads !== true,
-      isPending: isRead && classified.isPending,
+      isPending: isRead && (classified.isPending || classified.statement.isSkimmed),
+      isSkimmedRead: isRead && classified.statement.isSkimmed,
       fallback,
       reason: isRead ? (reason ?? primaryReasonOf({ classified, scope, options }, on !== undefined)) : undefined,
       onServed: isRead ? outcome => this.noteServed(scope, text, outcome) : undefined,

@@ -103,6 +103,7 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
   }
 
   effectOf({ classified: { statement, standby, forced, state } }: ClientStatement<T>): Effect {
+    if (statement.isSkimmed && !forced) return 'needs-primary'
     if (statement.kind === 'begin' || (statement.kind === 'session' && state === 'none')) return 'repeatable'
     return statement.kind === 'end' || statement.looksBack || (standby && !forced) ? 'none' : 'pins'
   }
@@ -123,6 +124,7 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
     if (this.onPrimary || standby) return true
     // The catalog cannot be read. If the transaction cannot move any more, the server refuses what would write.
     if (isPending && !this.transaction.isFresh && !statement.leavesState) return true
+    if (statement.isSkimmed) return true
     const { kind, transactionAfter } = statement
     return kind === 'begin' || (kind === 'end' && transactionAfter === 'closed') || (kind === 'session' && state === 'none')
   }
@@ -221,6 +223,6 @@ export function sessionOf(scope: Scope): Session | undefined {
 }
 
 function whyPrimary({ statement: { kind, leavesState, reason }, reason: ofCatalog }: SqlClassified): string {
-  if (leavesState) return 'it leaves state behind on its connection'
+  if (leavesState && kind !== 'unknown') return 'it leaves state behind on its connection'
   return kind === 'read' ? ofCatalog || 'it uses a function or another object that needs the primary' : reason
 }

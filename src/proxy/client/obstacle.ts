@@ -78,7 +78,12 @@ function obstacleIn(
   if (shape!.asksForServer) return because('primary-only', 'it asks about the server')
   if (isPending) return PENDING
   if (!standby) {
-    const reason = statement.hint === 'primary' ? 'requested' : statement.kind === 'unknown' ? 'not-understood' : 'primary-only'
+    const reason =
+      statement.hint === 'primary'
+        ? 'requested'
+        : statement.kind === 'unknown' || statement.isSkimmed
+          ? 'not-understood'
+          : 'primary-only'
     return classified.reason ? because(reason, classified.reason) : NOT_UNDERSTOOD
   }
   // With a hint, the author answers for code that is not understood.

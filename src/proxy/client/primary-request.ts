@@ -1,6 +1,7 @@
 /** Notes what a request does that is about to run on the primary: to the session, to its transaction, and to the counters. */
 import { countPrimaryRead } from '../../core/execution/read-on-primary.js'
 import { pinsTransaction } from '../../engines/postgres/transaction-rule.js'
+import { tellOfLongRead } from '../../engines/sql/skim.js'
 import type { Step } from '../backend/step.js'
 import { COMMIT_WAIT } from '../sql/own-settings.js'
 import { type Shape, UNKNOWN } from '../sql/shape.js'
@@ -38,6 +39,10 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
     state.noteText(shape)
     pins ||= shape.pins
     let writes = shape.writes || why.writes === true
+    if (shape.longRead !== undefined) {
+      countPrimaryRead(context.database.cluster, primary.node, why.reason, shape.longRead, onPrimary, guarantee)
+      tellOfLongRead(context.database.executor)
+    }
     for (const text of shape.statements) {
       const classified = state.classify(text)
       const { kind, sets, takesSnapshot, relations, declaresCursor, onlyChangesSession } = classified.statement
@@ -50,6 +55,7 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
       else writes ||= isMore && !onlyChangesSession && (kind !== 'session' || takesSnapshot)
       showsData ||= takesSnapshot && !onlyChangesSession && !readsNoTable(classified)
       if ((kind !== 'read' && !declaresCursor) || !takesSnapshot || (sets.length > 0 && relations.length === 0)) continue
+      if (classified.statement.isSkimmed) tellOfLongRead(context.database.executor)
       if (isCounted) onPrimary.add(text.trim(), why.reason)
       else countPrimaryRead(context.database.cluster, primary.node, why.reason, text.trim(), onPrimary, guarantee)
       isCounted = false

@@ -4,7 +4,9 @@
  */
 import { LRUCache } from 'lru-cache'
 import { STATEMENT_CACHE_DEFAULTS } from '../../engines/postgres/statement/index.js'
+import { MAX_SHORTENED } from '../../engines/postgres/statement/long-text.js'
 import { withoutValues } from '../../engines/postgres/without-values.js'
+import { skim } from '../../engines/sql/skim.js'
 import { COMMIT_WAIT, GUARANTEE, GUARANTEES, isOwnShow, type Misuse, type OwnShow, SETTABLE, TOKEN } from './own-settings.js'
 
 /** Shared by all texts that differ only in their values. */
@@ -45,12 +47,17 @@ export class Shape {
   token: 'set' | 'reset' | undefined
   /** Set if the proxy refuses what the text does with one of its own settings. */
   misuses: Misuse | undefined
+  /** For a read that is too long to parse: how it is listed among the reads on the primary. */
+  longRead: string | undefined
 }
 
 export const UNKNOWN: Shape = Object.assign(new Shape(), { pins: true, writes: true, commits: true, hasRows: true })
 
-/** Longer texts are not read at all. */
-const MAX_BYTES = 1024 * 1024
+/** It is treated like any unknown text, but counted if it looks like a read. */
+function tooLong(text: string, longRead: string): Shape {
+  return skim(text) === 'read' ? Object.assign(new Shape(), UNKNOWN, { longRead }) : UNKNOWN
+}
+
 const { maxStatements, maxTotalCharacters, maxCharacters } = STATEMENT_CACHE_DEFAULTS
 const shapes = new LRUCache<string, Shape>({
   max: maxStatements,
@@ -64,10 +71,12 @@ const CLIENT_ONLY = /^(SJIS|SHIFT_JIS_2004|BIG5|GBK|UHC|GB18030|JOHAB)$/
 
 /** `text` has one byte in each character. `parameters` are those that the server has reported to the client. */
 export function shapeOf(text: string, parameters: ReadonlyMap<string, string>): Shape {
-  if (text.length > MAX_BYTES) return UNKNOWN
+  if (text.length > MAX_SHORTENED) return tooLong(text, '(a text of more than 1 MB)')
   if (text.includes('\\') && parameters.get('standard_conforming_strings') !== 'on') return UNKNOWN
   let bare = withoutValues(text)
-  if (bare === undefined || bare.length > maxCharacters) return UNKNOWN
+  if (bare !== undefined && bare.length > maxCharacters && skim(bare) === 'read') bare = withoutValues(text, true)
+  if (bare === undefined) return UNKNOWN
+  if (bare.length > maxCharacters) return tooLong(bare, bare)
   if (NOT_ASCII.test(text)) {
     const encoding = parameters.get('client_encoding') ?? ''
     if (CLIENT_ONLY.test(encoding) || (encoding !== 'UTF8' && NOT_ASCII.test(bare))) return UNKNOWN

@@ -36,9 +36,9 @@ export class TiedConnection extends SqlTiedConnection<MysqlTypes, KeptLease> {
    */
   override takes(classified: Classified): boolean {
     const { statement, state } = classified
+    if (classified.isUnreplicated) return this.onPrimary
     if (super.takes(classified) || statement.kind === 'end') return true
-    const isPlain =
-      state !== 'leaves' && statement.kind !== 'session' && statement.hint !== 'primary' && !classified.isUnreplicated
+    const isPlain = state !== 'leaves' && statement.kind !== 'session' && statement.hint !== 'primary'
     return isPlain && !this.isReplaceable && !statement.words?.includes('connection_id')
   }
 

@@ -150,5 +150,5 @@ test('the cache is bounded', () => {
 
 test('what is no text, or a huge one, goes to the primary', () => {
   expect(new Classifier().classify(undefined).statement.kind).toBe('unknown')
-  expect(facts(`select '${'x'.repeat(300_000)}'`).kind).toBe('unknown')
+  expect(facts(`select '${'x'.repeat(300_000)}'`)).toMatchObject({ kind: 'read', replica: false, mayWrite: true })
 })

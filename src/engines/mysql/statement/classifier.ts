@@ -1,5 +1,6 @@
 /** Decides where statements run, and keeps its decisions. */
 import { LRUCache } from 'lru-cache'
+import { skim } from '../../sql/skim.js'
 import { analyse, unknownStatement } from './analyse.js'
 import { ONLY_ON } from './builtins.js'
 import type { Statement, StateUse } from './statement.js'
@@ -27,7 +28,8 @@ const MAX_KEPT_CHARACTERS = 64 * 1024
 /** Reading a longer text would hold up the event loop. */
 const MAX_CHARACTERS = 256 * 1024
 
-const NOT_READ = classified(unknownStatement(`it is no text of up to ${MAX_CHARACTERS} characters`))
+const NO_TEXT = classified(unknownStatement('it has no text'))
+const TOO_LONG = unknownStatement(`it is longer than ${MAX_CHARACTERS} characters`)
 
 /**
  * It knows only texts, and nothing of the schema. So it names no tables for scopes: an application's account can
@@ -49,7 +51,8 @@ export class Classifier {
 
   /** Never throws. */
   classify(text: string | undefined): Classified {
-    if (typeof text !== 'string' || text.length > MAX_CHARACTERS) return NOT_READ
+    if (typeof text !== 'string') return NO_TEXT
+    if (text.length > MAX_CHARACTERS) return classified(skimmed(text))
     return this.#known.get(text) ?? this.#keep(text, classified(analyse(text, this.#lacking)))
   }
 
@@ -77,6 +80,11 @@ export class Classifier {
     if (text.length <= MAX_KEPT_CHARACTERS) this.#known.set(text, result)
     return result
   }
+}
+
+function skimmed(text: string): Statement {
+  const kind = skim(text)
+  return kind === undefined ? TOO_LONG : { ...TOO_LONG, kind, mayCommit: false, isSkimmed: true }
 }
 
 function classified(statement: Statement): Classified {

@@ -49,6 +49,8 @@ export interface Statement {
   readonly callsCode: boolean
   /** All words and names in lower case, so every table and view that the text names. `undefined`: they are not known. */
   readonly words: readonly string[] | undefined
+  /** Whether the text is too long to parse, so that its kind is only what `skim` has found. Default false. */
+  readonly isSkimmed?: boolean
   readonly isMulti: boolean
   readonly changesCatalog: boolean
   /** The server that a comment asks for: `tidemark: primary` or `tidemark: replica`. */

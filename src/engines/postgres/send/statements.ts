@@ -49,7 +49,7 @@ export interface StatementsOptions extends SqlStatementsOptions<PostgresTypes> {
 
 export class Statements extends SqlStatements<PostgresTypes> {
   readonly classifier: CatalogClassifier
-  readonly preparedTransactions = new PreparedTransactions()
+  readonly preparedTransactions = new PreparedTransactions(message => this.executor.warn(message))
   readonly textOf = statementText
   protected override readonly intercept = cancelByStandIn
   protected readonly ownRows = ownRows
@@ -202,7 +202,7 @@ export class Statements extends SqlStatements<PostgresTypes> {
    */
   #warnOfState({ connection, pooler }: Lease, { statement }: Classified): void {
     const inTransaction = statement.transactionAfter === 'open' || (connection.getTransactionStatus?.() ?? 'I') !== 'I'
-    if (inTransaction || (statement.leavesState && statement.kind !== 'unknown'))
+    if (inTransaction || (statement.leavesState && statement.kind !== 'unknown' && !statement.isSkimmed))
       this.executor.warn(pooler === undefined ? UNOWNED_STATE : POOLED_STATE)
   }
 }

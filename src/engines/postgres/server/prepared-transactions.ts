@@ -4,6 +4,7 @@ import { RecentMap } from '../../../core/support/recent-map.js'
 import type { Statement } from '../statement/index.js'
 
 const MAX_PREPARED = 1_000
+const FORGOTTEN = `more than ${MAX_PREPARED} prepared transactions have not ended in this process. The authors of older ones see their writes only with the token of the session that commits`
 
 /**
  * Handles transactions that one session prepares and another one commits (`PREPARE TRANSACTION`, `COMMIT PREPARED`).
@@ -13,7 +14,12 @@ const MAX_PREPARED = 1_000
  * needs the token of the second one.
  */
 export class PreparedTransactions {
-  readonly #authors = new RecentMap<string, readonly Session[]>(MAX_PREPARED)
+  readonly #authors: RecentMap<string, readonly Session[]>
+
+  constructor(warn: (message: string) => void) {
+    let evictions = 0
+    this.#authors = new RecentMap(MAX_PREPARED, () => evictions++ === 0 && warn(FORGOTTEN))
+  }
 
   /**
    * To be called after each statement that has succeeded. Remembers which sessions have prepared a transaction. When

@@ -73,7 +73,7 @@ export class CatalogClassifier {
     const { catalog } = this.#watch
     if (statement.hasNames && !known.isCoveredBy(catalog)) return this.#withoutCatalog(known)
     const expected = path === undefined ? catalog.path : path
-    if (expected === null && statement.hasBackslash) return AMBIGUOUS
+    if (expected === null && statement.hasBackslash && statement.kind !== 'unknown') return AMBIGUOUS
     const anywhere = known.judgedBy(catalog)
     // A migration may have given any table a policy or a trigger, and any function another body.
     const isCertain = !statement.hasNames || this.#watch.isCertain()

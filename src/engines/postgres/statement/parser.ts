@@ -69,7 +69,7 @@ export function parse(text: string): { readonly statements: readonly Fields[] } 
   if (!isParserUsable()) return { failure: 'the parser has crashed too often and is being replaced' }
   // The module stops at the first NUL, so it would judge only a part of the text.
   if (text.includes('\0')) return { failure: 'it contains a NUL character' }
-  if (!isShallow(text)) return { failure: 'it may be nested too deeply to be parsed' }
+  if (!isShallow(text)) return { failure: TOO_DEEP }
   try {
     const statements = parseSync(text).stmts ?? []
     return { statements: statements.map(each => (each.stmt ?? {}) as Fields) }
@@ -118,14 +118,19 @@ function failureOf(error: unknown): string {
 
 /** The `reason` in the `Statement` of a text that has crashed the parser. */
 export const CRASHED = 'the parser crashed on it'
+export const TOO_DEEP = 'it may be nested too deeply to be parsed'
+
+/** The parser makes a flat list of the parts between these words, as it does with commas. */
+const LIST_WORDS = /\b(?:and|or|when)\b/gi
 
 /**
  * Estimates whether a text is free of deep nesting. Nesting shows in two ways: by many open brackets, or by a long
  * part without a comma (`1+1+…`, `not not …`, `union`, `join`). Commas in strings can deceive the estimate, and then
  * the parser crashes. TOLERATED_CRASHES allows for that.
  */
-function isShallow(text: string): boolean {
-  if (text.length <= SAFE_CHARACTERS) return true
+function isShallow(original: string): boolean {
+  if (original.length <= SAFE_CHARACTERS) return true
+  const text = original.replace(LIST_WORDS, ',')
   let depth = 0
   let lastComma = 0
   for (let at = 0; at < text.length; at++) {

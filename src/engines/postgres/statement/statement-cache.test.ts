@@ -58,22 +58,23 @@ test('keeps at most the configured number of characters', () => {
   expect(cache.size).toBe(10)
 })
 
-test('neither parses nor keeps a text that is too long', () => {
+test('does not parse a text that is too long', () => {
   const cache = new StatementCache({ maxCharacters: 20 })
   expect(cache.get(`select ${'1'.repeat(13)}`).statement.kind).toBe('read')
-  const long = cache.get(`select ${'1'.repeat(14)}`)
-  expect(long.statement).toMatchObject({ kind: 'unknown', leavesState: true })
+  const long = cache.get(`select ${'a'.repeat(14)}`)
+  expect(long.statement).toMatchObject({ kind: 'read', isSkimmed: true, leavesState: true })
+  expect(long.judgedBy(stable)).toMatchObject({ onlyReads: false, state: 'any', scopes: undefined })
   expect(long.judgedBy(stable).verdict).toEqual({ allowed: false, reason: 'it is longer than 20 characters', unknown: false })
-  expect(cache.get(`select ${'2'.repeat(14)}`).judgedBy(stable).verdict.reason).toBe('it is longer than 20 characters')
+  expect(cache.get(`select ${'b'.repeat(14)}`).judgedBy(stable).verdict.reason).toBe('it is longer than 20 characters')
   expect(cache.size).toBe(1)
 })
 
 test("works after texts that overflow the parser's stack", () => {
   const cache = new StatementCache({ maxCharacters: 1_000_000 })
   for (let n = 0; n < 100; n++) {
-    expect(cache.get(`select ${'1+'.repeat(20_000)}${n}`).statement.kind).toBe('unknown')
-    expect(cache.get(`select ${'(select 1, '.repeat(3_000)}${n}${')'.repeat(3_000)}`).statement.kind).toBe('unknown')
+    expect(cache.get(`select ${'1+'.repeat(20_000)}${n}`).statement.hasNames).toBe(false)
+    expect(cache.get(`select ${'(select 1, '.repeat(3_000)}${n}${')'.repeat(3_000)}`).statement.hasNames).toBe(false)
   }
-  expect(cache.get(`select ${'- '.repeat(4_000)}1`).statement.kind).toBe('read')
-  expect(cache.get(`select 1 in (${Array.from({ length: 20_000 }, (_, n) => n)})`).statement.kind).toBe('read')
+  expect(cache.get(`select ${'- '.repeat(4_000)}1`).statement.hasNames).toBe(true)
+  expect(cache.get(`select 1 in (${Array.from({ length: 20_000 }, (_, n) => n)})`).statement.hasNames).toBe(true)
 })

@@ -2,7 +2,8 @@
 import { LRUCache } from 'lru-cache'
 import { analyse, unknownStatement } from './analyse.js'
 import type { Catalog } from './catalog.js'
-import { CRASHED, isParserUsable, requireParser } from './parser.js'
+import { MAX_SHORTENED, shortened, skimmed } from './long-text.js'
+import { CRASHED, isParserUsable, requireParser, TOO_DEEP } from './parser.js'
 import { reachedUse } from './reached-use.js'
 import { reachesCode } from './reaches-code.js'
 import type { SessionUse } from './session-use.js'
@@ -125,7 +126,7 @@ export interface StatementCacheOptions {
   /** How many characters to keep, for all texts together. Default 8 Mi (8,388,608). */
   readonly maxTotalCharacters?: number
   /**
-   * The length of the longest text that is parsed, in characters. Longer texts count as `unknown`, and are not kept.
+   * The length of the longest text that is parsed, in characters. For longer ones, see `long-text.ts`.
    * Default 64 Ki (65,536). Parsing that much takes about 15 ms.
    */
   readonly maxCharacters?: number
@@ -148,7 +149,12 @@ export class StatementCache {
   readonly #entries: LRUCache<string, ClassifiedStatement>
   readonly #maxCharacters: number
   readonly #onCrash: ((text: string) => void) | undefined
-  readonly #tooLong: ClassifiedStatement
+  /** Long texts hardly come again, and would push the others out. But each is judged several times on its way. */
+  readonly #long = new LRUCache<string, ClassifiedStatement>({
+    max: 16,
+    maxSize: 4 * MAX_SHORTENED,
+    sizeCalculation: (_, text) => text.length,
+  })
   readonly #notNow = new ClassifiedStatement(unknownStatement('the parser is being replaced'))
 
   constructor(options: StatementCacheOptions = {}) {
@@ -162,7 +168,6 @@ export class StatementCache {
     })
     this.#maxCharacters = maxCharacters
     this.#onCrash = options.onCrash
-    this.#tooLong = new ClassifiedStatement(unknownStatement(`it is longer than ${maxCharacters} characters`))
   }
 
   /** How many texts are kept now. */
@@ -173,11 +178,23 @@ export class StatementCache {
   get(text: string): ClassifiedStatement {
     const cached = this.#entries.get(text)
     if (cached !== undefined) return cached
-    if (text.length > this.#maxCharacters) return this.#tooLong
     if (!isParserUsable()) return this.#notNow
-    const classified = new ClassifiedStatement(analyse(text))
+    if (text.length > this.#maxCharacters) return this.#long.get(text) ?? this.#addLong(text)
+    const statement = analyse(text)
+    const { reason } = statement
+    const classified = new ClassifiedStatement(reason === TOO_DEEP || reason === CRASHED ? skimmed(text, reason) : statement)
     this.#entries.set(text, classified)
-    if (classified.statement.reason === CRASHED) this.#onCrash?.(text)
+    if (reason === CRASHED) this.#onCrash?.(text)
+    return classified
+  }
+
+  #addLong(text: string): ClassifiedStatement {
+    const short = shortened(text) ?? text
+    let classified = short.length <= this.#maxCharacters ? this.get(short) : undefined
+    // A number is not allowed in every place of a parameter.
+    if (classified === undefined || classified.statement.kind === 'unknown')
+      classified = new ClassifiedStatement(skimmed(short, `it is longer than ${this.#maxCharacters} characters`))
+    this.#long.set(text, classified)
     return classified
   }
 }

@@ -84,6 +84,8 @@ export interface Statement {
   readonly declaresCursor: boolean
   /** Whether the text has a backslash. */
   readonly hasBackslash: boolean
+  /** Whether the text is too long to parse, so that its kind is only what `skim` has found. Default false. */
+  readonly isSkimmed?: boolean
   /** Whether the text has more than one statement. */
   readonly isMulti: boolean
   /** Whether a transaction is open after the text has run without an error. `unchanged`: as before. */

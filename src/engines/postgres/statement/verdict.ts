@@ -37,7 +37,7 @@ export function refusal(reason: string): StandbyVerdict {
  * changed since it was read.
  */
 export function standbyVerdict(statement: Statement, catalog: Catalog): StandbyVerdict {
-  if (statement.kind !== 'read') return refusal(statement.reason)
+  if (statement.kind !== 'read' || statement.isSkimmed) return refusal(statement.reason)
   if (statement.hint === 'primary') return refusal('a comment in it asks for the primary')
   if (statement.leavesState) return refusal('it leaves state behind on its connection')
   if (statement.hint === 'replica') return writesElsewhere(statement, catalog) ? refusal(REMOTE) : ALLOWED

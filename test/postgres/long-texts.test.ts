@@ -1,0 +1,86 @@
+/** Statements that are too long or too deeply nested for the parser, in the library and through the proxy. */
+import { startProxy } from 'tidemark/proxy'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { clientOf } from '../proxy/installation-kit.js'
+import { openWaiting, until } from '../support/database.js'
+
+let cluster: Cluster
+
+beforeAll(async () => {
+  cluster = await startCluster({ replicas: 1 })
+  await cluster.query(
+    'primary',
+    `CREATE TABLE notes AS SELECT 1 AS id; CREATE TABLE log (id int);
+     CREATE FUNCTION logged() RETURNS int LANGUAGE sql AS 'INSERT INTO log VALUES (1) RETURNING id'`,
+  )
+  await cluster.caughtUp()
+})
+afterAll(() => cluster?.close())
+
+const numbers = (length: number) => Array.from({ length }, (_, at) => at + 1)
+const WHERE = 'SELECT inet_server_port() AS port FROM notes'
+const LIST = { text: `${WHERE} WHERE id IN (${numbers(13_000).map(n => `$${n}`)})`, values: numbers(13_000) }
+const CHAIN = { text: `${WHERE} WHERE ${'id = 1 OR '.repeat(1_000)} false` }
+const PADDING = ' '.repeat(70_000)
+const UNPARSED = [WHERE + ' '.repeat(9_000), WHERE + PADDING, `${WHERE} WHERE '' <> '${'x'.repeat(1_100_000)}'`]
+const rowsOf = (node: string) => [{ port: Number(new URL(cluster.url(node)).port) }]
+
+async function open(way: string) {
+  const lines: string[] = []
+  const logger = { warn: (line: string) => /too long|session state/.test(line) && lines.push(line) }
+  if (way === 'library') {
+    const db = await openWaiting(cluster, { logger })
+    onTestFinished(() => db.close())
+    return { db, lines, query: (query: { text: string }) => db.session().query(query) }
+  }
+  const proxy = await startProxy({ primary: cluster.url('primary'), replicas: cluster.url('replica-1'), logger })
+  onTestFinished(() => proxy.close())
+  const client = await clientOf(proxy.url)
+  return { db: proxy.db, lines, query: (query: { text: string }) => client.query(query) }
+}
+
+test.each(['library', 'proxy'])('%s: a replica serves long lists; other long reads are counted and told', async way => {
+  const { db, lines, query } = await open(way)
+  for (const each of [LIST, CHAIN])
+    await until(async () => (await query(each)).rows[0].port === rowsOf('replica-1')[0]!.port, 'a replica serves', 30_000)
+  expect(lines).toEqual([])
+  const before = db.stats().reads.onPrimary['not-understood'] ?? 0
+  for (const text of UNPARSED) expect((await query({ text })).rows).toEqual(rowsOf('primary'))
+  expect(db.stats().reads.onPrimary['not-understood']).toBe(before + 3)
+  expect([db.stats().writes.certain, lines.length]).toEqual([0, 1])
+})
+
+async function afterFirstRead(level: string) {
+  const db = await openWaiting(cluster)
+  onTestFinished(() => db.close())
+  const client = await db.session().pool.connect()
+  onTestFinished(() => client.release())
+  await client.query(`BEGIN READ ONLY, ISOLATION LEVEL ${level}`)
+  expect((await client.query(WHERE)).rows).toEqual(rowsOf('replica-1'))
+  return client
+}
+
+test('a snapshot runs them on its replica, which refuses a write', async () => {
+  const client = await afterFirstRead('REPEATABLE READ')
+  for (const each of [LIST, CHAIN, ...UNPARSED]) expect((await client.query(each)).rows).toEqual(rowsOf('replica-1'))
+  await expect(client.query(`${WHERE}; COMMIT ${PADDING}`)).rejects.toThrow(/cannot leave its replica.*longer than/)
+  await expect(client.query(`DELETE FROM notes ${PADDING}`)).rejects.toMatchObject({ code: '25006' })
+})
+
+test('a transaction that can move runs them on the primary', async () => {
+  const client = await afterFirstRead('READ COMMITTED')
+  expect((await client.query(WHERE + PADDING)).rows).toEqual(rowsOf('primary'))
+})
+
+test('a session reads what its long SELECT has written', async () => {
+  const db = await openWaiting(cluster)
+  onTestFinished(() => db.close())
+  await cluster.pause('replica-1')
+  onTestFinished(() => cluster.resume('replica-1'))
+  for (const [at, rest] of [PADDING, `WHERE 1 IN (${numbers(20_000)})`].entries()) {
+    const session = db.session()
+    await session.query(`SELECT logged() ${rest}`)
+    expect((await session.query('TABLE log')).rowCount).toBe(at + 1)
+  }
+})
