@@ -110,7 +110,7 @@ export class SessionState {
   need(names: readonly string[]): boolean {
     for (const name of names) {
       if (this.#readNames.has(name)) continue
-      if (!isPlainName(name) || this.#readNames.size >= MAX_NAMES) return false
+      if (!isPlainName(name) || this.#isFull(this.#readNames)) return false
       this.#readNames.add(name)
       this.#expire()
     }
@@ -139,6 +139,12 @@ export class SessionState {
     if (this.#judge(classified)) return
     if (this.#suspects.size < MAX_NAMES) this.#suspects.add(text)
     else this.leave('anything')
+  }
+
+  #isFull(names: ReadonlySet<string>): boolean {
+    if (names.size < MAX_NAMES) return false
+    this.#context.serverSettings.warnOnce(`the primary serves more reads of a client that has named ${MAX_NAMES} settings`)
+    return true
   }
 
   /** The session may have such state now. */
@@ -259,7 +265,7 @@ export class SessionState {
     // No message tells when such a value ends again, as by a rollback. NaN equals no other dialect.
     if (name !== undefined && OTHER_DIALECT.includes(name)) this.dialect = Number.NaN
     if (isAll || (name === undefined ? isLocal : /^transaction_(isolation|read_only|deferrable)$/.test(name))) return
-    if (name === undefined || name === 'seed' || !isPlainName(name) || this.#setNames.size >= MAX_NAMES) this.leave('settings')
+    if (name === undefined || name === 'seed' || !isPlainName(name) || this.#isFull(this.#setNames)) this.leave('settings')
     else {
       if (!this.#setNames.has(name)) this.#expire()
       this.#setNames.add(name)

@@ -13,7 +13,7 @@ import type { SettingsWatch } from './settings-watch.js'
 const MAX_NAMES = 1_000
 
 const COMPUTED: SettingsObstacle = { reason: 'it may read a setting whose name is not known' }
-const TOO_MANY: SettingsObstacle = { reason: `reads have named more than ${MAX_NAMES} settings` }
+const TOO_MANY = `reads have named more than ${MAX_NAMES} settings`
 const NOT_COMPARED: SettingsObstacle = { reason: 'its settings have not been compared yet', isPending: true }
 
 export interface NamedSettingsContext {
@@ -39,7 +39,7 @@ export class NamedSettings implements SettingsCheck {
     const { cluster, nodes } = this.#context
     const ofPrimary = nodes().find(({ node }) => node === cluster.primary)?.settings.samples.application?.named
     for (const name of names) {
-      if (!this.#names.has(name) && this.#names.size >= MAX_NAMES) return TOO_MANY
+      if (!this.#names.has(name) && this.#names.size >= MAX_NAMES) return this.#tell(TOO_MANY, 'Use fewer names')
       const value = ofPrimary?.get(name)
       // The primary is down, and was never asked.
       if (value === undefined) continue
@@ -63,9 +63,11 @@ export class NamedSettings implements SettingsCheck {
 
   /** The line shows no value, since a setting may hold a secret. */
   #differing(node: Node, name: string): SettingsObstacle {
-    const reason = `the setting ${name} may differ between ${node.id} and the primary`
-    if (!this.#told.has(reason))
-      this.#context.warn(`reads that use a setting run on the primary: ${reason}. Give both the same value`)
+    return this.#tell(`the setting ${name} may differ between ${node.id} and the primary`, 'Give both the same value')
+  }
+
+  #tell(reason: string, advice: string): SettingsObstacle {
+    if (!this.#told.has(reason)) this.#context.warn(`reads that use a setting run on the primary: ${reason}. ${advice}`)
     this.#told.add(reason)
     return { reason }
   }

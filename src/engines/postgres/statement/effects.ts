@@ -18,8 +18,9 @@ import { type SourceUse, sourceUse } from './source-use.js'
 import { nameOf } from './token-names.js'
 
 const ACTS = 'is volatile, whatever its label says'
+const UNREAD = 'runs code that is too long to scan, or cannot be scanned'
 /** The worst one first. */
-const OBSTACLES = [REMOTE, ACTS, READS_UNLOGGED]
+const OBSTACLES = [REMOTE, ACTS, UNREAD, READS_UNLOGGED]
 
 /** Built-in functions that write, lock, leave state on the connection, or return facts about it. */
 const ACTING = String.raw`set_config|nextval|setval|currval|lastval|pg_backend_pid|pg_notify|lo_\w+|pg_(try_)?advisory_xact_lock\w*`
@@ -129,7 +130,7 @@ export class Effects {
 function codeOf(source: string): Code {
   const all = source.length > MAX_CHARACTERS ? undefined : tokens(source)
   if (all === undefined) {
-    const obstacles = new Set([/dblink/i.test(source) ? REMOTE : ACTS])
+    const obstacles = new Set([/dblink/i.test(source) ? REMOTE : UNREAD])
     return { obstacles, keys: new Set(), session: { use: ANY_USE, keys: new Set() } }
   }
   const code: Code = { obstacles: new Set(), keys: new Set(), session: sourceUse(all) }
