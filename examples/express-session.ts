@@ -1,4 +1,6 @@
 // A photo app with logins in the database. express-session and connect-pg-simple use the same pool as the application.
+// So replicas serve the look-ups, and a login that is revoked elsewhere can still read until they have caught up. To end
+// it at once, give the store `db.background.pool`.
 import type { AddressInfo } from 'node:net'
 import loginStore from 'connect-pg-simple'
 import express from 'express'

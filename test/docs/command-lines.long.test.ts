@@ -19,7 +19,7 @@ interface CommandLine {
 const COMMAND_LINE =
   /(?:^|[`\s])(?:npx )?(?:(?<!install )(tidemark (?:use-primary|[a-z]+))|npm run (sim|chaos|fuzz|bench) --)(?=[ `\n])([^`\n]*)/g
 
-const paths = ['', 'docs', 'examples', 'examples/regions'].flatMap(folder =>
+const paths = ['', 'docs', 'docs/recipes', 'examples', 'examples/regions'].flatMap(folder =>
   readdirSync(join(PROJECT, folder)).flatMap(name =>
     name.endsWith('.md') && name !== 'CHANGELOG.md' ? [join(folder, name)] : [],
   ),

@@ -10,7 +10,7 @@ import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { CompiledBlocks, type PlacedBlock, PROJECT } from './compiled-blocks.js'
 import { readDocument } from './document.js'
 
-const paths = ['', 'docs', 'examples', 'examples/regions'].flatMap(folder =>
+const paths = ['', 'docs', 'docs/recipes', 'examples', 'examples/regions'].flatMap(folder =>
   readdirSync(join(PROJECT, folder)).flatMap(name => (name.endsWith('.md') ? [join(folder, name)] : [])),
 )
 const documents = new Map(paths.map(path => [path, readDocument(join(PROJECT, path))]))

@@ -2,14 +2,15 @@
 // sessions. With GUARANTEE=latest you can delete those lines, and need no secret.
 import type { IncomingMessage, Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { tidemark } from 'tidemark/postgres'
+import { postgresTokenStore, tidemark } from 'tidemark/postgres'
 
-const { PRIMARY_URL, REPLICA_URL, TIDEMARK_SECRET, GUARANTEE, PORT } = process.env
+const { PRIMARY_URL, REPLICA_URL, TIDEMARK_SECRET, GUARANTEE, TOKEN_STORE, PORT } = process.env
 
 export const db = await tidemark({
   primary: PRIMARY_URL!,
   replicas: REPLICA_URL!.split(' '),
   ...(GUARANTEE === 'latest' ? { guarantee: 'latest' } : { secret: TIDEMARK_SECRET }),
+  ...(TOKEN_STORE === 'postgres' && { store: postgresTokenStore() }),
 })
 
 export interface Photo {

@@ -58,7 +58,7 @@ export class Running {
   #onChange: (() => void)[] = []
   url = ''
 
-  constructor(example: InstalledExample, program: Program, variant: Variant, env: NodeJS.ProcessEnv) {
+  constructor(example: InstalledExample, program: Program | `recipes/${string}`, variant: Variant, env: NodeJS.ProcessEnv) {
     const file = join(example.directory, 'dist', variant === 'sessions' ? `${program}.js` : `${program}-${variant}.js`)
     const guarantee = variant === 'latest' ? { GUARANTEE: 'latest' } : { TIDEMARK_SECRET: 'a secret of the tests of the stacks' }
     this.#child = fork(file, {

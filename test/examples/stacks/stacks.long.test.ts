@@ -9,6 +9,7 @@ import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from '../in
 import { answerOf, type Connect, overHttp, overSocketIo, overTrpc, overWs } from './clients.js'
 import { testMysqlOrms } from './mysql-orms.js'
 import { build, glueOf, PROGRAMS, type Program, type Reads, Running, type Variant } from './programs.js'
+import { testRecipes } from './recipes.js'
 import { testSocketSessions } from './socket-sessions.js'
 
 const REPLICAS = ['replica-1', 'replica-2']
@@ -85,6 +86,7 @@ describe('tidemark/websocket', () => {
   testSocketSessions(() => ({ example, primary: cluster.url('primary') }))
 })
 
+testRecipes(() => example)
 testMysqlOrms(() => example)
 
 async function start({ program, env }: Pick<Stack, 'program' | 'env'>, variant: Variant): Promise<Pair> {

@@ -1,0 +1,33 @@
+// An application that already has a cache for everybody. A write deletes the entry, and the next reader fills it.
+import { createServer } from 'node:http'
+import express from 'express'
+import { LRUCache } from 'lru-cache'
+import { readYourWrites } from 'tidemark/express'
+import { db, findPhoto, listen, type Photo } from '../common.js'
+
+const cache = new LRUCache<number, Photo>({ max: 10_000 })
+
+async function cachedPhoto(id: number) {
+  if (cache.has(id)) return cache.get(id)
+  const photo = await db.background.run(() => findPhoto(id))
+  if (photo !== null) cache.set(id, photo)
+  return photo
+}
+
+const app = express()
+app.use(readYourWrites(db))
+
+app.get('/feed', async (_req, res) => {
+  res.json((await db.pool.query('select * from photos order by id desc limit 20')).rows)
+})
+app.get('/photos/:id', async (req, res) => {
+  res.json(await cachedPhoto(Number(req.params.id)))
+})
+app.post('/photos/:id', express.urlencoded(), async (req, res) => {
+  const id = Number(req.params.id)
+  await db.pool.query('update photos set caption = $2 where id = $1', [id, req.body.caption])
+  cache.delete(id)
+  res.json({ id })
+})
+
+listen(createServer(app))

@@ -1,0 +1,23 @@
+// GraphQL Yoga. Replicas serve queries, although they come by POST. Mutations read `latest`.
+import { createServer } from 'node:http'
+import express from 'express'
+import { getOperationAST } from 'graphql'
+import { createSchema, createYoga, type Plugin } from 'graphql-yoga'
+import { readYourWrites } from 'tidemark/express'
+import { db, listen } from '../common.js'
+import { resolvers, typeDefs } from './graphql-schema.js'
+
+const app = express()
+app.use('/graphql', readYourWrites(db, { guarantee: 'read-your-writes' }))
+
+const latestInMutations: Plugin = {
+  onExecute({ args }) {
+    const operation = getOperationAST(args.document, args.operationName)
+    if (operation?.operation === 'mutation') db.currentSession?.setGuarantee('latest')
+  },
+}
+
+const yoga = createYoga({ schema: createSchema({ typeDefs, resolvers }), plugins: [latestInMutations], batching: true })
+app.use('/graphql', yoga.requestListener)
+
+listen(createServer(app))
