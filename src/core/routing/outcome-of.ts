@@ -1,6 +1,7 @@
 /** Builds the outcome of a read: what the caller learns about where and how the read was served. */
 import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../cluster/node.js'
+import type { Events } from '../events/events.js'
 import type { FallbackReason, Outcome } from '../events/outcome.js'
 import type { Precaution, PrimaryReason } from '../events/primary-reason.js'
 import { isLeftMeanwhile } from './fence.js'
@@ -46,6 +47,12 @@ export function withPrecaution(outcome: Outcome, precaution: Precaution | undefi
   return fallback === 'possibly-lost' || fallback === 'other-region'
     ? outcome
     : { ...outcome, reason: precaution, fallback: undefined }
+}
+
+/** Names each field, since a spread behind `db` would cost more than the choice of the node. */
+export function readEventOf(db: string, outcome: Outcome): Required<Events['tidemark:read']> {
+  const { node, rung, fallback, reason, wait, waitedMs, guarantee, possiblyLost, stalenessMs, tooOld, reroutes } = outcome
+  return { db, node, rung, fallback, reason, wait, waitedMs, guarantee, possiblyLost, stalenessMs, tooOld, reroutes }
 }
 
 /** Why the primary has served a read with this `fallback`. Without one, the ladder has chosen the primary. */

@@ -15,7 +15,7 @@ import type { TidemarkError } from '../support/errors.js'
 import { entriesOf } from './fence.js'
 import type { Cached, Gather, Rung, Situation, Step, Turn, Vain, Wait } from './ladder.js'
 import { notServed } from './not-served-error.js'
-import { outcomeOf } from './outcome-of.js'
+import { outcomeOf, readEventOf } from './outcome-of.js'
 import { usesPrimary } from './primary.js'
 import { Reroute } from './reroute.js'
 import type { ReadRequest, Walk } from './walk.js'
@@ -88,7 +88,7 @@ export class Router {
   served(walk: Walk, rung: Rung, node?: Node): Outcome {
     const outcome = outcomeOf(walk, node, rung, this.cluster, this.#clock.now())
     const { quiet, isUncounted } = walk.request
-    if (!quiet && !isUncounted) publish('tidemark:read', () => ({ db: this.cluster.name, ...outcome }))
+    if (!quiet && !isUncounted) publish('tidemark:read', () => readEventOf(this.cluster.name, outcome))
     return outcome
   }
 

@@ -33,10 +33,11 @@ export class Outbox {
 
   /** The steps must be among the expected answers already. */
   send(steps: readonly Step[]): void {
-    if (this.isWaiting) {
-      this.#waiting = [...this.#waiting, ...steps]
-      return
-    }
+    if (this.isWaiting) this.#waiting = [...this.#waiting, ...steps]
+    else this.#socket.write(steps[0]?.arrived?.steps === steps ? steps[0].arrived.bytes : this.#bytesUpToGuard(steps))
+  }
+
+  #bytesUpToGuard(steps: readonly Step[]): Buffer {
     const chunks: Buffer[] = []
     for (const step of steps) {
       chunks.push(step === this.#refused ? FAILING : step.bytes)
@@ -46,7 +47,7 @@ export class Outbox {
       chunks.push(wire.FLUSH)
       break
     }
-    this.#socket.write(chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks))
+    return chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks)
   }
 
   /** The answer to this Describe has other columns than the client knows. */

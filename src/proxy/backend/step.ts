@@ -43,6 +43,8 @@ export class Step {
   isGuard = false
   /** Set if it runs more than a plain read: whether the commit that follows is to wait for the replicas. */
   write: 'waits' | 'skips-wait' | undefined
+  /** For the first step of a request that was one chunk: the request, and that chunk. It can be sent without a copy. */
+  arrived: { readonly steps: readonly Step[]; readonly bytes: Buffer } | undefined
 
   constructor(bytes: Buffer, name?: string, portal?: string) {
     this.type = bytes[0]!

@@ -117,7 +117,8 @@ export class PreparedStatements {
       connection.unwanted.clear()
     }
     let seen: string | Set<string> | undefined
-    for (const [at, step] of request.entries()) {
+    for (let at = 0; at < request.length; at++) {
+      const step = request[at]!
       const { name, type } = step
       if (name !== undefined && type !== FRONT.query && name !== seen && !(seen instanceof Set && seen.has(name))) {
         // Nearly every request has one name.
@@ -131,7 +132,7 @@ export class PreparedStatements {
       const needsNoTypes = next?.name === name && (next!.type === FRONT.describe || (name === '' && next!.type === FRONT.bind))
       if (!needsNoTypes) steps.push(Step.hidden(wire.describe('S', name!), name, step.prepared))
     }
-    return steps
+    return steps.length === request.length ? request : steps
   }
 
   /**

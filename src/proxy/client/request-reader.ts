@@ -17,6 +17,8 @@ export class RequestReader {
   readonly #own: OwnSettings
   #steps: Step[] = []
   #bytes = 0
+  /** The chunk that begins with the first of the steps, while they are its unchanged messages. */
+  #chunk: Buffer | undefined
 
   constructor(maxMessageBytes: number, parameters: ReadonlyMap<string, string>, own: OwnSettings) {
     this.#own = own
@@ -30,6 +32,7 @@ export class RequestReader {
   }
 
   push(chunk: Buffer): void {
+    this.#chunk = this.buffered === 0 ? chunk : undefined
     this.#messages.push(chunk)
   }
 
@@ -37,6 +40,7 @@ export class RequestReader {
   next(): Request | undefined {
     for (let message = this.#messages.next(); message !== undefined; message = this.#messages.next()) {
       const step = this.#stepOf(message)
+      if (step.bytes !== message) this.#chunk = undefined
       this.#steps.push(step)
       this.#bytes += message.length
       const isFull = this.#bytes > MAX_REQUEST_BYTES || this.#steps.length >= MAX_STEPS
@@ -51,6 +55,8 @@ export class RequestReader {
 
   #take(): Request {
     const steps = this.#steps
+    if (this.#chunk?.length === this.#bytes) steps[0]!.arrived = { steps, bytes: this.#chunk }
+    this.#chunk = undefined
     this.#steps = []
     this.#bytes = 0
     return steps

@@ -3,6 +3,7 @@ import { connect, type Socket } from 'node:net'
 import { connect as connectTls, TLSSocket } from 'node:tls'
 import * as wire from '../wire/index.js'
 import { AUTH, BACK, Fields, FRONT, ProtocolError, Refusal } from '../wire/index.js'
+import { connectPlain } from './connect-plain.js'
 import { Conversation } from './conversation.js'
 import { type Destination, destinationOf } from './destination.js'
 import * as scram from './scram.js'
@@ -69,7 +70,8 @@ export async function openServer(url: string, login: Login, signal: AbortSignal,
 }
 
 async function reach({ address, tls, isTlsDirect }: Destination, signal: AbortSignal): Promise<Conversation> {
-  const talk = new Conversation(connect(address).setNoDelay(true).setKeepAlive(true, KEEP_ALIVE_MS), signal)
+  const opened = tls === undefined ? connectPlain(address) : connect(address)
+  const talk = new Conversation(opened.setNoDelay(true).setKeepAlive(true, KEEP_ALIVE_MS), signal)
   try {
     await talk.event('connect')
     if (tls === undefined) return talk

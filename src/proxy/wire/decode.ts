@@ -29,6 +29,10 @@ export class Fields {
     return this.#bytes.toString('latin1', this.#skip(length), this.#at)
   }
 
+  char(): string {
+    return String.fromCharCode(this.#bytes[this.#skip(1)]!)
+  }
+
   int16(): number {
     return this.#bytes.readUInt16BE(this.#skip(2))
   }
@@ -61,7 +65,7 @@ export function readBind(message: Buffer): { portal: string; statement: string }
 /** What Describe or Close means: a statement or a portal. */
 export function readTarget(message: Buffer): { kind: 'S' | 'P'; name: string } {
   const fields = new Fields(message)
-  const kind = fields.text(1)
+  const kind = fields.char()
   if (kind !== 'S' && kind !== 'P') throw new ProtocolError(`invalid DESCRIBE or CLOSE message subtype ${kind.charCodeAt(0)}`)
   return { kind, name: fields.string() }
 }

@@ -14,6 +14,7 @@ import {
   unknownStatement,
 } from './index.js'
 import { ANY_USE } from './session-use.js'
+import type { Judgement } from './statement-cache.js'
 
 /** The shortest time between two warnings that a statement has crashed the SQL parser. An attacker may cause many. */
 const WARN_AGAIN_MS = 60_000
@@ -56,6 +57,8 @@ export interface CatalogClassifierOptions extends CatalogWatchOptions {
 export class CatalogClassifier {
   readonly #options: CatalogClassifierOptions
   readonly #watch: CatalogWatch
+  /** Verdicts that hold for every search path and all settings. A migration ends them, since it brings new judgements. */
+  readonly #kept = new WeakMap<Judgement, Classified>()
   #warnedOfCrashAt = Number.NEGATIVE_INFINITY
   /** What the parser found out about each recent SQL text. `undefined` until the parser has been loaded. */
   #cache: StatementCache | undefined
@@ -80,6 +83,8 @@ export class CatalogClassifier {
     if (!isCertain && (anywhere.reachesCode || statement.kind === 'write')) return pending(known)
     // Without a known path, a name may mean a temporary view of the connection, over any table.
     const scopes = this.#options.tableScopes && isCertain && this.#watch.isPrimarys && path !== null ? anywhere.scopes : undefined
+    const kept = isCertain ? this.#kept.get(anywhere) : undefined
+    if (kept !== undefined && kept.scopes === scopes && !anywhere.isRefused) return kept
     const reachesCode = anywhere.reachesCode || (!isCertain && statement.relations.length > 0)
     const { onlyReads } = anywhere
     const use = reachesCode === anywhere.reachesCode ? anywhere.use : { ...ANY_USE, wasPlain: true }
@@ -107,7 +112,9 @@ export class CatalogClassifier {
     const onPath = isDoubtful || statement.hasBackslash ? expected : undefined
     const judged = { statement, standby, reason: verdict.reason, onlyReads, reachesCode, state, scopes, path: onPath, ...use }
     const { readsSettings } = anywhere.use
-    const obstacle = standby && readsSettings.length > 0 ? this.#options.settings?.obstacleTo(readsSettings) : undefined
+    const settings = standby && readsSettings.length > 0 ? this.#options.settings : undefined
+    if (isCertain && expected !== null && !isDoubtful && !statement.hasBackslash && !settings) this.#kept.set(anywhere, judged)
+    const obstacle = settings?.obstacleTo(readsSettings)
     return obstacle === undefined ? judged : { ...judged, standby: false, ...obstacle }
   }
 
