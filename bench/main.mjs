@@ -33,7 +33,7 @@ Benchmarks:
   entries   The primary's CPU for the entries of commit wait, by its number of connections (on Linux)
   callers   The replicas' shares with commit wait, for callers that send every tenth read to the primary
   catalog   What the checks of the catalog cost the primary with many schemas (on Linux)
-  proxy     What tidemark proxy costs, against PgBouncer and pgpool-II, and its memory (on Linux)
+  proxy     What tidemark proxy costs, against PgBouncer, pgpool-II and a relay, and its memory (on Linux)
   clients   Django, Rails, JDBC and others through two proxies: missed writes, and the replicas' share
 
 Options:

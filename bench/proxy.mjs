@@ -1,4 +1,4 @@
-// What `tidemark proxy` costs, in turns with PgBouncer and pgpool-II, and how much memory it takes. Linux only: it reads /proc.
+// What `tidemark proxy` costs, in turns with PgBouncer, pgpool-II and a bare relay, and its memory. Linux only: it reads /proc.
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { startCluster } from '../dist/testing/index.js'
@@ -8,12 +8,12 @@ import { memoryFigures } from './proxy/memory.mjs'
 import { pgBouncerMissing, startPgBouncer } from './proxy/pgbouncer.mjs'
 import { pgpoolMissing, startPgpool } from './proxy/pgpool.mjs'
 import { cpuUsOf } from './proxy/processes.mjs'
-import { startProxyProcess } from './proxy/proxy-process.mjs'
+import { startProxyProcess, startRelay } from './proxy/proxy-process.mjs'
 import { proxyTables } from './proxy/tables.mjs'
 
 const CLIENTS = 8
 const MODES = ['simple', 'prepared']
-const [PGBOUNCER, PGPOOL] = ['PgBouncer', 'pgpool-II']
+const [PGBOUNCER, PGPOOL, RELAY] = ['PgBouncer', 'pgpool-II', 'A bare Node relay']
 /** The proxy's options for each of its rows. */
 const TIDEMARK = { 'Tidemark, latest': [], 'Tidemark, commit wait': ['--guarantee', 'commit-wait'] }
 
@@ -37,11 +37,12 @@ async function speedFigures({ rounds, seconds, warmUp, progress }) {
     // All send the reads to the replica. Only Tidemark makes sure that it has every write.
     running[PGBOUNCER] = await startPgBouncer(replica)
     running[PGPOOL] = await startPgpool({ primary, replicas: [replica] })
+    running[RELAY] = await startRelay(replica)
     for (const [option, flags] of Object.entries(TIDEMARK)) running[option] = await startProxyProcess(cluster.urls, flags)
     const options = Object.keys(running)
     const turns = []
     // V8 compiles after a number of runs, not after a time. On a busy machine a timed warm-up would leave the code cold.
-    for (const option of Object.keys(TIDEMARK))
+    for (const option of [RELAY, ...Object.keys(TIDEMARK)])
       for (const mode of MODES) await turn(running[option], mode, `--transactions=${warmUp / CLIENTS}`)
     for (let number = 1; number <= rounds; number++) {
       for (const mode of MODES) {

@@ -6,17 +6,22 @@ import { createInterface } from 'node:readline'
 
 const COMMAND = join(import.meta.dirname, '..', '..', 'dist', 'bundle', 'cli.js')
 
-export async function startProxyProcess(urls, options = [], env = {}) {
-  const child = spawn(process.execPath, [COMMAND, 'proxy', '--listen', '0', '--drain-timeout', '0', ...options], {
-    env: { ...process.env, ...env, TIDEMARK_PROXY_URLS: urls.join(' ') },
-    stdio: ['ignore', 'pipe', 'inherit'],
-  })
+export function startProxyProcess(urls, options = [], env = {}) {
+  const args = [COMMAND, 'proxy', '--listen', '0', '--drain-timeout', '0', ...options]
+  return start(args, urls[0], { ...env, TIDEMARK_PROXY_URLS: urls.join(' ') })
+}
+
+export const startRelay = url => start([join(import.meta.dirname, 'relay.mjs'), url], url)
+
+/** The program's first line ends with its port. */
+async function start(args, serverUrl, env = {}) {
+  const child = spawn(process.execPath, args, { env: { ...process.env, ...env }, stdio: ['ignore', 'pipe', 'inherit'] })
   const kill = () => child.kill('SIGKILL')
   process.on('exit', kill)
   const ended = once(child, 'exit').then(() => process.off('exit', kill))
   const [line] = await Promise.race([once(createInterface(child.stdout), 'line'), ended.then(() => [])])
   if (line === undefined) throw new Error('the proxy has not started')
-  const url = new URL(urls[0])
+  const url = new URL(serverUrl)
   url.port = line.split(':').at(-1)
   return {
     url: url.href,
