@@ -14,6 +14,10 @@ const DEADLINE_MS = 30_000
 const SCHEMA = `create role app login password 'secret'; create table items (id int primary key);
   insert into items values (1), (2), (3); grant all on items to app`
 const END = Buffer.concat([wire.SYNC, wire.TERMINATE]).toString('latin1')
+/** Behind these, reads need wait for neither a position nor a connection. */
+const TO_SHORT_WAY = ['set tidemark.guarantee = eventual', 'select count(*) from items']
+  .map(text => wire.query(text).toString('latin1'))
+  .join('')
 
 type ProxyCase = readonly [kind: 'stranger' | 'garbage' | 'requests', bytes: string]
 
@@ -51,6 +55,7 @@ export async function openProxyTarget(): Promise<Target<ProxyCase> | undefined> 
   }
 
   const requests = fc.array(wellFormed, { minLength: 1, maxLength: 8 })
+  const onEitherWay = (bytes: fc.Arbitrary<string>) => fc.tuple(fc.constantFrom('', TO_SHORT_WAY), bytes).map(all => all.join(''))
   return {
     name: 'proxy',
     seen,
@@ -58,14 +63,13 @@ export async function openProxyTarget(): Promise<Target<ProxyCase> | undefined> 
     deadlineMs: DEADLINE_MS,
     cases: fc.oneof(
       fc.tuple(fc.constant('stranger'), damaged(fc.tuple(openings, fc.oneof(openings, passwordMessages), passwordMessages))),
-      fc.tuple(fc.constant('garbage'), damaged(requests)),
-      fc.tuple(
-        fc.constant('requests'),
-        requests.map(all => all.join('')),
-      ),
+      fc.tuple(fc.constant('garbage'), onEitherWay(damaged(requests))),
+      fc.tuple(fc.constant('requests'), onEitherWay(requests.map(all => all.join('')))),
     ),
     async check(input) {
+      const { reads } = proxy.shortWay
       const finding = await play(input)
+      seen.count('reads on the short way', proxy.shortWay.reads - reads)
       return finding ?? ((await isServed(bystander)) ? undefined : { kind: 'crash', message: 'another client is not served' })
     },
     async close() {

@@ -36,8 +36,8 @@ export interface Target<Case = unknown> {
 export class Tally {
   readonly counts: Record<string, number> = {}
 
-  count(name: string): void {
-    this.counts[name] = (this.counts[name] ?? 0) + 1
+  count(name: string, times = 1): void {
+    if (times > 0) this.counts[name] = (this.counts[name] ?? 0) + times
   }
 }
 

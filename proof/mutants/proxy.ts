@@ -8,6 +8,7 @@ const commitWait = testIn('commit-wait.long')
 const faults = testIn('faults.long')
 const sameAnswers = testIn('same-answers.long')
 const absent = testIn('absent-client.long')
+const shortWay = testIn('short-way.long')
 const conversation = (name: string) => routing(`the answers are those of the primary: ${name}`)
 const onPrimary = (what: string) => rules(`the primary serves a read that ${what}`)
 const pinned = (what: string) => routing(`a transaction ${what} stays on the primary`)
@@ -154,6 +155,14 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       'onOtherColumns(): void {',
       'onOtherColumns(): void { return;',
       routing("a client's state its prepared statement is refused when a migration has changed the columns"),
+    ],
+  ]),
+  ...mutantsOf('src/engines/postgres/statement/catalog-classifier.ts', [
+    [
+      'verdict-outlives-ddl',
+      'isCertain ? this.#kept.get(anywhere) : undefined',
+      'this.#kept.get(anywhere)',
+      shortWay("another client's DDL ends the verdict on a text"),
     ],
   ]),
   ...mutantsOf('src/proxy/backend/socket-check.ts', [
