@@ -93,11 +93,13 @@ test('a changed setting counts for the next read', async () => {
 test("another client's DDL ends the verdict on a text", async () => {
   const way = await open()
   const other = await RawClient.open(way.proxy.url)
-  await other.value("create view shown as select 'nobody'::text as tenant from one")
+  await other.value("create table shown as select 'nobody' as tenant")
   await cluster.caughtUp()
   await way.client.value("do $$ begin perform set_config('app.' || 'tenant', 'ann', false); end $$")
   expect(await way.value('table shown')).toBe('nobody')
-  // The replica's session lacks this setting, and would answer without an error.
-  await other.value("create or replace view shown as select current_setting('app.' || 'tenant', true) as tenant from one")
+  // The replica would answer from the old table, and without an error.
+  await cluster.pause('replica-1')
+  onTestFinished(() => cluster.resume('replica-1'))
+  await other.value("drop table shown; create view shown as select current_setting('app.' || 'tenant') as tenant")
   expect(await way.client.read('table shown')).toBe('ann from the primary')
 })
