@@ -1,7 +1,7 @@
 /** examples/next as a production build in two processes, driven by Chromium, with replicas that are 300 ms behind. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { appendFile, rename, writeFile } from 'node:fs/promises'
+import { appendFile, cp, rename, writeFile } from 'node:fs/promises'
 import { createServer, request } from 'node:http'
 import { join } from 'node:path'
 import type { Browser, BrowserContext, Page } from 'playwright-core'
@@ -11,9 +11,10 @@ import { readToken } from '../../src/http/carrier.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { chromiumMissing, launch } from '../dashboard/kit.js'
 import { closing, listening, running } from '../http/apps/app.js'
+import { testRequestRules } from '../http/request-rules.js'
 import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from './install-example.js'
 
-type Mode = 'sessions' | 'latest' | 'control'
+type Mode = 'sessions' | 'latest' | 'control' | 'user' | 'store'
 
 const ROUNDS = 3
 const LAG_MS = 300
@@ -22,17 +23,36 @@ const SLOW = 300_000
 
 /** Takes the place of the example's `db.ts`, so that one build serves all modes. The control reads from any replica. */
 const DB_BY_MODE = `
+import { memoryTokenStore } from 'tidemark'
 import { Tidemark } from 'tidemark/postgres'
 import { config } from './config'
 
 const shared = globalThis as { plain?: Tidemark }
 const plain = (more = {}) => (shared.plain ??= Tidemark.open({ ...config, ...more }))
+const withUser = async (more = {}) => {
+  const open = () => Tidemark.open({ ...config, replicas: config.replicas!.slice(0, 1), ...more })
+  return (await import('tidemark/next')).readYourWrites('app', open, { user: req => req.headers['x-user']?.toString() })
+}
 const modes = {
   sessions: async () => (await import('./glue')).db,
   latest: () => plain({ guarantee: 'latest' }),
-  control: () => ({ pool: plain().eventual.pool, stats: () => plain().stats() }),
+  control: () => ({ pool: plain().eventual.pool, stats: () => plain().stats(), currentSession: undefined }),
+  user: withUser,
+  store: () => withUser({ store: memoryTokenStore() }),
 }
-export const db: Pick<Tidemark, 'pool' | 'stats'> = await modes[process.env.MODE as keyof typeof modes]()
+export const db: Pick<Tidemark, 'pool' | 'stats' | 'currentSession'> = await modes[process.env.MODE as keyof typeof modes]()
+`
+
+/** The route that `testRequestRules` calls. */
+const RULES_ROUTE = `
+import { db } from '../../db'
+import { answer } from './handler'
+
+export async function GET(request: Request) {
+  const { type, body } = await answer(db, request.url)
+  return new Response(body, { headers: { 'content-type': type } })
+}
+export { GET as POST, GET as PUT, GET as PATCH, GET as DELETE }
 `
 
 let example: InstalledExample
@@ -70,6 +90,13 @@ class Site {
     const balancer = running(await listening(server), () => closing(server))
     this.origin = balancer.origin
     this.#closeBalancer = balancer.close
+  }
+
+  /** One process, without the load balancer. */
+  async startAlone(mode: Mode): Promise<void> {
+    this.origin = await this.#startProcess(mode)
+    // The first request loads the application.
+    await (await fetch(`${this.origin}/api/stats`)).text()
   }
 
   /** The reads of both processes so far, and those that the primary has served. */
@@ -145,11 +172,14 @@ const WAYS: Record<string, (page: Page, text: string) => Promise<boolean>> = {
 describe.skipIf(chromiumMissing !== undefined)(`Next.js${chromiumMissing === undefined ? '' : ` (${chromiumMissing})`}`, () => {
   beforeAll(async () => {
     cluster = await startCluster({ replicas: 2 })
-    await cluster.query('primary', 'create table notes (text text primary key)')
+    await cluster.query('primary', 'create table notes (text text primary key); create table rule_notes (id int)')
     await cluster.caughtUp()
     example = await installExample('next')
     await rename(join(example.directory, 'db.ts'), join(example.directory, 'glue.ts'))
     await writeFile(join(example.directory, 'db.ts'), DB_BY_MODE)
+    const rules = join(example.directory, 'app', 'rules')
+    await cp(new URL('../http/apps/rules-handler.ts', import.meta.url), join(rules, 'handler.ts'))
+    await writeFile(join(rules, 'route.ts'), RULES_ROUTE)
     // The control must miss from its first read on, and a busy machine must not make a replica unusable.
     await appendFile(
       join(example.directory, 'config.ts'),
@@ -163,6 +193,13 @@ describe.skipIf(chromiumMissing !== undefined)(`Next.js${chromiumMissing === und
     browser = await launch()
   }, INSTALL_TIMEOUT_MS)
   afterAll(() => Promise.all([browser?.close(), cluster?.close(), example?.remove()]), SLOW)
+
+  describe.each([false, true])('each kind of client, with a store: %s', hasStore => {
+    const site = new Site()
+    beforeAll(() => site.startAlone(hasStore ? 'store' : 'user'), SLOW)
+    afterAll(() => Promise.all([site.stop(), cluster.resume('replica-1')]), SLOW)
+    testRequestRules(() => ({ url: `${site.origin}/rules`, cluster }), hasStore)
+  })
 
   describe.each<Mode>(['sessions', 'latest', 'control'])('%s', mode => {
     const site = new Site()
