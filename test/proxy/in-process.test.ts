@@ -75,9 +75,11 @@ test('closing right after the end of a pool sends its clients no error', async (
   const proxy = await started()
   const errors: unknown[] = []
   const pool = new pg.Pool({ connectionString: proxy.url }).on('error', error => errors.push(error))
-  await Promise.all([pool.query('select 1'), pool.query('select 2')])
+  const ended = new Promise(resolve => pool.on('connect', client => client.on('end', () => resolve(undefined))))
+  await pool.query('select 1')
   await pool.end()
   await proxy.close()
+  await ended
   expect(errors).toEqual([])
 })
 
