@@ -41,29 +41,33 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     return new Reading(this.#parts, read)
   }
 
-  /** Runs one read. `cached`: the user's own value from the session cache, which a `sessionCache` rung may serve. */
-  async read<R>(read: Read<L, R>, cached?: CacheEntry): Promise<R> {
+  /**
+   * Runs one read. `cached`: the user's own value from the session cache, which a `sessionCache` rung may serve. After a wait
+   * or a failure it calls itself with the same `reading`. An `async` loop would make twice as many promises.
+   */
+  read<R>(read: Read<L, R>, cached?: CacheEntry, reading = new Reading(this.#parts, read, cached)): Promise<R> {
     const { options, send, attempt } = read
-    const reading = new Reading(this.#parts, read, cached)
-    for (;;) {
-      const to = reading.choose()
-      if (to instanceof Promise) {
-        await to
-        continue
-      }
-      let answer: ReadAnswer<R>
-      try {
-        if (to.kind === 'cached') answer = { result: ownResult(options.own!, to.entry) }
-        else if (send === undefined) answer = { result: await attempt!(to.lease, to.node, to.fence) }
-        else {
-          const sending = send(to.lease, to.node, to.form, to.fence)
-          answer = await (options.isStream ? this.#parts.latest.callers.stream(to.bookmark, to.source, sending) : sending)
-        }
-      } catch (error) {
-        reading.fail(error)
-        continue
-      }
-      if (reading.accept(answer) !== undefined) return answer.result
+    const goOn = () => this.read(read, cached, reading)
+    const accept = (answer: ReadAnswer<R>) => (reading.accept(answer) === undefined ? goOn() : answer.result)
+    const fail = (error: unknown) => {
+      reading.fail(error)
+      return goOn()
+    }
+    let to: ReturnType<typeof reading.choose>
+    try {
+      to = reading.choose()
+      if (to instanceof Promise) return to.then(goOn)
+      if (to.kind === 'cached') return Promise.resolve(accept({ result: ownResult(options.own!, to.entry) }))
+    } catch (error) {
+      return Promise.reject(error)
+    }
+    try {
+      if (send === undefined)
+        return Promise.resolve(attempt!(to.lease, to.node, to.fence)).then(result => accept({ result }), fail)
+      const sending = Promise.resolve(send(to.lease, to.node, to.form, to.fence))
+      return (options.isStream ? this.#parts.latest.callers.stream(to.bookmark, to.source, sending) : sending).then(accept, fail)
+    } catch (error) {
+      return Promise.reject(error).catch(fail)
     }
   }
 
