@@ -1,4 +1,4 @@
-// The engine. docs/engines.md explains it step by step.
+// The engine. docs/advanced/engines.md explains it step by step.
 import {
   type Clock,
   type Cluster,

@@ -48,7 +48,7 @@ tests:
           - exp_labels: { severity: page, db: shop, path: replica }
             exp_annotations:
               summary: 'A canary of shop did not read its own write on the path replica'
-              runbook: docs/runbook.md#tidemarkviolation
+              runbook: docs/operation/runbook.md#tidemarkviolation
       - { eval_time: 25m, alertname: TidemarkViolation, exp_alerts: [] }
 
   - name: a count in the first scrape of a process fires the alert, and the alert ends ten minutes later, also after a gap
@@ -65,7 +65,7 @@ tests:
           - exp_labels: { severity: page, db: shop, path: ladder }
             exp_annotations:
               summary: 'A canary of shop did not read its own write on the path ladder'
-              runbook: docs/runbook.md#tidemarkviolation
+              runbook: docs/operation/runbook.md#tidemarkviolation
       - { eval_time: 25m, alertname: TidemarkViolation, exp_alerts: [] }
       - { eval_time: 45m, alertname: TidemarkViolation, exp_alerts: [] }
       - eval_time: 12m
@@ -74,7 +74,7 @@ tests:
           - exp_labels: { severity: page, db: shop, verdict: unknown }
             exp_annotations:
               summary: 'Acknowledged writes to shop may be lost (unknown)'
-              runbook: docs/runbook.md#tidemarkwritespossiblylost
+              runbook: docs/operation/runbook.md#tidemarkwritespossiblylost
       - { eval_time: 25m, alertname: TidemarkWritesPossiblyLost, exp_alerts: [] }
 
   - name: canaries that fail open a ticket
@@ -89,7 +89,7 @@ tests:
           - exp_labels: { severity: ticket, db: shop, path: primary }
             exp_annotations:
               summary: 'More than half of the canaries of shop on the path primary fail: nothing tests the guarantee there'
-              runbook: docs/runbook.md#tidemarkcanaryfailing
+              runbook: docs/operation/runbook.md#tidemarkcanaryfailing
 
   - name: lost writes page, tokens of another system do not
     interval: 30s
@@ -103,7 +103,7 @@ tests:
           - exp_labels: { severity: page, db: shop, verdict: possibly-lost }
             exp_annotations:
               summary: 'Acknowledged writes to shop may be lost (possibly-lost)'
-              runbook: docs/runbook.md#tidemarkwritespossiblylost
+              runbook: docs/operation/runbook.md#tidemarkwritespossiblylost
 
   - name: nearly all reads fall back
     interval: 30s
@@ -117,7 +117,7 @@ tests:
           - exp_labels: { severity: ticket, db: shop }
             exp_annotations:
               summary: '90% of the reads of shop cannot use a replica, or fail'
-              runbook: docs/runbook.md#tidemarkfallbackbudgetburn
+              runbook: docs/operation/runbook.md#tidemarkfallbackbudgetburn
       - { eval_time: 70m, alertname: TidemarkReadsRefused, exp_alerts: [] }
 
   - name: no read falls back, and most reads are refused
@@ -133,14 +133,14 @@ tests:
           - exp_labels: { severity: ticket, db: shop }
             exp_annotations:
               summary: '80% of the reads of shop cannot use a replica, or fail'
-              runbook: docs/runbook.md#tidemarkfallbackbudgetburn
+              runbook: docs/operation/runbook.md#tidemarkfallbackbudgetburn
       - eval_time: 70m
         alertname: TidemarkReadsRefused
         exp_alerts:
           - exp_labels: { severity: page, db: shop }
             exp_annotations:
               summary: '80% of the reads of shop fail'
-              runbook: docs/runbook.md#tidemarkreadsrefused
+              runbook: docs/operation/runbook.md#tidemarkreadsrefused
 
   - name: the alert ends within minutes after the fallbacks, although the hour is still bad
     interval: 30s
@@ -162,7 +162,7 @@ tests:
           - exp_labels: { severity: page, db: shop }
             exp_annotations:
               summary: '25% of the reads of shop wait more than 20 ms for a replica'
-              runbook: docs/runbook.md#tidemarkaddedlatencybudgetburn
+              runbook: docs/operation/runbook.md#tidemarkaddedlatencybudgetburn
 
   - name: a region that lags for two minutes fires, one that lags for one minute does not
     interval: 30s
@@ -178,7 +178,7 @@ tests:
           - exp_labels: { severity: page, db: shop, region: eu }
             exp_annotations:
               summary: 'Replicas of shop in eu are 1m 30s behind'
-              runbook: docs/runbook.md#tidemarkregionlag
+              runbook: docs/operation/runbook.md#tidemarkregionlag
 
   - name: unknown staleness fires, but not for an unusable node, nor for a balanced address
     interval: 30s
@@ -194,7 +194,7 @@ tests:
           - exp_labels: { severity: page, db: shop, region: eu }
             exp_annotations:
               summary: 'Replicas of shop in eu are +Inf behind'
-              runbook: docs/runbook.md#tidemarkregionlag
+              runbook: docs/operation/runbook.md#tidemarkregionlag
 
   - name: an unusable node, and no primary
     interval: 30s
@@ -209,18 +209,18 @@ tests:
           - exp_labels: { severity: ticket, db: shop, node: us-1 }
             exp_annotations:
               summary: 'Tidemark does not use the server us-1 of shop'
-              runbook: docs/runbook.md#tidemarknodeunusable
+              runbook: docs/operation/runbook.md#tidemarknodeunusable
       - eval_time: 15m
         alertname: TidemarkNoPrimary
         exp_alerts:
           - exp_labels: { severity: page, db: shop }
             exp_annotations:
               summary: 'shop has no usable primary: writes fail'
-              runbook: docs/runbook.md#tidemarknoprimary
+              runbook: docs/operation/runbook.md#tidemarknoprimary
           - exp_labels: { severity: page, db: blog }
             exp_annotations:
               summary: 'blog has no usable primary: writes fail'
-              runbook: docs/runbook.md#tidemarknoprimary
+              runbook: docs/operation/runbook.md#tidemarknoprimary
 
   - name: a key that was rotated too early
     interval: 30s
@@ -234,7 +234,7 @@ tests:
           - exp_labels: { severity: ticket, db: shop, reason: unknown-key }
             exp_annotations:
               summary: 'Many tokens of shop are rejected: unknown-key'
-              runbook: docs/runbook.md#tidemarktokensrejected
+              runbook: docs/operation/runbook.md#tidemarktokensrejected
 
   - name: when all processes are idle, there is a ticket and no page, also with a request now and then
     interval: 30s
@@ -253,7 +253,7 @@ tests:
           - exp_labels: { severity: ticket, db: shop }
             exp_annotations:
               summary: 'All processes of shop are idle at times, and alerts on its servers cannot fire then. Run db.canary() in one process'
-              runbook: docs/runbook.md#tidemarknobodywatches
+              runbook: docs/operation/runbook.md#tidemarknobodywatches
 
   - name: a replica that stays out of sync, or is so for one process; not a short outage, nor a dead server
     interval: 30s
@@ -276,11 +276,11 @@ tests:
           - exp_labels: { severity: ticket, db: shop, node: slow }
             exp_annotations:
               summary: 'The replica slow of shop is out of sync: other servers take its reads'
-              runbook: docs/runbook.md#tidemarkreplicaoutofsync
+              runbook: docs/operation/runbook.md#tidemarkreplicaoutofsync
           - exp_labels: { severity: ticket, db: shop, node: far }
             exp_annotations:
               summary: 'The replica far of shop is out of sync: other servers take its reads'
-              runbook: docs/runbook.md#tidemarkreplicaoutofsync
+              runbook: docs/operation/runbook.md#tidemarkreplicaoutofsync
 
   - name: a client that keeps dropping its tokens; not a single request
     interval: 1m
@@ -294,4 +294,4 @@ tests:
           - exp_labels: { severity: ticket, db: shop, problem: token-not-returned }
             exp_annotations:
               summary: 'Requests to shop lack their token or their user (token-not-returned). The log names the route'
-              runbook: docs/runbook.md#tidemarkrequestproblems
+              runbook: docs/operation/runbook.md#tidemarkrequestproblems

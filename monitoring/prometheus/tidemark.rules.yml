@@ -2,7 +2,7 @@
 #
 # The limits: no canary misses its own write; at most 5 % of the reads fall back; 99 % of the reads wait at most 20 ms;
 # replicas are at most 1 s behind. Change the numbers here if you need other limits.
-# docs/runbook.md explains each alert, and says what to do.
+# docs/operation/runbook.md explains each alert, and says what to do.
 groups:
   - name: tidemark-recording
     interval: 30s
@@ -48,7 +48,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: 'A canary of {{ $labels.db }} did not read its own write on the path {{ $labels.path }}'
-          runbook: docs/runbook.md#tidemarkviolation
+          runbook: docs/operation/runbook.md#tidemarkviolation
 
       - alert: TidemarkCanaryFailing
         expr: sum by (db, path) (rate(tidemark_canary_failures_total[10m])) / sum by (db, path) (rate(tidemark_canary_reads_total[10m]) + rate(tidemark_canary_failures_total[10m])) > 0.5
@@ -56,7 +56,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: 'More than half of the canaries of {{ $labels.db }} on the path {{ $labels.path }} fail: nothing tests the guarantee there'
-          runbook: docs/runbook.md#tidemarkcanaryfailing
+          runbook: docs/operation/runbook.md#tidemarkcanaryfailing
 
       - alert: TidemarkWritesPossiblyLost
         # A new series counts as above: a process that starts after a failover learns of lost writes from its first requests.
@@ -67,7 +67,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: 'Acknowledged writes to {{ $labels.db }} may be lost ({{ $labels.verdict }})'
-          runbook: docs/runbook.md#tidemarkwritespossiblylost
+          runbook: docs/operation/runbook.md#tidemarkwritespossiblylost
 
       - alert: TidemarkReadsRefused
         expr: |
@@ -77,7 +77,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: '{{ $value | humanizePercentage }} of the reads of {{ $labels.db }} fail'
-          runbook: docs/runbook.md#tidemarkreadsrefused
+          runbook: docs/operation/runbook.md#tidemarkreadsrefused
 
       # No user notices this one: the primary serves. It may be normal, for users who mostly read what they have just written.
       - alert: TidemarkFallbackBudgetBurn
@@ -88,7 +88,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: '{{ $value | humanizePercentage }} of the reads of {{ $labels.db }} cannot use a replica, or fail'
-          runbook: docs/runbook.md#tidemarkfallbackbudgetburn
+          runbook: docs/operation/runbook.md#tidemarkfallbackbudgetburn
 
       - alert: TidemarkAddedLatencyBudgetBurn
         expr: |
@@ -98,7 +98,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: '{{ $value | humanizePercentage }} of the reads of {{ $labels.db }} wait more than 20 ms for a replica'
-          runbook: docs/runbook.md#tidemarkaddedlatencybudgetburn
+          runbook: docs/operation/runbook.md#tidemarkaddedlatencybudgetburn
 
       - alert: TidemarkRegionLag
         expr: tidemark:node_staleness:max_by_region > 1
@@ -107,7 +107,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: 'Replicas of {{ $labels.db }} in {{ if $labels.region }}{{ $labels.region }}{{ else }}no region{{ end }} are {{ $value | humanizeDuration }} behind'
-          runbook: docs/runbook.md#tidemarkregionlag
+          runbook: docs/operation/runbook.md#tidemarkregionlag
 
       - alert: TidemarkNodeUnusable
         expr: max by (db, node) (tidemark_node_usable) == 0
@@ -115,7 +115,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: 'Tidemark does not use the server {{ $labels.node }} of {{ $labels.db }}'
-          runbook: docs/runbook.md#tidemarknodeunusable
+          runbook: docs/operation/runbook.md#tidemarknodeunusable
 
       # A share of the time, so that a replica that leaves and returns again and again counts, too. A server that no process can use
       # has the alert above.
@@ -128,7 +128,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: 'The replica {{ $labels.node }} of {{ $labels.db }} is out of sync: other servers take its reads'
-          runbook: docs/runbook.md#tidemarkreplicaoutofsync
+          runbook: docs/operation/runbook.md#tidemarkreplicaoutofsync
 
       - alert: TidemarkNoPrimary
         expr: sum by (db) (tidemark_node_usable{role="primary"}) == 0 or (count by (db) (tidemark_node_usable) unless count by (db) (tidemark_node_usable{role="primary"}))
@@ -136,7 +136,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: '{{ $labels.db }} has no usable primary: writes fail'
-          runbook: docs/runbook.md#tidemarknoprimary
+          runbook: docs/operation/runbook.md#tidemarknoprimary
 
       # A process without requests does not watch the servers, and exports neither `tidemark_node_usable` nor
       # `tidemark_node_staleness_seconds`. Then the alerts above that use these metrics cannot fire. A canary in one process prevents that.
@@ -148,7 +148,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: 'All processes of {{ $labels.db }} are idle at times, and alerts on its servers cannot fire then. Run db.canary() in one process'
-          runbook: docs/runbook.md#tidemarknobodywatches
+          runbook: docs/operation/runbook.md#tidemarknobodywatches
 
       # `other-user` is normal: users who share a browser leave their tokens there, and these are refused for the other users.
       - alert: TidemarkTokensRejected
@@ -160,7 +160,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: 'Many tokens of {{ $labels.db }} are rejected: {{ $labels.reason }}'
-          runbook: docs/runbook.md#tidemarktokensrejected
+          runbook: docs/operation/runbook.md#tidemarktokensrejected
 
       # A count and no share: one kind of client must show among many good browsers.
       - alert: TidemarkRequestProblems
@@ -168,4 +168,4 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: 'Requests to {{ $labels.db }} lack their token or their user ({{ $labels.problem }}). The log names the route'
-          runbook: docs/runbook.md#tidemarkrequestproblems
+          runbook: docs/operation/runbook.md#tidemarkrequestproblems

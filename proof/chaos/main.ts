@@ -1,4 +1,4 @@
-/** `npm run chaos`: see docs/proof.md. */
+/** `npm run chaos`: see docs/advanced/proof.md. */
 import { mkdir, mkdtemp } from 'node:fs/promises'
 import { join } from 'node:path'
 import { oneOf, parse, refusePositionals, wholeNumber } from '../../src/cli/command.js'

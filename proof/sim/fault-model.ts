@@ -1,5 +1,5 @@
 /**
- * The fault model: what Tidemark assumes of servers and operators (docs/failover.md, "What Tidemark assumes"). Half of the worlds
+ * The fault model: what Tidemark assumes of servers and operators (docs/operation/failover.md, "What Tidemark assumes"). Half of the worlds
  * are kept inside it, and half of those have an authority. The other worlds may break any assumption.
  */
 import { Random } from './random.js'

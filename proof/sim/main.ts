@@ -1,4 +1,4 @@
-/** `npm run sim`: see docs/proof.md. */
+/** `npm run sim`: see docs/advanced/proof.md. */
 import { constants } from 'node:os'
 import { EXIT } from '../../src/cli/command.js'
 import { describeError, UsageError } from '../../src/cli/errors.js'

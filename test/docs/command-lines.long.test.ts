@@ -19,7 +19,7 @@ interface CommandLine {
 const COMMAND_LINE =
   /(?:^|[`\s])(?:npx )?(?:(?<!install )(tidemark (?:use-primary|[a-z]+))|npm run (sim|chaos|fuzz|bench) --)(?=[ `\n])([^`\n]*)/g
 
-const paths = ['', 'docs', 'docs/recipes', 'examples', 'examples/regions'].flatMap(folder =>
+const paths = ['', 'docs', 'docs/recipes', 'docs/operation', 'docs/advanced', 'examples', 'examples/regions'].flatMap(folder =>
   readdirSync(join(PROJECT, folder)).flatMap(name =>
     name.endsWith('.md') && name !== 'CHANGELOG.md' ? [join(folder, name)] : [],
   ),
@@ -51,8 +51,8 @@ test('the documentation has command lines of every program', () => {
   expect([...commands]).toEqual(expect.arrayContaining(['tidemark verify', 'tidemark status', 'sim', 'chaos', 'fuzz', 'bench']))
 })
 
-test('docs/cli.md lists all commands', () => {
-  const page = readFileSync(join(PROJECT, 'docs/cli.md'), 'utf8')
+test('docs/operation/cli.md lists all commands', () => {
+  const page = readFileSync(join(PROJECT, 'docs/operation/cli.md'), 'utf8')
   const listed = [...page.split('```')[1]!.matchAll(/^tidemark (\S+)/gm)].map(([, name]) => name)
   expect(listed.sort()).toEqual(COMMANDS.map(({ name }) => name).sort())
 })

@@ -1,7 +1,7 @@
-/** What the documentation shows compiles, runs and leads somewhere. How to mark blocks of code: see `document.ts`. */
+/** What the documentation shows compiles and runs. How to mark blocks of code: see `document.ts`. */
 import { execFile, spawn } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
@@ -10,7 +10,7 @@ import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { CompiledBlocks, type PlacedBlock, PROJECT } from './compiled-blocks.js'
 import { readDocument } from './document.js'
 
-const paths = ['', 'docs', 'docs/recipes', 'examples', 'examples/regions'].flatMap(folder =>
+const paths = ['', 'docs', 'docs/recipes', 'docs/operation', 'docs/advanced', 'examples', 'examples/regions'].flatMap(folder =>
   readdirSync(join(PROJECT, folder)).flatMap(name => (name.endsWith('.md') ? [join(folder, name)] : [])),
 )
 const documents = new Map(paths.map(path => [path, readDocument(join(PROJECT, path))]))
@@ -99,18 +99,3 @@ test.each(excerpts)('%s is in the file that it is said to be from', (_, { file, 
   const unindented = (text: string) => text.replace(/^ +/gm, '')
   expect(unindented(readFileSync(join(PROJECT, file), 'utf8'))).toContain(unindented(code))
 })
-
-test.each([...documents.keys()])('links of %s lead somewhere', path => {
-  const broken = documents
-    .get(path)!
-    .links.filter(({ target }) => !/^https?:|^mailto:/.test(target) && !leadsSomewhere(path, target))
-  expect(broken).toEqual([])
-})
-
-function leadsSomewhere(from: string, target: string): boolean {
-  const [file, anchor] = target.split('#') as [string, string?]
-  const path = file === '' ? from : join(dirname(from), file)
-  if (!existsSync(join(PROJECT, path))) return false
-  if (anchor === undefined || statSync(join(PROJECT, path)).isDirectory()) return anchor === undefined
-  return readDocument(join(PROJECT, path)).anchors.has(anchor)
-}

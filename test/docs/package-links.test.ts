@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
 import { PROJECT } from './compiled-blocks.js'
 import { readDocument } from './document.js'
+import { leadsSomewhere } from './links.js'
 
 const { files } = JSON.parse(readFileSync(join(PROJECT, 'package.json'), 'utf8')) as { readonly files: readonly string[] }
 
@@ -21,7 +22,7 @@ const folders = files.filter(entry => !entry.includes('.') && entry !== 'dist' &
 const documents = [...files, ...folders.flatMap(documentsIn)].filter(path => path.endsWith('.md'))
 
 test('there are documents in the package', () => {
-  expect(documents).toContain(join('docs', 'regions.md'))
+  expect(documents).toContain(join('docs', 'advanced', 'regions.md'))
   expect(documents).toContain('README.md')
 })
 
@@ -29,4 +30,9 @@ test.each(documents)('links of %s stay in the package', document => {
   const { links } = readDocument(join(PROJECT, document))
   const paths = links.filter(({ target }) => !/^(https?:|mailto:|#)/.test(target)).map(({ target }) => target.split('#')[0]!)
   expect(paths.filter(path => !isPacked(join(dirname(document), path)))).toEqual([])
+})
+
+test.each(documents)('links of %s lead somewhere', document => {
+  const { links } = readDocument(join(PROJECT, document))
+  expect(links.filter(({ target }) => !/^(https?:|mailto:)/.test(target) && !leadsSomewhere(document, target))).toEqual([])
 })

@@ -1,4 +1,4 @@
-/** The recipes of docs/jobs.md, with pg-boss on connections of its own. Each job runs while the replica lacks its row. */
+/** The recipes of docs/recipes/jobs.md, with pg-boss on connections of its own. Each job runs while the replica lacks its row. */
 import pg from 'pg'
 import PgBoss from 'pg-boss'
 import { startProxy } from 'tidemark/proxy'

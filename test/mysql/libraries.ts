@@ -1,4 +1,4 @@
-/** Five libraries on `db.pool`, each set up as docs/mysql.md shows. */
+/** Five libraries on `db.pool`, each set up as docs/recipes/mysql.md shows. */
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

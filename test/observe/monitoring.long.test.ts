@@ -41,8 +41,8 @@ test.each([RULES, GRAFANA])('%s uses only exported metrics, and their labels', p
 
 test('every alert has a page of the runbook, and every page an alert', () => {
   const alerts = [...read(RULES).matchAll(/alert: (\w+)/g)].map(([, name]) => name)
-  const linked = [...read(RULES).matchAll(/docs\/runbook\.md#(\w+)/g)].map(([, anchor]) => anchor)
-  const pages = [...read('docs/runbook.md').matchAll(/^## (\w+)$/gm)].map(([, name]) => name)
+  const linked = [...read(RULES).matchAll(/docs\/operation\/runbook\.md#(\w+)/g)].map(([, anchor]) => anchor)
+  const pages = [...read('docs/operation/runbook.md').matchAll(/^## (\w+)$/gm)].map(([, name]) => name)
   expect(pages.sort()).toEqual([...alerts].sort())
   expect(linked).toEqual(alerts.map(name => name!.toLowerCase()))
 })

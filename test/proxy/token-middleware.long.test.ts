@@ -15,7 +15,7 @@ const REPLICA = 'replica-1'
 const SECRET = 'a secret that two proxies and a Node service share'
 const PROJECT = join(import.meta.dirname, '..', '..')
 const PYTHON = join(PROJECT, '.tmp', 'python', 'bin', 'python')
-const PAGE = readFileSync(join(PROJECT, 'docs', 'proxy-tokens.md'), 'utf8')
+const PAGE = readFileSync(join(PROJECT, 'docs', 'recipes', 'proxy-tokens.md'), 'utf8')
 const FRAMEWORKS = [
   { name: 'Django', program: PYTHON, file: 'app.py', language: 'python', isThere: existsSync(PYTHON) },
   {

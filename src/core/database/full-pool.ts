@@ -12,7 +12,7 @@ export function explainFullPool(error: unknown, commitWait: CommitWait | undefin
   if (commitWait?.isHolding !== true || !(error instanceof Error)) return
   const words =
     'no connection to the primary was free while commit wait held writes. A checked-out client keeps its connection while its ' +
-    `write is held, for up to ${commitWait.boundMs} ms. Look for a lagging replica, or enlarge the pool (docs/production.md#pool-sizes)`
+    `write is held, for up to ${commitWait.boundMs} ms. Look for a lagging replica, or enlarge the pool (docs/operation/connections.md#pool-sizes)`
   error.cause ??= new Error(words)
   warn(words)
 }

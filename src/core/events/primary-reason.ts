@@ -1,6 +1,6 @@
 /** Why a read ran on the primary. The list is the same for the library and the proxy. */
 
-/** Each reason, and its meaning in words. docs/observability.md says what to do about each. */
+/** Each reason, and its meaning in words. docs/operation/observability.md says what to do about each. */
 export const PRIMARY_REASONS = Object.freeze({
   behind: 'no replica was known to have every commit that it must see',
   'no-replica': 'no replica is usable',

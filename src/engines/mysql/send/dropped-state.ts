@@ -26,7 +26,7 @@ export class DroppedState {
   ofStatement(sql: string): void {
     const kind = KIND.exec(sql)?.[1]?.replace(/\s+/g, ' ').toUpperCase()
     this.#tell(
-      `${kind === undefined ? 'a statement' : `"${kind} …"`} has left session state or an open transaction, and its connection was released at once. Tidemark has removed that state, so later statements run without it. Send statements that belong together on one connection from getConnection(). For settings of all connections, use pool.on('connection'). For an ORM's migrations, see docs/mysql.md`,
+      `${kind === undefined ? 'a statement' : `"${kind} …"`} has left session state or an open transaction, and its connection was released at once. Tidemark has removed that state, so later statements run without it. Send statements that belong together on one connection from getConnection(). For settings of all connections, use pool.on('connection'). For an ORM's migrations, see docs/recipes/mysql.md`,
     )
   }
 

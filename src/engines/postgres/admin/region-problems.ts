@@ -13,7 +13,7 @@ const LONG_SILENCE_MS = 60_000
 
 const NOTHING_ARRIVES =
   'the writes of another region do not arrive. Users who have written there wait, and may then be told that their writes are lost'
-const GUIDE = 'docs/regions.md'
+const GUIDE = 'docs/advanced/regions.md'
 
 /**
  * Returns the problems of one region's replication. `others`: the number of other regions among the command's URLs.
@@ -56,7 +56,8 @@ export function regionProblems(facts: RegionFacts, others: number, late: readonl
       severity: 'warning',
       found: `no rule decides which version of a row wins in ${withoutRule}`,
       why: 'with three regions, an older version can arrive last. It then replaces the newer one, and nobody is told',
-      advice: 'if users edit these rows, use examples/regions/converge.sql, or a tool with such a rule (docs/regions.md)',
+      advice:
+        'if users edit these rows, use examples/regions/converge.sql, or a tool with such a rule (docs/advanced/regions.md)',
     })
   }
   return problems.map(problem => ({ ...problem, mayMissWrites: true }))

@@ -48,13 +48,13 @@ export async function checkRegions(database: Database<Lease, PostgresNodeSpec, P
   }
   for (const { name } of (await ask<Subscription>(SUBSCRIPTIONS)).filter(lacksPositions)) {
     database.warn(
-      `the subscription ${name} brings rows of another region, but not the table tidemark_regions. So reads may miss writes of that region. One subscription must bring both: see docs/regions.md`,
+      `the subscription ${name} brings rows of another region, but not the table tidemark_regions. So reads may miss writes of that region. One subscription must bring both: see docs/advanced/regions.md`,
     )
   }
   const [unruled] = regions >= NEEDS_RULE ? await ask<WithoutRule>(WITHOUT_RULE) : []
   if (unruled?.tables) {
     database.warn(
-      `no rule decides which version of a row wins in ${unruled.tables}. With three regions, an older version can arrive last and replace the newer one, and nobody is told. If users edit these rows, see docs/regions.md`,
+      `no rule decides which version of a row wins in ${unruled.tables}. With three regions, an older version can arrive last and replace the newer one, and nobody is told. If users edit these rows, see docs/advanced/regions.md`,
     )
   }
 }
