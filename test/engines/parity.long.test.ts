@@ -116,13 +116,13 @@ async function openMysql(cluster: Cluster, ways: Ways): Promise<void> {
   }
 }
 
-/** `sql.pause`: the server's function that sleeps. `sql.pinned`: makes a read-only transaction stay on its replica. */
-function testParity(start: () => Promise<Cluster>, open: typeof openPostgres, sql: { pause: string; pinned: string }): void {
+/** `pause`: the server's function that sleeps. */
+function testParity(start: () => Promise<Cluster>, open: typeof openPostgres, pause: string): void {
   const ways: Ways = {}
   let cluster: Cluster
   /** Runs the pages on every way at once, and resolves to the failures. */
   const visit = async (pages = PAGES) => {
-    const visits = Object.entries(ways).flatMap(([name, { pool, request = page => page() }]) =>
+    const visits = Object.entries(ways).flatMap(([name, { pool, request = (page: () => Promise<unknown>) => page() }]) =>
       pages.map(page =>
         request(() => page(pool)).then(
           () => [],
@@ -148,7 +148,7 @@ function testParity(start: () => Promise<Cluster>, open: typeof openPostgres, sq
   test('a stalled primary fails no page', async () => {
     const paused: (() => void)[] = []
     const report = inTransaction('START TRANSACTION READ ONLY', async ({ query }) => {
-      await query(sql.pinned)
+      await query(COUNT)
       await new Promise<void>(goOn => paused.push(goOn))
       await query(COUNT)
     })
@@ -186,7 +186,7 @@ function testParity(start: () => Promise<Cluster>, open: typeof openPostgres, sq
   test('a burst fails no page', async () => {
     const rounds = 12
     const slow = inTransaction('BEGIN', client =>
-      save(client).then(() => client.query(`SELECT ${sql.pause}(${TROUBLE_MS / rounds / 1_000})`)),
+      save(client).then(() => client.query(`SELECT ${pause}(${TROUBLE_MS / rounds / 1_000})`)),
     )
     const batch: Page = pool => Promise.all(Array.from({ length: rounds * POOL_SIZE }, () => slow(pool)))
     expect(
@@ -202,9 +202,9 @@ function testParity(start: () => Promise<Cluster>, open: typeof openPostgres, sq
 
 describe('parity, on PostgreSQL', () => {
   const start = () => startCluster({ replicas: 1, settings: { max_connections: '200' } })
-  testParity(start, openPostgres, { pause: 'pg_sleep', pinned: `DECLARE counted CURSOR FOR ${COUNT}` })
+  testParity(start, openPostgres, 'pg_sleep')
 })
 
 describeEachFlavor('parity', flavor => {
-  testParity(() => startMysqlCluster({ flavor, replicas: 1 }), openMysql, { pause: 'sleep', pinned: COUNT })
+  testParity(() => startMysqlCluster({ flavor, replicas: 1 }), openMysql, 'sleep')
 })

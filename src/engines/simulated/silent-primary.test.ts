@@ -2,13 +2,18 @@
 import { expect, test } from 'vitest'
 import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
 import { SimulatedCluster } from './cluster.js'
-import { simulatedDatabase } from './simulated-database.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from './simulated-database.js'
 
-async function waitingRead(signal?: AbortSignal) {
+async function opened(options: Partial<SimulatedDatabaseConfig>) {
   const { cluster, simulation, during, pass } = simulatedWorld(simulation => new SimulatedCluster(simulation))
   const limits = { connectTimeoutMs: 50_000, statementTimeoutMs: 50_000 }
   const config = { from: 'router', clock: simulation.clock('router'), secret: 'a secret for simulated tokens', ...limits }
-  const session = (await during(() => simulatedDatabase(cluster, { ...config, lostWrites: 'error' }))).session()
+  const session = (await during(() => simulatedDatabase(cluster, { ...config, ...options }))).session()
+  return { cluster, session, during, pass }
+}
+
+async function waitingRead(signal?: AbortSignal) {
+  const { cluster, session, during, pass } = await opened({ lostWrites: 'error' })
   for (const id of ['b', 'c']) cluster.cut('a', id)
   await during(() => session.write([['k', '1']]))
   cluster.freeze('a')
@@ -35,4 +40,24 @@ test('is told of a write that the successor lacks', async () => {
   const { cluster, ended } = await waitingRead()
   cluster.promote('b')
   expect(await ended()).toMatchObject({ code: 'TIDEMARK_LOST_WRITE' })
+})
+
+test.each([
+  ['thaw', [{ value: null }]],
+  ['crash', { code: 'TIDEMARK_NOT_SERVED' }],
+] as const)("with latest, a transaction that cannot leave its replica waits for the primary's %s", async (end, expected) => {
+  const { cluster, session, during, pass } = await opened({ guarantee: 'latest' })
+  await pass(1_000)
+  const read = session
+    .transaction(
+      transaction => {
+        cluster.freeze('a')
+        return transaction.read(['k'])
+      },
+      { readOnly: true },
+    )
+    .catch(error => error)
+  await pass(20_000)
+  cluster[end]('a')
+  expect(await during(() => read)).toMatchObject(expected)
 })
