@@ -41,6 +41,11 @@ export function tokenlessOf(
   return scope === 'primary' || scope === 'eventual' ? undefined : scope
 }
 
+/** Whether another region may serve the session's read. It may lack the latest commits of this region. */
+export function allowsOtherRegion(session: Session, options?: { readonly guarantee?: 'latest' | undefined }): boolean {
+  return options?.guarantee === undefined && (session.tokenless === undefined || session.exceedsAsked)
+}
+
 export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> extends AdmissionOptions {
   readonly engine: Pick<Engine<NodeSpec, N>, 'rerouteReasonOf' | 'readLog'>
   readonly cluster: Cluster

@@ -45,12 +45,17 @@ export async function readSoonest<R>({ session, signal: ended, clock, elsewhere,
       return result
     }
   }
-  const answers = elsewhere.map(readIn)
+  // Only this region has its latest commits. So a POST asks the others only if its user's write does not arrive.
+  const prefersHere = session.tokenless !== undefined
+  const answers = prefersHere ? [] : elsewhere.map(readIn)
   const fork = session.fork()
   const before = fork.history
   const atHome = here(fork, signal).then(async result => {
     // This region lacks something, and another one may still show it.
-    if (fork.lacksAbroad) await settleWithin(clock, ELSEWHERE_MS, () => Promise.allSettled(answers))
+    if (fork.lacksAbroad) {
+      const other = await settleWithin(clock, ELSEWHERE_MS, () => Promise.any(prefersHere ? elsewhere.map(readIn) : answers))
+      if ('value' in other) return other.value
+    }
     return () => {
       session.reconcile(fork, before)
       session.lastOutcome = fork.lastOutcome

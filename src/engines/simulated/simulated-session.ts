@@ -1,6 +1,6 @@
 /** Sessions on simulated servers, with their reads, writes and transactions. */
 import type { Outcome } from '../../core/events/outcome.js'
-import { type ReadScope, tokenlessOf } from '../../core/execution/execution-context.js'
+import { allowsOtherRegion, type ReadScope } from '../../core/execution/execution-context.js'
 import type { Executor } from '../../core/execution/executor.js'
 import type { OwnValue } from '../../core/execution/own-values.js'
 import { readSoonest } from '../../core/regions/read-soonest.js'
@@ -61,7 +61,7 @@ export class SimulatedSession extends Session {
   /** Reads the keys in one snapshot. */
   read(keys: readonly string[], options: ReadOptions = {}): Promise<readonly Row[]> {
     const { executor } = this.#context
-    const elsewhere = tokenlessOf(this, options) ? undefined : executor.elsewhere(this)
+    const elsewhere = allowsOtherRegion(this, options) ? executor.elsewhere(this) : undefined
     if (elsewhere === undefined || elsewhere.length === 0) return readKeys(executor, this, keys, options)
     return readSoonest({
       session: this,

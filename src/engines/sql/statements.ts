@@ -5,7 +5,7 @@ import type { Outcome } from '../../core/events/outcome.js'
 import type { PrimaryReason } from '../../core/events/primary-reason.js'
 import { PrimaryStatements } from '../../core/events/primary-statements.js'
 import { NoPrimaryError } from '../../core/execution/errors.js'
-import { type NodeLease, type ReadScope, type Scope, tokenlessOf } from '../../core/execution/execution-context.js'
+import { allowsOtherRegion, type NodeLease, type ReadScope, type Scope } from '../../core/execution/execution-context.js'
 import type { Executor } from '../../core/execution/executor.js'
 import type { OwnValue } from '../../core/execution/own-values.js'
 import type { SendRead } from '../../core/execution/reads.js'
@@ -185,8 +185,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
     const statement = { input, values, text, classified, options, on, firstSentAt: undefined }
     const isRead = classified.standby && on === undefined && scope !== 'primary' && !this.opening.isPending
     if (!isRead) return this.#onPrimary(scope, statement)
-    // It might write after all, and would do so in each region. And another region may lack the latest commits of this one.
-    const mayLeave = typeof scope === 'object' && classified.forced !== true && tokenlessOf(scope, options) === undefined
+    // It might write after all, and would do so in each region.
+    const mayLeave = typeof scope === 'object' && classified.forced !== true && allowsOtherRegion(scope, options)
     const elsewhere = mayLeave ? this.executor.elsewhere(scope) : undefined
     if (elsewhere === undefined || elsewhere.length === 0) return this.#read(scope, statement)
     const there = (own: Session, signal: AbortSignal) => (own as Querying).query(input, values, { ...options, signal })

@@ -4,6 +4,7 @@ import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
 import { CREATE_REGION_TABLE } from '../../../src/engines/postgres/regions/region-table.js'
+import { tokenExchange } from '../../../src/http/exchange.js'
 import { type Regions, startRegions } from '../../../src/testing/index.js'
 import { compiledTree } from '../../support/compiled-tree.js'
 import { SECRET } from '../../support/database.js'
@@ -54,7 +55,7 @@ test('Tidemark.open() becomes ready', async () => {
   }
 })
 
-test.each(['session', 'pool'])("a traveller's first read finds a write that does not arrive: %s", async how => {
+test.each(['session', 'pool', 'a POST'])("a traveller's first read finds a write that does not arrive: %s", async how => {
   await onEu('ALTER SUBSCRIPTION from_us DISABLE')
   onTestFinished(() => onEu('ALTER SUBSCRIPTION from_us ENABLE'))
   await expect.poll(() => regions.cluster('eu').query('primary', 'SELECT pid FROM pg_stat_subscription')).toEqual([{ pid: null }])
@@ -65,7 +66,9 @@ test.each(['session', 'pool'])("a traveller's first read finds a write that does
   }
   const home = (await open('us')).session()
   await home.query('INSERT INTO photos VALUES ($1)', [how.length])
-  const session = (await open('eu')).session(home.token())
+  const eu = await open('eu')
+  const headers = new Headers({ 'Tidemark-Token': home.token() })
+  const session = how === 'a POST' ? tokenExchange(eu)(headers, { method: 'POST' }).session : eu.session(home.token())
   const find = `SELECT id FROM photos WHERE id = ${how.length}`
   expect((await (how === 'pool' ? session.pool.query(find) : session.query(find))).rows).toHaveLength(1)
   expect(await regions.cluster('eu').query('primary', find)).toEqual([])

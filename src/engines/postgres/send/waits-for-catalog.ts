@@ -1,5 +1,5 @@
 /** Decides whether a statement waits until its names have been looked up. Normally the primary serves it meanwhile. */
-import { type Scope, tokenlessOf } from '../../../core/execution/execution-context.js'
+import { allowsOtherRegion, type Scope } from '../../../core/execution/execution-context.js'
 import type { Executor } from '../../../core/execution/executor.js'
 import { COMMITTED } from '../../../core/routing/write-policy.js'
 import type { QueryOptions } from '../../sql/query-options.js'
@@ -18,7 +18,7 @@ export function needsCatalog(scope: Scope, options: QueryOptions, context: Conte
 
 /** This region's primary may lack a traveller's write. Another region gets only a statement that is known to be a read. */
 export function mayLeaveRegion(scope: Scope, options: QueryOptions, context: Context): boolean {
-  return typeof scope === 'object' && tokenlessOf(scope, options) === undefined && (context.elsewhere(scope)?.length ?? 0) > 0
+  return typeof scope === 'object' && allowsOtherRegion(scope, options) && (context.elsewhere(scope)?.length ?? 0) > 0
 }
 
 /** Whether this is a read that the primary cannot or must not serve in the meantime. */
