@@ -6,8 +6,8 @@ export {
   type FencedCacheOptions,
   fencedCache,
 } from './core/cache/fenced-cache.js'
-export type { Logger } from './core/database/operator-log.js'
 export type { CanaryResult, Events, RerouteReason } from './core/events/events.js'
+export type { Logger } from './core/events/operator-log.js'
 export type { Outcome } from './core/events/outcome.js'
 export type { PrimaryReason } from './core/events/primary-reason.js'
 export type { PrimaryStatement } from './core/events/primary-statements.js'

@@ -5,12 +5,12 @@ const missed = (when: string) => ['src/engines/simulated/in-sync.test.ts', `no w
 const UNNOTICED = missed("when the writer's entry has ended unnoticed")
 
 export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/core/in-sync/duties.ts', [
+  ...mutantsOf('src/core/commit-wait/wait-list.ts', [
     ['skips-at-once', 'Math.min(each.until, now + OUTLAST_MS)', 'now', missed('while the reader has not seen the new entry')],
     ['trusts-its-own-list', 'readers.flatMap(each => each.readsFrom)', '[]', missed('from a new writer that lacks the replica')],
     ['trusts-its-own-bound', 'readers.map(each => each.boundMs)', '[]', missed('from a new writer with a smaller bound')],
   ]),
-  ...mutantsOf('src/core/in-sync/in-sync.ts', [
+  ...mutantsOf('src/core/commit-wait/in-sync.ts', [
     ['skips-without-a-proof', '? LEASE_MS : GRACE_MS', '? LEASE_MS : LEASE_MS', UNNOTICED],
     [
       'unproven-keeps-its-bound',
@@ -35,7 +35,7 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
     ],
     ['skips-beside-0-2-0', 'oldServers !== undefined', 'false', missed('beside release 0.2.0, for which no replica is skipped')],
   ]),
-  ...mutantsOf('src/core/in-sync/awaited-replicas.ts', [
+  ...mutantsOf('src/core/commit-wait/awaited-replicas.ts', [
     [
       'skips-an-unknown-replica',
       'nodes.some(node => this.#choice.keyOf(node) === key && holds(node))',
@@ -46,15 +46,15 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
       ],
     ],
   ]),
-  ...mutantsOf('src/core/in-sync/read-lease.ts', [
+  ...mutantsOf('src/core/commit-wait/read-lease.ts', [
     ['leases-never-end', 'isWithin(LEASE_MS, this.#looked, now)', 'true', missed('by a reader that cannot look')],
     ['renews-a-lapsed-lease', 'this.at(now)', 'this.#admission', missed('when an entry has come and gone between two looks')],
     ['admits-without-grace', 'now.at + GRACE_MS * (1 + CLOCK_MARGIN)', 'now.at', UNNOTICED],
   ]),
-  ...mutantsOf('src/core/execution/commit-wait.ts', [
+  ...mutantsOf('src/core/commit-wait/commit-wait.ts', [
     ['commit-wait-without-a-margin', ' * (1 + CLOCK_MARGIN)', '', missed('from a writer with a faster clock')],
   ]),
-  ...mutantsOf('src/core/execution/recent-fences.ts', [
+  ...mutantsOf('src/core/commit-wait/recent-fences.ts', [
     [
       'old-positions-count',
       'if (admission !== this.#admission) this.#samples = []',

@@ -31,7 +31,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       rule("a second mount's guarantee counts, in both directions"),
     ],
   ]),
-  ...mutantsOf('src/core/execution/precautions.ts', [
+  ...mutantsOf('src/core/read/precautions.ts', [
     ['ladder-lacks-primary', '[...rungs, PRIMARY]', 'rungs', rule('a ladder without the primary fails no request')],
     ['writes-after-old-read', 'session.noteOldRead(error)', '', NO_PRIMARY],
   ]),

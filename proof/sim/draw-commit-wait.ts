@@ -3,7 +3,7 @@
  * episodes that aim at the rules of commit wait. Each ends with a write, and a read by any router as soon as that is answered.
  */
 
-import { CLOCK_MARGIN } from '../../src/core/in-sync/entry.js'
+import { CLOCK_MARGIN } from '../../src/core/commit-wait/entry.js'
 import { drawInSyncFaults, IN_SYNC_MS } from './draw-in-sync.js'
 import { drawSchedule } from './draw-schedule.js'
 import { REPLICA_FIRST } from './final-reads.js'

@@ -1,5 +1,5 @@
 /** Draws faults that outlast a lease, so that replicas leave the in-sync set and return. They overlap, and hit routers one by one. */
-import { LEASE_MS } from '../../src/core/in-sync/entry.js'
+import { LEASE_MS } from '../../src/core/commit-wait/entry.js'
 import type { Random } from './random.js'
 import type { Fault, Step, World } from './schedule.js'
 

@@ -1,5 +1,5 @@
 /** The final reads. After all repairs, every device reads a last time, and replicas must be able to serve. */
-import { hasAll } from '../../src/core/cluster/follower.js'
+import { hasAll } from '../../src/core/gtid/replica-gtids.js'
 import type { PositionRow } from '../../src/engines/simulated/protocol.js'
 import type { Server } from '../../src/engines/simulated/server.js'
 import { FINAL_ROUNDS } from './final-rounds.js'

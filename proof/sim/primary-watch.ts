@@ -1,7 +1,7 @@
-import type { Rule } from '../../src/core/cluster/choice.js'
-import type { Claim } from '../../src/core/cluster/claim.js'
 import type { Cluster } from '../../src/core/cluster/cluster.js'
-import type { Node } from '../../src/core/cluster/node.js'
+import type { Rule } from '../../src/core/failover/choice.js'
+import type { Claim } from '../../src/core/failover/claim.js'
+import type { Node } from '../../src/core/node/node.js'
 
 /** A router has chosen `claim` in the place of `previous`. `decided`: the decision that it had found for `claim`. */
 interface Change {

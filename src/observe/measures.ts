@@ -3,8 +3,8 @@
  * each other. Between scrapes they cost nothing.
  */
 
+import { OUT_OF_SYNC_REASONS } from '../core/commit-wait/out-of-sync.js'
 import type { Observed, ObservedNode } from '../core/database/observed.js'
-import { OUT_OF_SYNC_REASONS } from '../core/database/out-of-sync.js'
 import type { Stats } from '../core/events/stats.js'
 
 /** The state of a database at one moment. */

@@ -116,7 +116,7 @@ describe('on a cluster of its own', () => {
   test('a fence that is broken is reported as violations, in words, and by the exit code', LONG, async () => {
     const broken = await CompiledCli.copy()
     try {
-      broken.patch('core/cluster/node.js', 'this.applied >= offset', 'true')
+      broken.patch('core/node/node.js', 'this.applied >= offset', 'true')
       const { code, stdout, stderr } = await broken.run(['verify', '--embedded', '--duration', '16'])
       expect(stderr).toMatch(/^The guarantee does not hold: \d+ violations in \d+ fenced reads\. That must never happen\.\n$/)
       expect(code).toBe(1)

@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import pg from 'pg'
-import type { Executor } from '../../src/core/execution/executor.js'
+import type { Executor } from '../../src/core/database/executor.js'
 import { systemClock } from '../../src/core/support/clock.js'
 import type { PostgresNodeSpec } from '../../src/engines/postgres/config.js'
 import type { Lease } from '../../src/engines/postgres/connections/lease.js'

@@ -1,5 +1,5 @@
 /** The simulated engine, for the engine contract: virtual time runs by itself from the start of the cluster to its end. */
-import type { Executor } from '../../src/core/execution/executor.js'
+import type { Executor } from '../../src/core/database/executor.js'
 import type { Session } from '../../src/core/session/session.js'
 import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import type { SimulatedLease } from '../../src/engines/simulated/connection-pool.js'

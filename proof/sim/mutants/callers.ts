@@ -7,12 +7,12 @@ function mutant(name: string, breaks: string, edit: Edit): Mutant {
 
 export const CALLER_MUTANTS: readonly Mutant[] = [
   mutant('changes-freely', 'a caller prefers its replica, but may use any server that satisfies the fence', {
-    file: 'src/core/execution/reading.js',
+    file: 'src/core/read/reading.js',
     find: '!callers.allows(visit, source)',
     replace: 'false',
   }),
   mutant('trusts-an-earlier-position', 'a position from before an answer counts as including that answer', {
-    file: 'src/core/execution/callers.js',
+    file: 'src/core/commit-wait/callers.js',
     find: 'this.#queries.upcoming',
     replace: '{ position: this.#queries.known }',
   }),

@@ -1,9 +1,9 @@
 /** Mutants of commit wait. */
 import type { Edit, Mutant } from './mutant.js'
 
-const WRITER = 'src/core/execution/commit-wait.js'
-const READER = 'src/core/execution/recent-fences.js'
-const TRANSACTION = 'src/core/execution/transaction.js'
+const WRITER = 'src/core/commit-wait/commit-wait.js'
+const READER = 'src/core/commit-wait/recent-fences.js'
+const TRANSACTION = 'src/core/transaction/transaction.js'
 const WAITS = 'this.onPrimary && record.mustWait'
 
 function mutant(name: string, breaks: string, ...edits: Edit[]): Mutant {
@@ -46,12 +46,12 @@ export const COMMIT_WAIT_MUTANTS: readonly Mutant[] = [
     replace: `${WAITS} && !isUndone`,
   }),
   mutant('skips-errors', 'the error of a single write is not held, although the write may be committed', {
-    file: 'src/core/execution/writes.js',
+    file: 'src/core/write/writes.js',
     find: 'await held;',
     replace: '',
   }),
   mutant('skips-unreachable-replicas', 'a writer does not wait for a replica that it cannot reach', {
-    file: 'src/core/in-sync/awaited-replicas.js',
+    file: 'src/core/commit-wait/awaited-replicas.js',
     find: '#each(holds) {',
     replace: '#each(given) { const holds = node => !node.usable || given(node);',
   }),

@@ -1,8 +1,8 @@
 /** Mutants of the guarantee `latest`. */
 import type { Mutant } from './mutant.js'
 
-const QUESTIONS = 'src/core/execution/latest-questions.js'
-const MARKS = 'src/core/execution/table-marks.js'
+const QUESTIONS = 'src/core/latest/position-queries.js'
+const MARKS = 'src/core/latest/table-marks.js'
 const NODE = 'src/engines/simulated/simulated-node.js'
 const SNAPSHOT_CHECK = 'isSameLog && ended !== undefined && ended === known.ended'
 

@@ -1,8 +1,8 @@
 /** Mutants of the rules for servers that number their commits. */
 import type { Mutant } from './mutant.js'
 
-const FOLLOWER = 'src/core/cluster/follower.js'
-const REIGN = 'src/core/cluster/reign.js'
+const FOLLOWER = 'src/core/gtid/replica-gtids.js'
+const REIGN = 'src/core/gtid/term.js'
 
 export const NUMBERED_MUTANTS: readonly Mutant[] = [
   {
@@ -23,7 +23,7 @@ export const NUMBERED_MUTANTS: readonly Mutant[] = [
     edits: [
       { file: REIGN, find: 'this.isOwn(origin) ? this.first : this.last', replace: 'this.last' },
       {
-        file: 'src/core/cluster/former-lives.js',
+        file: 'src/core/gtid/former-incarnations.js',
         find: 'least(reign.keptOf(origin), limits.get(origin))',
         replace: 'reign.keptOf(origin)',
       },

@@ -19,7 +19,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     breaks: 'after a read has got its connection, the fence is not checked again',
     edits: [
       {
-        file: 'src/core/execution/still-serves.js',
+        file: 'src/core/read/still-serves.js',
         find: 'return opens(fence, node);',
         replace: 'return true;',
       },
@@ -31,7 +31,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     breaks: 'offsets of different timelines are compared as numbers',
     edits: [
       {
-        file: 'src/core/cluster/node.js',
+        file: 'src/core/node/node.js',
         find: 'return this.lineage === lineage && ',
         replace: 'return ',
       },
@@ -50,7 +50,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     breaks: 'a node without a known position counts as caught up',
     edits: [
       {
-        file: 'src/core/cluster/node.js',
+        file: 'src/core/node/node.js',
         find: 'return this.lineage === lineage && ',
         replace: 'return this.lineage === undefined || this.lineage === lineage && ',
       },
@@ -91,7 +91,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
           "cluster: Object.assign(this.cluster, { moved: walk?.excluded !== undefined }),\n            fence: walk?.excluded !== undefined ? { kind: 'none' } : request.fence,",
       },
       {
-        file: 'src/core/execution/still-serves.js',
+        file: 'src/core/read/still-serves.js',
         find: 'return opens(fence, node);',
         replace: 'return cluster.moved || opens(fence, node);',
       },
@@ -107,7 +107,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
         replace: 'if (turn % 8 > 0 && !opens(fence, node))',
       },
       {
-        file: 'src/core/execution/still-serves.js',
+        file: 'src/core/read/still-serves.js',
         find: 'return opens(fence, node);',
         replace: "return opens(fence, node) || node.role === 'replica';",
       },
@@ -158,7 +158,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     breaks: 'a quorum reads from the first node that answers, not from the freshest',
     edits: [
       {
-        file: 'src/core/execution/gather.js',
+        file: 'src/core/read/gather.js',
         find: 'answer.position.compare(best.position)',
         replace: "'before'",
       },

@@ -1,7 +1,7 @@
 /** Mutants of the code for several regions that take writes. */
 import type { Mutant } from './mutant.js'
 
-const EXECUTOR = 'src/core/execution/executor.js'
+const EXECUTOR = 'src/core/database/executor.js'
 const TABLE = 'src/engines/simulated/region-table.js'
 const ARRIVING = 'const arriving = session && regions?.before(session);'
 const focus = { regions: true }

@@ -7,7 +7,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'after a COMMIT without an answer, the session is not in doubt',
     edits: [
       {
-        file: 'src/core/execution/commits.js',
+        file: 'src/core/write/commits.js',
         find: 'session.doubt(lineage, acknowledged);',
         replace: '',
       },
@@ -86,7 +86,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a write is acknowledged before the store has its position',
     edits: [
       {
-        file: 'src/core/execution/commits.js',
+        file: 'src/core/write/commits.js',
         find: 'return session.wrote(position, scopes, acknowledged && !isPending);',
         replace: 'void session.wrote(position, scopes);\n            return undefined;',
       },
@@ -184,7 +184,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     name: 'session-cache-not-fenced',
     breaks: "the session cache serves a value that is older than the author's last write",
     edits: [
-      { file: 'src/core/execution/own-values.js', find: 'shows(entry, needed) && ', replace: '' },
+      { file: 'src/core/read/own-values.js', find: 'shows(entry, needed) && ', replace: '' },
       {
         file: 'src/core/routing/session-cache.js',
         find: 'if (position === undefined || entry.position.includes(position))',

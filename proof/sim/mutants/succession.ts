@@ -1,7 +1,7 @@
 /** Mutants of the decision which server is the primary. */
 import type { Mutant } from './mutant.js'
 
-const FILE = 'src/core/cluster/choose-primary.js'
+const FILE = 'src/core/failover/choose-primary.js'
 
 const WATCH = 'src/core/database/watch.js'
 
@@ -23,7 +23,7 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a stray takes over when the primary becomes silent later',
     edits: [
       {
-        file: 'src/core/cluster/evidence.js',
+        file: 'src/core/failover/evidence.js',
         find: 'claim.node === held.node || claim.isStray',
         replace: 'claim.node === held.node',
       },
@@ -40,7 +40,7 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
     name: 'newer-record-overlooked',
     breaks: 'an old primary is used, although a standby knows a newer one',
     edits: [
-      { file: 'src/core/cluster/claim.js', find: '&& knowsBetter(each, claim)', replace: '&& false' },
+      { file: 'src/core/failover/claim.js', find: '&& knowsBetter(each, claim)', replace: '&& false' },
       { file: FILE, find: 'claim.decided >= witness.decided', replace: 'true' },
     ],
     focus: { faults: ['failover', 'router-restart'], world: { model: undefined } },
@@ -48,7 +48,7 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'not-renumbered',
     breaks: 'of two timelines with the same number, the later one counts as the earlier one',
-    edits: [{ file: 'src/core/cluster/claims.js', find: 'claim.keepsEpoch ||', replace: 'true ||' }],
+    edits: [{ file: 'src/core/failover/claims.js', find: 'claim.keepsEpoch ||', replace: 'true ||' }],
     focus: { faults: ['failover'], world: { model: undefined } },
   },
   {

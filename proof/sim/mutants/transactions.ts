@@ -1,8 +1,8 @@
 /** Mutants of the order of events in a transaction. */
 import type { Mutant } from './mutant.js'
 
-const TRANSACTION = 'src/core/execution/transaction.js'
-const EXECUTOR = 'src/core/execution/executor.js'
+const TRANSACTION = 'src/core/transaction/transaction.js'
+const EXECUTOR = 'src/core/database/executor.js'
 
 export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   {

@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import type { Logger } from '../../core/database/operator-log.js'
+import type { Logger } from '../../core/events/operator-log.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { LEAST_CATALOG_CONNECTIONS } from '../../proxy/backend/catalogs.js'
 import { BACKEND_DEFAULTS } from '../../proxy/backend.js'

@@ -1,10 +1,10 @@
 /**
  * The command `tidemark use-primary`: a person tells the application which server is the primary, as with the method
  * `usePrimary()`. The command stores this decision on the chosen server. All processes of the application read it on
- * that server and follow it (`core/cluster/succession.ts`). So the command does not need to reach these processes.
+ * that server and follow it (`core/failover/succession.ts`). So the command does not need to reach these processes.
  */
 
-import { nextOperatorDecision } from '../../core/cluster/claim.js'
+import { nextOperatorDecision } from '../../core/failover/claim.js'
 import { systemClock } from '../../core/support/clock.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import type { PostgresNodeSpec } from '../../engines/postgres/config.js'

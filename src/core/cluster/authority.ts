@@ -17,10 +17,10 @@
  * random, so that many processes do not ask at the same moments.
  */
 
+import { Node } from '../node/node.js'
 import type { Clock, Timer } from '../support/clock.js'
 import { settleWithin } from '../support/settle-within.js'
 import type { Cluster } from './cluster.js'
-import { Node } from './node.js'
 
 export interface Authority {
   /** Its name in messages. Must not contain a password. */

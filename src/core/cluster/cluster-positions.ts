@@ -3,17 +3,17 @@
  * has kept. The answers mean the same for servers with one log and with numbered commits. `cluster.ts` keeps the facts current.
  */
 
+import { Namesakes } from '../failover/rival-timelines.js'
+import type { Numbering } from '../gtid/gtid-tracker.js'
+import { isLook } from '../gtid/term.js'
+import type { Node } from '../node/node.js'
+import { NodeList } from '../node/node-list.js'
+import { replayMs } from '../node/replay-lag.js'
 import { lifePart } from '../position/executed.js'
 import type { Ancestor, Ancestry, Verdict } from '../position/failover-verdict.js'
 import { hadApplied, lineageOf, type Observation } from '../position/lineage.js'
 import { Position, type PositionEntry } from '../position/position.js'
 import { PrimaryLog } from '../position/primary-log.js'
-import { Namesakes } from './namesakes.js'
-import type { Node } from './node.js'
-import { NodeList } from './node-list.js'
-import type { Numbering } from './numbering.js'
-import { isLook } from './reign.js'
-import { replayMs } from './replay-lag.js'
 
 export class ClusterPositions extends NodeList {
   /** Where the primary's log ended, and when. */

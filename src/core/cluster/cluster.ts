@@ -6,21 +6,21 @@
  */
 
 import { DEFAULT_NAME, publish } from '../events/events.js'
+import type { Choice } from '../failover/choice.js'
+import { type Claim, FIRST_EPOCH, isFromBeforePromotion, type KnownBefore } from '../failover/claim.js'
+import { leftBehind } from '../failover/diverged-standby.js'
+import { settleTwins, twinProblemOf } from '../failover/duplicate-nodes.js'
+import { Succession } from '../failover/succession.js'
+import { Belonging } from '../failover/system-check.js'
+import { whyNoPrimary, whyRefused } from '../failover/why-refused.js'
+import { Numbering } from '../gtid/gtid-tracker.js'
+import { isLook } from '../gtid/term.js'
+import type { Node, NodeConfig, NodeProblem } from '../node/node.js'
+import { differenceOf, type NodeView, type NodeViews } from '../node/node-view.js'
+import { learnLag } from '../node/replay-lag.js'
 import { Ancestry } from '../position/failover-verdict.js'
 import { lineageOf, type Observation, parseLineage } from '../position/lineage.js'
-import { Belonging } from './belonging.js'
-import type { Choice } from './choice.js'
-import { type Claim, FIRST_EPOCH, isFromBeforePromotion, type KnownBefore } from './claim.js'
 import { ClusterPositions } from './cluster-positions.js'
-import { leftBehind } from './left-behind.js'
-import type { Node, NodeConfig, NodeProblem } from './node.js'
-import { differenceOf, type NodeView, type NodeViews } from './node-view.js'
-import { Numbering } from './numbering.js'
-import { isLook } from './reign.js'
-import { learnLag } from './replay-lag.js'
-import { Succession } from './succession.js'
-import { settleTwins, twinProblemOf } from './twins.js'
-import { whyNoPrimary, whyRefused } from './why-refused.js'
 
 export interface ClusterOptions {
   /** The cluster's name in events, for processes with several clusters. Default {@link DEFAULT_NAME}. */
@@ -58,7 +58,7 @@ export class Cluster extends ClusterPositions {
   #succession = new Succession(this.nodes)
   /** Whether {@link resume} is recording the answers of all nodes. The primary is chosen after the last one. */
   #isEntering = false
-  /** Brings back what was known of the system before a provisional switch (`belonging.ts`). */
+  /** Brings back what was known of the system before a provisional switch (`system-check.ts`). */
   #restoreFormer: (() => void) | undefined
 
   constructor(nodes: readonly NodeConfig[], options: ClusterOptions = {}) {

@@ -5,10 +5,11 @@
  * So the default limit does not bind the primary. The wait still ends when the server refuses, when another server takes
  * over, and when the pool closes. A limit that the user has set binds every server.
  */
+
+import type { Node } from '../node/node.js'
 import type { Clock, Timer } from '../support/clock.js'
 import { setDeadline } from '../support/deadline.js'
 import type { Cluster } from './cluster.js'
-import type { Node } from './node.js'
 
 export interface ConnectLimit {
   readonly timeoutMs: number

@@ -1,9 +1,9 @@
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { answer, ids, listen, newCluster, SYSTEM, T1 } from '../../../test/core/kit.js'
+import type { NodeConfig } from '../node/node.js'
 import type { Observation } from '../position/lineage.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { Monitor, type MonitorOptions } from './monitor.js'
-import type { NodeConfig } from './node.js'
 import { WaitingRoom } from './waiting-room.js'
 
 const ROUND_TRIP_MS = 2

@@ -23,11 +23,11 @@
  */
 
 import { publish } from '../events/events.js'
+import { inFlightOn, type Node } from '../node/node.js'
 import type { Observation, Probe } from '../position/lineage.js'
 import type { Clock, Timer } from '../support/clock.js'
 import { measureStandstill } from '../support/measure-standstill.js'
 import type { Cluster } from './cluster.js'
-import { inFlightOn, type Node } from './node.js'
 import { Renewal } from './renewal.js'
 import type { WaitingRoom } from './waiting-room.js'
 
@@ -134,7 +134,7 @@ export class Monitor {
    * was asked. Resolves when each node has answered or failed. Never rejects.
    *
    * The answer of the configured primary is recorded first, then those of other primaries, then the rest. The first one
-   * says which database system this cluster replicates (`belonging.ts`).
+   * says which database system this cluster replicates (`system-check.ts`).
    */
   async start(): Promise<void> {
     this.#state = 'polling'

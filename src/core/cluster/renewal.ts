@@ -13,10 +13,11 @@
  *
  * While all is well, it keeps its connection. The pauses are partly random: all processes see a failover at once.
  */
+
+import type { Node } from '../node/node.js'
 import type { Observation } from '../position/lineage.js'
 import type { Clock } from '../support/clock.js'
 import type { Cluster } from './cluster.js'
-import type { Node } from './node.js'
 
 const SHORTEST_PAUSE_MS = 250
 /** The longest pause while no server takes writes, and while only replica reads are missed. */

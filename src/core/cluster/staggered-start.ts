@@ -10,10 +10,11 @@
  * primary. Until that moment it opens no connections to that server. If it has some from the server's time as a
  * replica, it uses them at once.
  */
+
+import type { Node } from '../node/node.js'
+import type { Unsubscribe } from '../node/node-list.js'
 import type { Clock } from '../support/clock.js'
 import type { Cluster } from './cluster.js'
-import type { Node } from './node.js'
-import type { Unsubscribe } from './node-list.js'
 
 /**
  * After a failover, a process waits at most this long before it opens connections to the new primary. On average it

@@ -7,10 +7,10 @@
  * end of the wait is a hint, not a proof.
  */
 
+import type { Node } from '../node/node.js'
 import type { PositionEntry } from '../position/position.js'
 import type { Clock } from '../support/clock.js'
 import type { Cluster } from './cluster.js'
-import type { Node } from './node.js'
 import { ANY_REPLICA, type Target } from './target.js'
 import { type Waiter, WaiterHeap } from './waiter-heap.js'
 

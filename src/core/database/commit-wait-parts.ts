@@ -1,13 +1,14 @@
 /** Connects the entries of commit wait to an engine. */
-import type { Node } from '../cluster/node.js'
-import { type EntryBoard, entryOf } from '../in-sync/entry.js'
-import { InSync } from '../in-sync/in-sync.js'
-import type { HealthContext } from '../in-sync/replica-health.js'
+
+import { type EntryBoard, entryOf } from '../commit-wait/entry.js'
+import { InSync } from '../commit-wait/in-sync.js'
+import { syncTeller } from '../commit-wait/out-of-sync.js'
+import type { HealthContext } from '../commit-wait/replica-health.js'
+import type { OperatorLog } from '../events/operator-log.js'
+import type { Node } from '../node/node.js'
 import type { Ladder } from '../routing/ladder.js'
 import { inBackground } from '../support/in-background.js'
 import { commitWaitMsOf, DATABASE_DEFAULTS, type DatabaseConfig } from './database-config.js'
-import type { OperatorLog } from './operator-log.js'
-import { syncTeller } from './out-of-sync.js'
 
 /** A process without commit wait reads the entries at most this often. */
 const CHECK_EVERY_MS = 10_000

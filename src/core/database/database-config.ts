@@ -1,5 +1,6 @@
 /** The configuration that databases of every engine share. */
 
+import type { Logger } from '../events/operator-log.js'
 import type { LostWrites } from '../execution/errors.js'
 import type { Ladder } from '../routing/ladder.js'
 import { PRESETS, type PresetName } from '../routing/presets.js'
@@ -23,7 +24,6 @@ import {
 import { checkOptions, type Kinds } from '../support/options.js'
 import { SECRET } from '../token/codec.js'
 import type { Guarantee } from '../token/history.js'
-import type { Logger } from './operator-log.js'
 
 /** Options of a database, whatever its engine. */
 export interface DatabaseConfig {

@@ -4,15 +4,16 @@
  * its query language.
  */
 import type { AuthorityFollower, AuthorityStatus } from '../cluster/authority.js'
-import { SILENT_AFTER } from '../cluster/choose-primary.js'
 import { Cluster } from '../cluster/cluster.js'
 import { Monitor } from '../cluster/monitor.js'
-import type { Node } from '../cluster/node.js'
 import { WaitingRoom } from '../cluster/waiting-room.js'
+import { outOfSync } from '../commit-wait/out-of-sync.js'
+import { OperatorLog } from '../events/operator-log.js'
 import { type Stats, StatsCollector } from '../events/stats.js'
 import type { Engine, EngineNode, Lease, NodeSpec } from '../execution/engine.js'
-import { Executor } from '../execution/executor.js'
 import { Judge } from '../execution/judge.js'
+import { SILENT_AFTER } from '../failover/choose-primary.js'
+import type { Node } from '../node/node.js'
 import { Position } from '../position/position.js'
 import type { RegionRows } from '../regions/region-rows.js'
 import { type OtherRegion, Regions } from '../regions/regions.js'
@@ -35,6 +36,7 @@ import { commitWaitParts } from './commit-wait-parts.js'
 import { DATABASE_DEFAULTS, type DatabaseConfig, strategyOf } from './database-config.js'
 import { Decisions } from './decisions.js'
 import { loggerOf } from './deprecated-config.js'
+import { Executor } from './executor.js'
 import { appliedByAll, Expiry } from './expiry.js'
 import { type ExplainOptions, explainNextRead } from './explain-next-read.js'
 import { followAuthority } from './follow-authority.js'
@@ -42,8 +44,6 @@ import { describeLongWait, explainFullPool } from './full-pool.js'
 import { Membership } from './membership.js'
 import { type NodeStatus, statusOf } from './node-status.js'
 import { Notices } from './notices.js'
-import { OperatorLog } from './operator-log.js'
-import { outOfSync } from './out-of-sync.js'
 import { recurringWarnings } from './recurring-warnings.js'
 import { secretOf } from './secret-of.js'
 import { askAgainIfSilent } from './start-checks.js'
@@ -374,7 +374,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
    *
    * No read misses a write by this. A read that is under way keeps its fence, which holds on either ladder. For commit wait
    * it is as if all replicas had failed or recovered: the entry changes, and a replica serves by a recent position only
-   * when every writer's entry names it (`in-sync/in-sync.ts`).
+   * when every writer's entry names it (`commit-wait/in-sync.ts`).
    */
   switchReplicas(isOn: boolean): boolean {
     if (isOn === this.#usesReplicas) return false

@@ -5,8 +5,8 @@
  */
 
 import type { Cluster, Decision } from '../cluster/cluster.js'
-import type { Node } from '../cluster/node.js'
 import type { EngineNode } from '../execution/engine.js'
+import type { Node } from '../node/node.js'
 import type { Clock } from '../support/clock.js'
 
 /** How long to wait until a server has stored the decision that it is the primary. Then it is asked again. Milliseconds. */

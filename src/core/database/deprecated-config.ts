@@ -1,8 +1,9 @@
 /** The deprecated parts of a database's configuration: `onWarning` and `checkBounds`. */
+
+import type { Logger } from '../events/operator-log.js'
 import { MAX_TIMER_MS, number } from '../support/kinds.js'
 import { checkOptions } from '../support/options.js'
 import type { DatabaseConfig } from './database-config.js'
-import type { Logger } from './operator-log.js'
 
 /** The configured logger. With `onWarning`, a logger that passes each warning to that function, too. */
 export function loggerOf({ logger, onWarning }: DatabaseConfig): Logger | undefined {

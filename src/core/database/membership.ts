@@ -2,8 +2,8 @@
 
 import type { Cluster } from '../cluster/cluster.js'
 import type { Monitor } from '../cluster/monitor.js'
-import type { Node } from '../cluster/node.js'
 import type { Engine, EngineNode, NodeSpec } from '../execution/engine.js'
+import type { Node } from '../node/node.js'
 import type { Ladder } from '../routing/ladder.js'
 import { checkQuorums } from '../routing/quorum.js'
 import type { WritePolicy } from '../routing/write-policy.js'

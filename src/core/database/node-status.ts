@@ -1,9 +1,9 @@
 /** Describes the state of one node for the application. */
 
 import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../cluster/node.js'
+import type { OutOfSync } from '../commit-wait/out-of-sync.js'
+import type { Node } from '../node/node.js'
 import { parseLineage, type Role } from '../position/lineage.js'
-import type { OutOfSync } from './out-of-sync.js'
 
 /** What this process knows of one node. */
 export interface NodeStatus {

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
 import { answer, clusterAt, promote, SYSTEM, T1 } from '../../../test/core/kit.js'
 import type { Cluster } from '../cluster/cluster.js'
+import { OperatorLog } from '../events/operator-log.js'
 import { Position } from '../position/position.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { Notices } from './notices.js'
-import { OperatorLog } from './operator-log.js'
 
 const BEHIND =
   'warn: r1 has been more than 1 s behind for 30 s: authors are served elsewhere, other readers there see older data. ' +

@@ -4,12 +4,12 @@
  */
 
 import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../cluster/node.js'
-import type { Unsubscribe } from '../cluster/node-list.js'
 import { listen } from '../events/events.js'
+import type { OperatorLog } from '../events/operator-log.js'
+import type { Node } from '../node/node.js'
+import type { Unsubscribe } from '../node/node-list.js'
 import type { Clock } from '../support/clock.js'
 import { LostWrites } from './lost-writes.js'
-import type { OperatorLog } from './operator-log.js'
 import { Outages } from './outages.js'
 import { Primaries } from './primaries.js'
 import { tellProblems } from './start-checks.js'

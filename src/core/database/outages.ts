@@ -12,11 +12,11 @@
  * to.
  */
 import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../cluster/node.js'
+import type { OperatorLog } from '../events/operator-log.js'
+import type { Node } from '../node/node.js'
 import { isTooOld } from '../routing/pick-replica.js'
 import { MAX_LAG_MS } from '../routing/replica.js'
 import { FAR_BEHIND_MS, HYSTERESIS_DEFAULTS, Hysteresis } from '../support/hysteresis.js'
-import type { OperatorLog } from './operator-log.js'
 import { refusalOf } from './primaries.js'
 import { effectOfNoPrimary } from './start-checks.js'
 

@@ -1,7 +1,7 @@
 /** Logs for the operator when another server becomes the primary, and when Tidemark refuses to use a server. */
 import type { Cluster } from '../cluster/cluster.js'
-import { isElsewhere } from '../cluster/left-behind.js'
-import type { Node } from '../cluster/node.js'
+import { isElsewhere } from '../failover/diverged-standby.js'
+import type { Node } from '../node/node.js'
 
 export class Primaries {
   readonly #cluster: Cluster

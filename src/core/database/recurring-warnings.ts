@@ -1,7 +1,7 @@
 /** Logs problems that every request may have again, without flooding the log. */
 import { publish } from '../events/events.js'
+import type { OperatorLog } from '../events/operator-log.js'
 import type { Clock } from '../support/clock.js'
-import type { OperatorLog } from './operator-log.js'
 
 const PERIOD_MS = 60_000
 const MAX_LINES = 10

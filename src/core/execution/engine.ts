@@ -6,12 +6,12 @@
 
 import type { Authority } from '../cluster/authority.js'
 import type { Cluster, Decision } from '../cluster/cluster.js'
-import type { Node, NodeConfig, QuickKind } from '../cluster/node.js'
+import type { EntryBoard } from '../commit-wait/entry.js'
 import type { RerouteReason } from '../events/events.js'
 import type { Caller } from '../fairness/fair-queue.js'
-import type { EntryBoard } from '../in-sync/entry.js'
+import type { Node, NodeConfig, QuickKind } from '../node/node.js'
 import type { Observation } from '../position/lineage.js'
-import type { LogPart } from './table-marks.js'
+import type { LogPart } from './log-part.js'
 
 /** The configuration of a node. Each engine adds its own options, such as the server's address. */
 export interface NodeSpec extends NodeConfig {

@@ -2,9 +2,9 @@
 
 import type { Cluster } from '../cluster/cluster.js'
 import type { Monitor } from '../cluster/monitor.js'
-import type { Node } from '../cluster/node.js'
+import type { InSync } from '../commit-wait/in-sync.js'
 import type { AdmissionOptions } from '../fairness/admission.js'
-import type { InSync } from '../in-sync/in-sync.js'
+import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
 import type { Regions } from '../regions/regions.js'
 import type { Ladder } from '../routing/ladder.js'

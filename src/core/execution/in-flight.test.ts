@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { answer, clusterAt, fallSilent, T1, T2 } from '../../../test/core/kit.js'
 import type { Cluster } from '../cluster/cluster.js'
-import { Node } from '../cluster/node.js'
+import { Node } from '../node/node.js'
 import type { Lease } from './engine.js'
 import { InFlight, type Use } from './in-flight.js'
 

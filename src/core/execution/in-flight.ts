@@ -1,7 +1,7 @@
 /** Notes which connections are in use, and cuts them when their server was replaced or cannot be reached. */
 
 import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../cluster/node.js'
+import type { Node } from '../node/node.js'
 import type { Lease } from './engine.js'
 import { OutcomeUnknownError } from './errors.js'
 

@@ -7,10 +7,10 @@
  */
 
 import type { Cluster } from '../cluster/cluster.js'
-import { isElsewhere } from '../cluster/left-behind.js'
 import type { Monitor } from '../cluster/monitor.js'
-import type { Node } from '../cluster/node.js'
-import type { Numbering } from '../cluster/numbering.js'
+import { isElsewhere } from '../failover/diverged-standby.js'
+import type { Numbering } from '../gtid/gtid-tracker.js'
+import type { Node } from '../node/node.js'
 import { isLater, lineageOf, parseLineage } from '../position/lineage.js'
 import { Position } from '../position/position.js'
 import type { Session } from '../session/session.js'

@@ -1,7 +1,7 @@
 /** Decides after an error whether its node counts as unreachable, and whether another node may serve the read. */
 import type { Cluster } from '../cluster/cluster.js'
 import type { Monitor } from '../cluster/monitor.js'
-import type { Node } from '../cluster/node.js'
+import type { Node } from '../node/node.js'
 import { Reroute } from '../routing/reroute.js'
 import type { Engine } from './engine.js'
 

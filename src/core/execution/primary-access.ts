@@ -3,8 +3,8 @@
  * there must still take writes, in the history that Tidemark knows as the present one.
  */
 
-import type { Node } from '../cluster/node.js'
-import type { Unsubscribe } from '../cluster/node-list.js'
+import type { Node } from '../node/node.js'
+import type { Unsubscribe } from '../node/node-list.js'
 import type { Position } from '../position/position.js'
 import type { Session } from '../session/session.js'
 import { settleWithin } from '../support/settle-within.js'
@@ -57,7 +57,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
         continue
       }
       const node = cluster.primary ?? this.#declared()
-      // A primary that answers and is refused may belong to a new system. The other addresses decide that (`belonging.ts`).
+      // A primary that answers and is refused may belong to a new system. The other addresses decide that (`system-check.ts`).
       const isMissing = node === undefined || (node === cluster.primary && node.reachable && !node.usable)
       const asking = isMissing && !hasReconnected ? monitor.reconnect() : undefined
       if (asking !== undefined) {

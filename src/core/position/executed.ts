@@ -8,7 +8,7 @@
  * not name one write.
  *
  * **The rule.** A server loses commits only when it restarts. So a lineage is an origin *as one life of a primary has
- * it*. The same number in a later life is another position, and `cluster/reign.ts` decides whether it is the same write.
+ * it*. The same number in a later life is another position, and `gtid/term.ts` decides whether it is the same write.
  */
 import { createHash } from 'node:crypto'
 import { RecentMap } from '../support/recent-map.js'

@@ -2,7 +2,7 @@
  * Two rungs for a read that no node can serve with the session's guarantee: `stale` serves older data, `notReady`
  * ends the read with an error that tells when to retry. Neither is in the default ladder.
  */
-import type { Node } from '../cluster/node.js'
+import type { Node } from '../node/node.js'
 import { TidemarkError } from '../support/errors.js'
 import { number } from '../support/kinds.js'
 import { checkOptions } from '../support/options.js'

@@ -3,7 +3,7 @@
  * tries each rung against the router's present knowledge of the cluster.
  */
 
-import type { Node } from '../cluster/node.js'
+import type { Node } from '../node/node.js'
 import { Position } from '../position/position.js'
 import { entriesOf, type Fence, opens } from './fence.js'
 import type { Ladder, Step } from './ladder.js'

@@ -13,8 +13,8 @@
  * taken, and then takes that way.
  */
 import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../cluster/node.js'
 import { NEAR_REPLICA } from '../cluster/target.js'
+import type { Node } from '../node/node.js'
 import { checkOptions } from '../support/options.js'
 import type { Ladder, Rung, Situation, Step } from './ladder.js'
 import { isReadable, pickReplica } from './pick-replica.js'

@@ -5,7 +5,7 @@
  * So a position from an older history must first be translated into the present one, or reported as possibly lost.
  */
 import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../cluster/node.js'
+import type { Node } from '../node/node.js'
 import type { Verdict } from '../position/failover-verdict.js'
 import { isLater } from '../position/lineage.js'
 import { Position, type PositionEntry } from '../position/position.js'
@@ -31,7 +31,7 @@ import type { ScopeId } from '../token/scope.js'
  * `isLatest`: the fence stands for the guarantee `latest`, or for commit wait. If only the primary may serve, `because`
  * says why.
  *
- * `incarnations`: the position proves enough only on these incarnations of the replicas (`execution/recent-fences.ts`).
+ * `incarnations`: the position proves enough only on these incarnations of the replicas (`commit-wait/recent-fences.ts`).
  */
 export type Fence = FenceKind & {
   readonly lacksAbroad?: true

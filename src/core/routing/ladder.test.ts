@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { answer, clusterAt, newCluster, promote, T1, T2 } from '../../../test/core/kit.js'
 import type { Cluster } from '../cluster/cluster.js'
-import type { NodeConfig } from '../cluster/node.js'
+import type { NodeConfig } from '../node/node.js'
 import { Position } from '../position/position.js'
 import { ConfigurationError } from '../support/errors.js'
 import { NotReadyError, notReady, stale } from './degrade.js'

@@ -8,8 +8,8 @@
  */
 
 import type { Cluster } from '../cluster/cluster.js'
-import type { Node, QuickKind } from '../cluster/node.js'
 import type { Target } from '../cluster/target.js'
+import type { Node, QuickKind } from '../node/node.js'
 import type { Position } from '../position/position.js'
 import type { TidemarkError } from '../support/errors.js'
 import type { Fence } from './fence.js'

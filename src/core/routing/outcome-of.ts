@@ -1,9 +1,9 @@
 /** Builds the outcome of a read: what the caller learns about where and how the read was served. */
 import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../cluster/node.js'
 import type { Events } from '../events/events.js'
 import type { FallbackReason, Outcome } from '../events/outcome.js'
 import type { Precaution, PrimaryReason } from '../events/primary-reason.js'
+import type { Node } from '../node/node.js'
 import { isLeftMeanwhile } from './fence.js'
 import type { Rung } from './ladder.js'
 import { isTooOld } from './pick-replica.js'

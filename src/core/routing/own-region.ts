@@ -1,6 +1,7 @@
 /** The deprecated option `region: 'own'` of the rungs `replica()` and `wait()`. */
-import type { Node } from '../cluster/node.js'
+
 import { NEAR_REPLICA } from '../cluster/target.js'
+import type { Node } from '../node/node.js'
 import { oneOf } from '../support/kinds.js'
 import { opens } from './fence.js'
 import type { Rung, Situation } from './ladder.js'

@@ -1,7 +1,7 @@
 /** Chooses the replica that serves a read. */
 
 import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../cluster/node.js'
+import type { Node } from '../node/node.js'
 import { type Fence, opens } from './fence.js'
 import type { Situation } from './ladder.js'
 

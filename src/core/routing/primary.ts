@@ -18,8 +18,9 @@
  *   takes over. To wait for the monitor instead would starve on a primary that answers every poll too late.
  * - It needs no place, unless the user has set a limit. It takes turns with other callers for the pool's connections.
  */
-import type { Node } from '../cluster/node.js'
+
 import { hasFairShare } from '../fairness/fair-queue.js'
+import type { Node } from '../node/node.js'
 import { isLater } from '../position/lineage.js'
 import { MAX_TIMER_MS, number } from '../support/kinds.js'
 import { checkOptions, type Kinds } from '../support/options.js'

@@ -20,8 +20,8 @@
  * is tried.
  */
 import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../cluster/node.js'
 import { hasPosition } from '../cluster/target.js'
+import type { Node } from '../node/node.js'
 import { describeValue } from '../support/describe-value.js'
 import { ConfigurationError } from '../support/errors.js'
 import { FLAG } from '../support/kinds.js'

@@ -1,7 +1,7 @@
 /** The option `useReplicas: false`: the primary serves every read, and the outcome says whether a replica could have. */
 import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../cluster/node.js'
 import type { PrimaryReason } from '../events/primary-reason.js'
+import type { Node } from '../node/node.js'
 import { LATEST_WAIT_MS } from './fastest.js'
 import { opens } from './fence.js'
 import type { Ladder } from './ladder.js'

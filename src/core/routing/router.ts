@@ -4,12 +4,12 @@
  */
 
 import type { Cluster } from '../cluster/cluster.js'
-import type { Node } from '../cluster/node.js'
 import type { Target } from '../cluster/target.js'
 import type { WaitingRoom, Woken } from '../cluster/waiting-room.js'
 import { publish } from '../events/events.js'
 import type { Outcome } from '../events/outcome.js'
 import { type Caller, FairQueue, hasFairShare, type Leave } from '../fairness/fair-queue.js'
+import type { Node } from '../node/node.js'
 import type { Clock } from '../support/clock.js'
 import type { TidemarkError } from '../support/errors.js'
 import { entriesOf } from './fence.js'

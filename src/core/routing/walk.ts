@@ -1,8 +1,9 @@
 /** The state of one read on its way down the ladder. */
-import type { Node } from '../cluster/node.js'
+
 import type { Outcome } from '../events/outcome.js'
 import type { Precaution, PrimaryReason } from '../events/primary-reason.js'
 import type { Caller, Leave } from '../fairness/fair-queue.js'
+import type { Node } from '../node/node.js'
 import type { Guarantee } from '../token/history.js'
 import type { Fence } from './fence.js'
 import type { CacheEntry, Ladder, Rung } from './ladder.js'

@@ -1,5 +1,5 @@
-/** What one caller has seen, and on which server. `execution/callers.ts` has the rule that uses it. */
-import type { Node } from '../cluster/node.js'
+/** What one caller has seen, and on which server. `commit-wait/callers.ts` has the rule that uses it. */
+import type { Node } from '../node/node.js'
 import type { FencePosition } from '../routing/fence.js'
 
 /**

@@ -96,7 +96,7 @@ export abstract class SessionGuarantee extends ServedReads {
     if (this.precaution === 'may-write') this.#request!.writeError = error
   }
 
-  /** @internal Why the request must not write any more: see `execution/precautions.ts`. */
+  /** @internal Why the request must not write any more: see `read/precautions.ts`. */
   get writeError(): Error | undefined {
     return this.#request?.writeError && !this.#request.facts.isOver ? this.#request.writeError : undefined
   }

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { listen, SECRET, T1, T2 } from '../../../test/core/kit.js'
-import { enterRead } from '../execution/read-form.js'
 import { MAX_OFFSET, Position } from '../position/position.js'
+import { enterRead } from '../read/read-form.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { TokenCodec } from '../token/codec.js'
 import { EMPTY_HISTORY, sameHistory, UNCERTAIN_HISTORY } from '../token/history.js'

@@ -1,5 +1,5 @@
 /** A simulated server's end of a connection. Runs statements in order, with at most one open transaction. */
-import { EXPIRY_MS, type ShownEntry } from '../../core/in-sync/entry.js'
+import { EXPIRY_MS, type ShownEntry } from '../../core/commit-wait/entry.js'
 import type { Backend, Connection } from './connection.js'
 import type { KeptDecision, Question } from './protocol.js'
 import { type Answer, type Row, ServerError, type Statement } from './protocol.js'

@@ -7,9 +7,9 @@
  */
 
 import type { Cluster } from '../../core/cluster/cluster.js'
-import type { Node } from '../../core/cluster/node.js'
 import type { Lease } from '../../core/execution/engine.js'
 import { PoolTurns } from '../../core/fairness/pool-turns.js'
+import type { Node } from '../../core/node/node.js'
 import { writesOf } from '../../core/position/executed.js'
 import type { Observation, Role } from '../../core/position/lineage.js'
 import type { Clock, Timer } from '../../core/support/clock.js'

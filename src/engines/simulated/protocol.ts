@@ -1,8 +1,8 @@
 /** The statements that clients send to simulated servers, and the answers. Each stands for an SQL statement. */
 
 import type { Decision } from '../../core/cluster/cluster.js'
-import type { LogPart } from '../../core/execution/table-marks.js'
-import type { ShownEntry } from '../../core/in-sync/entry.js'
+import type { ShownEntry } from '../../core/commit-wait/entry.js'
+import type { LogPart } from '../../core/execution/log-part.js'
 import type { Executed } from '../../core/position/lineage.js'
 
 export type Statement =

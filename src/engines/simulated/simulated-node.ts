@@ -4,10 +4,10 @@
  */
 
 import type { Cluster } from '../../core/cluster/cluster.js'
-import type { Node } from '../../core/cluster/node.js'
+import type { Look } from '../../core/commit-wait/entry.js'
 import type { EngineNode, LatestAnswer, LogAnswer, NodeSpec, OlderEpoch } from '../../core/execution/engine.js'
 import type { Caller } from '../../core/fairness/fair-queue.js'
-import type { Look } from '../../core/in-sync/entry.js'
+import type { Node } from '../../core/node/node.js'
 import type { Observation } from '../../core/position/lineage.js'
 import type { Clock } from '../../core/support/clock.js'
 import type { Connection } from './connection.js'

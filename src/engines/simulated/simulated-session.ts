@@ -1,8 +1,9 @@
 /** Sessions on simulated servers, with their reads, writes and transactions. */
+
+import type { Executor } from '../../core/database/executor.js'
 import type { Outcome } from '../../core/events/outcome.js'
 import { allowsOtherRegion, type ReadScope } from '../../core/execution/execution-context.js'
-import type { Executor } from '../../core/execution/executor.js'
-import type { OwnValue } from '../../core/execution/own-values.js'
+import type { OwnValue } from '../../core/read/own-values.js'
 import { readSoonest } from '../../core/regions/read-soonest.js'
 import type { Ladder } from '../../core/routing/ladder.js'
 import type { WritePolicy } from '../../core/routing/write-policy.js'

@@ -2,10 +2,11 @@
  * Sends reads and writes to a simulated server. If the read's fence or the session needs a position, asks for it on
  * the same connection.
  */
-import type { ReadAnswer, ReadForm } from '../../core/execution/read-form.js'
-import type { Sent } from '../../core/execution/sent.js'
-import type { WritePlan } from '../../core/execution/writes.js'
+
 import type { Position } from '../../core/position/position.js'
+import type { ReadAnswer, ReadForm } from '../../core/read/read-form.js'
+import type { Sent } from '../../core/write/sent.js'
+import type { WritePlan } from '../../core/write/writes.js'
 import type { SimulatedLease } from './connection-pool.js'
 import { capturedPosition, identityOf, observationOf, upperBoundOf } from './position-answers.js'
 import type { Row } from './protocol.js'

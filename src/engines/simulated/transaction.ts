@@ -1,14 +1,14 @@
 /** Transactions of several statements on one connection. The core's `Transaction` has the order of events. */
 
-import type { Executor } from '../../core/execution/executor.js'
-import type { Transaction } from '../../core/execution/transaction.js'
-import type { StatementFacts, StepAnswer, StepOutcome } from '../../core/execution/transaction-steps.js'
+import type { Executor } from '../../core/database/executor.js'
 import type { Ladder } from '../../core/routing/ladder.js'
 import type { WritePolicy } from '../../core/routing/write-policy.js'
 import type { Session } from '../../core/session/session.js'
 import { FLAG, LADDER, SCOPE, SIGNAL, WRITE_POLICY } from '../../core/support/kinds.js'
 import { checkOptions, type Kinds } from '../../core/support/options.js'
 import { scopeIds } from '../../core/token/scope.js'
+import type { Transaction } from '../../core/transaction/transaction.js'
+import type { StatementFacts, StepAnswer, StepOutcome } from '../../core/transaction/transaction-steps.js'
 import type { SimulatedLease } from './connection-pool.js'
 import { type Rows, ServerError, type Statement } from './protocol.js'
 import type { SimulatedNode } from './simulated-node.js'

@@ -1,5 +1,5 @@
 /** The facts about an SQL statement that decide where it runs. Each engine finds them in its own way, and may add more. */
-import type { StatementFacts } from '../../core/execution/transaction-steps.js'
+import type { StatementFacts } from '../../core/transaction/transaction-steps.js'
 
 /** The facts that depend on the text alone. */
 export interface SqlStatement extends StatementFacts {

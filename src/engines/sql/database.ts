@@ -1,11 +1,11 @@
 /** The object that an application gets from `tidemark()`, as far as it is the same for all SQL engines. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { AuthorityStatus } from '../../core/cluster/authority.js'
-import type { Node } from '../../core/cluster/node.js'
 import { Database, type ExplainOptions } from '../../core/database/database.js'
 import type { PrimaryStatement } from '../../core/events/primary-statements.js'
 import type { Stats } from '../../core/events/stats.js'
 import type { Scope } from '../../core/execution/execution-context.js'
+import type { Node } from '../../core/node/node.js'
 import type { Explanation } from '../../core/routing/explain.js'
 import type { SessionOptions, Tokens } from '../../core/session/session.js'
 import { systemClock } from '../../core/support/clock.js'

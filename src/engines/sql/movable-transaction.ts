@@ -8,8 +8,8 @@
  */
 import type { Cluster } from '../../core/cluster/cluster.js'
 import type { PrimaryReason } from '../../core/events/primary-reason.js'
-import { takesSnapshot } from '../../core/execution/transaction-steps.js'
 import { NotServedError } from '../../core/routing/not-served-error.js'
+import { takesSnapshot } from '../../core/transaction/transaction-steps.js'
 import type { SqlTypes } from './sql-types.js'
 import type { ClientStatement, Effect, SqlTiedConnection } from './tied-connection.js'
 

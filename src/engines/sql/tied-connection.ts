@@ -7,9 +7,9 @@
  */
 import type { PrimaryReason } from '../../core/events/primary-reason.js'
 import { type Scope, tokenlessOf } from '../../core/execution/execution-context.js'
-import type { Transaction } from '../../core/execution/transaction.js'
-import type { Step, StepAnswer, StepOutcome, StepPlan } from '../../core/execution/transaction-steps.js'
 import type { Session } from '../../core/session/session.js'
+import type { Transaction } from '../../core/transaction/transaction.js'
+import type { Step, StepAnswer, StepOutcome, StepPlan } from '../../core/transaction/transaction-steps.js'
 import type { SqlClassified } from './classified.js'
 import { NeedsPrimaryError } from './needs-primary-error.js'
 import { primaryReasonOf } from './primary-reason-of.js'

@@ -1,5 +1,5 @@
 /** What may stand between an address and its servers. */
-import type { Node } from '../../core/cluster/node.js'
+import type { Node } from '../../core/node/node.js'
 import { destinationOf } from '../login/destination.js'
 
 /**

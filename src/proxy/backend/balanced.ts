@@ -12,8 +12,8 @@
  */
 import { setTimeout as pause } from 'node:timers/promises'
 import type { Cluster } from '../../core/cluster/cluster.js'
-import { covers } from '../../core/execution/read-form.js'
 import type { Observation } from '../../core/position/lineage.js'
+import { covers } from '../../core/read/read-form.js'
 import type { Fence } from '../../core/routing/fence.js'
 import { Reroute } from '../../core/routing/reroute.js'
 import type { Clock } from '../../core/support/clock.js'

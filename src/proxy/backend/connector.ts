@@ -2,8 +2,8 @@
 
 import { setTimeout as pause } from 'node:timers/promises'
 import type { ConnectLimit } from '../../core/cluster/connect-deadlines.js'
-import type { Node } from '../../core/cluster/node.js'
 import type { Database } from '../../core/database/database.js'
+import type { Node } from '../../core/node/node.js'
 import type { Observation } from '../../core/position/lineage.js'
 import { type Fence, NO_FENCE } from '../../core/routing/fence.js'
 import { Reroute } from '../../core/routing/reroute.js'

@@ -4,8 +4,8 @@
  */
 import type pg from 'pg'
 import type { Cluster, Decision } from '../../core/cluster/cluster.js'
-import type { Node } from '../../core/cluster/node.js'
 import type { Engine, EngineNode, LatestAnswer, Lease } from '../../core/execution/engine.js'
+import type { Node } from '../../core/node/node.js'
 import type { Observation } from '../../core/position/lineage.js'
 import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
 import type { PostgresNode } from '../../engines/postgres/connections/postgres-node.js'

@@ -1,5 +1,5 @@
 /** One client's connection to one server. It forwards the answers as bytes, and leaves out those to the proxy's own steps. */
-import type { Node } from '../../core/cluster/node.js'
+import type { Node } from '../../core/node/node.js'
 import type { ServerSocket } from '../login/open-server.js'
 import * as wire from '../wire/index.js'
 import { BACK, type ErrorFields, Fields, FRONT, HEADER_BYTES, Refusal, STATUS } from '../wire/index.js'

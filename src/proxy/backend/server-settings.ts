@@ -1,5 +1,5 @@
 /** What all clients share about the servers' settings: their names, and whether a server has reloaded its files. */
-import type { Node } from '../../core/cluster/node.js'
+import type { Node } from '../../core/node/node.js'
 import { SETTABLE_NAMES, shapesAnswers } from '../../engines/postgres/server/settings.js'
 import type { ProxyDatabase } from './connector.js'
 

@@ -1,5 +1,5 @@
 /**
- * Tells the core which servers have answered a client, so that its reads never go backwards (`core/execution/callers.ts`).
+ * Tells the core which servers have answered a client, so that its reads never go backwards (`core/commit-wait/callers.ts`).
  * With commit wait that holds for the whole connection. With tokens and `eventual`, it holds within a transaction.
  */
 import type { ReadScope } from '../../core/execution/execution-context.js'

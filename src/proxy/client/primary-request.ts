@@ -1,5 +1,5 @@
 /** Notes what a request does that is about to run on the primary: to the session, to its transaction, and to the counters. */
-import { countPrimaryRead } from '../../core/execution/read-on-primary.js'
+import { countPrimaryRead } from '../../core/read/read-on-primary.js'
 import { pinsTransaction } from '../../engines/postgres/transaction-rule.js'
 import { tellOfLongRead } from '../../engines/sql/skim.js'
 import type { Step } from '../backend/step.js'

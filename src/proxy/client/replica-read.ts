@@ -1,18 +1,19 @@
 /**
- * One request that a replica may serve. The core chooses the server and judges its answer (`core/execution/reading.ts`).
+ * One request that a replica may serve. The core chooses the server and judges its answer (`core/read/reading.ts`).
  *
  * **The short way.** As a rule nothing must be waited for: the fence is known, a replica has it, and the client's connection
  * there is ready. Then the request leaves in the call in which it has arrived, and so does the answer. No check is skipped,
  * and no promise is made. A read that must wait goes through the same steps, and pauses between them.
  */
-import type { Node } from '../../core/cluster/node.js'
+
 import type { Outcome } from '../../core/events/outcome.js'
 import type { ReadScope } from '../../core/execution/execution-context.js'
 import type { Use } from '../../core/execution/in-flight.js'
-import type { ReadAnswer } from '../../core/execution/read-form.js'
-import { countFurtherRead } from '../../core/execution/read-on-primary.js'
-import type { Pass, Reading } from '../../core/execution/reading.js'
+import type { Node } from '../../core/node/node.js'
 import type { Observation } from '../../core/position/lineage.js'
+import type { ReadAnswer } from '../../core/read/read-form.js'
+import { countFurtherRead } from '../../core/read/read-on-primary.js'
+import type { Pass, Reading } from '../../core/read/reading.js'
 import type { Fence } from '../../core/routing/fence.js'
 import { Reroute } from '../../core/routing/reroute.js'
 import type { Source } from '../../core/session/bookmark.js'

@@ -5,7 +5,7 @@
  * primary at once, in its order, and exactly once. Without a living session on the primary, nothing is served: an
  * operator locks a user out there.
  */
-import type { Node } from '../../core/cluster/node.js'
+import type { Node } from '../../core/node/node.js'
 import { CHECK_WAIT_MS } from '../../engines/postgres/statement/catalog-classifier.js'
 import type { ServerConnection } from '../backend/server-connection.js'
 import { Step } from '../backend/step.js'

@@ -1,6 +1,7 @@
 /** The connections of one client: one to the primary, and one to each replica that has served it. */
-import type { Node } from '../../core/cluster/node.js'
+
 import type { Use } from '../../core/execution/in-flight.js'
+import type { Node } from '../../core/node/node.js'
 import type { Source } from '../../core/session/bookmark.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
 import type { Context } from '../backend/context.js'

@@ -3,8 +3,8 @@
  * `testEngine` can test the engine.
  */
 
+import type { Executor } from '../../core/database/executor.js'
 import type { Engine, EngineNode, Lease, NodeSpec } from '../../core/execution/engine.js'
-import type { Executor } from '../../core/execution/executor.js'
 import type { Ladder } from '../../core/routing/ladder.js'
 import type { Session } from '../../core/session/session.js'
 import type { Clock } from '../../core/support/clock.js'

@@ -2,7 +2,7 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import type { Socket } from 'node:net'
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
-import { SILENT_AFTER } from '../../../src/core/cluster/choose-primary.js'
+import { SILENT_AFTER } from '../../../src/core/failover/choose-primary.js'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, portOf, until, withPort } from '../../support/database.js'

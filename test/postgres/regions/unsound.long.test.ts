@@ -36,7 +36,7 @@ const UNSOUND = {
   latestEndLsn: [TABLE, SOUND, positionsOf('latest_end_lsn', "pg_stat_subscription ON roname = 'pg_' || subid")],
   withoutFirstRow: [TABLE, ` HAVING min(position) = '\${FIRST}'`, ''],
   unfencedWrite: [
-    'core/execution/executor.js',
+    'core/database/executor.js',
     'return this.#whenReady(session, options.signal, () => this.#writes.write(scope, options, send), options.isRead !== true)',
     'return this.#writes.write(scope, options, send)',
   ],

@@ -1,5 +1,5 @@
 /** Finds what endangers the guarantee on a MySQL or MariaDB server. Pure functions of the servers' answers. */
-import type { ShownEntry } from '../../../core/in-sync/entry.js'
+import type { ShownEntry } from '../../../core/commit-wait/entry.js'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/admin/admin.js'
 import { longLag, otherBounds, secondWriter, silent, unusable } from '../../sql/admin/findings.js'
 import { describeFilter, type Filter, privilegesForFilters } from '../server/filters.js'

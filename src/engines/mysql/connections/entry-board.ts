@@ -1,5 +1,5 @@
 /** Keeps this process's entry of commit wait on its connection for position queries. */
-import type { EntryBoard } from '../../../core/in-sync/entry.js'
+import type { EntryBoard } from '../../../core/commit-wait/entry.js'
 import { shownEntries, showText, takeSlot } from '../server/entries.js'
 import type { Ask } from '../server/questions.js'
 import type { MysqlNode } from './mysql-node.js'

@@ -14,7 +14,7 @@
  * still replicates from it, and they are asked again before each use of a connection (`MysqlNode.acquired`).
  */
 import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { Node } from '../../../core/cluster/node.js'
+import type { Node } from '../../../core/node/node.js'
 import type { Observation, Role } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { isServerError } from '../driver/driver-errors.js'

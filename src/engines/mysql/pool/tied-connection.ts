@@ -1,6 +1,6 @@
 /** Sends the statements of a checked-out connection on the server's connection that it keeps. */
-import type { Transaction } from '../../../core/execution/transaction.js'
-import type { StepAnswer, TransactionLink } from '../../../core/execution/transaction-steps.js'
+import type { Transaction } from '../../../core/transaction/transaction.js'
+import type { StepAnswer, TransactionLink } from '../../../core/transaction/transaction-steps.js'
 import { Interrupt } from '../../sql/interrupt.js'
 import { type ClientStatement, SqlTiedConnection } from '../../sql/tied-connection.js'
 import type { Lease } from '../connections/lease.js'

@@ -1,11 +1,12 @@
 /** Sends single statements to MySQL, on the connections that the executor chooses. */
-import type { Node } from '../../../core/cluster/node.js'
+
 import type { ReadScope, Scope } from '../../../core/execution/execution-context.js'
-import type { OwnValue } from '../../../core/execution/own-values.js'
-import type { ReadAnswer, ReadForm } from '../../../core/execution/read-form.js'
-import type { SendRead } from '../../../core/execution/reads.js'
-import type { Sent } from '../../../core/execution/sent.js'
-import type { WriteOptions, WritePlan } from '../../../core/execution/writes.js'
+import type { Node } from '../../../core/node/node.js'
+import type { OwnValue } from '../../../core/read/own-values.js'
+import type { ReadAnswer, ReadForm } from '../../../core/read/read-form.js'
+import type { SendRead } from '../../../core/read/reads.js'
+import type { Sent } from '../../../core/write/sent.js'
+import type { WriteOptions, WritePlan } from '../../../core/write/writes.js'
 import type { Classifier as SqlClassifier } from '../../sql/classified.js'
 import { Interrupt } from '../../sql/interrupt.js'
 import type { QueryOptions } from '../../sql/query-options.js'

@@ -1,7 +1,7 @@
 /** Runs the statements of the token store. */
 import { createHash } from 'node:crypto'
-import type { Node } from '../../../core/cluster/node.js'
-import type { Executor } from '../../../core/execution/executor.js'
+import type { Executor } from '../../../core/database/executor.js'
+import type { Node } from '../../../core/node/node.js'
 import { onPrimaryForStore } from '../../sql/store-connection.js'
 import type { PrimaryQuery } from '../../sql/table-token-store.js'
 import type { Lease } from '../connections/lease.js'

@@ -1,5 +1,5 @@
 import type pg from 'pg'
-import type { ShownEntry } from '../../../core/in-sync/entry.js'
+import type { ShownEntry } from '../../../core/commit-wait/entry.js'
 import { describeError } from '../../../core/support/describe-error.js'
 import type { PostgresNodeSpec } from '../config.js'
 import type { Driver } from '../driver/driver.js'

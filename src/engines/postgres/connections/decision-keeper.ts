@@ -11,7 +11,7 @@
  */
 import type pg from 'pg'
 import type { Cluster, Decision } from '../../../core/cluster/cluster.js'
-import type { Node } from '../../../core/cluster/node.js'
+import type { Node } from '../../../core/node/node.js'
 import { parseLineage } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import type { Driver } from '../driver/driver.js'

@@ -10,8 +10,8 @@
  */
 import type pg from 'pg'
 import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { Node } from '../../../core/cluster/node.js'
-import type { NodeViews } from '../../../core/cluster/node-view.js'
+import type { Node } from '../../../core/node/node.js'
+import type { NodeViews } from '../../../core/node/node-view.js'
 import { codeOf } from '../driver/driver-errors.js'
 import { ServerReplacedError } from '../server/answerer.js'
 import { ConnectionView } from '../server/connection-view.js'

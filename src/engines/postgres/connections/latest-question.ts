@@ -1,6 +1,6 @@
 /**
  * The question behind the guarantee `latest`: where does the primary's log end, and which transactions have ended?
- * `core/execution/latest-questions.ts` says how the answers are used.
+ * `core/latest/position-queries.ts` says how the answers are used.
  *
  * **The order matters.** A statement takes its snapshot before it runs. So the position is read after the snapshot, and
  * includes the commit record of every transaction that the snapshot shows as ended. And a transaction leaves the

@@ -4,7 +4,7 @@
  */
 import type pg from 'pg'
 import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { Node } from '../../../core/cluster/node.js'
+import type { Node } from '../../../core/node/node.js'
 import type { Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import type { PostgresNodeSpec } from '../config.js'

@@ -4,7 +4,7 @@
  * asked for each name when a read first uses it. `settings-watch.ts` keeps their answers up to date.
  */
 import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { Node } from '../../../core/cluster/node.js'
+import type { Node } from '../../../core/node/node.js'
 import { isSameValue } from '../server/settings-sample.js'
 import type { SettingsCheck, SettingsObstacle } from '../statement/catalog-classifier.js'
 import type { SettingsWatch } from './settings-watch.js'

@@ -7,7 +7,7 @@
  * 3. A sign of life without a position, while all connections of the pool are busy.
  */
 import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { Node } from '../../../core/cluster/node.js'
+import type { Node } from '../../../core/node/node.js'
 import type { Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { ConfigurationError } from '../../../core/support/errors.js'

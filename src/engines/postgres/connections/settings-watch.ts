@@ -18,8 +18,8 @@
  *   too. Otherwise a client could read as one tenant on a new connection, and write as another on an old one.
  */
 import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { Node } from '../../../core/cluster/node.js'
-import type { NodeViews } from '../../../core/cluster/node-view.js'
+import type { Node } from '../../../core/node/node.js'
+import type { NodeViews } from '../../../core/node/node-view.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { byDeadline } from '../driver/dialer.js'

@@ -1,6 +1,6 @@
 /**
  * Reads from the primary's log which tables each transaction has changed, for the option `latestByTable`.
- * `core/execution/table-marks.ts` decides what follows from that.
+ * `core/latest/table-marks.ts` decides what follows from that.
  *
  * **The danger is a change of the schema**, by anybody. After it a file may belong to another table, and a view may read
  * other tables. A read would then wait for the wrong marks. So such a commit is reported as `isSchemaChanged`, and both
@@ -14,7 +14,7 @@
  *   log has been read again, up to the moment of the look-up.
  */
 import type { LogAnswer, LogRequest } from '../../../core/execution/engine.js'
-import type { LogRecord } from '../../../core/execution/table-marks.js'
+import type { LogRecord } from '../../../core/execution/log-part.js'
 import type { Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { endOfLastRecord, formatLsn, parseLsn } from '../server/lsn.js'

@@ -1,7 +1,7 @@
 /** Sends the statements of a checked-out client on the connection that it keeps. */
 import type pg from 'pg'
-import type { Transaction } from '../../../core/execution/transaction.js'
-import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../../core/execution/transaction-steps.js'
+import type { Transaction } from '../../../core/transaction/transaction.js'
+import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../../core/transaction/transaction-steps.js'
 import { type ClientStatement, type Effect, SqlTiedConnection } from '../../sql/tied-connection.js'
 import type { Lease } from '../connections/lease.js'
 import type { PooledRow } from '../connections/pooler.js'

@@ -3,7 +3,7 @@
  * But it must run with the client's settings, and the client must be able to cancel it.
  */
 import { setImmediate } from 'node:timers/promises'
-import type { Node } from '../../../core/cluster/node.js'
+import type { Node } from '../../../core/node/node.js'
 import { Reroute } from '../../../core/routing/reroute.js'
 import type { QueryOptions } from '../../sql/query-options.js'
 import { type Lease, PooledLease } from '../connections/lease.js'

@@ -5,8 +5,9 @@
  * delayed, a read waits there for the whole delay, while other servers have long been free. No error ever comes. So
  * Tidemark asks a replica that is behind, and has reads in progress, which of them wait for a lock.
  */
-import type { Node } from '../../../core/cluster/node.js'
-import type { Executor } from '../../../core/execution/executor.js'
+
+import type { Executor } from '../../../core/database/executor.js'
+import type { Node } from '../../../core/node/node.js'
 import type { Lease } from '../connections/lease.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
 import { BlockedReadError } from '../driver/driver-errors.js'

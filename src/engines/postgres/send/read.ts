@@ -1,6 +1,6 @@
 /** Sends one read that holds no connection afterwards, with the position queries that its form needs. */
 import type pg from 'pg'
-import type { ReadAnswer, ReadForm } from '../../../core/execution/read-form.js'
+import type { ReadAnswer, ReadForm } from '../../../core/read/read-form.js'
 import type { PooledRow } from '../connections/pooler.js'
 import type { QueryInput } from '../driver/driver.js'
 import type { Reply } from '../driver/steps.js'

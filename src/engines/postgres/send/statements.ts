@@ -1,12 +1,12 @@
 /** Sends single statements to PostgreSQL, on the connections that the executor chooses. */
 import type pg from 'pg'
-import type { Node } from '../../../core/cluster/node.js'
 import type { NodeLease, ReadScope, Scope } from '../../../core/execution/execution-context.js'
-import type { ReadAnswer, ReadForm } from '../../../core/execution/read-form.js'
-import type { SendRead } from '../../../core/execution/reads.js'
-import type { Sent } from '../../../core/execution/sent.js'
-import type { WriteOptions, WritePlan } from '../../../core/execution/writes.js'
+import type { Node } from '../../../core/node/node.js'
+import type { ReadAnswer, ReadForm } from '../../../core/read/read-form.js'
+import type { SendRead } from '../../../core/read/reads.js'
 import { COMMITTED } from '../../../core/routing/write-policy.js'
+import type { Sent } from '../../../core/write/sent.js'
+import type { WriteOptions, WritePlan } from '../../../core/write/writes.js'
 import {
   NO_OPTIONS,
   type PendingStatement,

@@ -1,6 +1,7 @@
 /** Decides whether a statement waits until its names have been looked up. Normally the primary serves it meanwhile. */
+
+import type { Executor } from '../../../core/database/executor.js'
 import { allowsOtherRegion, type Scope } from '../../../core/execution/execution-context.js'
-import type { Executor } from '../../../core/execution/executor.js'
 import { COMMITTED } from '../../../core/routing/write-policy.js'
 import type { QueryOptions } from '../../sql/query-options.js'
 import type { Statement } from '../statement/index.js'

@@ -1,5 +1,5 @@
-/** The database, the search path and the settings of a connection. `core/cluster/node-view.ts` says why they are compared. */
-import type { NodeView } from '../../../core/cluster/node-view.js'
+/** The database, the search path and the settings of a connection. `core/node/node-view.ts` says why they are compared. */
+import type { NodeView } from '../../../core/node/node-view.js'
 import { differencesOf, type SettingsSample } from './settings-sample.js'
 
 /** The settings to warn of where no `SettingsSample` is taken. */

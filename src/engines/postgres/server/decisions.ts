@@ -1,10 +1,10 @@
 /**
- * Reads Tidemark's decisions on which server is the primary (`core/cluster/succession.ts`). `store-decision.ts` writes
+ * Reads Tidemark's decisions on which server is the primary (`core/failover/succession.ts`). `store-decision.ts` writes
  * them.
  *
  * A decision is a *note*: a setting of the deciding role for the database `template0`, which takes no connections. So
  * the setting never takes effect. `tidemark-decision 3 2.001` says that the newest decision is 3, and that timeline 2
- * has the new number 2.001 (`core/cluster/claims.ts`).
+ * has the new number 2.001 (`core/failover/claims.ts`).
  *
  * **Why there.** Every role may write its own settings, and may read those of all roles. Physical replication copies
  * them, and logical replication does not. No dump includes `template0`, and `DROP ROLE` removes a role's settings. A

@@ -1,7 +1,7 @@
 /** Tells the operator of replicas whose user or settings may give a read another answer than the primary's. */
 import type { Cluster } from '../../../core/cluster/cluster.js'
-import type { Node } from '../../../core/cluster/node.js'
-import type { NodeView } from '../../../core/cluster/node-view.js'
+import type { Node } from '../../../core/node/node.js'
+import type { NodeView } from '../../../core/node/node-view.js'
 import { ConnectionView } from './connection-view.js'
 
 /**

@@ -5,7 +5,7 @@
  * runs on the connection for look-ups. Every read that lacks certainty asks for a check. So without a pause after a
  * failure, a slow catalog would keep a backend busy for ever.
  */
-import type { Node } from '../../../core/cluster/node.js'
+import type { Node } from '../../../core/node/node.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { describeError } from '../../../core/support/describe-error.js'
 import { stopwatch } from '../../../core/support/stopwatch.js'

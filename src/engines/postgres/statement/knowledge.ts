@@ -1,5 +1,5 @@
 /** What Tidemark has read of PostgreSQL's catalog, and when that was last found to be true. */
-import type { Node } from '../../../core/cluster/node.js'
+import type { Node } from '../../../core/node/node.js'
 import { Catalog } from './catalog.js'
 import type { AskCatalog } from './catalog-query.js'
 import { type FingerprintRow, fingerprintSelect, SNAPSHOT_QUERY } from './fingerprint-query.js'

@@ -1,5 +1,5 @@
 /** What the entries of commit wait on the primary tell of its replicas. An entry lists replicas, and gives no reasons. */
-import { entryOf, keyOf, type OtherEntry, type ShownEntry, whoSkips } from '../../../core/in-sync/entry.js'
+import { entryOf, keyOf, type OtherEntry, type ShownEntry, whoSkips } from '../../../core/commit-wait/entry.js'
 import type { Problem } from './admin.js'
 
 const isOld = ({ oldServers }: OtherEntry) => oldServers !== undefined

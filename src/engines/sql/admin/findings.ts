@@ -1,5 +1,5 @@
 /** Finds what endangers the guarantee in a cluster of any engine, or makes it expensive. Pure functions of the nodes' answers. */
-import { entryOf, type ShownEntry } from '../../../core/in-sync/entry.js'
+import { entryOf, type ShownEntry } from '../../../core/commit-wait/entry.js'
 import { duration } from '../../../core/support/duration.js'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from './admin.js'
 import { entryProblems, keptOut } from './entry-findings.js'

@@ -1,0 +1,62 @@
+/** The replicas that one write waits for. A key counts only while a node leads to that very server: an address may move. */
+import type { Cluster } from '../cluster/cluster.js'
+import { hasPosition, type Target } from '../cluster/target.js'
+import type { Node } from '../node/node.js'
+import type { Position } from '../position/position.js'
+import type { ReplicaChoice } from './replica-choice.js'
+import type { Duty } from './wait-list.js'
+
+export class AwaitedReplicas implements Target {
+  readonly key: string
+  readonly #duty: Duty
+  readonly #cluster: Cluster
+  readonly #choice: ReplicaChoice
+
+  constructor(duty: Duty, cluster: Cluster, choice: ReplicaChoice) {
+    this.key = `commit-wait ${duty.everyNode} ${duty.waitsFor}`
+    this.#duty = duty
+    this.#cluster = cluster
+    this.#choice = choice
+  }
+
+  get isEmpty(): boolean {
+    return this.#each(node => node === this.#cluster.primary)
+  }
+
+  /** Whether answers of the nodes can prove that all of them have a commit. */
+  get canBeSeen(): boolean {
+    return this.#each(isSeen)
+  }
+
+  /** The names of the configured replicas that the write does not wait for. */
+  get skipped(): string[] {
+    return this.#names(node => !this.includes(node))
+  }
+
+  includes(node: Node): boolean {
+    return this.#duty.everyNode === true || this.#duty.waitsFor.includes(this.#choice.keyOf(node))
+  }
+
+  reached(cluster: Cluster, lineage: string, offset: bigint): boolean {
+    return this.#each(node => hasPosition(node, cluster, lineage, offset))
+  }
+
+  /** The names of the servers that have cost the write the bound. */
+  lacking(position: Position | undefined): string[] {
+    const lacks = (node: Node) =>
+      position?.entries.some(({ lineage, offset }) => !hasPosition(node, this.#cluster, lineage, offset))
+    return this.#names(node => this.includes(node) && (!isSeen(node) || lacks(node) === true))
+  }
+
+  #each(holds: (node: Node) => boolean): boolean {
+    const { nodes } = this.#cluster
+    if (this.#duty.everyNode && !nodes.every(holds)) return false
+    return this.#duty.waitsFor.every(key => nodes.some(node => this.#choice.keyOf(node) === key && holds(node)))
+  }
+
+  #names(isMeant: (node: Node) => boolean): string[] {
+    return this.#cluster.nodes.filter(node => node !== this.#cluster.primary && isMeant(node)).map(({ id }) => id)
+  }
+}
+
+const isSeen = ({ usable, balanced }: Node) => usable && !balanced

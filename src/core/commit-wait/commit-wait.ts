@@ -1,0 +1,131 @@
+/**
+ * Commit wait: a read sees every write that was acknowledged with it, in any process, and the read asks no server.
+ *
+ * 1. **Writers** (this file). A commit is acknowledged when every replica has applied it, or when the bound has passed
+ *    since the commit's answer arrived.
+ * 2. **Readers** (`recent-fences.ts`). A replica may serve if it has applied a position that the primary gave to a query
+ *    that was sent at most the bound ago.
+ *
+ * **Why that is enough.** A read begins after the acknowledgement. If every replica had the commit, any replica will do.
+ * Otherwise the bound has passed since the commit. So the reader's query was sent after the commit, and its position
+ * includes the commit. Each process measures only durations, on its own monotonic clock.
+ *
+ * **Every replica means every replica that some reader may use in this way** (`commit-wait/in-sync.ts`). If this process cannot
+ * see one of them, or sees only one server behind a balanced address, the write waits for the bound.
+ *
+ * **Nothing ends a hold early**: no signal, no full waiting room, no `close()`. The write is committed, and a caller who
+ * heard of it sooner could miss it.
+ */
+
+import type { Target } from '../cluster/target.js'
+import { publish } from '../events/events.js'
+import type { Position } from '../position/position.js'
+import { COMMITTED, type WritePolicy } from '../routing/write-policy.js'
+import type { LastWrite } from '../session/last-write.js'
+import type { Session } from '../session/session.js'
+import { type Moment, momentOf, sleepUntil } from '../support/moment.js'
+import { settleWithin } from '../support/settle-within.js'
+import { AwaitedReplicas } from './awaited-replicas.js'
+import type { CommitWaitContext } from './context.js'
+import { CLOCK_MARGIN } from './entry.js'
+import type { InSync } from './in-sync.js'
+
+/** The name of commit wait among the write policies, in events and metrics. */
+export const COMMIT_WAIT = 'commit-wait'
+
+/** Whether a write with this policy of its own waits. `COMMITTED` skips the wait. */
+export function waitsWith(own: WritePolicy | undefined): boolean {
+  return own !== COMMITTED
+}
+
+export class CommitWait {
+  /** The bound, in milliseconds. */
+  readonly boundMs: number
+  readonly #inSync: InSync
+  readonly #context: CommitWaitContext
+  readonly #latestPosition: () => Promise<Position | undefined>
+  readonly #holds = new Set<Promise<LastWrite>>()
+
+  constructor(inSync: InSync, context: CommitWaitContext, latestPosition: () => Promise<Position | undefined>) {
+    this.boundMs = inSync.boundMs
+    this.#inSync = inSync
+    this.#context = context
+    this.#latestPosition = latestPosition
+  }
+
+  /**
+   * Resolves when a commit may be acknowledged. Call it after the primary's answer has arrived, also if that is an error:
+   * a duplicate key tells of somebody's row. `position` must include the commit. Without it the primary is asked, by a
+   * query that is sent after this call. `undefined`: there is no other server to wait for. Never rejects.
+   *
+   * Without `position`, the commit is in doubt for its `authors`, and the hold's end makes them uncertain again. The server may
+   * finish the commit during the hold, after a parallel read has settled the first doubt.
+   */
+  hold(position?: Position, authors: readonly Session[] = []): Promise<LastWrite> | undefined {
+    const commit = momentOf(this.#context.clock)
+    if (this.#isAlone && this.#inSync.isProven(commit)) return undefined
+    const hold = this.#hold(commit, position).finally(() => {
+      this.#holds.delete(hold)
+      if (position === undefined) for (const author of authors) author.doubt()
+    })
+    this.#holds.add(hold)
+    return hold
+  }
+
+  /** Resolves when all holds that run now have ended. */
+  async ended(): Promise<void> {
+    await Promise.all(this.#holds)
+  }
+
+  get isHolding(): boolean {
+    return this.#holds.size > 0
+  }
+
+  get #isAlone(): boolean {
+    const { nodes, primary } = this.#context.cluster
+    return nodes.length === 1 && nodes[0] === primary && this.#inSync.duty.waitsFor.length === 0
+  }
+
+  async #hold(commit: Moment, captured: Position | undefined): Promise<LastWrite> {
+    const { clock, cluster } = this.#context
+    const inSync = this.#inSync
+    let asked: Promise<Position | undefined> | undefined
+    const ask = () => (asked ??= this.#latestPosition())
+    const deadline = () => commit.at + inSync.boundFor(commit) * (1 + CLOCK_MARGIN)
+    if (!inSync.isProven(commit)) await this.#within(deadline(), ask)
+    // Only a look tells the bounds of the others, so this wait has the look's own time limit.
+    if (!inSync.isProven(commit) && (!inSync.hasTerm || clock.now() < deadline())) await inSync.look()
+
+    const until = deadline()
+    const awaited = new AwaitedReplicas(inSync.duty, cluster, inSync.choice)
+    const usesReplicas = inSync.readsFromReplicas || !awaited.isEmpty
+    if (usesReplicas) void inSync.choice.health.time(() => captured ?? ask())
+    // Asking would only load the servers.
+    const isInVain = !inSync.isProven(commit) || !cluster.writable || !awaited.canBeSeen
+    const position = captured ?? (isInVain || awaited.isEmpty ? undefined : await this.#within(until, ask))
+    const reached = !isInVain && (awaited.isEmpty || (await this.#reaches(awaited, position, until)))
+    if (!reached) await sleepUntil(clock, until)
+    const waitedMs = clock.now() - commit.at
+    if (reached && this.#isAlone) return { position: position?.toString(), policy: undefined, acknowledged: true, waitedMs: 0 }
+    publish('tidemark:acknowledged', () => {
+      const lacking = reached ? [] : awaited.lacking(isInVain ? undefined : position)
+      const skipped = reached && usesReplicas ? awaited.skipped : []
+      return { db: cluster.name, policy: COMMIT_WAIT, reached, waitedMs, lacking, skipped }
+    })
+    return { position: position?.toString(), policy: COMMIT_WAIT, acknowledged: reached, waitedMs }
+  }
+
+  async #within<T>(until: number, work: () => Promise<T>): Promise<T | undefined> {
+    const { clock } = this.#context
+    const answer = await settleWithin(clock, Math.max(0, until - clock.now()), work)
+    return 'value' in answer ? answer.value : undefined
+  }
+
+  /** Whether the replicas are seen with the position before `until`. `false` may come sooner. */
+  async #reaches(replicas: Target, position: Position | undefined, until: number): Promise<boolean> {
+    const { clock, cluster, router } = this.#context
+    if (position === undefined || position.isZero) return false
+    if (position.entries.every(({ lineage, offset }) => replicas.reached(cluster, lineage, offset))) return true
+    return (await router.waitingRoom.waitForAll(position.entries, until - clock.now(), undefined, replicas)) === 'caught-up'
+  }
+}

@@ -1,0 +1,26 @@
+/** What commit wait uses of the rest of the core. */
+import type { Cluster } from '../cluster/cluster.js'
+import type { Monitor } from '../cluster/monitor.js'
+import type { FencePosition } from '../routing/fence.js'
+import type { Router } from '../routing/router.js'
+import type { Ceiling } from '../session/bookmark.js'
+import type { Clock } from '../support/clock.js'
+
+export interface CommitWaitContext {
+  readonly cluster: Cluster
+  readonly router: Pick<Router, 'waitingRoom'>
+  readonly monitor: Monitor
+  readonly clock: Clock
+  readonly commitWaitMs?: number | undefined
+  readonly latestByTable?: boolean | undefined
+}
+
+/** Asks the primary for its position. `latest/position-queries.ts` implements it. */
+export interface PrimaryPositions {
+  /** Gets the answer to the next query that is sent. */
+  readonly upcoming: Ceiling
+  readonly askedAt: number
+  readonly isAsking: boolean
+  onSend: (() => (position: FencePosition, connection: object | undefined) => void) | undefined
+  ask(): Promise<Ceiling['position']>
+}

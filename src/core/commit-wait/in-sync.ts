@@ -1,0 +1,271 @@
+/**
+ * In-sync replicas: writes wait only for them, and only they serve by a recent position (`commit-wait/commit-wait.ts`).
+ *
+ * **The danger.** A writer cannot simply skip a replica that it finds dead or slow: a reader elsewhere may still use it. So
+ * the writer tells the readers first, by way of the primary. A *look* reads the entries of all processes there.
+ *
+ * 1. **Each busy process shows an entry** (`entry.ts`): its bound, and the replicas that its writes wait for.
+ * 2. **A reader admits a replica** (`read-lease.ts`) if a look that was sent at most `LEASE_MS` ago found it in every entry.
+ *    Only positions that are asked for `GRACE_MS` after the admission count. The least bound applies.
+ * 3. **A writer waits** (`wait-list.ts`) for every replica that its entry has named within `LEASE_MS`. It needs a proof that the
+ *    entry still stands: any answer on the entry's connection, to a query that was sent at most `GRACE_MS` before the commit.
+ *
+ * **Why that is enough.** A write has skipped a replica. So an entry without it stood for a whole lease, up to the proof. In
+ * that time each reader has seen the entry, or its lease has ended. A later admission comes after the proof. So each
+ * position that counts for it was asked for after the commit.
+ *
+ * **A new entry has not stood for a lease.** Until then its writer also waits for all servers of its own list, and for those that
+ * the other entries read from, with their bounds. Each process shows its entry before it looks, so of two new ones, one sees
+ * the other. A process that can show no entry stays in this state, and so do all while release 0.2.0 shows one.
+ *
+ * **In another region a process shows no entry.** The argument needs the entries of those that hold writes or admit replicas.
+ * There it does neither: its reads have a token's fence, and it writes only rows of positions, which no such read looks for.
+ *
+ * **Known limit.** A new writer cannot see a reader whose entry has just ended with its connection. That reader's positions
+ * count for one more bound. It can miss the write if it also has a replica or a greater bound that the writer lacks.
+ */
+import type { Node } from '../node/node.js'
+import type { Timer } from '../support/clock.js'
+import { inBackground } from '../support/in-background.js'
+import { isWithin, LONG_AGO, type Moment, momentOf, sleepUntil } from '../support/moment.js'
+import {
+  type Entry,
+  type EntryBoard,
+  EXPIRY_MS,
+  entryOf,
+  GRACE_MS,
+  LEASE_MS,
+  type Look,
+  type OtherEntry,
+  textOf,
+  whoSkips,
+} from './entry.js'
+import { ReadLease } from './read-lease.js'
+import { ReplicaChoice } from './replica-choice.js'
+import type { HealthContext } from './replica-health.js'
+import { Duties, type Duty } from './wait-list.js'
+
+const LOOK_EVERY_MS = LEASE_MS / 2
+
+export interface InSyncContext extends HealthContext {
+  readonly board: Required<EntryBoard<Node>>
+  readonly pollTimeoutMs: number
+  /** May change at any time. */
+  readonly readsFromReplicas: boolean
+}
+
+/** An unbroken series of looks at one incarnation of the primary, on one connection. */
+interface Term {
+  readonly primary: Node
+  readonly incarnation: string
+  readonly connection: object | undefined
+  /** When the last query was sent that has proved the entry. Without an entry: the last look. */
+  proved: Moment
+}
+
+export class InSync {
+  readonly boundMs: number
+  readonly choice: ReplicaChoice
+  readonly lease = new ReadLease()
+  /** The entries of the other processes, by the last look. */
+  others: readonly OtherEntry[] = []
+  /** Set while looks fail. `isLasting`: for longer than a lease, while the primary was usable. */
+  failure: { readonly cause: unknown; readonly since: number; readonly isLasting: boolean } | undefined
+  /** Called after each look. */
+  onLooked: () => void = () => {}
+  readonly #context: InSyncContext
+  readonly #duties: Duties
+  #term: Term | undefined
+  #looking: Promise<void> | undefined
+  #isOutdated = false
+  #isResting = true
+  #timer: Timer | undefined
+
+  constructor(boundMs: number, context: InSyncContext) {
+    this.boundMs = boundMs
+    this.#context = context
+    this.#duties = new Duties(boundMs)
+    this.choice = new ReplicaChoice(boundMs, context)
+    context.cluster.onChange(node => this.#changed(node))
+  }
+
+  get readsFromReplicas(): boolean {
+    return this.#context.readsFromReplicas
+  }
+
+  /** Whether the last look has succeeded, but could show no entry. */
+  get isHidden(): boolean {
+    return this.#term !== undefined && this.#term.connection === undefined
+  }
+
+  /** Whether the last look still counts. */
+  get hasTerm(): boolean {
+    return this.#term !== undefined
+  }
+
+  /** What a write must wait for, if {@link isProven}. */
+  get duty(): Duty {
+    return this.#duties.joined
+  }
+
+  /** Whether {@link duty} is enough for a commit whose answer arrived at this moment. If not, a position query may prove it. */
+  isProven(commit: Moment): boolean {
+    const term = this.#term
+    // A full server may refuse the entry's connection for long. The process then goes on without an entry, and says so.
+    if (term === undefined) return this.failure?.isLasting === true
+    return isWithin(term.connection === undefined ? LEASE_MS : GRACE_MS, term.proved, commit)
+  }
+
+  /** Without a proof, the entry may be gone, and each reader back at its own bound. */
+  boundFor(commit: Moment): number {
+    return Math.max(this.duty.boundMs, ...(this.isProven(commit) ? [] : this.others.map(({ boundMs }) => boundMs)))
+  }
+
+  /** The primary has answered a position query that was `sent` on this connection. */
+  answered(connection: object | undefined, sent: Moment): void {
+    const term = this.#term
+    if (term?.connection === undefined) return
+    if (!this.#continues(term, connection)) {
+      this.#endTerm()
+      void this.look()
+    } else this.#prove(term, sent)
+  }
+
+  /** Begins to look regularly. Settles after the first look. Never rejects. */
+  start(): Promise<void> {
+    this.#isResting = false
+    return this.look()
+  }
+
+  /** Settles when positions count for the replicas that are admitted now. */
+  async admitted(): Promise<void> {
+    const { clock } = this.#context
+    await sleepUntil(clock, this.lease.at(momentOf(clock))?.from ?? clock.now())
+  }
+
+  /** Shows the entry and reads the others, or joins a look that is under way. Never rejects. */
+  look(): Promise<void> {
+    this.#looking ??= inBackground(() => this.#look()).finally(() => {
+      this.#looking = undefined
+      if (this.#isOutdated) void this.look()
+    })
+    return this.#looking
+  }
+
+  /** Withdraws the entry until the next {@link start}. An idle process would keep out each replica that restarts. */
+  rest(): void {
+    if (this.#isResting) return
+    this.#isResting = true
+    this.#isOutdated = true
+    void this.look()
+  }
+
+  /** For a database that closes its connections. */
+  close(): void {
+    this.#isResting = true
+    this.#timer?.cancel()
+    this.#endTerm()
+  }
+
+  #changed(node: Node): void {
+    const { primary, writable } = this.#context.cluster
+    const term = this.#term
+    const isReplaced = term !== undefined && (term.primary !== primary || term.incarnation !== primary.incarnation)
+    if (isReplaced) this.#endTerm()
+    if (!writable) this.failure = undefined
+    if (this.choice.judge(node) || isReplaced) this.#isOutdated = true
+    if (!this.#isResting && writable && (this.#isOutdated || (term ?? this.failure) === undefined)) void this.look()
+  }
+
+  async #look(): Promise<void> {
+    const { board, clock, cluster, pollTimeoutMs } = this.#context
+    const { primary } = cluster
+    const term = this.#term
+    this.#isOutdated = false
+    this.#timer?.cancel()
+    if (this.#isResting) {
+      this.#endTerm()
+      this.failure = undefined
+      if (term?.connection !== undefined) await board.withdraw(term.primary, pollTimeoutMs).catch(() => {})
+      return
+    }
+    this.#timer = clock.setTimer(() => {
+      this.#isOutdated = true
+      void this.look()
+    }, LOOK_EVERY_MS)
+    if (primary?.usable !== true) return
+    // The old connection may have broken although the server is well.
+    if (!(await this.#show(primary)) && term !== undefined && cluster.writable) await this.#show(cluster.primary!)
+    if (!this.#isResting) this.onLooked()
+  }
+
+  async #show(primary: Node): Promise<boolean> {
+    const { board, clock, cluster, pollTimeoutMs } = this.#context
+    const sent = momentOf(clock)
+    // Entries from before an idle time may name incarnations that have ended. Each would cost the writes of a lease the bound.
+    const entry = this.choice.entry(this.hasTerm ? this.others : [])
+    // A new writer trusts what the entry reads from, as soon as it stands.
+    const admitted = [...(this.lease.at(sent)?.incarnations.keys() ?? [])]
+    if (!admitted.every(node => entry.readsFrom.includes(this.choice.keyOf(node)))) this.lease.end()
+    this.#duties.begin(entry)
+    try {
+      const look = await board.show(primary, textOf(entry), Math.max(pollTimeoutMs, LEASE_MS))
+      if (primary !== cluster.primary || look.incarnation !== primary.incarnation) throw new Error('another server has answered')
+      this.#enter(primary, entry, look, sent)
+      return true
+    } catch (cause) {
+      const since = this.failure?.since ?? clock.now()
+      this.failure = { cause, since, isLasting: clock.now() - since > LEASE_MS }
+      this.#endTerm()
+      this.#duties.expire(sent.at)
+      this.#duties.inherit(this.others, clock.now())
+      void this.#readOnly(primary)
+      return false
+    }
+  }
+
+  /** The monitor's connection may still tell what the others read from. */
+  async #readOnly(primary: Node): Promise<void> {
+    const { board, clock, pollTimeoutMs } = this.#context
+    const shown = await board.read(primary, pollTimeoutMs).catch(() => [])
+    if (this.failure !== undefined) this.#duties.inherit(shown.map(entryOf), clock.now())
+  }
+
+  #enter(primary: Node, entry: Entry, { incarnation, connection, others: shown }: Look, sent: Moment): void {
+    const { clock, cluster } = this.#context
+    const now = momentOf(clock)
+    const others = shown.map(entryOf)
+    if (this.#term === undefined || !this.#continues(this.#term, connection)) {
+      this.#endTerm()
+      this.#duties.begin(entry)
+    }
+    const isUnseen = this.#term?.connection === undefined || others.some(({ oldServers }) => oldServers !== undefined)
+    if (isUnseen) this.#duties.inherit(others, now.at)
+    this.#duties.end(now.at, entry)
+    this.#term ??= { primary, incarnation, connection, proved: LONG_AGO }
+    this.#prove(this.#term, sent)
+    this.others = others
+    this.failure = undefined
+
+    const isAdmitted = (key: string) => entry.readsFrom.includes(key) && !whoSkips(others, key, cluster.nodes.length)
+    const admitted = cluster.nodes.filter(node => isAdmitted(this.choice.keyOf(node)))
+    this.lease.renew(admitted, Math.min(this.boundMs, ...others.map(({ boundMs }) => boundMs)), sent, now)
+    if (textOf(this.choice.entry(others)) !== textOf(entry)) this.#isOutdated = true
+  }
+
+  #prove(term: Term, sent: Moment): void {
+    if (sent.at > term.proved.at) term.proved = sent
+    this.#duties.expire(sent.at)
+  }
+
+  /** The writer counts its entry as expired before the primary does. */
+  #continues(term: Term, connection: object | undefined): boolean {
+    return term.connection === connection && isWithin(EXPIRY_MS, term.proved, momentOf(this.#context.clock))
+  }
+
+  #endTerm(): void {
+    this.#term = undefined
+    this.lease.end()
+    this.#duties.end(this.#context.clock.now())
+  }
+}

@@ -1,0 +1,42 @@
+/** The reader's side of `in-sync.ts`: which replicas may serve by a recent position of the primary, and since when. */
+import type { Node } from '../node/node.js'
+import { isWithin, LONG_AGO, type Moment } from '../support/moment.js'
+import { CLOCK_MARGIN, GRACE_MS, LEASE_MS } from './entry.js'
+
+/** Replaced as a whole by every change. A position counts only for the admission under which its query was sent. */
+export interface Admission {
+  /** The admitted replicas, each in one incarnation. */
+  readonly incarnations: ReadonlyMap<Node, string | undefined>
+  /** The least bound of all processes. */
+  readonly boundMs: number
+  /** Only queries that are sent from this time on count. */
+  readonly from: number
+}
+
+export class ReadLease {
+  #admission: Admission | undefined
+  #looked = LONG_AGO
+
+  /** `undefined`: no replica is admitted. Judged when a read arrives, since a timer may be late. */
+  at(now: Moment): Admission | undefined {
+    return isWithin(LEASE_MS, this.#looked, now) ? this.#admission : undefined
+  }
+
+  /** A look that was `sent` has just been answered, and has found these replicas in every entry. */
+  renew(replicas: readonly Node[], boundMs: number, sent: Moment, now: Moment): void {
+    // After a gap, an entry without one of them may have come and gone.
+    const last = this.at(now)
+    this.#looked = sent
+    const isKept = (node: Node) => last!.incarnations.has(node) && last!.incarnations.get(node) === incarnationOf(node)
+    if (last?.boundMs === boundMs && last.incarnations.size === replicas.length && replicas.every(isKept)) return
+    const incarnations = new Map(replicas.map(node => [node, incarnationOf(node)]))
+    const from = now.at + GRACE_MS * (1 + CLOCK_MARGIN)
+    this.#admission = replicas.length === 0 ? undefined : { incarnations, boundMs, from }
+  }
+
+  end(): void {
+    this.#admission = undefined
+  }
+}
+
+const incarnationOf = ({ balanced, incarnation }: Node) => (balanced ? undefined : incarnation)

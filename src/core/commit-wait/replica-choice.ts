@@ -1,0 +1,90 @@
+/**
+ * Chooses the replicas that this process names in its entry. Any choice is safe: a write waits for the whole bound if it
+ * cannot see a named replica (`awaited-replicas.ts`).
+ *
+ * A replica that one entry leaves out is lost to all readers. So an entry names the replicas that *any* process reads from,
+ * unless this process has found fault with one. A process that does not list or reach a replica then pays the bound alone.
+ * Only `readsFrom` is taken over, never `waitsFor`: two entries would keep a dead replica's key alive for each other.
+ */
+import type { Node } from '../node/node.js'
+import { ALL_SERVERS, type Entry, type EntryBoard, keyOf, MAX_SERVERS, type OtherEntry } from './entry.js'
+import { type HealthContext, ReplicaHealth } from './replica-health.js'
+
+/** By then the other processes have given up a dead replica too, and this one has seen their entries. */
+const AGREED_MS = 3_000
+
+export interface ChoiceContext extends HealthContext {
+  readonly board: Pick<EntryBoard<Node>, 'serverOf'>
+  readonly readsFromReplicas: boolean
+}
+
+export class ReplicaChoice {
+  readonly health: ReplicaHealth
+  readonly #boundMs: number
+  readonly #context: ChoiceContext
+  readonly #keys = new WeakMap<Node, { readonly incarnation: string; readonly key: string }>()
+  /** The incarnation of each healthy replica, when it was last judged. */
+  readonly #judged = new WeakMap<Node, string | undefined>()
+
+  constructor(boundMs: number, context: ChoiceContext) {
+    this.#boundMs = boundMs
+    this.#context = context
+    this.health = new ReplicaHealth(boundMs, context)
+  }
+
+  /** The key of the server that has last answered at this node. Empty if none has. */
+  keyOf(node: Node): string {
+    const { balanced, incarnation } = node
+    if (balanced || incarnation === undefined) return balanced ? ALL_SERVERS : ''
+    if (this.#keys.get(node)?.incarnation !== incarnation)
+      this.#keys.set(node, { incarnation, key: keyOf(this.#context.board.serverOf?.(incarnation) ?? incarnation) })
+    return this.#keys.get(node)!.key
+  }
+
+  /** Call it whenever the node has answered, failed or left. Returns whether it is time for another look. */
+  judge(node: Node): boolean {
+    this.health.judge(node)
+    const before = this.#judged.get(node)
+    this.#judged.set(node, this.#isHealthy(node) ? (node.balanced ? ALL_SERVERS : node.incarnation) : undefined)
+    return this.#judged.get(node) !== before
+  }
+
+  entry(others: readonly OtherEntry[]): Entry {
+    const { cluster, readsFromReplicas } = this.#context
+    const healthy = this.#keysOf(cluster.nodes.filter(node => this.#isHealthy(node)))
+    const faulty = this.#keysOf(cluster.nodes.filter(node => this.#isFaulty(node)))
+    const read = readsFromReplicas ? healthy : []
+    const taken = others.flatMap(keysReadBy).filter(key => healthy.includes(key) || !faulty.includes(key))
+    // Sorted, so that all processes keep the same ones if there are too many.
+    const waitsFor = [...new Set([...read, ...taken])].sort().slice(0, MAX_SERVERS)
+    return { boundMs: this.#boundMs, waitsFor, readsFrom: waitsFor.filter(key => read.includes(key)) }
+  }
+
+  /** Whether only this process cannot use the replica. It then pays the bound, and the others keep their replica. */
+  isCutOff(node: Node, others: readonly OtherEntry[]): boolean {
+    return !node.usable && this.entry(others).waitsFor.includes(this.keyOf(node))
+  }
+
+  /** A process that reads from a replica which this one does not list, or has not reached in its present incarnation. */
+  readerOfUnknown(others: readonly OtherEntry[]): OtherEntry | undefined {
+    const known = this.#keysOf(this.#context.cluster.nodes)
+    return others.find(other => keysReadBy(other).some(key => !known.includes(key)))
+  }
+
+  #keysOf(nodes: readonly Node[]): string[] {
+    return nodes.map(node => this.keyOf(node))
+  }
+
+  /** Lag counts whatever the others read from: a process that does not write times no commits. */
+  #isFaulty(node: Node): boolean {
+    const trouble = this.health.troubleOf(node)
+    return trouble !== undefined && (trouble.reason === 'lagging' || this.#context.clock.now() - trouble.since < AGREED_MS)
+  }
+
+  #isHealthy(node: Node): boolean {
+    return node.usable && (node.role === 'replica' || node.balanced) && this.health.troubleOf(node) === undefined
+  }
+}
+
+/** None for an entry that is not understood. It keeps every replica out, so waiting would help no reader. */
+const keysReadBy = ({ readsFrom, waitsFor }: Entry) => readsFrom.filter(key => waitsFor.includes(key))

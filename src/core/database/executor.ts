@@ -1,0 +1,355 @@
+/** Runs every read, write and transaction on a cluster, whatever the engine. */
+
+import type { Cluster } from '../cluster/cluster.js'
+import type { Callers } from '../commit-wait/callers.js'
+import { CommitWait } from '../commit-wait/commit-wait.js'
+import type { RerouteReason } from '../events/events.js'
+import type { Served } from '../events/outcome.js'
+import type { EngineNode, Lease } from '../execution/engine.js'
+import { type ExecutionContext, type NodeLease, type ReadScope, type Scope, tokenlessOf } from '../execution/execution-context.js'
+import { Fences } from '../execution/fences.js'
+import { InFlight } from '../execution/in-flight.js'
+import { LogFlusher } from '../execution/log-flusher.js'
+import { PrimaryAccess } from '../execution/primary-access.js'
+import { checkArrived, PrimaryReplaced } from '../execution/primary-replaced.js'
+import { Admission } from '../fairness/admission.js'
+import { LatestFences } from '../latest/latest-fences.js'
+import type { Node } from '../node/node.js'
+import type { Position } from '../position/position.js'
+import { keepWritten } from '../read/own-values.js'
+import { readWithPrecaution } from '../read/precautions.js'
+import type { ReadOptions, RouteOptions } from '../read/read-options.js'
+import type { Reading } from '../read/reading.js'
+import { type ReadAttempt, Reads, type SendRead } from '../read/reads.js'
+import type { OtherRegion } from '../regions/regions.js'
+import type { Ladder } from '../routing/ladder.js'
+import { Reroute } from '../routing/reroute.js'
+import type { WritePolicy } from '../routing/write-policy.js'
+import type { LastWrite } from '../session/last-write.js'
+import type { Session } from '../session/session.js'
+import type { Clock } from '../support/clock.js'
+import { untilAborted } from '../support/until-aborted.js'
+import { allWrites, isTokenless } from '../token/history.js'
+import type { ScopeId } from '../token/scope.js'
+import { Transaction } from '../transaction/transaction.js'
+import type { TransactionLink } from '../transaction/transaction-steps.js'
+import { Commits, type SentCommit } from '../write/commits.js'
+import { type SendWrite, type WriteOptions, Writes } from '../write/writes.js'
+
+export interface BeginOptions extends RouteOptions {
+  /** The transaction only reads, so any node that has the session's writes may run it. Default false. */
+  readonly readOnly?: boolean | undefined
+}
+
+export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineNode<L>> {
+  readonly context: ExecutionContext<L, N>
+  /**
+   * Knows all connections in use, and cuts those to the old primary when another server becomes the primary. A caller
+   * that keeps a connection for several statements must register it here, as {@link begin} does.
+   */
+  readonly inFlight: InFlight<L>
+  /** Holds the answers to commits. `undefined`: commit wait is not configured. */
+  readonly commitWait: CommitWait | undefined
+  /** @internal Keeps each caller's reads from going backwards. */
+  readonly callers: Callers
+  readonly #admission: Admission
+  readonly #fences: Fences<L, N>
+  readonly #latest: LatestFences<L, N>
+  readonly #primary: PrimaryAccess<L, N>
+  readonly #commits: Commits<L, N>
+  readonly #reads: Reads<L, N>
+  readonly #writes: Writes<L, N>
+
+  constructor(context: ExecutionContext<L, N>) {
+    this.context = context
+    this.inFlight = new InFlight(context.cluster, (node, lease, reason) => context.nodes.get(node)?.cut(lease, reason))
+    this.#admission = new Admission(context)
+    this.#primary = new PrimaryAccess(context, this.inFlight)
+    this.#fences = new Fences(context, this.#primary)
+    this.#latest = new LatestFences(context, this.#fences)
+    const { inSync } = context
+    this.commitWait = inSync && new CommitWait(inSync, context, () => this.latestPosition())
+    this.callers = this.#latest.callers
+    this.#commits = new Commits(context)
+    this.#reads = new Reads({ context, fences: this.#fences, latest: this.#latest, inFlight: this.inFlight })
+    context.router.waitingRoom.onWanted = new LogFlusher(context).want
+    this.#writes = new Writes(context, this.#fences, this.#primary, this.inFlight, this.#commits, this.commitWait, this.callers)
+  }
+
+  get clock(): Clock {
+    return this.context.clock
+  }
+
+  get cluster(): Cluster {
+    return this.context.cluster
+  }
+
+  /** The database's ladder. */
+  get ladder(): Ladder {
+    return this.context.ladder
+  }
+
+  /** The database's write policy. */
+  get writePolicy(): WritePolicy | undefined {
+    return this.context.writePolicy
+  }
+
+  /** Whether other regions take writes, too. */
+  get hasRegions(): boolean {
+    return this.context.regions !== undefined
+  }
+
+  /** The engine's access to a node of the cluster. */
+  targetOf(node: Node): N {
+    return this.context.nodes.get(node)!
+  }
+
+  /** The other regions that have writes of the session which have not arrived here. `undefined` with one region. */
+  elsewhere(session: Session): readonly OtherRegion[] | undefined {
+    return this.context.regions?.elsewhere(session)
+  }
+
+  /** See `Engine.rerouteReasonOf`. */
+  rerouteReasonOf(error: unknown, onReplica: boolean): RerouteReason | undefined {
+    return this.context.engine.rerouteReasonOf(error, onReplica)
+  }
+
+  /** Writes a line to the operator's log. */
+  warn(message: string): void {
+    this.context.warn(message)
+  }
+
+  /** Keeps rows in the session cache, until a replica has applied all that the session has written so far. */
+  keepWritten(session: Session, key: string, rows: readonly Record<string, unknown>[]): void {
+    const { author, here } = session
+    keepWritten({ author, key }, rows, here.uncertain ? undefined : allWrites(here), this.context)
+  }
+
+  /**
+   * Runs one read. `scope` is the session that reads, or the guarantee of a read without a session. The ladder chooses
+   * the node, and `send` sends the read there. Rejects with the error of `send`, the signal's reason or `LostWriteError`.
+   * If no rung serves, it rejects with `NotServedError` or `NotReadyError`.
+   */
+  read<R>(scope: ReadScope, options: ReadOptions<R>, send: SendRead<L, R>, hasWaited = false): Promise<R> {
+    const session = typeof scope === 'object' ? scope : undefined
+    if (session !== undefined && !this.#admission.admitsAtOnce(session))
+      return this.#admission.admit(session, options.signal, () => this.read(scope, options, send))
+    if (!hasWaited && !this.#isReady(session, true)) {
+      return this.#whenReady(session, options.signal, () => this.read(scope, options, send, true))
+    }
+    if (!session?.exceedsAsked || options.guarantee !== undefined) return this.#readNow(scope, options, send)
+    return readWithPrecaution(session, options, this.ladder, own => this.#readNow(scope, own, send))
+  }
+
+  #readNow<R>(scope: ReadScope, options: ReadOptions<R>, send: SendRead<L, R>): Promise<R> {
+    const session = typeof scope === 'object' ? scope : undefined
+    // No value in the session cache is known to show the commits of others.
+    const tokenless = tokenlessOf(scope, options)
+    if (tokenless !== undefined) return this.#reads.read({ session, options, send, tokenless })
+    if (session === undefined || options.own === undefined) return this.#reads.read({ session, options, send })
+    return this.#reads.readOwn(session, options.own, options, send)
+  }
+
+  /** @internal As {@link read}, for an engine that calls the two halves itself. Returns a promise only if the read must wait. */
+  startRead(scope: ReadScope, options: RouteOptions): Reading<L, N> | Promise<Reading<L, N>> {
+    const session = typeof scope === 'object' ? scope : undefined
+    const read = { session, options, tokenless: tokenlessOf(scope, options) }
+    const isAdmitted = session === undefined || this.#admission.admitsAtOnce(session)
+    if (isAdmitted && this.#isReady(session, true)) return this.#reads.start(read)
+    return this.#whenReady(session, options.signal, async () => this.#reads.start(read))
+  }
+
+  /**
+   * Runs one write, or any other statement that must run on the primary. `send` is called only once for a write.
+   * Rejects with the error of `send`, the signal's reason, or `NotAppliedError` (the write policy was not met in time).
+   * `NoPrimaryError`, `LostWriteError` and `NotArrivedError` mean that the write was not sent.
+   */
+  write<R>(scope: Scope, options: WriteOptions<R, L>, send: SendWrite<L, R>): Promise<R> {
+    const session = typeof scope === 'object' ? scope : undefined
+    if (session !== undefined && !this.#admission.admitsAtOnce(session))
+      return this.#admission.admit(session, options.signal, () => this.write(scope, options, send))
+    if (session?.writeError !== undefined && options.isRead !== true) return Promise.reject(session.writeError)
+    if (this.#isReady(session)) return this.#writes.write(scope, options, send)
+    return this.#whenReady(session, options.signal, () => this.#writes.write(scope, options, send), options.isRead !== true)
+  }
+
+  /**
+   * Takes a connection for several statements, and sends nothing yet. With `readOnly`, the ladder chooses the node, and
+   * this rejects as {@link read} does. Otherwise it is the primary, and this rejects as {@link acquirePrimary} does.
+   */
+  async begin<K extends L>(scope: Scope, options: BeginOptions, link: TransactionLink<L, K>): Promise<Transaction<L, K>> {
+    const session = typeof scope === 'object' ? scope : undefined
+    if (!options.readOnly || scope === 'primary') {
+      return new Transaction(this, link, await this.acquirePrimary(options.signal, session))
+    }
+    const { result, outcome } = await this.#route(scope, options, true, async (lease, node, fence) => {
+      // With several servers behind one address, the server's position would have to be checked inside the transaction.
+      // That is too late: the snapshot has been taken by then.
+      if (node.balanced && (fence.kind === 'at' || session?.guarantee === 'monotonic-reads')) {
+        lease.release()
+        throw new Reroute('not-caught-up')
+      }
+      return new Transaction(this, link, { lease, node })
+    })
+    result.reads.routed(outcome)
+    result.bookmark = options.bookmark ?? session?.bookmark
+    result.needsLatest = isTokenless(outcome.guarantee) && !result.onPrimary
+    result.isRecentEnough = outcome.guarantee === 'commit-wait'
+    return result
+  }
+
+  /** Runs a read-only transaction. Chooses the node; `attempt` sends the reads, and must release the connection. */
+  route<R>(scope: ReadScope, options: RouteOptions, attempt: ReadAttempt<L, R>): Promise<Served<R>> {
+    return this.#route(scope, options, false, attempt)
+  }
+
+  #route<R>(scope: ReadScope, options: RouteOptions, isUncounted: boolean, attempt: ReadAttempt<L, R>): Promise<Served<R>> {
+    const session = typeof scope === 'object' ? scope : undefined
+    const read = (own: RouteOptions) =>
+      this.#reads.readServed({
+        session,
+        options: own,
+        attempt,
+        isTransaction: true,
+        isUncounted,
+        tokenless: tokenlessOf(scope, own),
+      })
+    return this.#whenReady(session, options.signal, () =>
+      session?.exceedsAsked && options.guarantee === undefined
+        ? readWithPrecaution(session, options, this.ladder, read)
+        : read(options),
+    )
+  }
+
+  /**
+   * Waits for a connection to the primary, for a transaction. Rejects with the driver's error, `NoPrimaryError`,
+   * `LostWriteError` or `NotArrivedError`.
+   */
+  acquirePrimary(signal?: AbortSignal, session?: Session): Promise<NodeLease<L>> {
+    if (session?.writeError !== undefined) return Promise.reject(session.writeError)
+    return this.#whenReady(session, signal, async () => checkArrived(session, await this.#primary.acquire(signal, session)), true)
+  }
+
+  /**
+   * Waits for the session's writes from other regions, before a statement on a connection that the caller has kept. The
+   * session may have learned of such writes since {@link acquirePrimary}, or may be another session. Returns `undefined`
+   * with one region. With `mayWrite`, it may reject with `LostWriteError` or `NotArrivedError`.
+   */
+  waitForOtherRegions(session: Session, mayWrite: boolean, signal: AbortSignal | undefined): Promise<void> | undefined {
+    return this.context.regions && this.#whenReady(session, signal, async () => {}, mayWrite)
+  }
+
+  /** Records a transaction's commit in its session: see {@link Commits.entered}. */
+  entered(
+    session: Session | undefined,
+    position: Position | undefined,
+    scopes: readonly ScopeId[] | undefined,
+    commit: SentCommit,
+  ): Promise<void> | undefined {
+    return this.#commits.entered(session, position, scopes, commit)
+  }
+
+  /** Makes the caller of a committed transaction wait until the write policy is met: see {@link Commits.acknowledged}. */
+  acknowledged(
+    sessions: Iterable<Session>,
+    position: Position | undefined,
+    policy: WritePolicy | undefined,
+    signal: AbortSignal | undefined,
+    held?: Promise<LastWrite>,
+  ): Promise<void> | undefined {
+    return this.#commits.acknowledged(sessions, position, policy, signal, held)
+  }
+
+  /**
+   * Whether Tidemark knows a position that includes everything that the session's reads must see. `false`: the position
+   * of a write is not known, a write may be lost, or it has not arrived from another region. Never rejects.
+   */
+  isCertain(session: Session): Promise<boolean> {
+    return this.#whenReady(session, undefined, () => this.#fences.isCertain(session))
+  }
+
+  /** After a failover, converts `position` to the new primary's log, without writes that may be lost. Never rejects. */
+  keptOf(position: Position): Promise<Position> {
+    return this.#whenReady(undefined, undefined, () => this.#fences.keptOf(position))
+  }
+
+  /** Whether a statement is running, or a read waits for the primary's position. */
+  get isBusy(): boolean {
+    return this.inFlight.size > 0 || this.#latest.isAsking
+  }
+
+  /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
+  latestPosition(): Promise<Position | undefined> {
+    return this.#whenReady(undefined, undefined, () => this.#latest.position())
+  }
+
+  /**
+   * Waits up to `budgetMs` until the replica behind `lease` has every commit that was acknowledged before this call.
+   * Resolves to whether it has. For a read on a connection that the caller has kept. Rejects only when `signal` aborts.
+   * With a budget of 0, the replica is asked once for its position.
+   * `isRecentEnough`: the read has commit wait, so only the writes that were acknowledged with it count.
+   * `isPinned`: no other server can serve the read, so it also waits for a silent primary.
+   */
+  reachesLatest(
+    node: Node,
+    lease: L,
+    budgetMs: number,
+    signal?: AbortSignal,
+    isRecentEnough = false,
+    isPinned = false,
+  ): Promise<boolean> {
+    const askPatiently = isPinned ? () => this.#primary.position(signal) : undefined
+    return this.#whenReady(undefined, signal, () =>
+      this.#latest.reaches(node, lease, budgetMs, signal, isRecentEnough, askPatiently),
+    )
+  }
+
+  /** Lets sessions that wait behind a flood go on. Await it before the pools are closed. `undefined`: none waits. */
+  admitAll(): Promise<void> | undefined {
+    return this.#admission.admitAll()
+  }
+
+  /** Whether a request may start at once. It then skips {@link #whenReady}, which would create a function for it. */
+  #isReady(session: Session | undefined, isRead = false): boolean {
+    const { regions, watched } = this.context
+    if (watched() !== undefined) return false
+    return session === undefined || regions === undefined || (isRead && !regions.mustWait(session))
+  }
+
+  /**
+   * Runs `work` as soon as the request may start. Normally that is at once. In three cases the request waits first:
+   *
+   * - The process was idle: until all servers have been asked for their state (`database/watch.ts`).
+   * - The session's caller floods this process: until it is his turn (`fairness/admission.ts`).
+   * - The session has written in another region: until the write has arrived here, or a time limit ends
+   *   (`regions/regions.ts`).
+   *
+   * `mayWrite`: `work` may write. Then an error or `session.lastWrite` tells the caller if the earlier write has not
+   * arrived. For a read, the outcome tells.
+   */
+  #whenReady<T>(
+    session: Session | undefined,
+    signal: AbortSignal | undefined,
+    work: () => Promise<T>,
+    mayWrite = false,
+  ): Promise<T> {
+    const { regions } = this.context
+    const anew = () => this.#whenReady(session, signal, work, mayWrite)
+    if (session !== undefined && !this.#admission.admitsAtOnce(session)) return this.#admission.admit(session, signal, anew)
+    const waiting = this.context.watched()
+    if (waiting !== undefined) return untilAborted(waiting, signal).then(anew)
+    const arriving = session && regions?.before(session)
+    if (session !== undefined && mayWrite) session.lacksEarlier = session.lacksAbroad
+    // Only with several regions.
+    const again = (error: unknown) => {
+      if (error instanceof PrimaryReplaced) return anew()
+      throw error
+    }
+    if (arriving === undefined) return regions === undefined ? work() : work().catch(again)
+    return untilAborted(arriving, signal).then(async goOn => {
+      const hasAll = goOn()
+      if (mayWrite) await this.#fences.tellBeforeWrite(session!, hasAll, signal)
+      return work().catch(again)
+    })
+  }
+}

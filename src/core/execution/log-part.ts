@@ -1,0 +1,24 @@
+/** What `Engine.readLog` tells of the primary's WAL. */
+
+/** A record of the log, as far as it matters for tables. */
+export type LogRecord =
+  /** A transaction or subtransaction has changed rows. Without `tables`, it may have changed any table. */
+  | { readonly kind: 'change'; readonly transaction: string; readonly tables?: readonly string[] | undefined }
+  | {
+      readonly kind: 'commit' | 'abort'
+      readonly transaction: string
+      /** Those that end with it. Their changes are logged under their own names. */
+      readonly subtransactions: readonly string[]
+      /** Where the record ends. A replica that has applied this offset shows the commit. */
+      readonly end: bigint
+    }
+
+/** A part of the primary's log, without gaps. */
+export interface LogPart {
+  /** In the order of the log. */
+  readonly records: readonly LogRecord[]
+  /** Where the part ends, and the next one begins. */
+  readonly to: bigint
+  /** Whether the names of tables may have changed their meaning since the previous part. Default false. */
+  readonly isSchemaChanged?: boolean | undefined
+}

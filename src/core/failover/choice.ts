@@ -1,0 +1,46 @@
+/** The results of `choosePrimary`. */
+
+import type { Node } from '../node/node.js'
+import type { Claim } from './claim.js'
+
+/** Each rule is a function of the same name in `choose-primary.ts`. `operator` shares that of `authority`. */
+export type Rule = 'operator' | 'authority' | 'start' | 'decision' | 'followed' | 'restart' | 'failover' | 'incumbent'
+
+/** Why no server may take writes. `why-refused.ts` puts it into words. */
+export type Refusal =
+  /** The appointed server takes no writes yet. */
+  | { readonly kind: 'not-ready'; readonly node: Node }
+  /** The evidence speaks for a server that does not answer. */
+  | { readonly kind: 'unreachable'; readonly node: Node }
+  /** The primary has restarted beside a promotion, and not every standby has answered since. */
+  | { readonly kind: 'polling'; readonly node: Node }
+  /** `witness` knows of a newer primary than `writers`. `newer`: that server, if it answers. */
+  | { readonly kind: 'outdated'; readonly writers: readonly Claim[]; readonly witness: Node; readonly newer?: Claim | undefined }
+  /** Nothing tells `writers` apart. `followed`: which of them the standbys follow. */
+  | { readonly kind: 'split-brain'; readonly writers: readonly Claim[]; readonly followed: 'none' | 'each' | 'either' | 'untold' }
+
+interface Findings {
+  readonly rule: Rule
+  /** Servers that were promoted while the primary in use went on. They never take over, and the log names them. */
+  readonly strays?: readonly Claim[]
+  /** Servers with a later timeline than a server that is chosen in spite of them. They never take over either. */
+  readonly passedOver?: readonly Claim[]
+}
+
+interface Chosen extends Findings {
+  readonly claim: Claim
+  /** The newest decision for this server before this choice. 0: none. */
+  readonly decided: number
+  /** The server that another rule would have chosen. The new decision must be greater than its decision. */
+  readonly overruled?: Claim
+}
+
+export type Choice =
+  /** The server is the primary. */
+  | (Chosen & { readonly action: 'use' })
+  /** The server is the primary once it has stored `epoch` as its timeline's number (`claims.ts`). Until then no server is. */
+  | (Chosen & { readonly action: 'renumber'; readonly epoch: number })
+  /** Nothing changes: the primary does not answer, or there is none, and no server may take over. */
+  | (Findings & { readonly action: 'keep' })
+  /** No server is the primary. */
+  | (Findings & { readonly action: 'refuse'; readonly refusal: Refusal })

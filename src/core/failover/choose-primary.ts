@@ -1,0 +1,202 @@
+/**
+ * Chooses the primary (rule 8 in ARCHITECTURE.md). The choice is a pure function: `succession.ts` keeps the evidence, and
+ * applies the result.
+ *
+ * **The danger.** A standby that is promoted by mistake, a *stray*, looks like one that is promoted for a good reason: it
+ * takes writes, on a later timeline. If Tidemark followed the latest timeline, it would send all writes to a server that
+ * somebody will throw away.
+ *
+ * Servers with GTIDs have no timelines. They get the same rules, with the evidence of `gtid-claims.ts`.
+ *
+ * **Only an authority can settle these cases:**
+ *
+ * - Neither of two servers has a standby, and no process has decided yet.
+ * - Two timelines have one number, and either both seem to be followed, or their order is not known.
+ * - A cascading standby is promoted by mistake. Its own standbys go with it, and speak for the wrong server.
+ * - During a network partition, a process goes on with the side that it sees.
+ */
+
+import type { Node } from '../node/node.js'
+import type { Choice, Refusal, Rule } from './choice.js'
+import {
+  type Claim,
+  countsAsEvidence,
+  followedAfter,
+  isFollowed,
+  isLive,
+  isPromotedAfter,
+  isStillPrimary,
+  lastPromotedOf,
+  newestOf,
+  outranks,
+  witnessAgainst,
+} from './claim.js'
+import { type Evidence, isCandidate, isOperatorsChoice, isPromotedInDowntime, passedOverBy } from './evidence.js'
+import { followsElsewhere, isPointedAt, soleAuthor } from './gtid-claims.js'
+
+/**
+ * The primary is *silent* after this many polls in a row without an answer. One is not enough: a primary may stall for a
+ * second while somebody promotes a standby by mistake. Processes poll at different moments, so some would keep the primary
+ * and others would leave it.
+ */
+export const SILENT_AFTER = 3
+
+/** The evidence of a process that has a primary in use. */
+interface Running extends Evidence {
+  readonly held: Claim
+  /** The servers that answer and take writes. */
+  readonly live: readonly Claim[]
+  /** The primary in use, if it answers. An older timeline at its address is another server's. */
+  readonly own: Claim | undefined
+  /** The failover candidates that answer. */
+  readonly candidates: readonly Claim[]
+}
+
+/** Says which server is the primary, and by which rule. The first rule that applies decides. Changes nothing. */
+export function choosePrimary(evidence: Evidence): Choice {
+  return withUniqueTimeline(authority(evidence) ?? unlessLaterIsFollowed(infer(evidence), evidence), evidence)
+}
+
+function infer(evidence: Evidence): Choice {
+  const { held, claims } = evidence
+  if (held === undefined) return start(evidence)
+  const live = claims.all.filter(isLive)
+  const own = live.find(({ node, epoch }) => node === held.node && epoch >= held.epoch)
+  const now: Running = { ...evidence, held, live, own, candidates: live.filter(claim => isCandidate(claim, evidence)) }
+  return startAfterRest(now) ?? decision(now) ?? followed(now) ?? restart(now) ?? failover(now) ?? incumbent(now)
+}
+
+/** An authority or the operator decides. Until its server takes writes, no other gets any: that server would lack them. */
+function authority({ appointed, held, claims }: Evidence): Choice | undefined {
+  if (appointed === undefined) return undefined
+  const { node, by } = appointed
+  const chosen = claims.all.find(claim => claim.node === node && isLive(claim))
+  if (chosen !== undefined) return use(by, chosen)
+  return held?.node === node ? { action: 'keep', rule: by } : refuse(by, { kind: 'not-ready', node })
+}
+
+/**
+ * Without a primary in use, the writer with the newest decision is the primary. Among equals, it is the one that standbys
+ * follow. If a standby knows of a newer primary than that, writes would be lost, and no server is used.
+ */
+function start(evidence: Evidence): Choice {
+  // A writer that has fallen silent since may still be the right one.
+  const writers = evidence.claims.all
+  const { nodes } = evidence
+  if (!writers.some(isLive)) return { action: 'keep', rule: 'start' }
+  const witness = newestOf(nodes.filter(countsAsEvidence), ({ decided }) => decided)!
+  const decided = writers.filter(claim => claim.decided >= witness.decided)
+  if (decided.length === 0) return refuse('start', { kind: 'outdated', writers, witness })
+  const best = decided.length === 1 ? decided : decided.filter(claim => isFollowed(claim, nodes))
+  if (best.length > 1) return refuse('start', { kind: 'split-brain', writers, followed: 'each' })
+  const one = best[0] ?? soleAuthor(decided)
+  if (one === undefined) {
+    const isUntold = witness.executed && !nodes.some(({ role, executed }) => role === 'replica' && executed?.source !== undefined)
+    return refuse('start', { kind: 'split-brain', writers, followed: isUntold ? 'untold' : 'none' })
+  }
+  if (!isLive(one)) return refuse('start', { kind: 'unreachable', node: one.node })
+  const elsewhere = followsElsewhere(one, nodes)
+  if (elsewhere !== undefined) return refuse('start', { kind: 'outdated', writers, witness: elsewhere })
+  return useUnlessOutdated('start', one, evidence)
+}
+
+/**
+ * A process that has rested does not know whether the primary was silent meanwhile. So the primary's answer is no evidence
+ * against a promoted server, and the process chooses as at the start. If that fails, a restart of the primary may decide.
+ */
+function startAfterRest(now: Running): Choice | undefined {
+  const { hasRested, own, candidates } = now
+  if (!hasRested || own === undefined || candidates.length === 0) return undefined
+  const choice = start(now)
+  if (choice.action === 'use') return choice.claim === own ? { ...choice, strays: candidates } : choice
+  return candidates.some(claim => isPromotedInDowntime(claim, now)) ? undefined : choice
+}
+
+/** Another server has a newer stored decision: another process has chosen it. So all processes agree in the end. */
+function decision(now: Running): Choice | undefined {
+  const { held, own, live, candidates, nodes } = now
+  // A primary that answers is polled first, since the candidate may be a stray. An operator's choice does not wait for that.
+  const mustWait = (claim: Claim) => own !== undefined && candidates.includes(claim) && !isOperatorsChoice(claim, now)
+  const later = live.filter(claim => claim !== own && outranks(claim, held, nodes) && !mustWait(claim))
+  const newest = newestOf(later, ({ decided }) => decided)
+  return newest && { ...use('decision', newest), passedOver: passedOverBy(newest, now) }
+}
+
+/** Somebody has pointed a standby at another server, so that server is meant to go on, even if it was a stray. */
+function followed(now: Running): Choice | undefined {
+  const { held, own, live, nodes } = now
+  const later = followedAfter(held, live, nodes)
+  if (later.length > 0) return useSole('followed', later, 'either')
+  const source = live.find(claim => claim !== own && claim.decided >= held.decided && isPointedAt(claim, held, nodes))
+  return source && { ...use('followed', source), passedOver: passedOverBy(source, now) }
+}
+
+/**
+ * The primary has restarted, and a server was promoted at about that time. That may be a failover between two polls, or a
+ * mistake. The primary stays if a standby still follows it. No server is used until the standbys have answered.
+ */
+function restart(now: Running): Choice | undefined {
+  const { own, candidates, nodes } = now
+  const promoted = candidates.filter(claim => isPromotedInDowntime(claim, now))
+  if (own === undefined || promoted.length === 0) return undefined
+  const stays = isStillPrimary(own, promoted, nodes)
+  if (stays === undefined) return refuse('restart', { kind: 'polling', node: own.node })
+  return stays ? { ...use('restart', own), strays: promoted } : undefined
+}
+
+/** The primary is silent, or was down. The server that was promoted last takes over, but never a stray. */
+function failover(now: Running): Choice | undefined {
+  const isSilent = now.own === undefined && now.held.node.unanswered >= SILENT_AFTER
+  const last = lastPromotedOf(now.candidates.filter(claim => isSilent || isPromotedInDowntime(claim, now)))
+  return last.length === 0 ? undefined : useSole('failover', last, 'none')
+}
+
+/** The primary in use stays. Its answers make strays of servers that are promoted beside it (`Succession.answered`). */
+function incumbent(now: Running): Choice {
+  return now.own === undefined ? { action: 'keep', rule: 'incumbent' } : useUnlessOutdated('incumbent', now.own, now)
+}
+
+/**
+ * The rule `followed` binds a new primary as it binds the one in use. Otherwise the next poll would undo the choice: writes
+ * in between would be lost, and processes could outbid each other for a long time.
+ */
+function unlessLaterIsFollowed(choice: Choice, { claims, nodes }: Evidence): Choice {
+  if (choice.action !== 'use') return choice
+  const { claim, strays = [], passedOver = [] } = choice
+  const later = followedAfter(claim, claims.all.filter(isLive), nodes, [...strays, ...passedOver])
+  if (later.length === 0) return choice
+  const instead = { ...useSole('followed', later, 'either'), strays, passedOver }
+  return instead.action === 'use' ? { ...instead, overruled: claim } : instead
+}
+
+/** LSNs of two timelines with one number cannot be told apart. So the later timeline gets a new number first. */
+function withUniqueTimeline(choice: Choice, { held, claims }: Evidence): Choice {
+  if (choice.action !== 'use') return choice
+  const epoch = claims.newEpochFor(choice.claim, held !== undefined && isPromotedAfter(choice.claim, held) ? held.epoch : 0)
+  return epoch === undefined ? choice : { ...choice, action: 'renumber', epoch }
+}
+
+function useUnlessOutdated(rule: Rule, claim: Claim, evidence: Evidence): Choice {
+  const witness = witnessAgainst(claim, evidence.nodes)
+  if (witness === undefined) return use(rule, claim)
+  return refuse(rule, { kind: 'outdated', writers: [claim], witness, newer: primaryKnownTo(witness, claim, evidence) })
+}
+
+/** The server that answers and writes the timeline which `witness` holds against `outdated`. */
+function primaryKnownTo({ lineage, record = 0 }: Node, outdated: Claim, { claims }: Evidence): Claim | undefined {
+  const others = claims.all.filter(claim => claim !== outdated && isLive(claim))
+  const isRecorded = ({ epoch }: Claim) => epoch > outdated.epoch && Math.floor(epoch) === Math.floor(record)
+  return others.find(isRecorded) ?? others.find(claim => claim.lineage === lineage && claim.decided > outdated.decided)
+}
+
+function useSole(rule: Rule, writers: readonly Claim[], followed: 'none' | 'either'): Choice {
+  return writers.length === 1 ? use(rule, writers[0]!) : refuse(rule, { kind: 'split-brain', writers, followed })
+}
+
+function use(rule: Rule, claim: Claim): Choice {
+  return { action: 'use', rule, claim, decided: claim.decided }
+}
+
+function refuse(rule: Rule, refusal: Refusal): Choice {
+  return { action: 'refuse', rule, refusal }
+}

@@ -1,0 +1,46 @@
+/**
+ * Takes standbys out of use that stay on an old history after a failover. Reads without a fence (`db.eventual`) would
+ * otherwise go on using them, and show old data for ever.
+ *
+ * - A standby may have nothing beyond the point where the new primary's history began. Then it can still follow the
+ *   primary. It is only late, and stays in use.
+ * - A standby may have changes from beyond that point. Then it can never follow the new primary. It is not used until
+ *   it has been rebuilt.
+ * - Tidemark may not know that point exactly. Then it cannot tell the two cases apart, and uses the standby only for
+ *   {@link GRACE_MS} after the failover.
+ */
+
+import type { Node, NodeProblem } from '../node/node.js'
+import type { Verdict } from '../position/failover-verdict.js'
+import { isLater } from '../position/lineage.js'
+
+/** A standby that can follow the new primary does so within this time after a failover. Milliseconds. */
+export const GRACE_MS = 30_000
+
+/** The history that the primary writes. */
+export interface PresentHistory {
+  readonly lineage: string | undefined
+  verdict(lineage: string, offset: bigint): Verdict
+}
+
+/** Whether the node is a standby whose history is older than the one that the primary writes (`present`). */
+export function isElsewhere({ role, balanced, lineage }: Node, present: string | undefined): boolean {
+  if (role !== 'replica' || balanced || lineage === undefined || present === undefined) return false
+  return lineage !== present && !isLater(lineage, present)
+}
+
+/**
+ * Says why a standby must not be used after a failover: it has changes that the primary's history lacks, or seems to
+ * have some. `undefined`: it may be used. `since`: when the primary's history was seen first. `since` and `now` are
+ * on this process's monotonic clock.
+ */
+export function leftBehind(node: Node, present: PresentHistory, since: number, now: number): NodeProblem | undefined {
+  const { lineage } = present
+  if (!isElsewhere(node, lineage)) return undefined
+  const fate = present.verdict(node.lineage!, node.applied!)
+  if (fate === 'preserved' || (fate === 'unknown' && now - since < GRACE_MS)) return undefined
+  const certainty = fate === 'unknown' ? 'seems to have' : 'has'
+  return {
+    reason: `stays on an old timeline (${node.lineage}), and ${certainty} changes that the primary's timeline (${lineage}) does not include: it has diverged, and cannot follow the primary. Rebuild it as a standby.`,
+  }
+}

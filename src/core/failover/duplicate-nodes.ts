@@ -1,0 +1,23 @@
+/**
+ * Finds two addresses that lead to one server. That happens for a time when a writer's and a reader's name change places.
+ * The server must count once: not as two replicas of a quorum, and not as its own rival for the primary's role.
+ */
+import type { Node, NodeProblem } from '../node/node.js'
+
+/**
+ * Decides which node stands for the server that has just answered at `node`. That is `preferred`, the primary's address, or
+ * else the node that has reached the server first. Returns the other node if it has lost its place to `node`.
+ */
+export function settleTwins(node: Node, nodes: readonly Node[], preferred: Node | undefined): Node | undefined {
+  const standsFor = (other: Node) => other.reachable && !other.balanced && other.twinOf === undefined
+  const isSame = (other: Node) => other !== node && other.incarnation === node.incarnation && standsFor(other)
+  const other = node.balanced ? undefined : nodes.find(isSame)
+  node.twinOf = node === preferred ? undefined : other
+  if (other === undefined || node !== preferred) return undefined
+  other.twinOf = node
+  return other
+}
+
+export function twinProblemOf({ twinOf }: Node): NodeProblem | undefined {
+  return twinOf && { reason: `leads to the same server as ${twinOf.id}, and is not used while that lasts` }
+}

@@ -1,0 +1,141 @@
+/**
+ * Decides which database system a cluster replicates, and which servers belong to it.
+ *
+ * **The danger.** A server that is listed by mistake, such as a logical subscriber, takes writes and may answer before
+ * the primary does. If the first answer decided, that server would get all writes.
+ *
+ * **The rule.** The configured primary says which system this is, whenever its first answer comes. But a process must
+ * also start while that server is down. So until then the first other answer counts. One kind of answer does not: that
+ * of a server which takes writes and was never promoted. Such a server cannot be the successor of the configured one.
+ *
+ * **A blue/green switch** puts a new system behind the same addresses. Tidemark follows when the configured primary and
+ * every other node that answers name that system: a restart would choose it, too. One wrong address never suffices while
+ * the old system answers at another. After a failover, the primary in use must name the new system as well. Otherwise an
+ * empty server, installed at the old primary's address, would take over while the real primary restarts.
+ *
+ * **Silence is no consent.** A primary that has lost its volume looks like one after `pg_upgrade`, as long as the replicas are
+ * down. To refuse both would fail every write until the upgraded replicas are rebuilt. So a switch past silent nodes is
+ * provisional until a standby names the new system. If one of those nodes names the former system first, the switch is taken
+ * back, and that node's later silence does not repeat it.
+ */
+
+import type { Node, NodeProblem } from '../node/node.js'
+import type { Observation } from '../position/lineage.js'
+import { SILENT_AFTER } from './choose-primary.js'
+import { FIRST_EPOCH } from './claim.js'
+
+/** What {@link Belonging} needs to know of its cluster. */
+export interface Members {
+  readonly nodes: readonly Node[]
+  readonly primary: Node | undefined
+  readonly appointed: Node | undefined
+}
+
+export class Belonging {
+  /** The id of the system. `undefined`: no answer has counted yet. */
+  system: string | undefined
+  readonly #members: Members
+  #hasConfiguredAnswered = false
+  readonly #answers = new WeakMap<Node, Observation>()
+  #provisional: { readonly former: string; readonly silent: readonly Node[] } | undefined
+  /** For each node whose answer has taken a switch back: the system that it has spoken against. */
+  readonly #objections = new WeakMap<Node, string | undefined>()
+
+  constructor(members: Members) {
+    this.#members = members
+  }
+
+  /** The system before a switch that may still be taken back. */
+  get former(): string | undefined {
+    return this.#provisional?.former
+  }
+
+  /** Takes in a node's answer. Returns true if the answer replaces the system that was assumed until now. */
+  learn(node: Node, seen: Observation): boolean {
+    const { primary, appointed } = this.#members
+    const assumed = this.system
+    this.#answers.set(node, seen)
+    const isDefining = node.definesCluster && !this.#hasConfiguredAnswered
+    this.#hasConfiguredAnswered ||= isDefining
+    if (isMuteReplica(seen) || this.#awaited(node, seen) !== undefined) return false
+    if (seen.role === 'replica' && seen.system === assumed) this.#provisional = undefined
+    // A primary that stops telling positions does not name its system any more. It is still the primary.
+    const decides = (isDefining && appointed === undefined) || (node === primary && seen.refusal !== undefined)
+    if (assumed === undefined || decides) this.system = seen.system
+    return assumed !== undefined && assumed !== this.system
+  }
+
+  /**
+   * Changes to a new system if the nodes agree on one, or back to the former one, and returns their last answers. `inUse`: the
+   * last primary. `undefined`: the system stays.
+   */
+  followSwitch(inUse: Node | undefined): ReadonlyMap<Node, Observation> | undefined {
+    return this.#switchBack() ?? this.#switchToNew(inUse)
+  }
+
+  #switchBack(): ReadonlyMap<Node, Observation> | undefined {
+    if (this.#provisional === undefined) return undefined
+    const { former, silent } = this.#provisional
+    const answering = this.#members.nodes.filter(node => node.reachable && this.#answers.has(node))
+    const answers = new Map(answering.map(node => [node, this.#answers.get(node)!]))
+    const witness = silent.find(node => answers.get(node)?.system === former)
+    if (witness === undefined) return undefined
+    this.#objections.set(witness, this.system)
+    this.#provisional = undefined
+    this.system = former
+    return answers
+  }
+
+  #switchToNew(inUse: Node | undefined): ReadonlyMap<Node, Observation> | undefined {
+    const { nodes } = this.#members
+    const leader = nodes.find(({ definesCluster }) => definesCluster) ?? inUse
+    const next = leader && this.#answers.get(leader)
+    if (next === undefined || next.system === this.system || isMuteReplica(next)) return undefined
+    const answers = new Map<Node, Observation>()
+    for (const node of nodes) {
+      const seen = node.reachable ? this.#answers.get(node) : undefined
+      const abstains = seen === undefined ? node.unanswered >= SILENT_AFTER : isMuteReplica(seen)
+      if (seen?.system === next.system) answers.set(node, seen)
+      else if (!abstains || node === leader || node === inUse || this.#objections.get(node) === next.system) return undefined
+    }
+    // A server without a volume is a new system after each of its starts.
+    const former = this.former ?? this.system
+    const silent = nodes.filter(node => !node.reachable)
+    this.#provisional = former === undefined || former === next.system || silent.length === 0 ? undefined : { former, silent }
+    this.system = next.system
+    return answers
+  }
+
+  /** Why the server that gave this answer must not be used. `undefined`: it belongs to the cluster. */
+  problemOf(node: Node, seen: Observation): NodeProblem | undefined {
+    if (isMuteReplica(seen)) return { reason: `refuses position queries (${seen.refusal})` }
+    const awaited = this.#awaited(node, seen)
+    if (awaited !== undefined) {
+      return {
+        reason: `takes writes and was never promoted, so it cannot replace the configured primary ${awaited.id}, which has not answered yet. If it is the primary, configure it as the primary`,
+      }
+    }
+    const { system } = seen
+    if (system === this.system) return undefined
+    if (this.#members.primary?.refusal !== undefined)
+      return { reason: 'cannot be compared with a primary that tells no positions' }
+    return {
+      reason: `belongs to another system (${system}) than the rest of the cluster (${this.system}): it is not a replica of this primary. Check its address. After a major upgrade, every address must lead to the new system`,
+    }
+  }
+
+  /** The configured primary, if this answer counts for nothing until that server has answered. */
+  #awaited(node: Node, { role, epoch, executed, decided = node.decided }: Observation): Node | undefined {
+    const { nodes, appointed } = this.#members
+    const isChosen = node === appointed || decided > 0
+    if (this.#hasConfiguredAnswered || role !== 'primary' || (epoch ?? FIRST_EPOCH) > FIRST_EPOCH || isChosen) return undefined
+    // A server with commits of another one has been a replica.
+    if (executed !== undefined && [...executed.highest.keys()].some(origin => !executed.own.includes(origin))) return undefined
+    return nodes.find(({ definesCluster }) => definesCluster)
+  }
+}
+
+/** Nothing proves that such a replica has any write, or that it follows this primary at all. */
+function isMuteReplica({ role, refusal }: Observation): boolean {
+  return role === 'replica' && refusal !== undefined
+}

@@ -1,0 +1,78 @@
+/** Tells an operator why a server that takes writes gets none. */
+
+import type { Node } from '../node/node.js'
+import type { Choice, Refusal } from './choice.js'
+import { type Claim, isLive } from './claim.js'
+import type { Evidence } from './evidence.js'
+
+const FOLLOWED = {
+  none: 'no standby follows either',
+  each: 'standbys follow each',
+  either: 'standbys may follow either',
+  untold: 'no replica tells which one it follows (that takes the privilege REPLICATION CLIENT, on MariaDB REPLICA MONITOR)',
+} as const
+
+/** Why no server is used as the primary, and what to do. */
+export function whyNoPrimary(refusal: Refusal): string {
+  switch (refusal.kind) {
+    case 'not-ready': {
+      const { id, reachable, role, problem } = refusal.node
+      if (reachable && role === 'primary' && problem !== undefined)
+        return `${id} was chosen as the primary, and cannot be used, so nothing is written anywhere: it ${problem.reason}`
+      return `${id} was chosen as the primary, and ${reachable ? 'does not take writes' : 'cannot be reached'}: until it takes writes, nothing is written anywhere. Promote or start it, or choose another one.`
+    }
+    case 'unreachable':
+      return `${refusal.node.id} is the primary, and cannot be reached. Start it, or ${howToChoose(refusal.node)}`
+    case 'polling':
+      return `${refusal.node.id} has restarted, and another server was promoted. The servers are being asked which of the two is the primary`
+    case 'outdated': {
+      const { writers, witness, newer } = refusal
+      const known = `${namesOf(writers)} can be written to, but ${witness.id} knows of a newer primary`
+      if (newer === undefined)
+        return `${known}, which cannot be reached: what is written now would be lost. Start that one, or ${howToChoose(witness)}`
+      const { node, decided } = writers[0]!
+      const against = decided > newer.decided ? `a newer stored decision names ${node.id}` : 'no standby is known to follow it'
+      return `${known}, ${namesOf([newer])}. That server answers, but ${against}, so neither is used (split brain). To choose one, ${howToChoose(witness)}`
+    }
+    case 'split-brain': {
+      const { node } = refusal.writers[0]!
+      const repoint = node.executed ? '' : 'point the standbys at the right one, '
+      return `${namesOf(refusal.writers)} take writes, and ${FOLLOWED[refusal.followed]}: nothing here tells which is the primary, so none is used (split brain). Stop the wrong one, ${repoint}or ${howToChoose(node)}`
+    }
+  }
+}
+
+/** Why `choice` does not use this server. */
+export function whyRefused({ node, epoch, isStray }: Claim, choice: Choice, { held, appointed }: Evidence): string {
+  if (choice.action === 'refuse') return `is not used as the primary: ${whyNoPrimary(choice.refusal)}`
+  const next = choice.action === 'renumber' ? choice.claim.node : undefined
+  if (next === node) return 'was promoted, and is about to be used'
+  const chosen = appointed?.node ?? next
+  if (chosen !== undefined) return `takes writes, and ${chosen.id} was chosen as the primary. It gets nothing.`
+  if (held === undefined) return 'takes writes, but it is not known yet whether it is the primary'
+  if (node.executed !== undefined && (isStray || epoch <= held.epoch)) {
+    const what = isStray ? 'is a stray: it was promoted while' : 'takes writes, as an old primary would, although'
+    return `${what} ${held.node.id} is the primary (split brain), and gets nothing. Make it a read-only replica. If it is to be the primary, point the replicas at it.`
+  }
+  if (epoch < held.epoch && node === held.node)
+    return `is an old primary: it writes timeline ${epoch}, and its address led to timeline ${held.epoch} before. Check the address. If it is to be the primary, ${howToChoose(node)}`
+  if (epoch < held.epoch || (epoch === held.epoch && !isStray && !isLive(held)))
+    return `is an old primary: it writes timeline ${epoch}, and ${held.node.id} was promoted to timeline ${held.epoch}. Rejoin it as a standby before using it.`
+  if (!isStray && epoch === held.epoch)
+    return `is one of two primaries (split brain): it takes writes on the same timeline as ${held.node.id}, like a copy that follows no server, and gets nothing. Rebuild it as a standby.`
+  if (!isStray) return `was promoted, and the primary ${held.node.id} is asked whether it still is one`
+  return (
+    `is a stray: it was promoted (timeline ${epoch}) while the primary ${held.node.id} went on (split brain), and gets nothing. Rebuild it as a standby. ` +
+    `If it is to be the primary, run: npx tidemark use-primary NAME URL…`
+  )
+}
+
+function howToChoose({ executed }: Node): string {
+  return executed === undefined ? 'run: npx tidemark use-primary NAME URL…' : 'point the replicas at the new primary'
+}
+
+function namesOf(writers: readonly Claim[]): string {
+  return writers
+    .map(({ node, epoch }) => (node.executed === undefined ? `${node.id} (timeline ${epoch})` : node.id))
+    .join(' and ')
+}

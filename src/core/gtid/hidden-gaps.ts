@@ -1,0 +1,51 @@
+/**
+ * Remembers which servers lack commits although their numbers say otherwise (`Executed.hidesGaps`: MariaDB).
+ *
+ * **The danger.**
+ *
+ * 1. After a switchover, an open transaction commits on the old primary A. A has diverged: the new primary B lacks that commit.
+ * 2. The operator switches back to A. B asks for everything after its own last commit, so it never gets A's late one.
+ * 3. B applies A's next commit, and reports that number. The number seems to include the late commit.
+ *
+ * **The rule.** When a diverged server becomes the primary, every server that lacked its commits has a gap for the rest of
+ * its life. It serves no reads beside a primary without that gap. If it becomes the primary, that origin's commits count as
+ * possibly lost from the gap on.
+ */
+
+import type { Node } from '../node/node.js'
+import type { Vector } from '../position/lineage.js'
+import { RecentMap } from '../support/recent-map.js'
+import { type Look, numberIn } from './term.js'
+
+const MAX_LIVES = 256
+const NO_GAPS: Vector = new Map()
+
+export class HiddenGaps {
+  /** For each life of a server, and each origin: the last number before the gap. */
+  readonly #byLife = new RecentMap<string, Vector>(MAX_LIVES)
+
+  /** Records that a server has become the primary. `extra`: its numbers that the previous primary lacked. */
+  succeed({ executed, incarnation: own }: Look, extra: Vector, nodes: readonly Node[]): void {
+    if (executed.hidesGaps !== true) return
+    for (const { incarnation, executed: theirs } of nodes) {
+      if (theirs === undefined || incarnation === undefined || incarnation === own) continue
+      const lacked = [...extra].filter(([origin, number]) => numberIn(theirs.applied, origin) < number)
+      const gaps = lacked.map(([origin]) => [origin, numberIn(theirs.applied, origin)] as const)
+      // An earlier gap of the same origin stays.
+      if (gaps.length > 0) this.#byLife.set(incarnation, new Map([...gaps, ...this.of(incarnation)]))
+    }
+  }
+
+  of(incarnation: string | undefined): Vector {
+    return (incarnation === undefined ? undefined : this.#byLife.get(incarnation)) ?? NO_GAPS
+  }
+
+  /** Why the replica in this life must not be used beside the primary in the life `primary`. */
+  problemOf(incarnation: string | undefined, primary: string): string | undefined {
+    for (const [origin, number] of this.of(incarnation)) {
+      if (this.of(primary).get(origin) === number) continue
+      return `has diverged: it lacks transactions that the primary had before its promotion (${origin} after number ${number}), and replication skips them. Rebuild it as a replica.`
+    }
+    return undefined
+  }
+}

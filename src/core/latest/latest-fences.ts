@@ -1,0 +1,225 @@
+/**
+ * Computes the fence of a read with the guarantee `latest`: it must see every commit that was acknowledged before it began.
+ * A read with commit wait gets the same fence whenever a recent position does not serve (`recent-fences.ts`).
+ */
+
+import { Callers } from '../commit-wait/callers.js'
+import { RecentFences } from '../commit-wait/recent-fences.js'
+import type { EngineNode, Lease } from '../execution/engine.js'
+import type { ExecutionContext } from '../execution/execution-context.js'
+import type { Fences } from '../execution/fences.js'
+import type { Node } from '../node/node.js'
+import { Position } from '../position/position.js'
+import {
+  admits,
+  entriesOf,
+  type Fence,
+  type FencePosition,
+  isOvertaken,
+  NO_FENCE,
+  opens,
+  splitPosition,
+} from '../routing/fence.js'
+import type { Ladder, Rung } from '../routing/ladder.js'
+import { isReadable } from '../routing/pick-replica.js'
+import { replicaTarget } from '../routing/single-replica.js'
+import type { Session } from '../session/session.js'
+import { untilAborted } from '../support/until-aborted.js'
+import type { ScopeId } from '../token/scope.js'
+import { LatestQuestions } from './position-queries.js'
+
+/** What the fence of a read depends on. */
+interface LatestRead {
+  readonly scopes?: readonly ScopeId[] | undefined
+  readonly signal?: AbortSignal | undefined
+  readonly tables?: (() => readonly string[] | undefined) | undefined
+}
+
+/**
+ * With marks of tables, the primary is asked this often even while every read goes to the primary. Otherwise the unread
+ * log could grow too long, and all marks would be lost. Milliseconds.
+ */
+const FOLLOW_MS = 50
+
+export class LatestFences<L extends Lease, N extends EngineNode<L>> {
+  readonly callers: Callers
+  readonly #context: ExecutionContext<L, N>
+  readonly #fences: Fences<L, N>
+  readonly #questions: LatestQuestions<L, N>
+  readonly #recent: RecentFences | undefined
+
+  constructor(context: ExecutionContext<L, N>, fences: Fences<L, N>) {
+    this.#context = context
+    this.#fences = fences
+    this.#questions = new LatestQuestions(context)
+    this.callers = new Callers(context, this.#questions)
+    this.#recent = context.inSync && new RecentFences(context.inSync, context, this.#questions)
+  }
+
+  /** Whether a read waits for the primary's answer. */
+  get isAsking(): boolean {
+    return this.#questions.isAsking
+  }
+
+  /** Returns the fence, and a promise only if a server must be asked first. Throws as {@link Fences.of} does. */
+  of(session: Session | undefined, options: LatestRead, ladder: Ladder): Fence | Promise<Fence> {
+    if (session === undefined) return this.#beyond(NO_FENCE, false, ladder, options)
+    // The primary's answer includes the session's writes, also those of unknown position. It may not include the
+    // session's reads: a replica can show a commit that the primary has not acknowledged yet.
+    const keepsOwn = session.guarantee === 'monotonic-reads'
+    const own = this.#fences.of(session, options.scopes, options.signal, !keepsOwn)
+    if (own instanceof Promise) return own.then(fence => this.#beyond(fence, keepsOwn, ladder, options))
+    return this.#beyond(own, keepsOwn, ladder, options)
+  }
+
+  /** As {@link of}, for a read with commit wait. */
+  recent(session: Session | undefined, options: LatestRead, ladder: Ladder): Fence | Promise<Fence> {
+    if (session === undefined) return this.#recentFence() ?? this.#beyond(NO_FENCE, false, ladder, options)
+    const own = this.#fences.of(session, options.scopes, options.signal)
+    const join = (fence: Fence) => this.#recentWith(fence, session) ?? this.#beyond(fence, false, ladder, options)
+    return own instanceof Promise ? own.then(join) : join(own)
+  }
+
+  /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
+  async position(): Promise<Position | undefined> {
+    const latest = await this.#questions.ask()
+    return latest && Position.of(entriesOf(latest))
+  }
+
+  /** See `Executor.reachesLatest`. */
+  async reaches(
+    node: Node,
+    lease: L,
+    budgetMs: number,
+    signal: AbortSignal | undefined,
+    isRecent: boolean,
+    askPatiently?: () => Promise<Position | undefined>,
+  ): Promise<boolean> {
+    const { cluster, router, monitor } = this.#context
+    const recent = isRecent ? this.#recent?.fence() : undefined
+    const asked = recent && !isOvertaken(recent, cluster, node) ? recent : await untilAborted(this.#questions.ask(), signal)
+    const late = asked === undefined ? await askPatiently?.() : undefined
+    const latest = late?.isZero === false ? splitPosition(late) : asked
+    if (latest === undefined) return false
+    const fence = fenceAt(latest, NO_FENCE, false)
+    if (!opens(fence, node) && budgetMs === 0) await untilAborted(monitor.ask(node), signal)
+    else if (!opens(fence, node)) await router.waitingRoom.waitForAll(entriesOf(latest), budgetMs, signal, replicaTarget(node.id))
+    return (
+      opens(fence, node) &&
+      lease.incarnation === node.incarnation &&
+      (late?.entries ?? [latest]).some(({ lineage }) => lineage === cluster.lineage)
+    )
+  }
+
+  /**
+   * If no replica has the recent position, one may still serve with `latest`: a replica that is out of sync, or one that lags
+   * only in other tables.
+   */
+  #recentFence() {
+    const { cluster, latestByTable } = this.#context
+    const fence = this.#recent?.fence()
+    if (fence === undefined || cluster.nodes.some(node => isReadable(node, undefined) && opens(fence, node))) return fence
+    return latestByTable || cluster.nodes.some(node => isReadable(node, undefined) && !admits(fence, node)) ? undefined : fence
+  }
+
+  /**
+   * Joins a recent position with the session's own, which may be of a write that skipped the wait. `undefined`: the
+   * primary must be asked. A known user without a token is uncertain, too, but that user's earlier writes have waited.
+   */
+  #recentWith(own: Fence, session: Session): Fence | undefined {
+    const { cluster, regions } = this.#context
+    const isInDoubt = own.kind === 'primary' && (session.doubts > 0 || regions !== undefined)
+    const recent = isInDoubt || own.kind === 'possibly-lost' ? undefined : this.#recentFence()
+    const position = positionOf(own)
+    if (recent === undefined || (position === undefined && !own.lacksAbroad)) return recent
+    if (position?.entries.some(({ lineage }) => !cluster.isWritten(lineage))) return undefined
+    const joined = splitPosition(Position.of([...entriesOf(recent), ...(position?.entries ?? [])]))
+    return { ...fenceAt(joined, own, false), incarnations: recent.incarnations }
+  }
+
+  /** Makes the fence `latest`. `own`: the session's fence. `keepsOwn`: a node must satisfy that one as well. */
+  #beyond(own: Fence, keepsOwn: boolean, ladder: Ladder, read: LatestRead): Fence | Promise<Fence> {
+    if (own.kind === 'possibly-lost' || (keepsOwn && own.kind === 'primary')) return own
+    const { cluster } = this.#context
+    if (!cluster.writable) return onPrimary(own, 'no-primary')
+    const unasked = onPrimary(own, 'behind')
+    if (this.#isInVain(ladder, this.#atLeast(read), unasked)) {
+      if (this.#isLogDue && !this.#isInVain(ladder, NO_FENCE, unasked)) void this.#questions.ask()
+      return unasked
+    }
+    return this.#questions.ask().then(latest => {
+      if (latest === undefined) return onPrimary(own, cluster.writable ? 'uncertain' : 'no-primary')
+      // A failover has happened meanwhile. The session's position must stay in the fence, or its loss would not be told.
+      const isOfOther = (lineage: string) =>
+        lineage !== latest.lineage && !(cluster.isWritten(lineage) && cluster.isWritten(latest.lineage))
+      if (positionOf(own)?.entries.some(({ lineage }) => isOfOther(lineage))) return onPrimary(own, 'uncertain')
+      const marks = this.#questions.log?.marksFor(latest)
+      const tables = marks && read.tables?.()
+      const offset = tables === undefined ? latest.offset : marks!.neededBy(tables, latest.offset)
+      return fenceAt({ ...latest, offset }, own, keepsOwn)
+    })
+  }
+
+  /** The least fence that the read can get, by earlier answers. It decides only whether to ask, never who may serve. */
+  #atLeast(read: LatestRead): Fence {
+    const { known, log } = this.#questions
+    if (known === undefined) return NO_FENCE
+    const marks = log?.marksFor(known)
+    const tables = marks && read.tables?.()
+    const marked = tables === undefined ? known.offset : marks!.markOf(tables)
+    return fenceAt({ ...known, offset: marked < known.offset ? marked : known.offset }, NO_FENCE, false)
+  }
+
+  get #isLogDue(): boolean {
+    const { known, log, askedAt } = this.#questions
+    return known !== undefined && log?.marksFor(known) !== undefined && this.#context.clock.now() - askedAt > FOLLOW_MS
+  }
+
+  /**
+   * Whether the primary's answer would change nothing. It would be `atLeast` or later. If even that fence lets no replica
+   * serve, and the same rung decides without a position (`unasked`), the question only costs time.
+   */
+  #isInVain(ladder: Ladder, atLeast: Fence, unasked: Fence): boolean {
+    const rung = this.#endWithoutReplica(ladder, atLeast)
+    // A pin that has ended at `atLeast` may hold at a later position, and keep the read from a rung without a guarantee.
+    if (rung !== 'replica' && rung?.fenced !== true && ladder.some(({ pins }) => pins)) return false
+    return rung !== 'replica' && rung === this.#endWithoutReplica(ladder, unasked)
+  }
+
+  /** The rung that would decide a read with this fence now. `replica`: a replica may serve it. `undefined`: none decides. */
+  #endWithoutReplica(ladder: Ladder, fence: Fence): Rung | 'replica' | undefined {
+    const { cluster, router } = this.#context
+    const situation = router.situation({ fence, ladder, guarantee: 'latest' })
+    for (const rung of ladder) {
+      const step = rung.step(situation)
+      if (step === undefined || step.kind === 'vain') continue
+      if (step === cluster.primary || step.kind === 'refusal' || !rung.fenced) return rung
+      // While a read waits for its turn on the primary, a replica may catch up.
+      const hasNoReplica = step.kind === 'turn' && !cluster.nodes.some(node => isReadable(node, undefined))
+      return hasNoReplica ? rung : 'replica'
+    }
+    return undefined
+  }
+}
+
+function fenceAt(latest: FencePosition, own: Fence, keepsOwn: boolean): Fence {
+  const { lineage, offset, others } =
+    keepsOwn && own.kind === 'at' ? splitPosition(Position.of([...entriesOf(latest), ...entriesOf(own)])) : latest
+  return { kind: 'at', lineage, offset, ...(others && { others }), isLatest: true, ...(own.lacksAbroad && { lacksAbroad: true }) }
+}
+
+/** Only the primary may serve. The session's position stays in the fence, so that a failover during the read is noticed. */
+function onPrimary(own: Fence, because: 'behind' | 'no-primary' | 'uncertain'): Fence {
+  const position = positionOf(own)
+  return {
+    kind: 'primary',
+    isLatest: true,
+    because,
+    ...(position && { position }),
+    ...(own.lacksAbroad && { lacksAbroad: true }),
+  }
+}
+
+function positionOf(fence: Fence): Position | undefined {
+  return fence.kind === 'at' ? Position.of(entriesOf(fence)) : fence.kind === 'none' ? undefined : fence.position
+}

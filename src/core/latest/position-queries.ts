@@ -1,0 +1,155 @@
+/**
+ * Asks the primary for a position that includes every commit that it has acknowledged. That position is the fence of
+ * reads with the guarantee `latest`.
+ *
+ * **Reads share a question, but never one that was sent before they arrived.** The primary may have answered that one
+ * already, and acknowledged another commit since. So at most one question is under way, and all reads that arrive
+ * meanwhile share the next one.
+ *
+ * **The position is the end of the log in memory**, not on disk: an asynchronous commit is acknowledged before it is
+ * on disk. But that end also moves by the changes of open transactions, which reach no replica until something flushes
+ * them. So the primary also says which transactions have ended (`LatestAnswer.ended`). While that stays the same,
+ * nothing was acknowledged, and the earlier position is still enough.
+ *
+ * **Only the present primary's answer counts.** A server that was replaced knows nothing of its successor's commits.
+ */
+
+import type { EngineNode, LatestAnswer, Lease } from '../execution/engine.js'
+import type { ExecutionContext } from '../execution/execution-context.js'
+import type { Node } from '../node/node.js'
+import { writesOf } from '../position/executed.js'
+import { Position } from '../position/position.js'
+import type { FencePosition } from '../routing/fence.js'
+import type { Ceiling } from '../session/bookmark.js'
+import { inBackground } from '../support/in-background.js'
+import { type Latest, LogFollower } from './log-follower.js'
+
+/** The last answer that counted. */
+interface Known extends Latest {
+  readonly ended: string | undefined
+}
+
+export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
+  readonly #context: ExecutionContext<L, N>
+  /** Reads the log after each answer. `undefined` without the option `latestByTable`. */
+  readonly log: LogFollower<L, N> | undefined
+  /** When the last question was sent. */
+  askedAt = Number.NEGATIVE_INFINITY
+  /** Called just before each question is sent. The function that it returns gets the position, if the answer counts. */
+  onSend: (() => (position: FencePosition, connection: object | undefined) => void) | undefined
+  /** Gets the answer to the next question that is sent. */
+  upcoming: Ceiling = {}
+  #known: Known | undefined
+  /** The question that is under way. */
+  #sent: Promise<Latest | undefined> | undefined
+  /** The question that has not been sent yet. */
+  #next: Promise<Latest | undefined> | undefined
+  #isFailing = false
+
+  constructor(context: ExecutionContext<L, N>) {
+    this.#context = context
+    this.log = context.latestByTable ? new LogFollower(context) : undefined
+  }
+
+  /**
+   * The position of the last answer, if it is from the primary's present history and incarnation. The next answer will be
+   * no earlier. After a crash it may be: the log that was not on disk is gone.
+   */
+  get known(): Latest | undefined {
+    const { lineage, primary } = this.#context.cluster
+    return this.#known?.lineage === lineage && this.#known?.incarnation === primary?.incarnation ? this.#known : undefined
+  }
+
+  /** Whether a question is under way, or about to be sent. */
+  get isAsking(): boolean {
+    return this.#sent !== undefined || this.#next !== undefined
+  }
+
+  /**
+   * Resolves to a position that includes every commit that the primary acknowledged before this call. `undefined`: there
+   * is no primary, or it did not answer. Every step has a deadline. Never rejects.
+   */
+  ask(): Promise<Latest | undefined> {
+    this.#next ??= inBackground(() => this.#askNext())
+    return this.#next
+  }
+
+  async #askNext(): Promise<Latest | undefined> {
+    await this.#afterOthers()
+    this.#next = undefined
+    this.#sent = this.#send().finally(() => {
+      this.#sent = undefined
+    })
+    return this.#sent
+  }
+
+  /** Waits for the question under way, and for the other reads of this turn of the event loop. */
+  async #afterOthers(): Promise<void> {
+    const { clock } = this.#context
+    await this.#sent
+    if (clock.afterTurn !== undefined) await new Promise<void>(resolve => clock.afterTurn!(resolve))
+  }
+
+  async #send(): Promise<Latest | undefined> {
+    const { clock, cluster, monitor, warn } = this.#context
+    this.askedAt = clock.now()
+    const ceiling = this.upcoming
+    this.upcoming = {}
+    const { primary } = cluster
+    if (primary?.usable !== true) return undefined
+    try {
+      const onAnswer = this.onSend?.()
+      const answer = await this.#answerOf(primary)
+      this.#isFailing = false
+      const position = answer && this.#enter(primary, answer)
+      ceiling.position = position
+      if (position !== undefined) onAnswer?.(position, answer!.connection)
+      if (position === undefined) monitor.nudge()
+      else if (this.log !== undefined) await this.log.follow(primary, answer!, position)
+      return position
+    } catch (error) {
+      monitor.nudge()
+      if (!this.#isFailing && !monitor.isStopped) warn(unanswered(primary, error))
+      this.#isFailing = true
+      return undefined
+    }
+  }
+
+  async #answerOf(primary: Node): Promise<LatestAnswer | undefined> {
+    const { nodes, pollTimeoutMs } = this.#context
+    const target = nodes.get(primary)!
+    return target.latest === undefined ? this.#polled(primary) : target.latest(pollTimeoutMs)
+  }
+
+  /** For an engine without a question of its own: the answer to a poll that is sent after this call. */
+  async #polled(primary: Node): Promise<LatestAnswer | undefined> {
+    const { clock, cluster, monitor } = this.#context
+    const since = clock.now()
+    await monitor.ask(primary)
+    const seen = monitor.lastAnswerOf(primary)
+    return seen !== undefined && seen.sentAt >= since && cluster.writable ? { seen } : undefined
+  }
+
+  #enter(primary: Node, { seen, ended }: LatestAnswer): Latest | undefined {
+    const { cluster } = this.#context
+    const { incarnation } = seen
+    const lineage = writesOf(seen)
+    const position = cluster.positionOf(seen)
+    if (lineage === undefined || position === undefined) return undefined
+    if (primary !== cluster.primary || lineage !== cluster.lineage) return undefined
+    const known = this.#known
+    const isSameLog = known?.lineage === lineage && known.incarnation === incarnation
+    if (isSameLog && ended !== undefined && ended === known.ended) return known
+    for (const entry of position.entries) cluster.primaryAt(entry.lineage, entry.offset, seen.sentAt)
+    const offset = position.offsetIn(lineage)!
+    this.#context.router.waitingRoom.onWanted(lineage, offset, false)
+    const others = position.entries.length === 1 ? undefined : position.without(Position.at(lineage, offset))
+    this.#known = { lineage, offset, others, incarnation, ended }
+    return this.#known
+  }
+}
+
+function unanswered({ id }: Node, error: unknown): string {
+  const reason = error instanceof Error ? error.message : String(error)
+  return `${id} did not tell its position (${reason}). Until it does, no replica serves a read with the guarantee latest or commit-wait`
+}

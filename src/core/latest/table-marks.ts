@@ -1,0 +1,86 @@
+/**
+ * Follows the primary's log, and knows for each table where the last commit that changed it ends. That position is the
+ * table's *mark*. With the option `latestByTable`, a read needs only the marks of the tables that it reads.
+ *
+ * **Why that is enough.** Take a commit that was acknowledged before the read began. It ends at or before the position
+ * that the primary has answered. If the log has been read up to that position, the commit has marked all its tables. So
+ * a replica at the greatest mark of the read's tables has every such commit that could change the result.
+ *
+ * **Whatever is not understood marks everything:** the log from before this object, a change of unknown tables, and a
+ * change of the schema. If the log has not been read up to the answered position, the read needs that position itself.
+ */
+
+import type { LogPart } from '../execution/log-part.js'
+
+/** The greatest number of tables and open transactions that are followed. With more, the marks begin anew. */
+const MAX_ENTRIES = 100_000
+
+export class TableMarks {
+  #readTo: bigint
+  /** The mark that every read needs. */
+  #everything: bigint
+  readonly #marks = new Map<string, bigint>()
+  /** The tables that each open transaction has changed. */
+  readonly #open = new Map<string, Set<string> | 'any'>()
+
+  /** `from`: where the first part of the log begins. */
+  constructor(from: bigint) {
+    this.#readTo = this.#everything = from
+  }
+
+  get readTo(): bigint {
+    return this.#readTo
+  }
+
+  get isFull(): boolean {
+    return this.#marks.size + this.#open.size > MAX_ENTRIES
+  }
+
+  /** Takes in the part of the log that begins at {@link readTo}. */
+  enter({ records, to, isSchemaChanged }: LogPart): void {
+    for (const record of records) {
+      if (record.kind === 'change') this.#change(record.transaction, record.tables)
+      else {
+        for (const transaction of [record.transaction, ...record.subtransactions]) {
+          if (record.kind === 'commit') this.#commit(transaction, record.end)
+          this.#open.delete(transaction)
+        }
+      }
+    }
+    this.#readTo = to
+    if (isSchemaChanged !== true) return
+    this.#everything = to
+    this.#marks.clear()
+    // Their changes are noted under names that may mean other tables now.
+    for (const transaction of this.#open.keys()) this.#open.set(transaction, 'any')
+  }
+
+  /** The offset that a read of `tables` needs, to see every commit that ends at or before `latest`. */
+  neededBy(tables: readonly string[], latest: bigint): bigint {
+    if (this.#readTo < latest) return latest
+    const marked = this.markOf(tables)
+    return marked < latest ? marked : latest
+  }
+
+  /** The greatest mark of these tables, by the log that has been read so far. */
+  markOf(tables: readonly string[]): bigint {
+    let greatest = this.#everything
+    for (const table of tables) {
+      const mark = this.#marks.get(table)
+      if (mark !== undefined && mark > greatest) greatest = mark
+    }
+    return greatest
+  }
+
+  #change(transaction: string, tables: readonly string[] | undefined): void {
+    const changed = this.#open.get(transaction) ?? new Set()
+    if (changed !== 'any' && tables !== undefined) for (const table of tables) changed.add(table)
+    this.#open.set(transaction, tables === undefined ? 'any' : changed)
+  }
+
+  #commit(transaction: string, end: bigint): void {
+    const changed = this.#open.get(transaction)
+    if (changed === 'any') this.#everything = end
+    else if (changed !== undefined) for (const table of changed) this.#marks.set(table, end)
+  }
+}

@@ -1,0 +1,34 @@
+import { expect, test } from 'vitest'
+import { answer, clusterAt } from '../../../test/core/kit.js'
+import type { EngineNode, Lease } from '../execution/engine.js'
+import type { Node } from '../node/node.js'
+import { NO_FENCE } from '../routing/fence.js'
+import { Reroute } from '../routing/reroute.js'
+import { systemClock } from '../support/clock.js'
+import { gatherFreshest } from './gather.js'
+
+const A_LONG_TIME_MS = 600_000
+
+test('a quorum fails as soon as too few nodes are left, and releases every connection', async () => {
+  const cluster = clusterAt(100, 100, 100)
+  const [slow, ...broken] = cluster.nodes
+  let tellPosition = () => {}
+  let released = 0
+  const lease: Lease = { incarnation: 'life 1', writes: undefined, release: () => void released++ }
+  const nodeOf = (node: Node) => ({
+    take: () => lease,
+    cut() {},
+    locate: () =>
+      node === slow
+        ? new Promise(resolve => (tellPosition = () => resolve(answer('primary', 100, 1))))
+        : Promise.reject(new Error('broken')),
+  })
+  const nodes = new Map(cluster.nodes.map(node => [node, nodeOf(node) as unknown as EngineNode<Lease>]))
+  const step = { kind: 'gather' as const, candidates: [slow!, ...broken], size: 2, timeoutMs: A_LONG_TIME_MS }
+  const gathered = gatherFreshest(step as never, NO_FENCE, { cluster, nodes, clock: systemClock }, undefined)
+  await expect(gathered).rejects.toBeInstanceOf(Reroute)
+  expect(released).toBe(2)
+  tellPosition()
+  await new Promise(resolve => setImmediate(resolve))
+  expect(released).toBe(3)
+})

@@ -1,0 +1,142 @@
+/**
+ * Chooses the node for a quorum read: a read that asks several nodes for their positions, and runs on the node with
+ * the newest one. Each node is asked on a connection of its own. The read is then sent on the same connection, so it
+ * reaches the server that gave the answer.
+ */
+
+import type { Cluster } from '../cluster/cluster.js'
+import { publish } from '../events/events.js'
+import type { EngineNode, Lease } from '../execution/engine.js'
+import type { NodeLease } from '../execution/execution-context.js'
+import type { Node } from '../node/node.js'
+import type { Observation } from '../position/lineage.js'
+import type { Position } from '../position/position.js'
+import { admits, type Fence, opens } from '../routing/fence.js'
+import type { Gather } from '../routing/ladder.js'
+import { Reroute } from '../routing/reroute.js'
+import type { Clock, Timer } from '../support/clock.js'
+import { covers } from './read-form.js'
+
+export interface GatherContext<L extends Lease> {
+  readonly cluster: Cluster
+  readonly nodes: ReadonlyMap<Node, EngineNode<L>>
+  readonly clock: Clock
+}
+
+interface Answered<L extends Lease> extends NodeLease<L> {
+  readonly seen: Observation
+  readonly position: Position
+}
+
+/**
+ * Returns the connection to the node with the newest position, among `size` nodes that answered. Throws a `Reroute`,
+ * which sends the read on down its ladder, in these cases:
+ *
+ * - Fewer nodes answer in time.
+ * - Some node does not have the history that the primary writes now. Positions in different histories cannot be
+ *   compared. Or each of two nodes is ahead in another lineage.
+ * - The newest position has not reached the fence.
+ */
+export async function gatherFreshest<L extends Lease>(
+  step: Gather,
+  fence: Fence,
+  context: GatherContext<L>,
+  signal: AbortSignal | undefined,
+): Promise<NodeLease<L>> {
+  const answers = await ask(step, context, signal)
+  publish('tidemark:quorum', () => ({ db: context.cluster.name, size: answers.length }))
+  const best = freshest(answers, fence, context.cluster)
+  for (const answer of answers) if (answer !== best) answer.lease.release()
+  if (best === undefined) throw new Reroute('not-caught-up')
+  return best
+}
+
+/** Asks `size` nodes for their positions, and one more for each that fails. Releases connections that open too late. */
+function ask<L extends Lease>(
+  { candidates, size, timeoutMs }: Gather,
+  context: GatherContext<L>,
+  signal: AbortSignal | undefined,
+): Promise<Answered<L>[]> {
+  return new Promise((resolve, reject) => {
+    const rest = [...candidates]
+    const answers: Answered<L>[] = []
+    let over = false
+    let lastError: unknown
+    let timer: Timer | undefined
+    const fail = (error: unknown) => {
+      if (over) return
+      end()
+      for (const { lease } of answers) lease.release()
+      reject(error)
+    }
+    const abort = () => fail(signal?.reason)
+    const end = () => {
+      over = true
+      timer?.cancel()
+      signal?.removeEventListener('abort', abort)
+    }
+    const askNext = (): void => {
+      if (over) return
+      const node = rest.shift()
+      // Nobody is left to ask, so too few can answer.
+      if (node === undefined) fail(new Reroute('unreachable', lastError))
+      else askOne(node, timeoutMs, context, signal).then(onAnswer, onError)
+    }
+    const onAnswer = (answer: Answered<L>) => {
+      if (over) return answer.lease.release()
+      answers.push(answer)
+      if (answers.length < size) return
+      end()
+      resolve(answers)
+    }
+    const onError = (error: unknown) => {
+      lastError = error
+      askNext()
+    }
+    timer = context.clock.setTimer(() => fail(new Reroute('time-out', lastError)), timeoutMs, { keepAlive: true })
+    signal?.addEventListener('abort', abort, { once: true })
+    for (let i = 0; i < size; i++) askNext()
+  })
+}
+
+async function askOne<L extends Lease>(
+  node: Node,
+  timeoutMs: number,
+  { cluster, nodes, clock }: GatherContext<L>,
+  signal: AbortSignal | undefined,
+): Promise<Answered<L>> {
+  const target = nodes.get(node)!
+  const lease = target.take() ?? (await target.acquired(undefined, signal))
+  // A server that accepts the question for its position and never answers must not keep the connection.
+  const cut = clock.setTimer(() => target.cut(lease), timeoutMs, { keepAlive: true })
+  try {
+    const seen = await target.locate(lease)
+    cluster.observe(node, seen)
+    const isRemembered = seen.executed !== undefined && seen.incarnation === node.incarnation
+    const position = seen.executed === undefined ? cluster.positionOf(seen) : isRemembered ? cluster.appliedOn(node) : undefined
+    // A node that does not tell its position is not caught up. An old primary that came back is no member.
+    if (position === undefined || !node.usable) throw new Error(`${node.id} cannot say where it is`)
+    return { node, lease, seen, position }
+  } catch (error) {
+    lease.release(true)
+    throw error
+  } finally {
+    cut.cancel()
+  }
+}
+
+function freshest<L extends Lease>(answers: readonly Answered<L>[], fence: Fence, cluster: Cluster): Answered<L> | undefined {
+  let best: Answered<L> | undefined
+  for (const answer of answers) {
+    if (answer.position.offsetIn(cluster.lineage ?? '') === undefined) return undefined
+    if (!admits(fence, answer.node)) continue
+    const order = best === undefined ? 'after' : answer.position.compare(best.position)
+    if (order === 'incomparable') return undefined
+    // Of equally fresh nodes a replica is chosen, to spare the primary.
+    if (order === 'after' || (order === 'equal' && best!.node === cluster.primary)) best = answer
+  }
+  if (best === undefined || fence.kind !== 'at') return best
+  const { seen, node } = best
+  const isOpen = seen.executed === undefined ? covers(seen, fence) : seen.incarnation === node.incarnation && opens(fence, node)
+  return isOpen ? best : undefined
+}

@@ -1,0 +1,109 @@
+/** Decides whether a read also asks the server for its position, and records the answers in the session. */
+import type { Cluster } from '../cluster/cluster.js'
+import type { Node } from '../node/node.js'
+import { hadApplied, type Observation } from '../position/lineage.js'
+import { Position } from '../position/position.js'
+import { entriesOf, type Fence } from '../routing/fence.js'
+import type { Session } from '../session/session.js'
+
+/**
+ * How a read is sent: alone, or with questions for the server's position on the same connection.
+ *
+ * - `plain`: alone.
+ * - `settling`: on the primary, for a session with a write whose position is not known. After the read, the primary
+ *   is asked for its position (`captured`), which includes that write.
+ * - `bounded`: for monotonic reads, which never show older data than an earlier read. After the read, the server is
+ *   asked for a position that includes everything that the read has shown (`bound`).
+ * - `checked`: for an address that hides several servers. The server is asked for its position (`checked`) *before*
+ *   the read takes its snapshot, and for `bound` after the read. The read and both questions reach the same server.
+ *   Nothing is remembered of that server, because the next read may reach another one.
+ */
+export type ReadForm = 'plain' | 'settling' | 'bounded' | 'checked'
+
+/**
+ * The result of a read, and the server's answers to the questions for its position (see {@link ReadForm}). If an answer
+ * is not known, it stays `undefined`. It is never guessed.
+ */
+export interface ReadAnswer<R> {
+  readonly result: R
+  readonly captured?: Position | undefined
+  readonly bound?: Position | undefined
+  readonly checked?: Observation | undefined
+}
+
+/**
+ * Chooses how to send a read. `isPrimary`: whether it goes to the primary. Only the primary's position is certain to
+ * include all writes of the session. If a rung allows stale reads, another node may serve, and that node may lack some.
+ */
+export function formOf(fence: Fence, session: Session | undefined, balanced: boolean, isPrimary: boolean): ReadForm {
+  const bounds = session?.guarantee === 'monotonic-reads'
+  if (balanced && (fence.kind === 'at' || bounds)) return 'checked'
+  if (fence.isLatest) return bounds ? 'bounded' : 'plain'
+  if (session !== undefined && isPrimary && (fence.kind === 'primary' || fence.kind === 'possibly-lost')) return 'settling'
+  return bounds ? 'bounded' : 'plain'
+}
+
+/**
+ * Whether the server had reached the fence before it ran the read. `checked`: its answer on the same connection.
+ * Without `cluster`, numbered commits prove nothing.
+ */
+export function covers(checked: Observation | undefined, fence: Fence, cluster?: Cluster): boolean {
+  if (fence.kind !== 'at') return true
+  return checked !== undefined && (cluster?.proves(checked, entriesOf(fence)) ?? hadApplied(checked, fence.lineage, fence.offset))
+}
+
+/**
+ * Whether a monotonic read must run again on another node, because nobody can say which history it has shown.
+ *
+ * A standby names its history only while it follows a primary. Since the last poll it may have followed a rival of this
+ * process's primary, and lost it again. The session would note the read in the history of that poll, or in none. Then
+ * the primary would show older data, and no loss would be reported.
+ *
+ * While there is no primary the answer counts all the same: otherwise every outage would end all monotonic reads at once.
+ * Numbered commits name their origin, so they need no such guess.
+ */
+export function isOfUnknownHistory<R>({ form }: SentRead, answer: ReadAnswer<R>, node: Node, cluster: Cluster): boolean {
+  if (form !== 'bounded' || answer.bound !== undefined) return false
+  return node !== cluster.primary && cluster.writable && cluster.numbering === undefined
+}
+
+/** Facts about a read, noted when it was sent. The session and the node may have changed when the answer comes. */
+export interface SentRead {
+  readonly form: ReadForm
+  readonly fence: Fence
+  readonly doubts: number
+  /** The history that the node's log belongs to; `undefined` when it is not known. */
+  readonly lineage: string | undefined
+}
+
+/**
+ * Updates the session after a read. For monotonic reads, the session remembers a position that includes what the read
+ * has shown. If the primary has told its position, the session knows again where all its writes are.
+ */
+export function enterRead<R>(session: Session, { form, fence, doubts, lineage }: SentRead, answer: ReadAnswer<R>): void {
+  const monotonic = session.guarantee === 'monotonic-reads'
+  if (form === 'settling') {
+    const { captured } = answer
+    if (captured === undefined) return
+    session.settle(captured, doubts, fence.kind === 'possibly-lost' ? fence.position : undefined)
+    if (monotonic) session.saw(captured)
+  } else if (monotonic) {
+    // Nothing bounds what the read has shown. So only the primary is certain not to show an older state next time.
+    if (answer.bound === undefined) session.sawUnbounded(lineage)
+    else session.saw(answer.bound)
+  }
+}
+
+/**
+ * If a read is sent to `node` now, it is certain to show every write up to this position. `undefined`: nothing is
+ * certain.
+ *
+ * - On a replica it is the applied position, because a replica makes a commit visible before it reports the commit as
+ *   applied.
+ * - On the primary it is only zero. There, a commit is in the log before readers can see it: it may still wait for
+ *   its flush to disk, or for replicas.
+ */
+export function readFloor(node: Node, cluster: Cluster): Position | undefined {
+  if (node === cluster.primary) return Position.zero
+  return node.balanced ? undefined : cluster.appliedOn(node)
+}

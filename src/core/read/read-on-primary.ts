@@ -1,0 +1,100 @@
+/**
+ * For a read on the primary: decides whether to ask for the primary's position, and publishes the outcome. Such a
+ * read is sent in the same way as a write, but has a fence and an outcome like other reads.
+ */
+
+import type { Cluster } from '../cluster/cluster.js'
+import { publish } from '../events/events.js'
+import type { FallbackReason, Outcome } from '../events/outcome.js'
+import type { PrimaryReason } from '../events/primary-reason.js'
+import type { PrimaryStatements } from '../events/primary-statements.js'
+import type { Node } from '../node/node.js'
+import type { Position } from '../position/position.js'
+import { type Fence, isLeftMeanwhile, NO_FENCE } from '../routing/fence.js'
+import { primaryReasonFor, withPrecaution } from '../routing/outcome-of.js'
+import type { Session } from '../session/session.js'
+import type { TokenlessGuarantee } from '../token/history.js'
+
+/** A read that the primary has served. */
+export interface PrimaryRead {
+  readonly session: Session | undefined
+  readonly node: Node
+  readonly fence: Fence
+  /** How often the session had lost track of a write's position when the read was sent. */
+  readonly doubts: number
+  /** Why the replica that was tried first did not serve. */
+  readonly fallback: FallbackReason | undefined
+  /** Why the primary has served. By default it follows from `fallback`. */
+  readonly reason?: PrimaryReason | undefined
+  /** See `WriteOptions.reroutes`. */
+  readonly reroutes?: number | undefined
+  /** The guarantee that the read has asked for, if it needs no token. Default: the session's. */
+  readonly guarantee?: TokenlessGuarantee | 'eventual' | undefined
+}
+
+/**
+ * Whether the primary must be asked for its position after a read. It must if the position of an earlier write is not
+ * known, if a write may be lost, or for monotonic reads.
+ */
+export function needsPosition({ guarantee }: Session, fence: Fence): boolean {
+  return (fence.kind !== 'none' && fence.kind !== 'at') || guarantee === 'monotonic-reads'
+}
+
+/**
+ * Publishes the outcome of a read that the primary has served. If the session did not know where all its writes are, it
+ * takes over the primary's `position`, which includes them.
+ */
+export function noteRead(read: PrimaryRead, position: Position | undefined, cluster: Cluster): Outcome {
+  const { session, node, fence, doubts, reroutes, fallback = reroutes ? 'needs-primary' : undefined } = read
+  const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
+  if ((possiblyLost || fence.kind === 'primary') && position !== undefined)
+    session?.settle(position, doubts, fence.kind === 'possibly-lost' ? fence.position : undefined)
+  const asked = read.guarantee ?? session?.guarantee ?? 'eventual'
+  const plain: Outcome = {
+    node: node.id,
+    rung: 'primary',
+    fallback: fence.lacksAbroad ? 'other-region' : fallback,
+    reason: read.reason ?? primaryReasonFor(fallback),
+    wait: undefined,
+    waitedMs: 0,
+    guarantee: possiblyLost || fence.lacksAbroad ? 'eventual' : asked,
+    possiblyLost,
+    stalenessMs: 0,
+    tooOld: false,
+    reroutes: reroutes ?? (fallback === undefined ? 0 : 1),
+  }
+  const outcome = withPrecaution(plain, session?.precaution)
+  if (session !== undefined) session.lastOutcome = outcome
+  if (session?.quiet !== true) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
+  return outcome
+}
+
+/**
+ * Counts a read without a session that went to the primary `node` at once, and enters its `text` into `statements`. It is
+ * no fallback, so no alert counts it.
+ */
+export function countPrimaryRead(
+  cluster: Cluster,
+  node: Node,
+  reason: PrimaryReason,
+  text: string | undefined,
+  statements: PrimaryStatements,
+  guarantee: TokenlessGuarantee = 'latest',
+): void {
+  noteRead({ session: undefined, node, fence: NO_FENCE, doubts: 0, fallback: undefined, reason, guarantee }, undefined, cluster)
+  statements.add(text, reason)
+}
+
+/** Counts one more read that ran where the read with this `outcome` did, and had no wait of its own. */
+export function countFurtherRead(cluster: Cluster, outcome: Outcome): void {
+  publish('tidemark:read', () => ({ db: cluster.name, ...outcome, wait: undefined, waitedMs: 0, reroutes: 0 }))
+}
+
+/**
+ * Publishes an outcome for a statement of a transaction or a cursor on the primary, when a write of another region has
+ * not arrived there. Only reads have an outcome otherwise.
+ */
+export function noteLackingRead(session: Session, node: Node, cluster: Cluster): void {
+  const fence: Fence = { kind: 'none', lacksAbroad: true }
+  noteRead({ session, node, fence, doubts: session.doubts, fallback: undefined, reason: 'transaction' }, undefined, cluster)
+}

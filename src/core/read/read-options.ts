@@ -1,0 +1,46 @@
+/** What a caller can say about one read. */
+
+import type { Outcome } from '../events/outcome.js'
+import type { Node, QuickKind } from '../node/node.js'
+import type { Ladder } from '../routing/ladder.js'
+import type { Bookmark, Source } from '../session/bookmark.js'
+import type { ScopeId } from '../token/scope.js'
+import type { OwnValue } from './own-values.js'
+
+export interface RouteOptions {
+  /** `latest`: this read sees every commit that was acknowledged before it began. Default: as its scope says. */
+  readonly guarantee?: 'latest' | undefined
+  /** Overrides the session's ladder for this read. */
+  readonly ladder?: Ladder | undefined
+  /**
+   * Ends the wait for a replica or for a connection. It does not end a statement that runs already: the function that
+   * sends the statement must do that.
+   */
+  readonly signal?: AbortSignal | undefined
+  /** @deprecated Has no effect: each read has a connection to itself. */
+  readonly quick?: QuickKind | undefined
+  /**
+   * For the option `latestByTable`: returns the only tables that the read may show, by the names of `Engine.readLog`. It
+   * is called after the log was read, since that may have told of a change of the schema. Default: any table.
+   */
+  readonly tables?: (() => readonly string[] | undefined) | undefined
+  /** The only scopes (keys, objects or tables) that the read touches. Default: it may touch everything. */
+  readonly scopes?: readonly ScopeId[] | undefined
+  /** Called when the read has been served and counted. Must not throw. */
+  readonly onServed?: ((outcome: Outcome) => void) | undefined
+  /** @internal See `ReadRequest.isUncounted`. */
+  readonly isUncounted?: boolean
+  /** @internal The caller whose reads must not go backwards (`callers.ts`). Default: the session, if it has commit wait. */
+  readonly bookmark?: Bookmark | undefined
+  /** @internal The session's precaution cannot be met: see `precautions.ts`. */
+  readonly skipsPrecaution?: boolean
+  /** @internal Rows reach the caller before the answer is whole. */
+  readonly isStream?: boolean | undefined
+  /** @internal For a caller with sockets of its own: the server that its socket to a balanced address leads to. */
+  readonly serverBehind?: ((node: Node) => Source) | undefined
+}
+
+export interface ReadOptions<R> extends RouteOptions {
+  /** Lets the session cache serve the read with the user's own recent value. For sessions only. */
+  readonly own?: OwnValue<R> | undefined
+}

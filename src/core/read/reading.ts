@@ -1,0 +1,311 @@
+/**
+ * The order of one read, in two halves. The engine sends the read between them.
+ *
+ * **`choose`:**
+ *
+ * 1. Compute the fence: the position that the server must have reached.
+ * 2. Walk down the ladder, which chooses a node.
+ * 3. Get a connection to that node.
+ * 4. Check that the node may still serve the read. If it may lack something that the caller has seen, raise the fence.
+ *
+ * **`accept`:**
+ *
+ * 5. Judge the answer: the cluster may have changed while the server worked.
+ * 6. Note what the session and the caller have seen, and count the read.
+ *
+ * If a node fails at any step, the read goes on down its ladder. Promises would be the greater part of a read's cost, so a step
+ * makes one only if it must wait.
+ */
+
+import type { Visit } from '../commit-wait/callers.js'
+import type { Outcome } from '../events/outcome.js'
+import type { EngineNode, Lease } from '../execution/engine.js'
+import type { ExecutionContext, NodeLease } from '../execution/execution-context.js'
+import type { Fences } from '../execution/fences.js'
+import type { InFlight, Use } from '../execution/in-flight.js'
+import { rerouted } from '../execution/node-errors.js'
+import type { LatestFences } from '../latest/latest-fences.js'
+import type { Node } from '../node/node.js'
+import type { Position } from '../position/position.js'
+import { type Fence, isOvertaken, isReplaced, NO_FENCE } from '../routing/fence.js'
+import type { Cached, CacheEntry, Gather, Ladder } from '../routing/ladder.js'
+import { reasonWithoutReplicas } from '../routing/replicas-off.js'
+import { Reroute } from '../routing/reroute.js'
+import type { Stop } from '../routing/router.js'
+import { type ReadRequest, Walk } from '../routing/walk.js'
+import { type Bookmark, type Source, sourceOf } from '../session/bookmark.js'
+import type { Session } from '../session/session.js'
+import { untilAborted } from '../support/until-aborted.js'
+import type { TokenlessGuarantee } from '../token/history.js'
+import { gatherFreshest } from './gather.js'
+import { covers, enterRead, formOf, isOfUnknownHistory, type ReadAnswer, readFloor, type SentRead } from './read-form.js'
+import type { RouteOptions } from './read-options.js'
+import { stillServes } from './still-serves.js'
+
+export interface ReadingParts<L extends Lease, N extends EngineNode<L>> {
+  readonly context: ExecutionContext<L, N>
+  readonly fences: Fences<L, N>
+  readonly latest: LatestFences<L, N>
+  readonly inFlight: InFlight<L>
+}
+
+export interface WantedRead {
+  /** `undefined`: a read for no session. It has no fence, unless it has a `tokenless` guarantee. */
+  readonly session: Session | undefined
+  readonly tokenless?: TokenlessGuarantee | undefined
+  readonly options: RouteOptions
+  /** It only chooses the connection of a transaction, which judges its own reads. */
+  readonly isTransaction?: boolean
+  /** See `ReadRequest.isUncounted`. */
+  readonly isUncounted?: boolean
+  /** Set when the read has been served. */
+  outcome?: Outcome
+}
+
+/** Allows a read to be sent on `lease`. Its facts are from before that: the read need not see what the node applies later. */
+export interface Pass<L extends Lease> extends SentRead, NodeLease<L> {
+  readonly kind: 'pass'
+  readonly source: Source
+  readonly bookmark: Bookmark | undefined
+  readonly floor: Position | undefined
+  readonly staleMs: number | undefined
+  /** `undefined`: a transaction registers its connection itself. */
+  readonly use: Use<L> | undefined
+}
+
+export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
+  readonly #parts: ReadingParts<L, N>
+  readonly #read: WantedRead
+  readonly #cached: CacheEntry | undefined
+  readonly #visit: Visit | undefined
+  // The results of steps 1 to 4.
+  #walk: Walk | undefined
+  #stop: Stop | undefined
+  #connection: NodeLease<L> | undefined
+  #pass: Pass<L> | undefined
+  /** The timeline of the primary that the read has waited for as its last resort. */
+  #awaited: string | undefined
+
+  constructor(parts: ReadingParts<L, N>, read: WantedRead, cached?: CacheEntry) {
+    const { session, options, tokenless } = read
+    const bookmark = options.bookmark ?? session?.bookmark
+    const isBound = tokenless === 'commit-wait' || (tokenless === undefined && options.bookmark !== undefined)
+    this.#parts = parts
+    this.#read = read
+    this.#cached = cached
+    this.#visit = bookmark && parts.latest.callers.visit(bookmark, isBound)
+  }
+
+  /**
+   * The first half. After a promise, the caller must call it again. After any other result, it must call {@link accept} or
+   * {@link fail}. All three throw, or reject with, the error that ends the read.
+   */
+  choose(): Pass<L> | Cached | Promise<unknown> {
+    if (this.#walk === undefined) {
+      const fence = this.#fenceOf(this.#read)
+      if (fence instanceof Promise) return untilAborted(fence, this.#read.options.signal).then(known => this.#begin(known))
+      this.#begin(fence)
+    }
+    const { cluster } = this.#parts.context
+    for (;;) {
+      if (this.#awaited !== undefined && this.#awaited !== cluster.lineage) return this.#fenceAnew(this.#walk!)
+      const stop = this.#stop ?? this.#parts.context.router.next(this.#walk!)
+      if (stop instanceof Promise) return stop.then(known => (this.#stop = known))
+      this.#stop = stop
+      if (this.#walk!.isLastResort && this.#fence.kind !== 'possibly-lost') this.#awaited = cluster.lineage
+      if (stop.to.kind === 'cached') return stop.to
+      try {
+        const connecting = this.#connection === undefined ? this.#connect(stop.to) : undefined
+        return connecting?.catch(error => this.#moveOn(error)) ?? this.#check(stop, this.#connection!)
+      } catch (error) {
+        this.#moveOn(error)
+      }
+    }
+  }
+
+  /** The second half. `undefined`: the answer does not count, and the caller must {@link choose} again. */
+  accept(answer: ReadAnswer<unknown>): Outcome | undefined {
+    const { session, options } = this.#read
+    const { rung } = this.#stop!
+    const pass = this.#pass
+    try {
+      if (pass?.use !== undefined) this.#judge(pass, answer, rung.fenced)
+    } catch (error) {
+      this.fail(error)
+      return undefined
+    }
+    this.#leave()
+    const outcome = this.#parts.context.router.served(this.#walk!, rung, pass?.node)
+    this.#read.outcome = outcome
+    if (session !== undefined) session.lastOutcome = outcome
+    options.onServed?.(outcome)
+    return outcome
+  }
+
+  /** The server has given no answer. Returns if another node may serve: the caller must then {@link choose} again. */
+  fail(error: unknown): void {
+    const use = this.#pass?.use
+    if (use === undefined) this.#moveOn(error)
+    else if (use.successor === undefined) this.#moveOn(rerouted(error, use.node, false, this.#parts.context))
+    // Another server took over. If it has the same address, it may serve the read.
+    else this.#moveOn(new Reroute(use.successor === use.node.id ? 'new-incarnation' : 'unreachable', error))
+  }
+
+  #fenceOf(read: WantedRead): Fence | Promise<Fence> {
+    const { session, options } = read
+    const { latest, fences } = this.#parts
+    if (read.tokenless === 'commit-wait') return latest.recent(session, options, this.#ladderOf(read))
+    if (read.tokenless === 'latest') return latest.of(session, options, this.#ladderOf(read))
+    if (options.skipsPrecaution && session?.onlyLacksToken) return NO_FENCE
+    return session === undefined ? NO_FENCE : fences.of(session, options.scopes, options.signal)
+  }
+
+  #ladderOf({ session, options }: WantedRead): Ladder {
+    const { useReplicas, ladder } = this.#parts.context
+    return useReplicas === false ? ladder : (options.ladder ?? session?.ladder ?? ladder)
+  }
+
+  #requestOf(read: WantedRead, fence: Fence): ReadRequest {
+    const { session, options } = read
+    return {
+      fence,
+      ladder: this.#ladderOf(read),
+      guarantee: options.skipsPrecaution ? undefined : (read.tokenless ?? session?.guarantee),
+      precaution: session?.precaution,
+      signal: options.signal,
+      by: session,
+      prefers: this.#visit?.bookmark,
+      quiet: session?.quiet,
+      isUncounted: read.isUncounted ?? options.isUncounted,
+      cached: this.#cached,
+    }
+  }
+
+  #begin(fence: Fence): void {
+    const { cluster, useReplicas, commitWaitMs } = this.#parts.context
+    if (this.#visit !== undefined) this.#parts.latest.callers.prepare(this.#visit, fence)
+    const walk = new Walk(this.#requestOf(this.#read, fence))
+    if (useReplicas === false) walk.primaryReason = reasonWithoutReplicas(walk.request, cluster, commitWaitMs)
+    this.#walk = walk
+  }
+
+  /** A quorum without a fence serves what it finds. The outcome tells the caller. */
+  get #fence(): Fence {
+    const { to, rung } = this.#stop!
+    return to.kind === 'gather' && !rung.fenced ? NO_FENCE : this.#walk!.request.fence
+  }
+
+  #connect(to: Node | Gather): Promise<void> | undefined {
+    if (to.kind === 'gather') return this.#gather(to)
+    // At once, so that the caller's parallel reads choose the same replica.
+    if (this.#visit !== undefined && to.role === 'replica') this.#visit.bookmark.replica = to
+    const target = this.#parts.context.nodes.get(to)!
+    const lease = target.take()
+    if (lease === undefined) return this.#acquire(to, target)
+    this.#connection = { node: to, lease }
+    return undefined
+  }
+
+  async #acquire(node: Node, target: N): Promise<void> {
+    const { signal } = this.#read.options
+    let lease: L | undefined
+    try {
+      lease = await this.#parts.inFlight.arrival(node, target.acquired(undefined, signal, this.#stop?.caller))
+    } catch (error) {
+      throw signal?.aborted ? error : rerouted(error, node, true, this.#parts.context)
+    }
+    if (lease === undefined) throw new Reroute(node.reachable ? 'new-incarnation' : 'unreachable')
+    this.#connection = { node, lease }
+  }
+
+  /** For a quorum read: asks several nodes for their positions, and keeps the connection of the newest. */
+  async #gather(to: Gather): Promise<void> {
+    this.#connection = await gatherFreshest(to, this.#fence, this.#parts.context, this.#read.options.signal)
+    this.#connection.node.inFlight++
+  }
+
+  #check({ rung, to }: Stop, { node, lease }: NodeLease<L>): Pass<L> | Promise<void> {
+    const { session, options, isTransaction } = this.#read
+    const { clock, cluster } = this.#parts.context
+    const { callers } = this.#parts.latest
+    const fence = this.#fence
+    const visit = this.#visit
+    // The server may have restarted or changed its role while the read waited.
+    const hasChanged = to === node && !stillServes(cluster, node, lease, rung, fence)
+    if (hasChanged || (rung.fenced && isOvertaken(fence, cluster, node))) {
+      lease.release()
+      throw new Reroute(hasChanged ? 'new-incarnation' : 'not-caught-up')
+    }
+    const source = (node.balanced && options.serverBehind?.(node)) || sourceOf(node, lease)
+    if (rung.fenced && visit !== undefined && !callers.allows(visit, source)) {
+      lease.release()
+      return this.#raise(this.#walk!, source).finally(() => this.#leave())
+    }
+    this.#pass = {
+      kind: 'pass',
+      node,
+      lease,
+      fence,
+      source,
+      bookmark: visit?.bookmark,
+      form: formOf(fence, session, node.balanced, node === cluster.primary),
+      lineage: node.lineage,
+      doubts: session?.doubts ?? 0,
+      floor: session && readFloor(node, cluster),
+      staleMs: session && cluster.stalenessMs(node, clock.now()),
+      use: isTransaction ? undefined : this.#parts.inFlight.enter(node, lease, true),
+    }
+    return this.#pass
+  }
+
+  /** Puts the read back on its first rung, with a fence that includes what its caller has seen. */
+  async #raise(walk: Walk, source: Source): Promise<void> {
+    const { session, options } = this.#read
+    const { context, latest } = this.#parts
+    const { request } = walk
+    const startedAt = context.clock.now()
+    const raised = await latest.callers.raise(this.#visit!, source, request.fence, options.signal)
+    walk.waitedMs += context.clock.now() - startedAt
+    const fence = raised ?? (await untilAborted(Promise.resolve(latest.of(session, options, request.ladder)), options.signal))
+    walk.request = { ...request, fence }
+    walk.restartAt(0)
+  }
+
+  /** The wait for a silent primary has ended in a failover. The session's writes need their verdict before the successor serves. */
+  async #fenceAnew(walk: Walk): Promise<void> {
+    this.#awaited = undefined
+    this.#connection?.lease.release()
+    if (this.#stop !== undefined) this.#leave()
+    const fence = await untilAborted(Promise.resolve(this.#fenceOf(this.#read)), this.#read.options.signal)
+    walk.request = { ...walk.request, fence, cached: undefined }
+    walk.restartAt(0)
+  }
+
+  #judge(pass: Pass<L>, answer: ReadAnswer<unknown>, isFenced: boolean): void {
+    const { session } = this.#read
+    const { cluster } = this.#parts.context
+    const { node, fence, form, bookmark } = pass
+    if (form === 'checked' && !covers(answer.checked, fence, cluster)) throw new Reroute('not-caught-up')
+    if (isReplaced(fence, cluster, node)) throw new Reroute('not-caught-up')
+    if (isFenced && isOvertaken(fence, cluster, node)) throw new Reroute('not-caught-up')
+    if (isFenced && isOfUnknownHistory(pass, answer, node, cluster)) throw new Reroute('not-caught-up')
+    if (bookmark !== undefined) this.#parts.latest.callers.saw(bookmark, pass.source)
+    if (session === undefined) return
+    enterRead(session, pass, answer)
+    session.readFrom(pass.floor, pass.staleMs)
+  }
+
+  #moveOn(error: unknown): void {
+    const stop = this.#stop!
+    this.#leave()
+    this.#parts.context.router.failed(this.#walk!, stop, error)
+  }
+
+  #leave(): void {
+    const stop = this.#stop!
+    if (this.#pass?.use !== undefined) this.#parts.inFlight.leave(this.#pass.use)
+    if (stop.to.kind === 'gather' && this.#connection !== undefined) this.#connection.node.inFlight--
+    this.#stop = this.#connection = this.#pass = undefined
+    stop.leave()
+  }
+}

@@ -1,0 +1,87 @@
+/** Runs reads for engines that send with promises. `reading.ts` has the order of a read. */
+
+import type { Served } from '../events/outcome.js'
+import type { EngineNode, Lease } from '../execution/engine.js'
+import type { Node } from '../node/node.js'
+import type { Fence } from '../routing/fence.js'
+import type { CacheEntry } from '../routing/ladder.js'
+import { isQuorum } from '../routing/quorum.js'
+import type { Session } from '../session/session.js'
+import { type OwnValue, ownResult, readOwn } from './own-values.js'
+import type { ReadAnswer, ReadForm } from './read-form.js'
+import type { ReadOptions } from './read-options.js'
+import { Reading, type ReadingParts, type WantedRead } from './reading.js'
+
+/** Runs several reads on one connection, and releases it. Throws a `Reroute` when another node should serve them. */
+export type ReadAttempt<L extends Lease, R> = (lease: L, node: Node, fence: Fence) => Promise<R>
+
+/**
+ * Sends one read over the connection `lease`, together with the questions for the server's position that `form`
+ * names. Releases the lease when the read has ended. Rejects with the driver's own error. The engine's
+ * `rerouteReasonOf` then tells whether another node is to be tried.
+ */
+export type SendRead<L extends Lease, R> = (lease: L, node: Node, form: ReadForm, fence?: Fence) => Promise<ReadAnswer<R>>
+
+/** Either a single statement (`send`), or several statements on one connection (`attempt`). */
+interface Read<L extends Lease, R> extends WantedRead {
+  readonly options: ReadOptions<R>
+  readonly send?: SendRead<L, R>
+  readonly attempt?: ReadAttempt<L, R>
+}
+
+export class Reads<L extends Lease, N extends EngineNode<L>> {
+  readonly #parts: ReadingParts<L, N>
+
+  constructor(parts: ReadingParts<L, N>) {
+    this.#parts = parts
+  }
+
+  /** For an engine that calls the halves of the read itself. */
+  start(read: WantedRead): Reading<L, N> {
+    return new Reading(this.#parts, read)
+  }
+
+  /**
+   * Runs one read. `cached`: the user's own value from the session cache, which a `sessionCache` rung may serve. After a wait
+   * or a failure it calls itself with the same `reading`. An `async` loop would make twice as many promises.
+   */
+  read<R>(read: Read<L, R>, cached?: CacheEntry, reading = new Reading(this.#parts, read, cached)): Promise<R> {
+    const { options, send, attempt } = read
+    const goOn = () => this.read(read, cached, reading)
+    const accept = (answer: ReadAnswer<R>) => (reading.accept(answer) === undefined ? goOn() : answer.result)
+    const fail = (error: unknown) => {
+      reading.fail(error)
+      return goOn()
+    }
+    let to: ReturnType<typeof reading.choose>
+    try {
+      to = reading.choose()
+      if (to instanceof Promise) return to.then(goOn)
+      if (to.kind === 'cached') return Promise.resolve(accept({ result: ownResult(options.own!, to.entry) }))
+    } catch (error) {
+      return Promise.reject(error)
+    }
+    try {
+      if (send === undefined)
+        return Promise.resolve(attempt!(to.lease, to.node, to.fence)).then(result => accept({ result }), fail)
+      const sending = Promise.resolve(send(to.lease, to.node, to.form, to.fence))
+      return (options.isStream ? this.#parts.latest.callers.stream(to.bookmark, to.source, sending) : sending).then(accept, fail)
+    } catch (error) {
+      return Promise.reject(error).catch(fail)
+    }
+  }
+
+  /** As {@link read}, and tells how the read was served. */
+  async readServed<R>(read: Read<L, R>, cached?: CacheEntry): Promise<Served<R>> {
+    const result = await this.read(read, cached)
+    return { result, outcome: read.outcome! }
+  }
+
+  /** Runs one read that the session cache may serve with the user's own recent value. */
+  readOwn<R>(session: Session, own: OwnValue<R>, options: ReadOptions<R>, send: SendRead<L, R>): Promise<R> {
+    const { signal, scopes, ladder = session.ladder ?? this.#parts.context.ladder } = options
+    const isAlone = signal !== undefined || ladder.some(isQuorum)
+    const read = (cached?: CacheEntry) => this.readServed({ session, options, send }, cached)
+    return readOwn(session, own, scopes, this.#parts.context, read, signal, isAlone)
+  }
+}

@@ -1,0 +1,19 @@
+/** Checks once more whether a node may serve a read, when the read has got a connection to it. */
+
+import type { Cluster } from '../cluster/cluster.js'
+import type { Lease } from '../execution/engine.js'
+import type { Node } from '../node/node.js'
+import { type Fence, opens } from '../routing/fence.js'
+import type { Rung } from '../routing/ladder.js'
+
+/** Whether the node may still serve the read, on this very connection. The node may have changed since the router chose it. */
+export function stillServes(cluster: Cluster, node: Node, lease: Lease, rung: Rung, fence: Fence): boolean {
+  // A silent primary serves a read on any connection that it would take a write on.
+  if (node === cluster.primary && !node.reachable)
+    return lease.incarnation === node.incarnation && lease.writes === cluster.lineage
+  if (!node.usable || (!node.balanced && lease.incarnation !== node.incarnation)) return false
+  if (node === cluster.primary) return true
+  if (rung.fallback) return false
+  if (!rung.fenced || node.balanced || fence.kind === 'none') return node.role === 'replica'
+  return opens(fence, node)
+}

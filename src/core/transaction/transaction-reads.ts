@@ -1,0 +1,87 @@
+/** Gives each read on a kept connection an outcome, and counts it on the server that has answered. */
+
+import { publish } from '../events/events.js'
+import type { FallbackReason, Outcome } from '../events/outcome.js'
+import type { PrimaryReason } from '../events/primary-reason.js'
+import type { EngineNode, Lease } from '../execution/engine.js'
+import type { ExecutionContext } from '../execution/execution-context.js'
+import type { Node } from '../node/node.js'
+import { noteRead } from '../read/read-on-primary.js'
+import { type Fence, fenceOf, NO_FENCE, opens } from '../routing/fence.js'
+import type { Session } from '../session/session.js'
+import { isTokenless } from '../token/history.js'
+import type { Step } from './transaction-steps.js'
+
+/** With these reasons a replica should have served. The others are no fallbacks, so no alert counts them. */
+const FALLBACK_OF: Partial<Record<PrimaryReason, FallbackReason>> = { behind: 'behind', 'replica-failed': 'no-replica' }
+
+export class TransactionReads<L extends Lease> {
+  readonly #context: ExecutionContext<L, EngineNode<L>>
+  readonly #node: Node
+  /** How the ladder has chosen the node. `undefined`: the transaction needed the primary. */
+  #routed: Outcome | undefined
+  #routedAt = 0
+  #reason: PrimaryReason | undefined
+
+  constructor(context: ExecutionContext<L, EngineNode<L>>, node: Node) {
+    this.#context = context
+    this.#node = node
+  }
+
+  /** The ladder has chosen the node. The first read reports the wait for it. */
+  routed(outcome: Outcome): void {
+    this.#routed = outcome
+    this.#routedAt = this.#context.clock.now()
+  }
+
+  /** Whether the replica may lack a write that the session has made since the transaction began, on another connection. */
+  lacksWritesOf(session: Session | undefined): boolean {
+    const routed = this.#routed?.guarantee
+    if (session === undefined || routed === 'eventual') return false
+    // The session may have become `latest` since the transaction began.
+    if (session.tokenless !== undefined) return routed !== undefined && !isTokenless(routed)
+    return !opens(fenceOf(session.here, 'read-your-writes', this.#context.cluster), this.#node)
+  }
+
+  /** To be called when a statement has succeeded. Returns the outcome of a read of the application. */
+  count(step: Step): Outcome | undefined {
+    const { statement, isOwn } = step
+    if (statement.kind === 'begin') this.#reason ??= step.reason
+    if (statement.kind !== 'read' || isOwn) return undefined
+    const routed = this.#routed
+    // The session may have learned of a write in another region since the transaction began.
+    const isOutdated = routed?.reason !== undefined && routed.guarantee !== 'eventual' && step.session?.lacksAbroad === true
+    return routed === undefined || isOutdated ? this.#countOnPrimary(step) : this.#countRouted(step, routed)
+  }
+
+  /** No transaction is open any more. */
+  clear(): void {
+    this.#routed = this.#reason = undefined
+  }
+
+  #countRouted({ session }: Step, routed: Outcome): Outcome {
+    const { clock, cluster } = this.#context
+    const { stalenessMs, reason } = routed
+    // The snapshot may be as old as the transaction.
+    const ageMs = reason === undefined ? clock.now() - this.#routedAt : 0
+    const outcome = { ...routed, stalenessMs: stalenessMs === undefined ? undefined : stalenessMs + ageMs }
+    if (routed.wait !== undefined || routed.waitedMs + routed.reroutes > 0)
+      this.#routed = { ...routed, wait: undefined, waitedMs: 0, reroutes: 0 }
+    if (session !== undefined) session.lastOutcome = outcome
+    if (session?.quiet !== true) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
+    return outcome
+  }
+
+  /**
+   * The servers are not asked what a failover has kept, since the transaction may hold locks. So a write whose fate is
+   * not known counts as possibly lost. The session keeps its position, and its next read outside a transaction settles it.
+   */
+  #countOnPrimary({ session, guarantee, reason = this.#reason ?? 'transaction' }: Step): Outcome {
+    const { cluster } = this.#context
+    const own = session && fenceOf(session.here, session.guarantee, cluster)
+    const plain: Fence = session?.lacksAbroad ? { kind: 'none', lacksAbroad: true } : NO_FENCE
+    const fence = own?.kind === 'possibly-lost' ? own : plain
+    const read = { session, node: this.#node, fence, doubts: 0, fallback: FALLBACK_OF[reason], reroutes: 0, reason }
+    return noteRead({ ...read, guarantee }, undefined, cluster)
+  }
+}

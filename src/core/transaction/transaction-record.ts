@@ -1,0 +1,114 @@
+/**
+ * Notes what the statements of one transaction have done, and for which sessions. One commit covers all these
+ * statements. So the position of the commit belongs to every session that took part.
+ */
+
+import { waitsWith } from '../commit-wait/commit-wait.js'
+import type { EngineNode, Lease } from '../execution/engine.js'
+import { type ExecutionContext, policyOf } from '../execution/execution-context.js'
+import { Position } from '../position/position.js'
+import { keepWritten } from '../read/own-values.js'
+import type { KeptWrite } from '../routing/session-cache.js'
+import type { WritePolicy } from '../routing/write-policy.js'
+import type { Session } from '../session/session.js'
+import type { ScopeId } from '../token/scope.js'
+import type { StatementFacts, Step, StepAnswer } from './transaction-steps.js'
+
+type Rows = StepAnswer<unknown>['rows']
+
+export class TransactionRecord<L extends Lease> {
+  readonly sessions = new Set<Session>()
+  mayHaveWritten = false
+  /** It holds back the answer to the COMMIT until enough nodes have applied it. */
+  policy: WritePolicy | undefined
+  /** Whether commit wait holds the answer to the statement that ends the transaction. */
+  mustWait = false
+  /** The scopes that the transaction may have written. `undefined`: possibly everything. */
+  scopes: Set<ScopeId> | undefined = new Set()
+  readonly #context: ExecutionContext<L, EngineNode<L>>
+  /** The sessions that count this transaction as open. */
+  readonly #held = new Set<Session>()
+  #isReadOnly = false
+  /** Rows for the session cache (the user's own recent values). They enter it if the transaction commits. */
+  #staged: { readonly write: KeptWrite; readonly rows: Rows }[] = []
+
+  constructor(context: ExecutionContext<L, EngineNode<L>>) {
+    this.#context = context
+  }
+
+  /** To be called before a statement is sent. */
+  add({ statement, standby, session, scopes, writePolicy = session?.writePolicy, onlySets }: Step): void {
+    if (session !== undefined) this.sessions.add(session)
+    // A `session` statement counts as a write, too: FETCH runs the query of its cursor.
+    if (standby || statement.kind === 'begin' || statement.kind === 'end') return
+    this.mayHaveWritten = true
+    this.policy = policyOf(writePolicy, this.#context)
+    if (waitsWith(writePolicy) && onlySets !== true) this.#context.onUnheldWrite?.()
+    this.mustWait ||= this.#context.commitWaitMs !== undefined && waitsWith(writePolicy) && onlySets !== true
+    if (scopes === undefined) this.scopes = undefined
+    else for (const scope of scopes) this.scopes?.add(scope)
+  }
+
+  /**
+   * To be called after {@link add}, for a statement of a transaction on the primary. Until the transaction ends, the
+   * tokens of its sessions say that they have a write of unknown position. Such a token may be committed with the
+   * transaction, in a queue's table for example. It may also be taken before the transaction's first write.
+   */
+  holdOpen({ kind, readOnly }: StatementFacts): void {
+    if (kind === 'begin') this.#isReadOnly = readOnly
+    if (this.#isReadOnly && !this.mayHaveWritten) return
+    for (const session of this.sessions) {
+      if (!this.#held.has(session)) session.openTransactions++
+      this.#held.add(session)
+    }
+  }
+
+  /**
+   * Whether the position at the transaction's end matters to a session or to a write policy. It does after a ROLLBACK,
+   * too. The writes have met other users' rows, and the caller may have given up because of these rows.
+   */
+  get needsPosition(): boolean {
+    return this.mayHaveWritten && (this.sessions.size > 0 || this.policy !== undefined || this.mustWait)
+  }
+
+  /** Tells the sessions that a COMMIT may have happened at an unknown position. So their next read goes to the primary. */
+  doubt({ writes }: Lease): void {
+    for (const session of this.sessions) session.doubt(writes)
+  }
+
+  /** Keeps rows until the transaction ends. */
+  stage(session: Session, key: string, rows: Rows): void {
+    // The statement has run already. So the primary's present position does not tell which writes it has seen.
+    this.#staged.push({ write: this.#context.caches.begin(session.author, key, Position.zero), rows })
+  }
+
+  /**
+   * Takes out the rows that `stage` has kept. The function that it returns puts them into the session cache with the
+   * position of the commit. Without a position, that function removes the cache's present values for the same keys.
+   */
+  takeStaged(): (position: Position | undefined) => void {
+    const context = this.#context
+    // Check for other writes of this user first: once recorded, this commit would count as one of them.
+    const staged = this.#staged.map(({ write, rows }) => ({ write, rows: context.caches.isAlone(write) ? rows : undefined }))
+    this.#staged = []
+    return position => {
+      for (const { write, rows } of staged) keepWritten(write, rows, position, context)
+    }
+  }
+
+  /** Lets the sessions know that the transaction is not open any more. */
+  letGo(): void {
+    for (const session of this.#held) session.openTransactions--
+    this.#held.clear()
+    this.#isReadOnly = false
+  }
+
+  /** Empties the record when no transaction is open any more. The next statement begins a new record. */
+  clear(): void {
+    this.letGo()
+    this.sessions.clear()
+    this.scopes = new Set()
+    this.policy = undefined
+    this.mayHaveWritten = this.mustWait = false
+  }
+}

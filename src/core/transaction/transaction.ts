@@ -1,0 +1,369 @@
+/**
+ * The order of events on a connection that a caller keeps for several statements: a transaction, or several in a row.
+ *
+ * 1. Before a statement, its session joins the transaction. On the primary, the session's tokens say from now on that
+ *    a write may be under way.
+ * 2. The engine sends it. An answer does not count if another server has become the primary meanwhile.
+ * 3. If no transaction is open afterwards, the position is taken on the same connection (ARCHITECTURE.md, rule 2). The
+ *    server's answer decides that, not the text: a COMMIT may be answered with ROLLBACK, and DDL may commit.
+ * 4. Every session that took part gets the position. Without one, as after a lost answer, they all become uncertain.
+ * 5. The caller waits for commit wait and for the write policy, and holds no connection for that. Commit wait also holds
+ *    a ROLLBACK after writes, and an error outside a transaction: they may tell of other users' rows.
+ */
+
+import type { Callers } from '../commit-wait/callers.js'
+import type { CommitWait } from '../commit-wait/commit-wait.js'
+import type { Outcome } from '../events/outcome.js'
+import type { EngineNode, Lease } from '../execution/engine.js'
+import { OutcomeUnknownError } from '../execution/errors.js'
+import type { ExecutionContext, NodeLease } from '../execution/execution-context.js'
+import type { InFlight, Use } from '../execution/in-flight.js'
+import type { Node } from '../node/node.js'
+import type { Position } from '../position/position.js'
+import { noteLackingRead } from '../read/read-on-primary.js'
+import { NotServedError } from '../routing/not-served-error.js'
+import { type Bookmark, type Seen, type Source, sourceOf } from '../session/bookmark.js'
+import type { LastWrite } from '../session/last-write.js'
+import type { Session } from '../session/session.js'
+import type { Commits } from '../write/commits.js'
+import { TransactionReads } from './transaction-reads.js'
+import { TransactionRecord } from './transaction-record.js'
+import {
+  type StatementFacts,
+  type Step,
+  type StepAnswer,
+  type StepOutcome,
+  type StepPlan,
+  type TransactionLink,
+  takesSnapshot,
+} from './transaction-steps.js'
+
+/** The parts of an executor that its transactions use. */
+interface TransactionContext<L extends Lease> extends Pick<Commits<L, EngineNode<L>>, 'entered' | 'acknowledged'> {
+  readonly context: ExecutionContext<L, EngineNode<L>>
+  readonly inFlight: InFlight<L>
+  readonly commitWait: CommitWait | undefined
+  readonly callers: Callers
+  waitForOtherRegions(session: Session, mayWrite: boolean, signal: AbortSignal | undefined): Promise<void> | undefined
+  reachesLatest(
+    node: Node,
+    lease: L,
+    budgetMs: number,
+    signal?: AbortSignal,
+    isRecentEnough?: boolean,
+    isPinned?: boolean,
+  ): Promise<boolean>
+}
+
+/** A statement, and whether a transaction will be open after it, by its text. */
+interface Turn {
+  readonly step: Step
+  readonly expectsEnd: boolean
+  readonly sentAt: number
+  /** Of the statement's caller, and what that had seen when the statement was sent. */
+  readonly bookmark: Bookmark | undefined
+  readonly seen: Seen | undefined
+  /** The outcome of a stream. It is counted when it begins, since its rows reach the application from then on. */
+  readonly served?: Outcome | undefined
+}
+
+/**
+ * How long a `latest` read waits for the replica while the transaction can still move, and when it cannot. Milliseconds.
+ * A transaction that can move does not wait at all once it holds locks: the replay may be waiting for them.
+ */
+const MOVABLE_WAIT_MS = 10
+const FIXED_WAIT_MS = 10_000
+
+/** A kept connection and its transactions. `Executor.begin` makes one. Send one statement at a time, and call `release`. */
+export class Transaction<L extends Lease, K extends L = L> {
+  readonly node: Node
+  readonly lease: L
+  /** What `TransactionLink.keep` has made of the lease. */
+  readonly kept: K
+  /** @internal Whether each read must see every commit that was acknowledged before it, and runs on a replica. */
+  needsLatest = false
+  /** @internal Whether those reads have commit wait, so that a recent position of the primary is enough. */
+  isRecentEnough = false
+  /** @internal Of the caller that has begun a read-only transaction. */
+  bookmark: Bookmark | undefined
+  /**
+   * Resolves when commit wait lets the last statement be acknowledged. The answer to a later statement would tell of that
+   * commit, too, so send none before. `undefined`: nothing is held. Never rejects.
+   */
+  held: Promise<unknown> | undefined
+  /** @internal Whether all reads of the open transaction use its first snapshot. `undefined`: not known. */
+  keepsSnapshot: boolean | undefined
+  /** @internal */
+  readonly reads: TransactionReads<L>
+  readonly #host: TransactionContext<L>
+  readonly #link: TransactionLink<L, K>
+  readonly #use: Use<L>
+  readonly #source: Source
+  readonly #record: TransactionRecord<L>
+  #isFresh = true
+  #isLost = false
+  #hasSnapshot = false
+  #holdsLocks = false
+
+  /** @internal */
+  constructor(host: TransactionContext<L>, link: TransactionLink<L, K>, { lease, node }: NodeLease<L>) {
+    this.#host = host
+    this.#link = link
+    this.node = node
+    this.lease = lease
+    this.#source = sourceOf(node, lease)
+    this.kept = link.keep(lease)
+    this.#record = new TransactionRecord(host.context)
+    this.reads = new TransactionReads(host.context, node)
+    node.inFlight++
+    this.#use = host.inFlight.enter(node, this.kept, false)
+  }
+
+  get isOpen(): boolean {
+    return this.#link.statusOf(this.lease) !== 'idle'
+  }
+
+  /** @internal Whether the open transaction can only be rolled back. */
+  get hasFailed(): boolean {
+    return this.#link.statusOf(this.lease) === 'failed'
+  }
+
+  get onPrimary(): boolean {
+    return this.lease.writes !== undefined
+  }
+
+  /** Whether only BEGIN and statements such as SET LOCAL have run, without an error and without rows. */
+  get isFresh(): boolean {
+    return this.#isFresh
+  }
+
+  /** Whether an answer was lost. Then `release` closes the connection. */
+  get isLost(): boolean {
+    return this.#isLost
+  }
+
+  /**
+   * With several regions, even the primary may lack a session's writes. So BEGIN, reads and writes wait for them.
+   * Statements that clean up, such as ROLLBACK TO or RESET, never wait and are never refused.
+   */
+  waitForOtherRegions(
+    { statement, standby }: Pick<Step, 'statement' | 'standby'>,
+    session: Session | undefined,
+    signal?: AbortSignal,
+  ): Promise<void> | undefined {
+    if (session === undefined || !(statement.kind === 'begin' || showsData(statement))) return undefined
+    const mayWrite = statement.kind === 'begin' ? !statement.readOnly : !standby
+    // A transaction holds locks. After one wait in vain it waits again only where a write would be refused.
+    const hasGivenUp = mayWrite ? session.lacksEarlier && this.#host.context.lostWrites !== 'error' : session.lacksAbroad
+    return hasGivenUp && this.isOpen ? undefined : this.#host.waitForOtherRegions(session, mayWrite, signal)
+  }
+
+  /**
+   * Keeps the guarantee `latest` for a statement on a replica. `undefined`: there is nothing to wait for. Resolves to
+   * `false` if the transaction should move to the primary. Without `canMove`, rejects with `NotServedError` instead.
+   *
+   * The replica had every commit when the transaction began. But the first snapshot is taken only by the first read, and
+   * with READ COMMITTED each further read takes another one. On the primary they would show later commits.
+   */
+  waitForLatest(statement: StatementFacts, canMove: boolean, signal?: AbortSignal): Promise<boolean> | undefined {
+    const mustSee = this.needsLatest && takesSnapshot(statement)
+    return mustSee && this.#link.statusOf(this.lease) === 'open' ? this.#catchUp(canMove, signal) : undefined
+  }
+
+  /**
+   * Runs one statement, once. `send` must not reject: an error is a part of the answer. Rejects with
+   * `ConfigurationError`, before anything is sent, if the statement's write policy cannot work.
+   */
+  async run<R>(step: Step, send: (plan: StepPlan) => Promise<StepAnswer<R>>): Promise<StepOutcome<R>> {
+    const turn = this.#begin(step)
+    const { policy, mayHaveWritten } = this.#record
+    const { inFlight } = this.#host
+    const use = step.canMove ? inFlight.enter(this.node, this.kept, true) : undefined
+    const sending = send({
+      asks: (turn.expectsEnd && this.#needsEndPosition) || needsBound(step, false),
+      policy: turn.expectsEnd && mayHaveWritten && this.isOpen ? policy : undefined,
+    })
+    const sent = await (step.isStream ? this.#host.callers.stream(turn.bookmark, this.#source, sending) : sending)
+    if (use !== undefined) inFlight.leave(use)
+    const replaced = this.#replaced()
+    const answer: StepAnswer<R> = replaced === undefined ? sent : { error: replaced, isLost: true, position: () => undefined }
+    const { cache, session, standby } = step
+    if (cache !== undefined && session !== undefined && !standby && answer.error === undefined) {
+      this.keepWhenCommitted(session, cache, answer.rows)
+    }
+    return await this.#end(turn, answer, (answer.rows?.length ?? 0) > 0)
+  }
+
+  /**
+   * Runs a statement whose rows reach the application as they come. `send` must call `onEnd` when the server has
+   * ended the statement. The application may hear of the end before the position has come. Until then, its session reads
+   * from the primary. Rejects with `OutcomeUnknownError`, and sends nothing, if another server has become the primary.
+   */
+  async stream<R>(step: Step, send: (onEnd: () => void) => Promise<StepAnswer<R>>): Promise<StepOutcome<R>> {
+    const replaced = this.#replaced()
+    if (replaced !== undefined) throw replaced
+    const turn = { ...this.#begin(step), served: this.reads.count(step) }
+    const sending = send(() => {
+      if (!this.isOpen && this.#needsEndPosition) this.#record.doubt(this.lease)
+    })
+    const answer = await this.#host.callers.stream(turn.bookmark, this.#source, sending)
+    const outcome = await this.#end(turn, answer, true)
+    await this.held
+    return outcome
+  }
+
+  /** Puts rows into the session cache (the user's own recent values) if the open transaction commits. */
+  keepWhenCommitted(session: Session, key: string, rows: readonly Record<string, unknown>[] | undefined): void {
+    this.#record.stage(session, key, rows)
+  }
+
+  /** Gives the connection back. Call it once. `discard`: the connection is closed, not reused. Default false. */
+  release(discard = false): void {
+    this.node.inFlight--
+    this.#host.inFlight.leave(this.#use)
+    this.#record.letGo()
+    this.lease.release(discard || this.#isLost)
+  }
+
+  async #catchUp(canMove: boolean, signal: AbortSignal | undefined): Promise<boolean> {
+    if (this.#hasSnapshot) this.keepsSnapshot ??= await this.#link.keepsSnapshot?.(this.lease)
+    if (this.#hasSnapshot && this.keepsSnapshot) return true
+    const { clock } = this.#host.context
+    const startedAt = clock.now()
+    const budgetMs = !canMove ? FIXED_WAIT_MS : this.#holdsLocks ? 0 : MOVABLE_WAIT_MS
+    const { callers } = this.#host
+    // Meanwhile the caller may have read on another connection.
+    const hasSeenMore = this.bookmark !== undefined && !callers.allows(callers.visit(this.bookmark, true), this.#source)
+    const hasLatest = await this.#host.reachesLatest(
+      this.node,
+      this.lease,
+      budgetMs,
+      signal,
+      this.isRecentEnough && !hasSeenMore,
+      !canMove,
+    )
+    if (hasLatest || canMove) return hasLatest
+    const why = `${this.node.id} runs this read-only transaction, and is not known to have that commit`
+    throw new NotServedError('the latest commit', [why], clock.now() - startedAt)
+  }
+
+  #replaced(): OutcomeUnknownError | undefined {
+    const { node, successor } = this.#use
+    return successor === undefined ? undefined : new OutcomeUnknownError(node.id, successor)
+  }
+
+  get #needsEndPosition(): boolean {
+    return this.onPrimary && this.#record.needsPosition
+  }
+
+  #begin(step: Step): Turn {
+    const { statement, session } = step
+    const { isOpen } = this
+    const { clock, cluster } = this.#host.context
+    this.#isFresh &&= statement.kind === (isOpen ? 'session' : 'begin')
+    this.#record.add(step)
+    this.#hasSnapshot ||= takesSnapshot(statement)
+    this.#holdsLocks ||= takesSnapshot(statement) && statement.onlySetsLocally !== true
+    if (this.onPrimary && (isOpen || statement.transactionAfter === 'open')) this.#record.holdOpen(statement)
+    if (session !== undefined && showsData(statement)) {
+      // The age of a transaction's snapshot is not known.
+      session.readFrom(undefined)
+      if (this.onPrimary && session.lacksAbroad && statement.kind !== 'read') noteLackingRead(session, this.node, cluster)
+    }
+    const expectsEnd = isOpen ? statement.transactionAfter === 'closed' : statement.transactionAfter !== 'open'
+    const bookmark = session?.bookmark ?? this.bookmark
+    return { step, expectsEnd, sentAt: clock.now(), bookmark, seen: bookmark?.seen }
+  }
+
+  /** Tells the sessions which position the statement has committed, and how new the data is that it has shown. */
+  async #end<R>(turn: Turn, answer: StepAnswer<R>, hasRows: boolean): Promise<StepOutcome<R>> {
+    const { step, expectsEnd, sentAt } = turn
+    const { statement, session } = step
+    const { result, error, isLost = false } = answer
+    const record = this.#record
+    this.#isLost ||= isLost
+    if (error !== undefined || hasRows) this.#isFresh = false
+    // Without an answer only the text can tell whether a transaction is open. A lost COMMIT may have been done.
+    const isOpen = isLost ? !expectsEnd : this.isOpen
+    const isLostRollback = isLost && statement.kind === 'end' && !statement.commits
+    const enters = !isOpen && !isLostRollback && this.#needsEndPosition
+    const bounds = error === undefined && needsBound(step, hasRows)
+    // A ROLLBACK TO a savepoint may have undone the statement of a staged value. So it drops all staged values, too.
+    const isUndone = error !== undefined || answer.isRolledBack === true
+    const position = enters || bounds ? await answer.position(bounds || isUndone ? 'shown' : 'commit') : undefined
+    if (enters || showsData(statement) || hasRows) this.#noteSeen(turn, enters ? position : undefined)
+    // Nothing else is held inside a transaction: it has locks.
+    const waits = this.onPrimary && record.mustWait && (!isOpen || (step.mayCommit ?? mayHaveCommitted(statement, false)))
+    const held = waits ? this.#hold(enters ? position : undefined, enters ? [...record.sessions] : []) : undefined
+    const putStaged = isUndone || !isOpen ? record.takeStaged() : undefined
+    const authors = isUndone || isOpen ? undefined : [...record.sessions]
+    const { policy } = record
+    if (enters) await this.#enter(position, sentAt, !isUndone)
+    putStaged?.(enters && !isUndone ? position : undefined)
+    // COMMIT AND CHAIN has committed and begun the next transaction. A question for the position would take that
+    // one's snapshot.
+    if (isOpen && mayHaveCommitted(statement, isUndone) && record.mayHaveWritten) record.doubt(this.lease)
+    // An error tells of rows, too: a duplicate key, for example. The caller may look for them before he rolls back.
+    if (isOpen && !isLost && answer.isRefused && this.onPrimary && record.mayHaveWritten) session?.sawUnbounded(undefined)
+    if (bounds && position !== undefined) session!.saw(position)
+    else if (bounds) session!.sawUnbounded(this.node.lineage)
+    const served = turn.served ?? (error === undefined ? this.reads.count(step) : undefined)
+    if (!isOpen) this.#clear()
+    if (held !== undefined && error !== undefined) await held
+    const acknowledge =
+      enters && authors
+        ? (signal?: AbortSignal) => this.#host.acknowledged(authors, position, policy, signal, held)
+        : held && (async () => void (await held))
+    return { result, error, isOpen, served, authors, acknowledge }
+  }
+
+  #noteSeen({ bookmark, seen }: Turn, commit: Position | undefined): void {
+    if (bookmark === undefined) return
+    // A read-only transaction did not need the primary, even if the ladder has sent it there.
+    if (this.bookmark !== undefined && commit === undefined) this.#host.callers.saw(bookmark, this.#source)
+    else this.#host.callers.sawPrimary(bookmark, this.#source, commit, seen)
+  }
+
+  #clear(): void {
+    this.#record.clear()
+    this.reads.clear()
+    this.#hasSnapshot = this.#holdsLocks = false
+    this.keepsSnapshot = undefined
+  }
+
+  #hold(position: Position | undefined, authors?: readonly Session[]): Promise<LastWrite> | undefined {
+    const held = this.#host.commitWait?.hold(position, authors)
+    this.held = held
+    void held?.then(() => {
+      if (this.held === held) this.held = undefined
+    })
+    return held
+  }
+
+  /** Gives the position of the commit to every session that took part in the transaction. */
+  #enter(position: Position | undefined, sentAt: number, acknowledged: boolean): Promise<unknown> {
+    const { sessions, scopes } = this.#record
+    const commit = { node: this.node, sentAt, lineage: this.lease.writes, acknowledged }
+    const written = scopes && [...scopes]
+    const authors = sessions.size === 0 ? [undefined] : [...sessions]
+    return Promise.all(authors.map(session => this.#host.entered(session, position, written, commit)))
+  }
+}
+
+/**
+ * Whether to ask how new the data is that this statement has shown. Only sessions with monotonic reads need to know.
+ * Behind SHOW or LOCK, the question would take the snapshot that the statement has not taken.
+ */
+function needsBound({ statement, session }: Step, hasRows: boolean): boolean {
+  if (session?.guarantee !== 'monotonic-reads') return false
+  return statement.kind === 'session' ? hasRows : showsData(statement) && statement.takesSnapshot !== false
+}
+
+/** Whether a statement that leaves a transaction open may have committed an earlier one, as COMMIT AND CHAIN does. */
+function mayHaveCommitted({ kind, commits, transactionAfter, mayCommit }: StatementFacts, isUndone: boolean): boolean {
+  return mayCommit || (!isUndone && transactionAfter === 'open' && kind !== 'begin' && (kind !== 'end' || commits))
+}
+
+function showsData({ kind }: StatementFacts): boolean {
+  return kind === 'read' || kind === 'write' || kind === 'unknown'
+}

@@ -1,0 +1,152 @@
+/** Does the work after a commit: the session remembers the write's position, and the caller waits for the write policy. */
+
+import { publish } from '../events/events.js'
+import type { EngineNode, Lease } from '../execution/engine.js'
+import type { ExecutionContext } from '../execution/execution-context.js'
+import { LOCATE_TIMEOUT_MS, positionOfWriter } from '../execution/position-of-writer.js'
+import type { Node } from '../node/node.js'
+import { MAX_OFFSET, Position } from '../position/position.js'
+import type { WritePolicy } from '../routing/write-policy.js'
+import type { LastWrite } from '../session/last-write.js'
+import type { Session } from '../session/session.js'
+import { settleWithin } from '../support/settle-within.js'
+import type { ScopeId } from '../token/scope.js'
+import { acknowledge, throwUnreached } from './acknowledgement.js'
+
+/** How a commit was sent, and whether the server acknowledged it. */
+export interface SentCommit {
+  readonly node: Node
+  /** On this router's clock. */
+  readonly sentAt: number
+  /** The history that the server wrote. `undefined`: not known. */
+  readonly lineage: string | undefined
+  readonly acknowledged: boolean
+  /** See `WriteOptions.isPending`. */
+  readonly isPending?: boolean | undefined
+  readonly isSkimmedRead?: boolean | undefined
+}
+
+/** The pause before a server that gave no position is asked again. Milliseconds. */
+const ASK_AGAIN_MS = 50
+
+export class Commits<L extends Lease, N extends EngineNode<L>> {
+  readonly #context: ExecutionContext<L, N>
+  #hasToldOfMissing = false
+
+  constructor(context: ExecutionContext<L, N>) {
+    this.#context = context
+  }
+
+  /**
+   * Records a commit. The session remembers its position. This process learns that the primary's log has reached it.
+   *
+   * If `position` is `undefined`, the server's answer was lost, before the commit or after it. The write may exist.
+   * So the session becomes uncertain: it does not know where all its writes are. No position is guessed.
+   *
+   * If this function returns a promise, the caller must wait for it before it acknowledges the write. Never throws.
+   */
+  entered(
+    session: Session | undefined,
+    position: Position | undefined,
+    scopes: readonly ScopeId[] | undefined,
+    { node, sentAt, lineage, acknowledged, isPending, isSkimmedRead }: SentCommit,
+  ): Promise<void> | undefined {
+    const { caches, cluster, monitor } = this.#context
+    if (position !== undefined) {
+      const entry = position.entries[0]!
+      for (const { lineage, offset } of position.entries) cluster.primaryAt(lineage, offset, sentAt)
+      // Tidemark's own (`quiet`) sessions read the primary's position, too. Nobody in another region waits for those
+      // positions. Announcing each in a row of `tidemark_regions` would move the log, and so ask for the next row.
+      if (session?.quiet !== true) this.#context.regions?.ownLog.wrote(entry)
+      monitor.nudge()
+    }
+    // No event for a statement that only read, or failed. Its position is recorded all the same: the statement may have
+    // written after all.
+    if (position === undefined || (acknowledged && !isSkimmedRead)) {
+      publish('tidemark:write', () => ({ db: cluster.name, node: node.id, position: position?.toString() }))
+    }
+    if (session === undefined) return undefined
+    caches.wrote(session.author, position)
+    if (position !== undefined) return session.wrote(position, scopes, acknowledged && !isPending)
+    session.doubt(lineage, acknowledged)
+    session.onWrite?.(!isPending)
+    if (node.refusal !== undefined) return undefined
+    return acknowledged && lineage !== undefined && session.isStored ? this.#askAgain(session, node, lineage) : undefined
+  }
+
+  /**
+   * Finds the position of an acknowledged commit whose answer was incomplete, and gives the position to the token
+   * store.
+   *
+   * **The danger.** The server has acknowledged the commit, but its position was lost: the connection broke, or the
+   * caller gave up. The session's token can say that a position is missing. The token store cannot: it keeps only
+   * positions. It still has an older position of this user, and the user's other devices would trust that.
+   *
+   * **The solution.** Before the write is acknowledged to the caller, Tidemark asks the server for its position *now*.
+   * That position includes every earlier commit.
+   *
+   * - If the server restarts, Tidemark asks until it answers.
+   * - If another history has begun, its log includes every write that has survived. This one may not have. So the
+   *   store also gets "somewhere in the old log", and the user's other devices are told of the possible loss.
+   * - After {@link LOCATE_TIMEOUT_MS} the write is acknowledged all the same. A later answer is still stored. Until
+   *   then only this session knows of the write.
+   *
+   * Never rejects.
+   */
+  async #askAgain(session: Session, node: Node, lineage: string): Promise<void> {
+    const { clock } = this.#context
+    const until = clock.now() + LOCATE_TIMEOUT_MS
+    let position: Position | undefined
+    await settleWithin(clock, LOCATE_TIMEOUT_MS, async () => {
+      while (clock.now() < until) {
+        position = await this.#locate(node, lineage).catch(() => undefined)
+        if (position?.offsetIn(lineage) !== undefined) return session.wrote(position)
+        if (position !== undefined) return session.wrote(position.join(Position.at(lineage, MAX_OFFSET)))
+        await new Promise<void>(resolve => clock.setTimer(resolve, ASK_AGAIN_MS, { keepAlive: true }))
+      }
+    })
+    if (position !== undefined || this.#hasToldOfMissing) return
+    this.#hasToldOfMissing = true
+    this.#context.warn(
+      `the token store lacks a write, because ${node.id} has not told its position within ${LOCATE_TIMEOUT_MS} ms. The user's other devices may miss it until the replicas have it`,
+    )
+  }
+
+  async #locate(node: Node, lineage: string): Promise<Position | undefined> {
+    const { cluster, nodes } = this.#context
+    const { primary = node } = cluster
+    const target = nodes.get(primary)!
+    return positionOfWriter(
+      await target.acquired(),
+      target,
+      this.#context,
+      primary === node && !node.executed ? lineage : undefined,
+    )
+  }
+
+  /**
+   * After a commit, makes the caller wait until the write policy is met. Returns `undefined` when there is no policy,
+   * so there is nothing to wait for. Rejects with `NotAppliedError` if the policy is not met in time and asks for an
+   * error. `held`: the commit's hold by commit wait, which comes first and ignores `signal`.
+   */
+  acknowledged(
+    sessions: Iterable<Session>,
+    position: Position | undefined,
+    policy: WritePolicy | undefined,
+    signal: AbortSignal | undefined,
+    held?: Promise<LastWrite>,
+  ): Promise<void> | undefined {
+    const note = (write: LastWrite) => {
+      for (const session of sessions) session.lastWrite = session.lacksEarlier ? { ...write, lacksEarlier: true } : write
+    }
+    if (held !== undefined) return held.then(policy ? () => this.acknowledged(sessions, position, policy, signal) : note)
+    if (policy !== undefined) {
+      return acknowledge(policy, position, this.#context, signal).then(write => {
+        note(write)
+        throwUnreached(policy, write)
+      })
+    }
+    note({ position: position?.toString(), policy: undefined, acknowledged: position !== undefined, waitedMs: 0 })
+    return undefined
+  }
+}

@@ -1,0 +1,49 @@
+/** The result of a statement that was sent to the primary, also if the server's answer was lost. */
+
+import type { Lease } from '../execution/engine.js'
+import type { OutcomeUnknownError } from '../execution/errors.js'
+import type { Position } from '../position/position.js'
+
+/** The server's answer to a statement, as far as it has arrived. */
+export interface Sent<R> {
+  readonly result?: R | undefined
+  /** Why the statement failed, or why its answer was lost. In the second case the commit may have happened. */
+  readonly error?: unknown
+  /**
+   * A position that includes the write, if the write was committed. `undefined`: not known. Then the session does not
+   * know where all its writes are.
+   */
+  readonly captured: Position | undefined
+  /** Releases the connection. Returns (or resolves to) the error for the caller, if there is one. Never throws. */
+  release(): unknown
+}
+
+/**
+ * The result when the function that sends the statement has thrown. It may have sent the statement before, so the
+ * server may have executed it or not. The connection is closed, not reused.
+ */
+export function lost(error: unknown, lease: Lease): Sent<never> {
+  return {
+    error,
+    captured: undefined,
+    release() {
+      lease.release(true)
+      return error
+    },
+  }
+}
+
+/**
+ * The result when another server became the primary before the old one answered. A late answer of the old server does
+ * not count, not even one that says that the write was done.
+ */
+export function unanswered<R>({ release }: Sent<R>, error: OutcomeUnknownError, signal: AbortSignal | undefined): Sent<R> {
+  return {
+    error,
+    captured: undefined,
+    async release() {
+      await release()
+      return signal?.aborted ? signal.reason : error
+    },
+  }
+}

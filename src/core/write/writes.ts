@@ -1,0 +1,239 @@
+/**
+ * Runs writes, and everything else that has to run on the primary.
+ *
+ * The order of the steps prevents two mistakes: to take a committed write for not committed, and to take a write for
+ * committed on a server that does not have it.
+ */
+
+import type { Callers } from '../commit-wait/callers.js'
+import { type CommitWait, waitsWith } from '../commit-wait/commit-wait.js'
+import { publish } from '../events/events.js'
+import type { FallbackReason, Outcome } from '../events/outcome.js'
+import type { PrimaryReason } from '../events/primary-reason.js'
+import type { EngineNode, Lease } from '../execution/engine.js'
+import { NoPrimaryError, OutcomeUnknownError } from '../execution/errors.js'
+import { type ExecutionContext, type NodeLease, policyOf, type Scope, tokenlessOf } from '../execution/execution-context.js'
+import type { Fences } from '../execution/fences.js'
+import type { InFlight } from '../execution/in-flight.js'
+import { noteError } from '../execution/node-errors.js'
+import type { PrimaryAccess } from '../execution/primary-access.js'
+import { checkArrived } from '../execution/primary-replaced.js'
+import type { Node } from '../node/node.js'
+import { isLater } from '../position/lineage.js'
+import { Position } from '../position/position.js'
+import { keepWritten, type OwnValue } from '../read/own-values.js'
+import { needsPosition, noteRead } from '../read/read-on-primary.js'
+import { type Fence, NO_FENCE } from '../routing/fence.js'
+import type { WritePolicy } from '../routing/write-policy.js'
+import { type Bookmark, sourceOf } from '../session/bookmark.js'
+import type { Session } from '../session/session.js'
+import { untilAborted } from '../support/until-aborted.js'
+import type { ScopeId } from '../token/scope.js'
+import type { Commits } from './commits.js'
+import { lost, type Sent, unanswered } from './sent.js'
+
+export interface WriteOptions<R, L extends Lease = Lease> {
+  /**
+   * The connection to the primary on which the write must run. The caller already has it and goes on using it, so the
+   * lease's `release` must keep the connection open. Default: any connection to the primary.
+   */
+  readonly on?: NodeLease<L> | undefined
+  /**
+   * Ends the wait for a connection before the write, and the wait for the write policy after the commit. It does not
+   * end a statement that runs already: the function that sends the statement must do that.
+   */
+  readonly signal?: AbortSignal | undefined
+  /** Overrides the session's and the database's write policy. `COMMITTED` also skips commit wait. */
+  readonly writePolicy?: WritePolicy | undefined
+  /** The only scopes (keys, objects or tables) that the write touches. Default: it may touch everything. */
+  readonly scopes?: readonly ScopeId[] | undefined
+  /** The statement is a read that only the primary may serve. It has a fence and an outcome. Default false. */
+  readonly isRead?: boolean
+  /** The guarantee that such a read has asked for. Default: as its scope says. */
+  readonly guarantee?: 'latest' | undefined
+  /** The statement may write, so the caller's answer waits for the write policy. Default: true, unless `isRead` is set. */
+  readonly mayWrite?: boolean
+  /** The statement looks like a read, and may write only because the engine has not judged it yet. Default false. */
+  readonly isPending?: boolean | undefined
+  /** @internal It may write only because it is too long to parse. It is not counted as a write. */
+  readonly isSkimmedRead?: boolean | undefined
+  /** Why the replica that was tried first did not serve. Default: no replica was tried. */
+  readonly fallback?: FallbackReason | undefined
+  /** Why such a read runs on the primary. By default it follows from `fallback`. */
+  readonly reason?: PrimaryReason | undefined
+  /** Called when such a read has been served and counted. Must not throw. */
+  readonly onServed?: ((outcome: Outcome) => void) | undefined
+  /**
+   * How often replicas have refused the read because it needs the primary. Default 0.
+   *
+   * @deprecated Use `fallback: 'needs-primary'`.
+   */
+  readonly reroutes?: number
+  /** Puts the rows that the write returns into the session cache, for the same user's next reads. For sessions only. */
+  readonly own?: OwnValue<R> | undefined
+  /** @internal See `RouteOptions.bookmark`. */
+  readonly bookmark?: Bookmark | undefined
+  /** @internal Rows reach the caller before the answer is whole. */
+  readonly isStream?: boolean | undefined
+}
+
+export interface WritePlan {
+  /** Whether to ask for the write's position after the commit, on the same connection (ARCHITECTURE.md, rule 2). */
+  readonly capture: boolean
+  /** The write policy, for engines whose servers can delay a COMMIT until replicas have it. `undefined`: there is none. */
+  readonly policy: WritePolicy | undefined
+}
+
+/** Sends a statement to the primary, and never repeats it. The connection stays in use until `Sent.release`. */
+export type SendWrite<L extends Lease, R> = (lease: L, node: Node, plan: WritePlan) => Promise<Sent<R>>
+
+export class Writes<L extends Lease, N extends EngineNode<L>> {
+  readonly #context: ExecutionContext<L, N>
+  readonly #fences: Fences<L, N>
+  readonly #primary: PrimaryAccess<L, N>
+  readonly #inFlight: InFlight<L>
+  readonly #commits: Commits<L, N>
+  readonly #commitWait: CommitWait | undefined
+  readonly #callers: Callers
+
+  constructor(
+    context: ExecutionContext<L, N>,
+    fences: Fences<L, N>,
+    primary: PrimaryAccess<L, N>,
+    inFlight: InFlight<L>,
+    commits: Commits<L, N>,
+    commitWait: CommitWait | undefined,
+    callers: Callers,
+  ) {
+    this.#context = context
+    this.#fences = fences
+    this.#primary = primary
+    this.#inFlight = inFlight
+    this.#commits = commits
+    this.#commitWait = commitWait
+    this.#callers = callers
+  }
+
+  async write<R>(scope: Scope, options: WriteOptions<R, L>, send: SendWrite<L, R>): Promise<R> {
+    const { own, signal, isRead = false, mayWrite = !isRead } = options
+    signal?.throwIfAborted()
+    const { caches, clock, cluster } = this.#context
+    const session = typeof scope === 'object' ? scope : undefined
+    const judged = this.#fenceOf(session, isRead, signal)
+    const fence = judged instanceof Promise ? await untilAborted(judged, signal) : judged
+    const ownPolicy = options.writePolicy ?? session?.writePolicy
+    const policy = mayWrite ? policyOf(ownPolicy, this.#context) : undefined
+    const commitWait = mayWrite && waitsWith(ownPolicy) ? this.#commitWait : undefined
+    const { lease, node } =
+      options.on ?? checkArrived(session, this.#primary.take() ?? (await this.#acquire(isRead, signal, session)))
+    // The session has written in a later history. So this server is not the primary any more, and lacks that write.
+    if (fence.kind === 'at' && isLater(fence.lineage, cluster.lineage)) {
+      lease.release()
+      throw this.#refused(new NoPrimaryError(cluster), session)
+    }
+    const doubts = session?.doubts ?? 0
+    const keepsOwn = own !== undefined && session !== undefined && !isRead
+    const turn = keepsOwn ? caches.begin(session.author, own.key, cluster.reached) : undefined
+    const sentAt = clock.now()
+    const capture = (policy ?? commitWait) !== undefined || (session !== undefined && (mayWrite || needsPosition(session, fence)))
+    const bookmark = options.bookmark ?? session?.bookmark
+    const seen = bookmark?.seen
+    const source = sourceOf(node, lease)
+    const sending = this.#send(send, { lease, node }, { capture, policy }, !mayWrite && options.on === undefined, signal)
+    const sent = await (options.isStream ? this.#callers.stream(bookmark, source, sending) : sending)
+    if (sent === undefined) return this.write(scope, options, send)
+
+    const { captured, error } = sent
+    if (mayWrite && !isRead && waitsWith(ownPolicy)) this.#context.onUnheldWrite?.()
+    if (bookmark !== undefined) this.#callers.sawPrimary(bookmark, source, captured, seen)
+    const held = commitWait?.hold(captured, session && [session])
+    if (error !== undefined) noteError(error, node, false, this.#context)
+    else if (isRead) {
+      const { fallback, reason, reroutes } = options
+      const read = { session, node, fence, doubts, fallback, reason, reroutes, guarantee: tokenlessOf(scope, options) }
+      const outcome = noteRead(read, captured, cluster)
+      options.onServed?.(outcome)
+    }
+    session?.readFrom(Position.zero, 0)
+    // Check for other writes of this user first: once recorded, this commit would count as one of them.
+    const isAlone = turn === undefined || caches.isAlone(turn)
+    const commit = {
+      node,
+      sentAt,
+      lineage: lease.writes,
+      acknowledged: mayWrite && error === undefined,
+      isPending: options.isPending,
+      isSkimmedRead: options.isSkimmedRead,
+    }
+    const stored = capture ? this.#commits.entered(session, captured, options.scopes, commit) : undefined
+    if (turn !== undefined) {
+      const rows = isAlone && sent.result !== undefined ? own!.rowsOf(sent.result) : undefined
+      keepWritten(turn, rows, captured, this.#context)
+    }
+    // Released first: no connection is held while the write waits for replicas or for the token store.
+    const released = sent.release()
+    const shown = released instanceof Promise ? await released : released
+    if (stored !== undefined) await stored
+    if (shown !== undefined) {
+      // The statement may have committed before it failed, or its error may tell of somebody's row.
+      await held
+      throw shown
+    }
+    const sessions = session === undefined ? [] : [session]
+    const acknowledged = mayWrite ? this.#commits.acknowledged(sessions, captured, policy, signal, held) : undefined
+    if (acknowledged !== undefined) await acknowledged
+    return sent.result!
+  }
+
+  /**
+   * Returns the fence of a read. A write has no fence. But before a write, a newer primary is looked for if the session
+   * knows of one: see {@link Judge.findLaterPrimary}.
+   */
+  #fenceOf(session: Session | undefined, isRead: boolean, signal: AbortSignal | undefined): Fence | Promise<Fence> {
+    if (session === undefined) return NO_FENCE
+    if (isRead) return this.#fences.of(session, undefined, signal, true)
+    return this.#context.judge.findLaterPrimary(session)?.then(() => NO_FENCE) ?? NO_FENCE
+  }
+
+  /**
+   * Sends the statement. If another server becomes the primary before the answer, it is not known whether a write was
+   * done, and the result says so. `movesOn`: the statement changes nothing. Then `undefined` tells the caller to run it
+   * again on the new primary.
+   */
+  async #send<R>(
+    send: SendWrite<L, R>,
+    { lease, node }: NodeLease<L>,
+    plan: WritePlan,
+    movesOn: boolean,
+    signal: AbortSignal | undefined,
+  ): Promise<Sent<R> | undefined> {
+    node.inFlight++
+    const use = this.#inFlight.enter(node, lease, movesOn)
+    let sent: Sent<R>
+    try {
+      sent = await send(lease, node, plan)
+    } catch (cause) {
+      sent = lost(cause, lease)
+    }
+    node.inFlight--
+    this.#inFlight.leave(use)
+    if (use.successor === undefined) return sent
+    if (!movesOn) return unanswered(sent, new OutcomeUnknownError(node.id, use.successor), signal)
+    if (sent.error === undefined) return sent
+    await sent.release()
+    return undefined
+  }
+
+  #acquire(isRead: boolean, signal: AbortSignal | undefined, session: Session | undefined): Promise<NodeLease<L>> {
+    return this.#primary.acquire(signal, undefined, session?.caller).catch(error => {
+      throw isRead && error instanceof NoPrimaryError ? this.#refused(error, session) : error
+    })
+  }
+
+  /** Publishes that a read was refused because there is no primary, and returns the error. */
+  #refused(error: NoPrimaryError, session: Session | undefined): NoPrimaryError {
+    if (session?.quiet !== true)
+      publish('tidemark:refused', () => ({ db: this.#context.cluster.name, code: error.code, waitedMs: 0 }))
+    return error
+  }
+}
