@@ -5,7 +5,7 @@ import { tidemark } from '../dist/engines/postgres/index.js'
 import { startCluster } from '../dist/testing/index.js'
 
 export const IN_FLIGHT = 8
-/** As in the checklist of docs/production.md, with a connection for each operation in flight. */
+/** As in docs/start.md, with a connection for each operation in flight. */
 const POOL = { max: IN_FLIGHT, query_timeout: 10_000 }
 const ROWS = 1_000
 const READ = 'SELECT id, author, caption FROM photos WHERE id = $1'

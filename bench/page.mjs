@@ -21,12 +21,12 @@ import { headline, tables as reliefTables } from './relief/tables.mjs'
 
 process.chdir(fileURLToPath(new URL('../docs', import.meta.url)))
 
-const outageImage = folder => `![The time of a write in each second, while a replica dies and later lags](${folder}/outage.svg)`
+const OUTAGE_IMAGE = '![The time of a write in each second, while a replica dies and later lags](pictures/outage.svg)'
 
 /** Each name is that of a file in docs/data, and of a block in docs/performance.md. */
 const TABLES = {
   relief: reliefTables,
-  outage: result => `${outageImage('pictures')}\n\n${outageTables(result)}`,
+  outage: result => `${OUTAGE_IMAGE}\n\n${outageTables(result)}`,
   overhead,
   'overhead-mysql': overhead,
   entries,
@@ -55,6 +55,5 @@ for (const [name, format] of Object.entries(TABLES)) {
 }
 fill('../README.md', 'relief', headline(resultOf('relief')))
 fill('../README.md', 'cost', cost(resultOf('overhead')))
-fill('../README.md', 'outage', outageImage('docs/pictures'))
 writeFileSync('pictures/relief.svg', reliefPicture(resultOf('relief')))
 writeFileSync('pictures/outage.svg', outagePicture(resultOf('outage')))

@@ -4,7 +4,16 @@ import { count, distinct, milliseconds, percent, ratio, table, withRange } from 
 /** The ways that are not Tidemark's, and those of the library. */
 export const OTHERS = ['always the primary', 'a replica, unchecked', 'primary for 2 s after a write', 'remote_apply']
 const LIBRARY = ['sessions', 'commit wait', 'latest']
-export const HEADLINE = [...OTHERS, ...LIBRARY]
+export const PICTURED = [...OTHERS, ...LIBRARY]
+
+/** The ways that the README recommends, each with its label there. */
+const RECOMMENDED = {
+  sessions: '**Tidemark, middleware**',
+  'sessions, no token': '… for clients without cookies',
+  'sessions, Redis store': '… with a store in Redis',
+  'sessions, PostgreSQL store': '… with a store in PostgreSQL',
+  'proxy, commit wait': '**Tidemark, proxy**',
+}
 
 export const labelOf = option => (OTHERS.includes(option) ? option : `Tidemark, ${option}`)
 export const lagOf = ms => (ms === 0 ? 'no added lag' : `${ms < 1_000 ? `${ms} ms` : `${ms / 1_000} s`} lag`)
@@ -26,14 +35,16 @@ export function tables({ rows }) {
   return distinct(rows, 'lagMs').map(tableOf).join('\n\n')
 }
 
-/** The README's table: the two longest lags. */
+/** The README's table: the two longest lags. A run may lack a way, as without `redis-server`. */
 export function headline({ rows }) {
   const lags = distinct(rows, 'lagMs').slice(-2)
-  const lines = HEADLINE.map(option => {
+  const measured = distinct(rows, 'option')
+  const options = [...OTHERS, ...Object.keys(RECOMMENDED)].filter(option => measured.includes(option))
+  const lines = options.map(option => {
     const [short, long] = lags.map(lagMs => rows.find(row => row.option === option && row.lagMs === lagMs))
-    const label = OTHERS.includes(option) ? option : `**${labelOf(option)}**`
-    return [label, percent(short.primaryToPlain), ...times(short), missed(short), missed(long)]
+    const atShortLag = [percent(short.primaryToPlain), milliseconds(short.writeMs), missed(short)]
+    return [RECOMMENDED[option] ?? option, ...atShortLag, percent(long.primaryToPlain), missed(long)]
   })
   const [short, long] = lags.map(lagOf)
-  return table([`With ${short}`, "Primary's CPU", 'Page', 'Write', 'Stale pages', `Stale at ${long}`], lines)
+  return table([`With ${short}`, "Primary's CPU", 'Write, ms', 'Stale pages', `CPU at ${long}`, `Stale at ${long}`], lines)
 }
