@@ -1,6 +1,6 @@
 /**
  * Numbers that a server gives to a second commit, after it has lost the first. A router can tell the two apart only if it
- * looked at the server between its restart and the second commit (ARCHITECTURE.md, "Numbered commits").
+ * looked at the server between its restart and the second commit (`core/gtid/gtid-tracker.ts`).
  *
  * - If some router did not, the first commit counts as a loss that nobody can tell.
  * - A replica that has the first commit seems to have the second, and skips it. If some router has not seen it with the first

@@ -1,6 +1,19 @@
 /**
  * Takes tokens from a request and sends new ones with its response, for any framework. `carrier.ts` explains
  * why a client holds several tokens.
+ *
+ * **Example.** A POST writes at LSN 90. Its response sets a cookie with that LSN, and the next GET brings it back.
+ *
+ * **Read in this order:** this file, `request-facts.ts`, `carrier.ts`, `late-writes.ts`, then an adapter such as `express.ts`.
+ *
+ * - **A missing token proves nothing.** One pure function says what a request needs
+ *   (`core/session/request-needs.ts`): there a POST becomes `latest`.
+ * - **A response with a token is `private`.** `Vary: Cookie` would let all first visits share one copy.
+ *   `no-store` would disable the browser's cache.
+ * - **A changed login is saved before the headers go out** (`http/save-login.ts`).
+ * - **Give a function a name before you assign it to a request's property.** V8 creates
+ *   `res.writeHead = () => …` in the old generation, where it keeps the whole request alive.
+ * - **Between services, a lost answer makes the session uncertain,** like a lost answer to COMMIT.
  */
 
 import type { Session, SessionOptions, Tokens } from '../core/session/session.js'

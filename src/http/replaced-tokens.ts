@@ -1,4 +1,8 @@
-/** Decides which of the client's tokens a response removes. `carrier.ts` explains why removing a token is safe. */
+/**
+ * Decides which of the client's tokens a response removes. `carrier.ts` explains why removing a token is safe.
+ *
+ * **Known limit:** a response to Ann is under way while more than eight other users come and go in the same browser.
+ */
 
 import type { Session } from '../core/session/session.js'
 import { EMPTY_HISTORY, sameHistory } from '../core/token/history.js'

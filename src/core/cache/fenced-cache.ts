@@ -28,6 +28,9 @@
  * A value is stored only if the node that it was read from was behind the primary by less than half of the shorter time.
  * So this node has applied every write whose tombstone is gone. The other half is a margin: the clocks of the store and of
  * this router do not run at exactly the same speed.
+ *
+ * **Read in this order:** this file, then `cache-store.ts`. After a failover, old entries stay until they expire, but a
+ * later fence refuses them.
  */
 
 import { type Events, publish } from '../events/events.js'

@@ -2,6 +2,11 @@
  * The part of a database that is the same for PostgreSQL and any other kind: the nodes, the monitor that asks them
  * for their positions, and the executor that sends statements. The engine for each kind wraps this class, and adds
  * its query language.
+ *
+ * **Example.** `tidemark({ primary, replicas })` makes one `Database`. It starts the monitor, and `db.pool.query()` ends in
+ * its executor.
+ *
+ * **Read in this order:** `database-config.ts`, this file, `executor.ts`, `watch.ts`, and `notices.ts` for the log.
  */
 import type { AuthorityFollower, AuthorityStatus } from '../cluster/authority.js'
 import { Cluster } from '../cluster/cluster.js'

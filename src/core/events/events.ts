@@ -7,6 +7,8 @@
  * import { subscribe } from 'node:diagnostics_channel'
  * subscribe('tidemark:read', outcome => histogram.record(outcome.waitedMs))
  * ```
+ *
+ * **Read in this order:** this file, `outcome.ts`, `stats.ts`, `operator-log.ts`.
  */
 import { channel, subscribe, unsubscribe } from 'node:diagnostics_channel'
 import type { Verdict } from '../position/failover-verdict.js'

@@ -4,6 +4,25 @@
  *
  * - If a session knows a later history than this process, every node is asked for its state.
  * - If a session knows an older history, Tidemark reads from a server how much of it the present history includes.
+ *
+ * The record comes from the first of these sources that answers:
+ *
+ * 1. the server's timeline history, by the replication protocol;
+ * 2. the history file, by the function of `tidemark grants`, or directly where the role may read it;
+ * 3. a listing of the WAL directory, which takes `pg_monitor` and proves a lower bound
+ *    (`wal-directory.ts`);
+ * 4. what this router saw itself. A node had applied x as a standby, and is the primary now, in the
+ *    same incarnation. Then the node has kept everything up to x (`Cluster`).
+ *
+ * - **A preserved position is translated** to the present timeline. So further promotions need no
+ *   further rule.
+ * - **A lost position is reported once,** and the primary's position settles the session.
+ * - **A token that overflows still names its timelines** (`core/token/overflow.ts`). Otherwise the
+ *   primary's position would settle a lost write in silence.
+ * - **A token may name a *later* timeline than this router knows.** By the router's old picture, the
+ *   token would look foreign. The old primary would then serve, and it lacks the write. So Tidemark
+ *   first asks every node again. And for such a fence, no rung accepts a primary of an earlier
+ *   timeline.
  */
 
 import type { Cluster } from '../cluster/cluster.js'

@@ -6,6 +6,8 @@
  * who was served last comes last.
  *
  * The queue does not know what a place is, or how many there are. Each request brings that rule: see {@link HasRoom}.
+ *
+ * **Read in this order:** this file, `pool-turns.ts` for connections, `admission.ts` for the event loop.
  */
 import type { Clock } from '../support/clock.js'
 

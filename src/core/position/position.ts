@@ -14,6 +14,11 @@
  * Positions are compared lineage by lineage. The join of two positions takes the greater offset of each
  * lineage. So joining is commutative, associative and idempotent. Tokens may arrive twice, late or in any
  * order.
+ *
+ * **Example.** Ann writes at LSN 90 of timeline 1. A standby is promoted at LSN 80, and timeline 2 reaches LSN 100.
+ * That is a greater number, but it does not include her write.
+ *
+ * **Read in this order:** this file, `lineage.ts`, `failover-verdict.ts`, and `executed.ts` for GTID sets.
  */
 
 /** The result of comparing two positions. `incomparable`: each contains something that the other lacks. */

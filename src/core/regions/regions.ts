@@ -11,6 +11,25 @@
  * **If it does not arrive,** because the other region cannot be reached or replication stands still, the request goes
  * on without it. As long as that lasts, the outcome of a read and `session.lastWrite` say so. The token keeps the
  * position.
+ *
+ * **Example.** Ann writes in Europe at LSN 90, and reads in America. Her write arrives there at LSN 500, so her fence is 500.
+ *
+ * **Read in this order:** this file, `arrivals.ts`, `own-log.ts`, `read-soonest.ts`.
+ *
+ * **Positions travel as rows**, behind the writes that they include, in the same subscription. Each
+ * region applies the commits of another one in their order. So a row proves everything before it.
+ *
+ * PostgreSQL's own positions of logical replication would be wrong: `remote_lsn` moves before the rows
+ * are visible, and `latest_end_lsn` may count a write that is still being applied.
+ *
+ * **A failover in the region that has written.** Another region may have more of the old log than the
+ * promoted standby. It then skips new writes until the log has passed the old end. So each timeline
+ * begins with a row of its own, before any other write (`core/regions/own-log.ts`). If that row was
+ * skipped, the timeline counts for nothing there, and users read their writes from the region that has
+ * them.
+ *
+ * **A failover in the region that receives** may lose confirmed rows, and no position tells. Only the
+ * servers' settings (docs/advanced/regions.md) can prevent that.
  */
 import type { Cluster } from '../cluster/cluster.js'
 import { parseLineage } from '../position/lineage.js'

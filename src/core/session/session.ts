@@ -1,4 +1,11 @@
-/** A session: what one user has written and read, who the user is, and which tokens the session began with. */
+/**
+ * A session: what one user has written and read, who the user is, and which tokens the session began with.
+ *
+ * **Example.** Ann's request brings a token with LSN 80, and writes at 90. Its later reads need 90, and its response
+ * brings a new token.
+ *
+ * **Read in this order:** `causal-history.ts`, `request-needs.ts`, `session-guarantee.ts`, this file, `token-store.ts`.
+ */
 
 import { DEFAULT_NAME, publish } from '../events/events.js'
 import type { Caller } from '../fairness/fair-queue.js'

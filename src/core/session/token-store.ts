@@ -1,4 +1,19 @@
-/** The interface of a token store, and a token store in the memory of this process. */
+/**
+ * The interface of a token store, and a token store in the memory of this process.
+ *
+ * - **A known user is certain only by a token that is bound to that user.** With a store, the store must
+ *   know the user, too: another device may have written since.
+ * - **A store may forget a user, but may never remember less.** An unknown user is safe: the primary is
+ *   asked. So the PostgreSQL table is unlogged, and what Redis wrote in an earlier incarnation counts as unknown
+ *   (`stores/redis/life.ts`).
+ * - **A write is acknowledged when the store has its position, or has heard that positions are missing**
+ *   (`core/session/stored-positions.ts`). Otherwise an unwritable store would give out old positions.
+ * - **A store drops positions whose loss was reported.** Otherwise they would return with every request.
+ * - **The PostgreSQL store has its own connections** (`store-query.ts`), and batches users
+ *   (`core/support/batched.ts`). So a lock on its table takes no connection of the application.
+ *   Its look-up is written so that the server keeps the plan (`position-table.ts`). No answer is cached:
+ *   another process may have stored a later position.
+ */
 
 import { LRUCache } from 'lru-cache'
 import { Position } from '../position/position.js'

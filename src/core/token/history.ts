@@ -2,6 +2,10 @@
  * A session's causal history: the positions that it has written and read, and whether a write's position is unknown.
  * Tokens carry this causal history. The fence of a read, which is the position that a node must have applied, is
  * computed from it.
+ *
+ * **Example.** Ann's two tabs write at LSN 80 and 90. Her next request brings both tokens, and their join is 90.
+ *
+ * **Read in this order:** this file, `codec.ts`, `layout.ts`, `scope.ts`, `overflow.ts`.
  */
 import { MAX_OFFSET, Position } from '../position/position.js'
 import type { Clock } from '../support/clock.js'

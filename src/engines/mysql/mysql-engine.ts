@@ -1,4 +1,24 @@
-/** The functions by which `src/core`, the part of Tidemark for any kind of database, uses MySQL and MariaDB. */
+/**
+ * The functions by which `src/core`, the part of Tidemark for any kind of database, uses MySQL and MariaDB.
+ *
+ * - **A commit's answer carries its GTID.** After rows, an error, or a write that changes nothing,
+ *   Tidemark asks (`engines/mysql/send/capture.ts`).
+ * - **A server has no role.** A primary takes writes and replicates from nobody. In doubt, the
+ *   configuration decides (`connections/observer.ts`). A read-only primary keeps its role while every
+ *   other node replicates from it.
+ * - **Connections to replicas are read-only**, since `read_only` does not bind every user.
+ * - **The server's reset isolates.** It follows each statement that may reach a stored function, a
+ *   view or a trigger (`code-watch.ts`). Such a read is read-only on the primary, too.
+ *   `LAST_INSERT_ID()` and warnings are cleared before another user can ask (`traces.ts`).
+ * - **The server's set-up is never interpreted.** With `init_connect`, a new connection replaces the
+ *   reset. Replica connections get the settings of the primary's newest login (`primary-settings.ts`).
+ * - **A GTID does not prove rows.** Filtered, unlogged and MEMORY tables are read from the primary
+ *   (`unreplicated-tables.ts`).
+ * - **The pool is Tidemark's own** (`connections.ts`). mysql2's pool would not set a connection up again
+ *   after a reset.
+ * - **The token store's table is replicated,** so a promoted replica may have older rows. Only rows of the
+ *   present primary's term count (`tables/mysql-token-store.ts`).
+ */
 import type { Authority } from '../../core/cluster/authority.js'
 import type { Engine } from '../../core/execution/engine.js'
 import type { Clock } from '../../core/support/clock.js'

@@ -1,4 +1,29 @@
-/** Tidemark for PostgreSQL, as an application opens it: `tidemark()`, and the object that it resolves to. */
+/**
+ * Tidemark for PostgreSQL, as an application opens it: `tidemark()`, and the object that it resolves to.
+ *
+ * How it uses connections:
+ *
+ * - **A checked-out client is one connection** (`engines/sql/checkout.ts`), from its first statement that may
+ *   use state. No list of functions could be complete, so every statement counts unless it is known to
+ *   use none.
+ * - **A read-only transaction can move** (`engines/postgres/transaction-rule.ts`).
+ *   `engines/sql/movable-transaction.ts` keeps its BEGIN, local settings and savepoints. It builds the
+ *   transaction on the primary first, and only then ends it on the replica. So a move that fails
+ *   changes nothing.
+ * - **A connection with state is reset, not closed** (`reset-connection.ts`, `resets.ts`). The
+ *   application's hooks then run again (`set-up.ts`, `lent-client.ts`). Replaying their statements is not
+ *   enough: a hook may wait for an answer or a secret.
+ * - **What a library knows of a client stays true.** A reset ends the client object. Planner settings
+ *   and cancel requests follow a client to replicas (`pool/planner-settings.ts`, `pool/stand-in-id.ts`).
+ * - **Sockets and background timers belong to no caller** (`core/support/in-background.ts`).
+ * - **Position queries take no connection of the application** (`own-connection.ts`), unless the
+ *   monitor cannot connect (`prober.ts`).
+ * - **Idle connections are kept** for a tenth of a second, because the pool costs more than routing.
+ *   The pool gets each back once a second, so its limits hold.
+ * - **Each write carries its own position query.** A shared one would need another round trip.
+ * - **Only `driver/` uses private members of `pg`.** A driver that lacks one is refused at the start
+ *   (`check-driver.ts`).
+ */
 import type pg from 'pg'
 import { configAbroad, otherRegion } from '../../core/database/other-region.js'
 import { systemClock } from '../../core/support/clock.js'

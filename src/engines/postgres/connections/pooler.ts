@@ -21,6 +21,10 @@
  * **How Tidemark notices a pooler.** Every session has a process on the server, and the protocol gives its id when a
  * connection is opened. A pooler gives an id of its own instead, which differs from the server's answer to
  * `pg_backend_pid()`.
+ *
+ * The statement and its check travel as one request.
+ * Separate requests in a pipeline would be faster, and wrong: when a connection breaks,
+ * PgBouncer before 1.21 gives the remaining answers to another client.
  */
 
 import type { Clock } from '../../../core/support/clock.js'
