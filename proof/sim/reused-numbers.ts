@@ -85,7 +85,7 @@ export class ReusedNumbers {
 
   /**
    * Call this with the commits that a primary is about to lose. Positions leave out what it has inherited, once every replica
-   * has that (`Numbering.positionOf`). So nobody can tell of that part of the loss. Its own commits are always named.
+   * has that (`GtidTracker.positionOf`). So nobody can tell of that part of the loss. Its own commits are always named.
    */
   losesTail({ own }: NumberedServer, tail: readonly (readonly Version[])[]): void {
     for (const { versions, origin } of [...this.#commits.values()].flat()) {

@@ -1,8 +1,8 @@
 /** Mutants of the rules for servers that number their commits. */
 import type { Mutant } from './mutant.js'
 
-const FOLLOWER = 'src/core/gtid/replica-gtids.js'
-const REIGN = 'src/core/gtid/term.js'
+const REPLICA_GTIDS = 'src/core/gtid/replica-gtids.js'
+const TERM = 'src/core/gtid/term.js'
 
 export const NUMBERED_MUTANTS: readonly Mutant[] = [
   {
@@ -14,18 +14,18 @@ export const NUMBERED_MUTANTS: readonly Mutant[] = [
   {
     name: 'diverged-replica-believed',
     breaks: 'a replica serves although it has commits that a later look at the primary lacks',
-    edits: [{ file: FOLLOWER, find: 'reign.lacks(executed, origin) &&', replace: 'false &&' }],
+    edits: [{ file: REPLICA_GTIDS, find: 'term.lacks(executed, uuid) &&', replace: 'false &&' }],
     focus: { numbered: true, faults: ['failover'] },
   },
   {
     name: 'reused-number-believed',
     breaks: 'a lost write counts as preserved when the primary has given its number to another commit',
     edits: [
-      { file: REIGN, find: 'this.isOwn(origin) ? this.first : this.last', replace: 'this.last' },
+      { file: TERM, find: 'this.isOwn(uuid) ? this.first : this.last', replace: 'this.last' },
       {
         file: 'src/core/gtid/former-incarnations.js',
-        find: 'least(reign.keptOf(origin), limits.get(origin))',
-        replace: 'reign.keptOf(origin)',
+        find: 'least(term.keptOf(uuid), limits.get(uuid))',
+        replace: 'term.keptOf(uuid)',
       },
     ],
     focus: { numbered: true, faults: ['lose-tail'] },
@@ -33,7 +33,7 @@ export const NUMBERED_MUTANTS: readonly Mutant[] = [
   {
     name: 'replica-believed-after-reuse',
     breaks: 'a replica with lost commits is believed again when the primary has used their numbers a second time',
-    edits: [{ file: FOLLOWER, find: '!isReused && !reign.lacks(of, origin)', replace: '!reign.lacks(of, origin)' }],
+    edits: [{ file: REPLICA_GTIDS, find: '!isReused && !term.lacks(of, uuid)', replace: '!term.lacks(of, uuid)' }],
     focus: { numbered: true, faults: ['lose-tail'] },
   },
   {

@@ -8,8 +8,8 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/cluster/cluster.js',
-        find: 'const sameLife = before.incarnation === seen.incarnation && node.role === seen.role;',
-        replace: 'const sameLife = node.role === seen.role;',
+        find: 'const isSameIncarnation = before.incarnation === seen.incarnation && node.role === seen.role;',
+        replace: 'const isSameIncarnation = node.role === seen.role;',
       },
     ],
     focus: { faults: ['rebuild'] },

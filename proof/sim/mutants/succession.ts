@@ -9,7 +9,7 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'old-primary-taken',
     breaks: 'an old primary becomes the primary again when it comes back',
-    edits: [{ file: FILE, find: 'outranks(claim, held, nodes) &&', replace: 'claim.epoch < held.epoch &&' }],
+    edits: [{ file: FILE, find: 'outranks(claim, inUse, nodes) &&', replace: 'claim.epoch < inUse.epoch &&' }],
     focus: { faults: ['split'] },
   },
   {
@@ -24,8 +24,8 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/failover/evidence.js',
-        find: 'claim.node === held.node || claim.isStray',
-        replace: 'claim.node === held.node',
+        find: 'claim.node === inUse.node || claim.isStray',
+        replace: 'claim.node === inUse.node',
       },
     ],
     focus: { faults: ['stray'] },
@@ -40,7 +40,7 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
     name: 'newer-record-overlooked',
     breaks: 'an old primary is used, although a standby knows a newer one',
     edits: [
-      { file: 'src/core/failover/claim.js', find: '&& knowsBetter(each, claim)', replace: '&& false' },
+      { file: 'src/core/failover/claim.js', find: '&& provesOutdated(each, claim)', replace: '&& false' },
       { file: FILE, find: 'claim.decided >= witness.decided', replace: 'true' },
     ],
     focus: { faults: ['failover', 'router-restart'], world: { model: undefined } },

@@ -3,9 +3,9 @@
  * has kept. The answers mean the same for servers with one log and with numbered commits. `cluster.ts` keeps the facts current.
  */
 
-import { Namesakes } from '../failover/rival-timelines.js'
-import type { Numbering } from '../gtid/gtid-tracker.js'
-import { isLook } from '../gtid/term.js'
+import { RivalTimelines } from '../failover/rival-timelines.js'
+import type { GtidTracker } from '../gtid/gtid-tracker.js'
+import { isGtidSnapshot } from '../gtid/term.js'
 import type { Node } from '../node/node.js'
 import { NodeList } from '../node/node-list.js'
 import { replayMs } from '../node/replay-lag.js'
@@ -19,7 +19,7 @@ export class ClusterPositions extends NodeList {
   /** Where the primary's log ended, and when. */
   readonly log = new PrimaryLog()
   /** What is known of servers that number their commits. `undefined`: the servers have one log. */
-  numbering: Numbering | undefined
+  numbering: GtidTracker | undefined
   /** The primary, even while it cannot be reached: its `usable` is then false. `undefined`: not known. */
   primary: Node | undefined
   /** The history that the primary writes. */
@@ -27,7 +27,7 @@ export class ClusterPositions extends NodeList {
   /** @internal */
   protected ancestry: Ancestry | undefined
   /** @internal */
-  protected readonly namesakes = new Namesakes()
+  protected readonly rivalTimelines = new RivalTimelines()
 
   /**
    * Records that the primary's log had reached `offset` when the primary answered a question for its position, sent at
@@ -40,7 +40,7 @@ export class ClusterPositions extends NodeList {
 
   /** Whether positions in this lineage are those of the present primary. With numbered commits there may be several. */
   isWritten(lineage: string): boolean {
-    return lineage === this.lineage || (this.reign !== undefined && lifePart(lineage) === this.reign.life)
+    return lineage === this.lineage || (this.term !== undefined && lifePart(lineage) === this.term.incarnationHash)
   }
 
   /**
@@ -48,7 +48,7 @@ export class ClusterPositions extends NodeList {
    * also includes everything that a replica's readers have seen. `undefined`: the answer has none.
    */
   positionOf(seen: Observation): Position | undefined {
-    if (isLook(seen)) return this.numbering?.positionOf(seen)
+    if (isGtidSnapshot(seen)) return this.numbering?.positionOf(seen)
     const { system, epoch, applied } = seen
     return epoch === undefined || applied === undefined ? undefined : Position.at(lineageOf(system, epoch), applied)
   }
@@ -56,14 +56,14 @@ export class ClusterPositions extends NodeList {
   /** How far `node` is proven to have applied the lineages that the primary writes, or an older history. */
   appliedOn({ lineage, applied, executed, origins }: Node): Position | undefined {
     if (executed !== undefined)
-      return origins !== undefined && origins === this.reign?.origins ? this.numbering!.appliedBy(executed) : undefined
+      return origins !== undefined && origins === this.term?.uuids ? this.numbering!.appliedBy(executed) : undefined
     return lineage === undefined || applied === undefined ? undefined : Position.at(lineage, applied)
   }
 
   /** Whether a server's answer proves by itself that the server had applied these positions. */
   proves(seen: Observation, entries: readonly PositionEntry[]): boolean {
-    if (isLook(seen)) return this.numbering?.proves(seen, entries) === true
-    return !this.namesakes.isWriting && entries.every(({ lineage, offset }) => hadApplied(seen, lineage, offset))
+    if (isGtidSnapshot(seen)) return this.numbering?.proves(seen, entries) === true
+    return !this.rivalTimelines.isWriting && entries.every(({ lineage, offset }) => hadApplied(seen, lineage, offset))
   }
 
   /**
@@ -71,7 +71,7 @@ export class ClusterPositions extends NodeList {
    * After a failover it may not. `unknown` before the first primary was seen.
    */
   verdict(lineage: string, offset: bigint): Verdict {
-    return (this.reign ? this.numbering : this.ancestry)?.verdict(lineage, offset) ?? 'unknown'
+    return (this.term ? this.numbering : this.ancestry)?.verdict(lineage, offset) ?? 'unknown'
   }
 
   /** Up to which offset the primary's present history includes the older history `lineage`. `undefined`: not known. */
@@ -103,7 +103,7 @@ export class ClusterPositions extends NodeList {
   stalenessMs(node: Node, now: number): number | undefined {
     if (node === this.primary) return 0
     if (node.applied === undefined || node.lineage === undefined || node.lineage !== this.lineage) return undefined
-    const at = this.reign ? this.numbering!.freshAt(node.executed!) : this.log.lastTimeAtOrBefore(node.applied)
+    const at = this.term ? this.numbering!.freshAt(node.executed!) : this.log.lastTimeAtOrBefore(node.applied)
     return at === undefined ? undefined : now - at
   }
 
@@ -126,25 +126,25 @@ export class ClusterPositions extends NodeList {
 
   /** The primary's position, as far as is known. */
   get reached(): Position {
-    if (this.reign !== undefined) return this.reign.reached
+    if (this.term !== undefined) return this.term.reached
     const { newest } = this.log
     return this.lineage === undefined || newest === undefined ? Position.zero : Position.at(this.lineage, newest)
   }
 
   /** Whether the replica `node` has not yet applied everything up to the newest known position of the primary. */
   isBehind(node: Node): boolean {
-    if (this.reign !== undefined) return node.role === 'replica' && this.appliedOn(node)?.includes(this.reached) !== true
+    if (this.term !== undefined) return node.role === 'replica' && this.appliedOn(node)?.includes(this.reached) !== true
     const { newest } = this.log
     return node.role === 'replica' && newest !== undefined && (node.applied === undefined || node.applied < newest)
   }
 
   /** @internal `undefined` unless the primary numbers its commits. */
-  protected get reign() {
-    const reign = this.numbering?.reign
-    return reign !== undefined && reign.lineage === this.lineage ? reign : undefined
+  protected get term() {
+    const term = this.numbering?.term
+    return term !== undefined && term.lineage === this.lineage ? term : undefined
   }
 
   #logOf(lineage: string): PrimaryLog | undefined {
-    return lineage === this.lineage ? this.log : this.reign?.logs.get(lineage)
+    return lineage === this.lineage ? this.log : this.term?.logs.get(lineage)
   }
 }

@@ -8,13 +8,13 @@
 import { DEFAULT_NAME, publish } from '../events/events.js'
 import type { Choice } from '../failover/choice.js'
 import { type Claim, FIRST_EPOCH, isFromBeforePromotion, type KnownBefore } from '../failover/claim.js'
-import { leftBehind } from '../failover/diverged-standby.js'
-import { settleTwins, twinProblemOf } from '../failover/duplicate-nodes.js'
+import { divergedStandbyProblem } from '../failover/diverged-standby.js'
+import { duplicateProblemOf, resolveDuplicates } from '../failover/duplicate-nodes.js'
 import { Succession } from '../failover/succession.js'
-import { Belonging } from '../failover/system-check.js'
+import { SystemCheck } from '../failover/system-check.js'
 import { whyNoPrimary, whyRefused } from '../failover/why-refused.js'
-import { Numbering } from '../gtid/gtid-tracker.js'
-import { isLook } from '../gtid/term.js'
+import { GtidTracker } from '../gtid/gtid-tracker.js'
+import { isGtidSnapshot } from '../gtid/term.js'
 import type { Node, NodeConfig, NodeProblem } from '../node/node.js'
 import { differenceOf, type NodeView, type NodeViews } from '../node/node-view.js'
 import { learnLag } from '../node/replay-lag.js'
@@ -46,9 +46,9 @@ const DECISIONS_STALE_MS = 5_000
 export class Cluster extends ClusterPositions {
   /** The region of this process. Nodes in it are preferred. */
   readonly region: string | undefined
-  readonly #belonging = new Belonging(this)
+  readonly #systemCheck = new SystemCheck(this)
   /** When the primary's present history was seen first. */
-  #lineageSince = Number.NEGATIVE_INFINITY
+  #timelineSince = Number.NEGATIVE_INFINITY
   /** The last primary, also after it has lost that role. */
   #lastPrimary: Node | undefined
   /** Why none of the servers that take writes is used as the primary. `undefined`: one is used, or none takes writes. */
@@ -68,7 +68,7 @@ export class Cluster extends ClusterPositions {
 
   /** The id of the database system that this cluster replicates. Nodes of other systems are not used. */
   get system(): string | undefined {
-    return this.#belonging.system
+    return this.#systemCheck.system
   }
 
   /** Removes a node from the cluster. It gets no more statements, and its position does not count any more. */
@@ -89,42 +89,45 @@ export class Cluster extends ClusterPositions {
     const { observedAt: at, applied, lineage: previous, incarnation, role } = node
     const before: KnownBefore = { at, applied, lineage: previous, incarnation, role }
     node.observedAt = seen.sentAt
-    if (seen.applied !== undefined || isLook(seen)) node.locatedAt = seen.sentAt
+    if (seen.applied !== undefined || isGtidSnapshot(seen)) node.locatedAt = seen.sentAt
     node.reachable = true
     node.refusal = seen.refusal
     if (seen.decided !== undefined) node.toldAt = seen.sentAt
     node.decided = seen.decided ?? (before.incarnation === seen.incarnation ? node.decided : 0)
     node.noteLatency(seen.receivedAt - seen.sentAt)
 
-    if (this.#belonging.learn(node, seen)) this.#leaveSystem([node])
+    if (this.#systemCheck.learn(node, seen)) this.#leaveSystem([node])
     // If another system answers at this address, the cluster's own server is silent.
     node.unanswered = seen.system === this.system ? 0 : node.unanswered + 1
     // Decisions in another system say nothing about this one.
     if (seen.system !== this.system) node.decided = 0
     const lineage = seen.epoch === undefined ? undefined : lineageOf(seen.system, seen.epoch)
-    const sameLife = before.incarnation === seen.incarnation && node.role === seen.role
+    const isSameIncarnation = before.incarnation === seen.incarnation && node.role === seen.role
     node.role = seen.role
-    node.record = Math.max((sameLife ? node.record : undefined) ?? 0, seen.record ?? 0, seen.epoch ?? 0)
+    node.record = Math.max((isSameIncarnation ? node.record : undefined) ?? 0, seen.record ?? 0, seen.epoch ?? 0)
     node.incarnation = seen.incarnation
-    this.#settleTwins(node)
-    if (isLook(seen) && seen.system === this.system) {
-      this.numbering ??= new Numbering(this.nodes, this.log)
+    this.#resolveDuplicates(node)
+    if (isGtidSnapshot(seen) && seen.system === this.system) {
+      this.numbering ??= new GtidTracker(this.nodes, this.log)
       this.numbering.observe(node, seen)
     } else {
       node.executed = node.origins = undefined
-      node.notePosition(lineage, seen.applied, sameLife)
+      node.notePosition(lineage, seen.applied, isSameIncarnation)
     }
     if (seen.refusal !== undefined) node.lineage = lineage
     // After a restore or a crash, the primary's WAL may end earlier than before.
-    const isRestart = node === this.#lastPrimary && !sameLife && seen.role === 'primary' && lineage === this.lineage
+    const isRestart = node === this.#lastPrimary && !isSameIncarnation && seen.role === 'primary' && lineage === this.lineage
     if (isRestart && seen.applied !== undefined && seen.applied < (this.log.newest ?? 0n)) this.log.clear()
-    const problem = this.#belonging.problemOf(node, seen) ?? twinProblemOf(node) ?? this.differenceOf(node)
-    this.setProblem(node, problem ?? this.#divergenceOf(node) ?? leftBehind(node, this, this.#lineageSince, seen.sentAt))
+    const problem = this.#systemCheck.problemOf(node, seen) ?? duplicateProblemOf(node) ?? this.differenceOf(node)
+    this.setProblem(
+      node,
+      problem ?? this.#divergenceOf(node) ?? divergedStandbyProblem(node, this, this.#timelineSince, seen.sentAt),
+    )
     if (problem === undefined) this.#enterRole(node, seen, before)
     else this.#succession.withdraw(node)
     this.#choose()
     const isSameLog = before.lineage === node.lineage && node.lineage === this.lineage
-    if (node.role === 'replica' && sameLife && isSameLog) learnLag(node, this.log, before, seen.sentAt)
+    if (node.role === 'replica' && isSameIncarnation && isSameLog) learnLag(node, this.log, before, seen.sentAt)
     this.changed(node)
   }
 
@@ -161,7 +164,7 @@ export class Cluster extends ClusterPositions {
   resume(enter: () => void): void {
     this.#succession.resume()
     // The newest entry is from before that time. By it, a replica without the last few commits would seem to be as old.
-    for (const log of this.reign?.logs.values() ?? [this.log]) log.clear()
+    for (const log of this.term?.logs.values() ?? [this.log]) log.clear()
     this.#isEntering = true
     try {
       enter()
@@ -234,11 +237,11 @@ export class Cluster extends ClusterPositions {
    * on that server, and so choose the same primary. `undefined`: there is nothing to store.
    */
   get decision(): Decision | undefined {
-    const { choice, held } = this.#succession
+    const { choice, inUse } = this.#succession
     if (choice.action === 'renumber') return { node: choice.claim.node, number: choice.claim.decided, epoch: choice.epoch }
-    if (held === undefined || held.node !== this.primary || !held.node.usable || held.decided <= held.node.decided)
+    if (inUse === undefined || inUse.node !== this.primary || !inUse.node.usable || inUse.decided <= inUse.node.decided)
       return undefined
-    return { node: held.node, number: held.decided }
+    return { node: inUse.node, number: inUse.decided }
   }
 
   /** Records whether the server has stored the decision that it is the primary (`isLeft`), or has refused to. */
@@ -259,21 +262,21 @@ export class Cluster extends ClusterPositions {
     return this.primary?.usable === true
   }
 
-  #settleTwins(node: Node): void {
-    const { appointed, held } = this.#succession
-    const displaced = settleTwins(node, this.nodes, (appointed ?? held)?.node)
+  #resolveDuplicates(node: Node): void {
+    const { appointed, inUse } = this.#succession
+    const displaced = resolveDuplicates(node, this.nodes, (appointed ?? inUse)?.node)
     if (displaced === undefined) return
-    this.setProblem(displaced, twinProblemOf(displaced))
+    this.setProblem(displaced, duplicateProblemOf(displaced))
     this.#succession.withdraw(displaced)
   }
 
   #divergenceOf(node: Node): NodeProblem | undefined {
     const reason = this.numbering?.problemOf(node)
-    return reason === undefined ? this.namesakes.problemOf(node) : { reason }
+    return reason === undefined ? this.rivalTimelines.problemOf(node) : { reason }
   }
 
   /** Compares the numbers of each replica with the primary's. A replica that has another problem keeps that one. */
-  #compareReplicas(numbering: Numbering): void {
+  #compareReplicas(numbering: GtidTracker): void {
     for (const node of this.nodes) {
       if (node.role !== 'replica' || node.executed === undefined) continue
       const isOwnProblem = node.problem?.reason === numbering.problemOf(node)
@@ -311,14 +314,14 @@ export class Cluster extends ClusterPositions {
       if (this.primary === node) this.primary = undefined
       return
     }
-    if (isLook(seen)) this.#succession.claimWithGtids(node, seen, before)
+    if (isGtidSnapshot(seen)) this.#succession.claimWithGtids(node, seen, before)
     else {
       // Without a position in this very answer, an older one must not be recorded as the primary's present position.
       if (seen.applied === undefined && seen.refusal === undefined) return
       if (seen.epoch === undefined || node.lineage === undefined) return
       this.#succession.claim(node, seen.epoch, node.lineage, seen, before)
     }
-    if (node === this.#succession.held?.node) this.#succession.answered(seen.sentAt)
+    if (node === this.#succession.inUse?.node) this.#succession.answered(seen.sentAt)
   }
 
   /**
@@ -341,8 +344,8 @@ export class Cluster extends ClusterPositions {
 
   /** Starts afresh if the addresses lead to a new system, or goes on with the former one. Returns whether the system has changed. */
   #followSwitch(): boolean {
-    const { former } = this.#belonging
-    const answers = this.#belonging.followSwitch(this.#lastPrimary)
+    const { former } = this.#systemCheck
+    const answers = this.#systemCheck.followSwitch(this.#lastPrimary)
     if (answers === undefined) return false
     if (former === undefined) this.#restoreFormer = this.#saveSystem()
     this.#leaveSystem([...answers.keys()])
@@ -361,13 +364,13 @@ export class Cluster extends ClusterPositions {
     if (chosen !== undefined) this.#accept(chosen)
     // While the chosen server's history gets its new number, the old primary gets no writes: the chosen one would lack them.
     else if (choice.action !== 'keep') this.primary = undefined
-    if (this.reign !== undefined) this.#compareReplicas(this.numbering!)
-    this.namesakes.enter(chosen, this.nodes, node => this.#succession.claims.of(node))
+    if (this.term !== undefined) this.#compareReplicas(this.numbering!)
+    this.rivalTimelines.enter(chosen, this.nodes, node => this.#succession.claims.of(node))
     for (const { stray, primary } of this.#succession.takeStrays()) {
       publish('tidemark:stray', () => ({ db: this.name, node: stray.node.id, primary: primary.id, lineage: stray.lineage }))
     }
     for (const node of this.nodes) {
-      if (node.usable) this.setProblem(node, this.namesakes.problemOf(node))
+      if (node.usable) this.setProblem(node, this.rivalTimelines.problemOf(node))
       const claim = this.#succession.claims.of(node)
       if (claim === undefined || !node.reachable) continue
       this.setProblem(node, claim === chosen ? undefined : { reason: whyRefused(claim, choice, this.#succession) })
@@ -376,10 +379,10 @@ export class Cluster extends ClusterPositions {
 
   /** Makes this server the primary. */
   #accept({ node, lineage: claimed, seen, before }: Claim): void {
-    const lineage = isLook(seen) ? this.numbering!.accept(node, seen) : claimed
-    if (lineage !== this.lineage && !isLook(seen)) {
+    const lineage = isGtidSnapshot(seen) ? this.numbering!.accept(node, seen) : claimed
+    if (lineage !== this.lineage && !isGtidSnapshot(seen)) {
       this.log.clear()
-      this.#lineageSince = seen.sentAt
+      this.#timelineSince = seen.sentAt
       this.ancestry = this.#ancestryOf(lineage, seen, before)
     }
     const isNew = this.primary !== node
@@ -387,7 +390,7 @@ export class Cluster extends ClusterPositions {
     this.#lastPrimary = node
     this.primary = node
     this.lineage = lineage
-    if (node.applied !== undefined && !isLook(seen)) this.log.record(seen.sentAt, node.applied)
+    if (node.applied !== undefined && !isGtidSnapshot(seen)) this.log.record(seen.sentAt, node.applied)
     if (node !== previous) this.#refuseDiffering()
     if (isNew) publish('tidemark:primary', () => ({ db: this.name, node: node.id, previous: previous?.id, lineage }))
   }

@@ -1,6 +1,6 @@
 /** Logs for the operator when another server becomes the primary, and when Tidemark refuses to use a server. */
 import type { Cluster } from '../cluster/cluster.js'
-import { isElsewhere } from '../failover/diverged-standby.js'
+import { isOnOlderTimeline } from '../failover/diverged-standby.js'
 import type { Node } from '../node/node.js'
 
 export class Primaries {
@@ -76,6 +76,6 @@ export class Primaries {
 export function refusalOf(node: Node, { primary, lineage, numbering }: Cluster): string | undefined {
   if (!node.reachable || node.balanced) return undefined
   const isRefused =
-    node.role === 'primary' ? node !== primary : isElsewhere(node, lineage) || numbering?.problemOf(node) !== undefined
+    node.role === 'primary' ? node !== primary : isOnOlderTimeline(node, lineage) || numbering?.problemOf(node) !== undefined
   return isRefused ? node.problem?.reason : undefined
 }

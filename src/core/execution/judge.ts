@@ -27,8 +27,8 @@
 
 import type { Cluster } from '../cluster/cluster.js'
 import type { Monitor } from '../cluster/monitor.js'
-import { isElsewhere } from '../failover/diverged-standby.js'
-import type { Numbering } from '../gtid/gtid-tracker.js'
+import { isOnOlderTimeline } from '../failover/diverged-standby.js'
+import type { GtidTracker } from '../gtid/gtid-tracker.js'
 import type { Node } from '../node/node.js'
 import { isLater, lineageOf, parseLineage } from '../position/lineage.js'
 import { Position } from '../position/position.js'
@@ -113,7 +113,7 @@ export class Judge {
     return this.#monitor.refresh()
   }
 
-  #askAgain(history: History, numbering: Numbering): Promise<void> | undefined {
+  #askAgain(history: History, numbering: GtidTracker): Promise<void> | undefined {
     const cluster = this.#cluster
     if (!someLineage(history, each => !cluster.isWritten(each))) return undefined
     const position = allWrites(history).join(history.reads)
@@ -129,7 +129,7 @@ export class Judge {
    */
   #compare(node: Node): void {
     const { lineage, writable } = this.#cluster
-    if (!writable || this.#compared === lineage || !isElsewhere(node, lineage)) return
+    if (!writable || this.#compared === lineage || !isOnOlderTimeline(node, lineage)) return
     const position = Position.at(node.lineage!, node.applied!)
     if (!this.#isOpen({ ...EMPTY_HISTORY, writes: position })) return
     this.#compared = lineage

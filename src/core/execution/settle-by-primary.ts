@@ -44,7 +44,7 @@ export function askPrimary(
     const { lineage } = cluster
     const isAnswered = primary === cluster.primary && primary.usable && primary.locatedAt >= since
     if (!isAnswered || lineage === undefined || primary.lineage !== lineage || primary.applied === undefined) return undefined
-    const look = primary.executed && cluster.numbering?.reign?.last
+    const look = primary.executed && cluster.numbering?.term?.last
     return use(look ? cluster.positionOf(look)! : Position.at(lineage, primary.applied))
   })
 }

@@ -7,7 +7,7 @@ import type { Claim } from './claim.js'
 export type Rule = 'operator' | 'authority' | 'start' | 'decision' | 'followed' | 'restart' | 'failover' | 'incumbent'
 
 /** Why no server may take writes. `why-refused.ts` puts it into words. */
-export type Refusal =
+export type NoPrimaryReason =
   /** The appointed server takes no writes yet. */
   | { readonly kind: 'not-ready'; readonly node: Node }
   /** The evidence speaks for a server that does not answer. */
@@ -43,4 +43,4 @@ export type Choice =
   /** Nothing changes: the primary does not answer, or there is none, and no server may take over. */
   | (Findings & { readonly action: 'keep' })
   /** No server is the primary. */
-  | (Findings & { readonly action: 'refuse'; readonly refusal: Refusal })
+  | (Findings & { readonly action: 'refuse'; readonly refusal: NoPrimaryReason })

@@ -39,8 +39,8 @@ function evidenceOf(servers: readonly Server[], { starts, hasRested, by }: Proce
     Object.freeze(node)
     return node
   })
-  const held = starts ? undefined : claims.of(nodes[0]!)
-  return Object.freeze({ nodes, claims, held, hasRested: hasRested ?? false, appointed: by && { node: nodes[1]!, by } })
+  const inUse = starts ? undefined : claims.of(nodes[0]!)
+  return Object.freeze({ nodes, claims, inUse, hasRested: hasRested ?? false, appointed: by && { node: nodes[1]!, by } })
 }
 
 const OLD = { writes: 1 }

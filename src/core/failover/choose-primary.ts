@@ -17,7 +17,7 @@
  */
 
 import type { Node } from '../node/node.js'
-import type { Choice, Refusal, Rule } from './choice.js'
+import type { Choice, NoPrimaryReason, Rule } from './choice.js'
 import {
   type Claim,
   countsAsEvidence,
@@ -32,7 +32,7 @@ import {
   witnessAgainst,
 } from './claim.js'
 import { type Evidence, isCandidate, isOperatorsChoice, isPromotedInDowntime, passedOverBy } from './evidence.js'
-import { followsElsewhere, isPointedAt, soleAuthor } from './gtid-claims.js'
+import { isPointedAt, soleCommitter, standbyOfUnreachableSource } from './gtid-claims.js'
 
 /**
  * The primary is *silent* after this many polls in a row without an answer. One is not enough: a primary may stall for a
@@ -43,7 +43,7 @@ export const SILENT_AFTER = 3
 
 /** The evidence of a process that has a primary in use. */
 interface Running extends Evidence {
-  readonly held: Claim
+  readonly inUse: Claim
   /** The servers that answer and take writes. */
   readonly live: readonly Claim[]
   /** The primary in use, if it answers. An older timeline at its address is another server's. */
@@ -58,21 +58,21 @@ export function choosePrimary(evidence: Evidence): Choice {
 }
 
 function infer(evidence: Evidence): Choice {
-  const { held, claims } = evidence
-  if (held === undefined) return start(evidence)
+  const { inUse, claims } = evidence
+  if (inUse === undefined) return start(evidence)
   const live = claims.all.filter(isLive)
-  const own = live.find(({ node, epoch }) => node === held.node && epoch >= held.epoch)
-  const now: Running = { ...evidence, held, live, own, candidates: live.filter(claim => isCandidate(claim, evidence)) }
+  const own = live.find(({ node, epoch }) => node === inUse.node && epoch >= inUse.epoch)
+  const now: Running = { ...evidence, inUse, live, own, candidates: live.filter(claim => isCandidate(claim, evidence)) }
   return startAfterRest(now) ?? decision(now) ?? followed(now) ?? restart(now) ?? failover(now) ?? incumbent(now)
 }
 
 /** An authority or the operator decides. Until its server takes writes, no other gets any: that server would lack them. */
-function authority({ appointed, held, claims }: Evidence): Choice | undefined {
+function authority({ appointed, inUse, claims }: Evidence): Choice | undefined {
   if (appointed === undefined) return undefined
   const { node, by } = appointed
   const chosen = claims.all.find(claim => claim.node === node && isLive(claim))
   if (chosen !== undefined) return use(by, chosen)
-  return held?.node === node ? { action: 'keep', rule: by } : refuse(by, { kind: 'not-ready', node })
+  return inUse?.node === node ? { action: 'keep', rule: by } : refuse(by, { kind: 'not-ready', node })
 }
 
 /**
@@ -89,13 +89,13 @@ function start(evidence: Evidence): Choice {
   if (decided.length === 0) return refuse('start', { kind: 'outdated', writers, witness })
   const best = decided.length === 1 ? decided : decided.filter(claim => isFollowed(claim, nodes))
   if (best.length > 1) return refuse('start', { kind: 'split-brain', writers, followed: 'each' })
-  const one = best[0] ?? soleAuthor(decided)
+  const one = best[0] ?? soleCommitter(decided)
   if (one === undefined) {
     const isUntold = witness.executed && !nodes.some(({ role, executed }) => role === 'replica' && executed?.source !== undefined)
     return refuse('start', { kind: 'split-brain', writers, followed: isUntold ? 'untold' : 'none' })
   }
   if (!isLive(one)) return refuse('start', { kind: 'unreachable', node: one.node })
-  const elsewhere = followsElsewhere(one, nodes)
+  const elsewhere = standbyOfUnreachableSource(one, nodes)
   if (elsewhere !== undefined) return refuse('start', { kind: 'outdated', writers, witness: elsewhere })
   return useUnlessOutdated('start', one, evidence)
 }
@@ -114,20 +114,20 @@ function startAfterRest(now: Running): Choice | undefined {
 
 /** Another server has a newer stored decision: another process has chosen it. So all processes agree in the end. */
 function decision(now: Running): Choice | undefined {
-  const { held, own, live, candidates, nodes } = now
+  const { inUse, own, live, candidates, nodes } = now
   // A primary that answers is polled first, since the candidate may be a stray. An operator's choice does not wait for that.
   const mustWait = (claim: Claim) => own !== undefined && candidates.includes(claim) && !isOperatorsChoice(claim, now)
-  const later = live.filter(claim => claim !== own && outranks(claim, held, nodes) && !mustWait(claim))
+  const later = live.filter(claim => claim !== own && outranks(claim, inUse, nodes) && !mustWait(claim))
   const newest = newestOf(later, ({ decided }) => decided)
   return newest && { ...use('decision', newest), passedOver: passedOverBy(newest, now) }
 }
 
 /** Somebody has pointed a standby at another server, so that server is meant to go on, even if it was a stray. */
 function followed(now: Running): Choice | undefined {
-  const { held, own, live, nodes } = now
-  const later = followedAfter(held, live, nodes)
+  const { inUse, own, live, nodes } = now
+  const later = followedAfter(inUse, live, nodes)
   if (later.length > 0) return useSole('followed', later, 'either')
-  const source = live.find(claim => claim !== own && claim.decided >= held.decided && isPointedAt(claim, held, nodes))
+  const source = live.find(claim => claim !== own && claim.decided >= inUse.decided && isPointedAt(claim, inUse, nodes))
   return source && { ...use('followed', source), passedOver: passedOverBy(source, now) }
 }
 
@@ -146,7 +146,7 @@ function restart(now: Running): Choice | undefined {
 
 /** The primary is silent, or was down. The server that was promoted last takes over, but never a stray. */
 function failover(now: Running): Choice | undefined {
-  const isSilent = now.own === undefined && now.held.node.unanswered >= SILENT_AFTER
+  const isSilent = now.own === undefined && now.inUse.node.unanswered >= SILENT_AFTER
   const last = lastPromotedOf(now.candidates.filter(claim => isSilent || isPromotedInDowntime(claim, now)))
   return last.length === 0 ? undefined : useSole('failover', last, 'none')
 }
@@ -170,9 +170,9 @@ function unlessLaterIsFollowed(choice: Choice, { claims, nodes }: Evidence): Cho
 }
 
 /** LSNs of two timelines with one number cannot be told apart. So the later timeline gets a new number first. */
-function withUniqueTimeline(choice: Choice, { held, claims }: Evidence): Choice {
+function withUniqueTimeline(choice: Choice, { inUse, claims }: Evidence): Choice {
   if (choice.action !== 'use') return choice
-  const epoch = claims.newEpochFor(choice.claim, held !== undefined && isPromotedAfter(choice.claim, held) ? held.epoch : 0)
+  const epoch = claims.newEpochFor(choice.claim, inUse !== undefined && isPromotedAfter(choice.claim, inUse) ? inUse.epoch : 0)
   return epoch === undefined ? choice : { ...choice, action: 'renumber', epoch }
 }
 
@@ -197,6 +197,6 @@ function use(rule: Rule, claim: Claim): Choice {
   return { action: 'use', rule, claim, decided: claim.decided }
 }
 
-function refuse(rule: Rule, refusal: Refusal): Choice {
+function refuse(rule: Rule, refusal: NoPrimaryReason): Choice {
   return { action: 'refuse', rule, refusal }
 }

@@ -124,7 +124,7 @@ function decisionFor({ decided, lineage, node }: Claim, nodes: readonly Node[]):
 
 /** A standby that knows of a newer primary. If there is one, writes to this server would be lost. */
 export function witnessAgainst(claim: Claim, nodes: readonly Node[]): Node | undefined {
-  return nodes.find(each => countsAsEvidence(each) && each.role === 'replica' && knowsBetter(each, claim))
+  return nodes.find(each => countsAsEvidence(each) && each.role === 'replica' && provesOutdated(each, claim))
 }
 
 /**
@@ -138,7 +138,7 @@ export function witnessAgainst(claim: Claim, nodes: readonly Node[]): Node | und
  *   that was promoted by mistake. So the record counts only if there is no decision for this server. A process that
  *   decided for this server knew of that timeline.
  */
-function knowsBetter(standby: Node, { node, epoch, decided }: Claim): boolean {
+function provesOutdated(standby: Node, { node, epoch, decided }: Claim): boolean {
   if (operatorRankOf(decided) > operatorRankOf(standby.decided)) return false
   const followed = standby.lineage === undefined ? undefined : parseLineage(standby.lineage)?.epoch
   if (Math.floor(followed ?? 0) > epoch) return true

@@ -25,7 +25,7 @@ import { type Observation, renumbered } from '../position/lineage.js'
 import { RecentMap } from '../support/recent-map.js'
 import { type Claim, FIRST_EPOCH, type KnownBefore } from './claim.js'
 
-const MAX_LIVES = 64
+const MAX_INCARNATIONS = 64
 
 export class Claims {
   readonly #byNode = new Map<Node, Claim>()
@@ -36,7 +36,7 @@ export class Claims {
    */
   readonly #firstWith = new Map<number, Node | undefined>()
   /** The last claim of each life of a server, and whether it was the first with its number. Also after its address has moved. */
-  readonly #byLife = new RecentMap<string, { readonly claim: Claim; readonly isFirst: boolean }>(MAX_LIVES)
+  readonly #byIncarnation = new RecentMap<string, { readonly claim: Claim; readonly isFirst: boolean }>(MAX_INCARNATIONS)
 
   get all(): readonly Claim[] {
     return [...this.#byNode.values()]
@@ -54,11 +54,11 @@ export class Claims {
     this.#moveTo(node, lineage, seen.incarnation)
     this.#update(node, epoch, lineage, seen, before)
     const claim = this.#byNode.get(node)!
-    this.#byLife.set(seen.incarnation, { claim, isFirst: this.isFirst(claim) })
+    this.#byIncarnation.set(seen.incarnation, { claim, isFirst: this.isFirst(claim) })
   }
 
   #moveTo(node: Node, lineage: string, incarnation: string): void {
-    const { claim, isFirst } = this.#byLife.get(incarnation) ?? {}
+    const { claim, isFirst } = this.#byIncarnation.get(incarnation) ?? {}
     if (claim?.lineage !== lineage || claim.seen.incarnation !== incarnation || this.#byNode.get(node) === claim) return
     if (this.#byNode.get(claim.node) === claim) this.#byNode.delete(claim.node)
     this.withdraw(node)
@@ -103,7 +103,7 @@ export class Claims {
   withdraw(node: Node): void {
     const claim = this.#byNode.get(node)
     this.#byNode.delete(node)
-    if (node.role === 'replica') this.#byLife.delete(node.incarnation!)
+    if (node.role === 'replica') this.#byIncarnation.delete(node.incarnation!)
     // If it takes writes again with the same number, it has been rebuilt: a mere promotion would give it a later
     // number.
     if (claim !== undefined && this.isFirst(claim)) this.#firstWith.set(claim.epoch, undefined)

@@ -18,13 +18,13 @@ import { isLater } from '../position/lineage.js'
 export const GRACE_MS = 30_000
 
 /** The history that the primary writes. */
-export interface PresentHistory {
+export interface PresentTimeline {
   readonly lineage: string | undefined
   verdict(lineage: string, offset: bigint): Verdict
 }
 
 /** Whether the node is a standby whose history is older than the one that the primary writes (`present`). */
-export function isElsewhere({ role, balanced, lineage }: Node, present: string | undefined): boolean {
+export function isOnOlderTimeline({ role, balanced, lineage }: Node, present: string | undefined): boolean {
   if (role !== 'replica' || balanced || lineage === undefined || present === undefined) return false
   return lineage !== present && !isLater(lineage, present)
 }
@@ -34,12 +34,17 @@ export function isElsewhere({ role, balanced, lineage }: Node, present: string |
  * have some. `undefined`: it may be used. `since`: when the primary's history was seen first. `since` and `now` are
  * on this process's monotonic clock.
  */
-export function leftBehind(node: Node, present: PresentHistory, since: number, now: number): NodeProblem | undefined {
+export function divergedStandbyProblem(
+  node: Node,
+  present: PresentTimeline,
+  since: number,
+  now: number,
+): NodeProblem | undefined {
   const { lineage } = present
-  if (!isElsewhere(node, lineage)) return undefined
-  const fate = present.verdict(node.lineage!, node.applied!)
-  if (fate === 'preserved' || (fate === 'unknown' && now - since < GRACE_MS)) return undefined
-  const certainty = fate === 'unknown' ? 'seems to have' : 'has'
+  if (!isOnOlderTimeline(node, lineage)) return undefined
+  const verdict = present.verdict(node.lineage!, node.applied!)
+  if (verdict === 'preserved' || (verdict === 'unknown' && now - since < GRACE_MS)) return undefined
+  const certainty = verdict === 'unknown' ? 'seems to have' : 'has'
   return {
     reason: `stays on an old timeline (${node.lineage}), and ${certainty} changes that the primary's timeline (${lineage}) does not include: it has diverged, and cannot follow the primary. Rebuild it as a standby.`,
   }

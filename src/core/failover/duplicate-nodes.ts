@@ -8,7 +8,7 @@ import type { Node, NodeProblem } from '../node/node.js'
  * Decides which node stands for the server that has just answered at `node`. That is `preferred`, the primary's address, or
  * else the node that has reached the server first. Returns the other node if it has lost its place to `node`.
  */
-export function settleTwins(node: Node, nodes: readonly Node[], preferred: Node | undefined): Node | undefined {
+export function resolveDuplicates(node: Node, nodes: readonly Node[], preferred: Node | undefined): Node | undefined {
   const standsFor = (other: Node) => other.reachable && !other.balanced && other.twinOf === undefined
   const isSame = (other: Node) => other !== node && other.incarnation === node.incarnation && standsFor(other)
   const other = node.balanced ? undefined : nodes.find(isSame)
@@ -18,6 +18,6 @@ export function settleTwins(node: Node, nodes: readonly Node[], preferred: Node 
   return other
 }
 
-export function twinProblemOf({ twinOf }: Node): NodeProblem | undefined {
+export function duplicateProblemOf({ twinOf }: Node): NodeProblem | undefined {
   return twinOf && { reason: `leads to the same server as ${twinOf.id}, and is not used while that lasts` }
 }

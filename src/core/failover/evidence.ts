@@ -9,7 +9,7 @@ export interface Evidence {
   /** The servers that took writes at their last answer. */
   readonly claims: Pick<Claims, 'all' | 'isFirst' | 'newEpochFor'>
   /** The *primary in use*: the server that this process has used until now, even if it does not answer. */
-  readonly held: Claim | undefined
+  readonly inUse: Claim | undefined
   /** The choice of an authority or of the operator. */
   readonly appointed: { readonly node: Node; readonly by: 'authority' | 'operator' } | undefined
   /** Whether this process has polled no server for a time, and has not chosen a primary since. */
@@ -17,19 +17,19 @@ export interface Evidence {
 }
 
 /** Whether the server was promoted after the primary in use, and is not known to be a stray. */
-export function isNewer(claim: Claim, { held, claims }: Evidence): boolean {
-  if (held === undefined || claim.node === held.node || claim.isStray) return false
-  if (claim.epoch > held.epoch) return true
+export function isNewer(claim: Claim, { inUse, claims }: Evidence): boolean {
+  if (inUse === undefined || claim.node === inUse.node || claim.isStray) return false
+  if (claim.epoch > inUse.epoch) return true
   // Two promotions may give their timelines the same number. The first timeline began without a promotion.
-  if (claim.epoch === FIRST_EPOCH || Math.floor(claim.epoch) !== Math.floor(held.epoch)) return false
-  return !claims.isFirst(claim) || isPromotedAfter(claim, held)
+  if (claim.epoch === FIRST_EPOCH || Math.floor(claim.epoch) !== Math.floor(inUse.epoch)) return false
+  return !claims.isFirst(claim) || isPromotedAfter(claim, inUse)
 }
 
 /** Whether the server is a failover candidate: it takes over if the primary in use falls silent. */
 export function isCandidate(claim: Claim, evidence: Evidence): boolean {
   // The server was never seen as a standby, and lacks the stored decision that chose the primary. So it had left the
   // primary's timeline before that decision.
-  const hasLeft = claim.standbyUntil === undefined && claim.decided < (evidence.held?.decided ?? 0)
+  const hasLeft = claim.standbyUntil === undefined && claim.decided < (evidence.inUse?.decided ?? 0)
   return isNewer(claim, evidence) && !hasLeft
 }
 
@@ -37,13 +37,13 @@ export function isCandidate(claim: Claim, evidence: Evidence): boolean {
  * Whether the server may have been promoted while the primary in use was down. The primary has restarted since this
  * server was last seen as a standby, and no later decision speaks for the primary.
  */
-export function isPromotedInDowntime({ standbyUntil, since, decided }: Claim, { held }: Evidence): boolean {
-  return held !== undefined && held.restartedAt > (standbyUntil ?? since) && decided >= held.decided
+export function isPromotedInDowntime({ standbyUntil, since, decided }: Claim, { inUse }: Evidence): boolean {
+  return inUse !== undefined && inUse.restartedAt > (standbyUntil ?? since) && decided >= inUse.decided
 }
 
 /** Whether an operator has chosen this server since the primary in use was chosen. */
-export function isOperatorsChoice({ decided }: Claim, { held }: Evidence): boolean {
-  return operatorRankOf(decided) > operatorRankOf(held?.decided ?? 0)
+export function isOperatorsChoice({ decided }: Claim, { inUse }: Evidence): boolean {
+  return operatorRankOf(decided) > operatorRankOf(inUse?.decided ?? 0)
 }
 
 /** The servers with a later timeline than `chosen`, for which no newer decision speaks. */

@@ -15,7 +15,7 @@
 import type { Node, NodeProblem } from '../node/node.js'
 import { type Claim, FIRST_EPOCH } from './claim.js'
 
-export class Namesakes {
+export class RivalTimelines {
   /** The server whose history the cluster's positions name. It stays here when it is the primary no more. */
   #own: Claim | undefined
   /** The namesake that has stored the newest decision. */
@@ -42,7 +42,8 @@ export class Namesakes {
     for (const claim of nodes.map(claimOf)) {
       if (claim === own || claim?.lineage !== own.lineage) continue
       this.#isWriting = true
-      if (this.#rival === undefined) this.#earlier = nodes.filter(node => isIn(own, node)).map(node => node.incarnation)
+      if (this.#rival === undefined)
+        this.#earlier = nodes.filter(node => isStandbyOnTimeline(own, node)).map(node => node.incarnation)
       if (this.#rival === undefined || claim.stored > this.#rival.stored) this.#rival = claim
     }
   }
@@ -51,7 +52,8 @@ export class Namesakes {
   problemOf(node: Node): NodeProblem | undefined {
     const own = this.#own
     const rival = this.#rival
-    if (own === undefined || rival === undefined || !isIn(own, node) || node.decided > rival.stored) return undefined
+    if (own === undefined || rival === undefined || !isStandbyOnTimeline(own, node) || node.decided > rival.stored)
+      return undefined
     if (own.stored <= rival.stored && (!this.#isWriting || this.#earlier.includes(node.incarnation))) return undefined
     return {
       reason: `may follow ${rival.node.id}, whose timeline has the same number (${own.epoch}) as the primary's. If this lasts, rebuild it as a standby of the primary.`,
@@ -59,6 +61,6 @@ export class Namesakes {
   }
 }
 
-function isIn({ lineage }: Claim, node: Node): boolean {
+function isStandbyOnTimeline({ lineage }: Claim, node: Node): boolean {
   return node.role === 'replica' && node.lineage === lineage
 }

@@ -8,7 +8,7 @@
  * stored, the other evidence still counts.
  */
 
-import type { Look } from '../gtid/term.js'
+import type { GtidSnapshot } from '../gtid/term.js'
 import type { Node } from '../node/node.js'
 import type { Observation } from '../position/lineage.js'
 import type { Choice } from './choice.js'
@@ -36,7 +36,7 @@ export interface Stray {
 export class Succession implements Evidence {
   readonly nodes: readonly Node[]
   readonly claims = new Claims()
-  held: Claim | undefined
+  inUse: Claim | undefined
   appointed: Evidence['appointed']
   hasRested = false
   /** The result of the last {@link decide}. */
@@ -63,12 +63,12 @@ export class Succession implements Evidence {
   }
 
   /** Records the answer of a server with GTIDs that takes writes. */
-  claimWithGtids(node: Node, seen: Look, before: KnownBefore): void {
-    const isNew = isPromoted(seen, before, this.claims.of(node), this.held)
+  claimWithGtids(node: Node, seen: GtidSnapshot, before: KnownBefore): void {
+    const isNew = isPromoted(seen, before, this.claims.of(node), this.inUse)
     if (isNew) this.claims.withdraw(node)
     this.claims.enter(node, isNew ? ++this.#lastEpoch : FIRST_EPOCH, seen.executed.server, seen, before)
     // No server stores the operator's decision, so a standby cannot have replicated it.
-    if (isNew) this.claims.of(node)!.decided = this.held?.decided ?? 0
+    if (isNew) this.claims.of(node)!.decided = this.inUse?.decided ?? 0
   }
 
   /** Records the answer of a node that takes writes, on the timeline with the name `lineage` and the number `epoch`. */
@@ -84,7 +84,7 @@ export class Succession implements Evidence {
   /** The node has left the cluster. */
   leave(node: Node): void {
     this.claims.forget(node)
-    if (this.held?.node === node) this.held = undefined
+    if (this.inUse?.node === node) this.inUse = undefined
     if (this.appointed?.node === node) this.appointed = undefined
   }
 
@@ -112,7 +112,7 @@ export class Succession implements Evidence {
     for (const claim of this.claims.all) {
       if (!claim.isToOutbid || standbys.some(({ observedAt }) => observedAt < claim.since)) continue
       claim.isToOutbid = false
-      if (!hasReason(claim)) outbid(this.held!, [claim])
+      if (!hasReason(claim)) outbid(this.inUse!, [claim])
     }
   }
 
@@ -123,11 +123,11 @@ export class Succession implements Evidence {
 
   /** Chooses the primary by the present evidence, and applies the choice. */
   decide(): Choice {
-    const previous = this.held
+    const previous = this.inUse
     // A primary that has become a standby is in use no more.
-    if (this.appointed === undefined && previous?.node.reachable && previous.node.role !== 'primary') this.held = undefined
-    const { nodes, claims, held, appointed, hasRested } = this
-    this.choice = choosePrimary({ nodes, claims, held, appointed, hasRested })
+    if (this.appointed === undefined && previous?.node.reachable && previous.node.role !== 'primary') this.inUse = undefined
+    const { nodes, claims, inUse, appointed, hasRested } = this
+    this.choice = choosePrimary({ nodes, claims, inUse, appointed, hasRested })
     this.#apply(this.choice, previous)
     return this.choice
   }
@@ -136,7 +136,7 @@ export class Succession implements Evidence {
     const { rule, strays = [], passedOver = [] } = choice
     for (const claim of strays) this.#noteStray(claim)
     for (const claim of passedOver) claim.isStray = true
-    if (choice.action === 'refuse' && rule === 'start') this.held = undefined
+    if (choice.action === 'refuse' && rule === 'start') this.inUse = undefined
     if (choice.action === 'refuse' || choice.action === 'keep') return
 
     const { claim, overruled } = choice
@@ -148,7 +148,7 @@ export class Succession implements Evidence {
     else if (rule !== 'authority' && isChange) outbid(claim, rivals)
     if (choice.action === 'renumber') return
 
-    this.held = claim
+    this.inUse = claim
     this.hasRested = false
     // The server was chosen although others take writes. They do not take over when it falls silent.
     if (previous === undefined || rule === 'operator') for (const other of passedOverBy(claim, this)) other.isStray = true
@@ -160,7 +160,7 @@ export class Succession implements Evidence {
 
   #noteStray(claim: Claim): void {
     claim.isStray = claim.isToOutbid = true
-    this.#strays.push({ stray: claim, primary: this.held!.node })
+    this.#strays.push({ stray: claim, primary: this.inUse!.node })
   }
 }
 

@@ -24,14 +24,14 @@ import type { Observation } from '../position/lineage.js'
 import { SILENT_AFTER } from './choose-primary.js'
 import { FIRST_EPOCH } from './claim.js'
 
-/** What {@link Belonging} needs to know of its cluster. */
+/** What {@link SystemCheck} needs to know of its cluster. */
 export interface Members {
   readonly nodes: readonly Node[]
   readonly primary: Node | undefined
   readonly appointed: Node | undefined
 }
 
-export class Belonging {
+export class SystemCheck {
   /** The id of the system. `undefined`: no answer has counted yet. */
   system: string | undefined
   readonly #members: Members
@@ -57,7 +57,7 @@ export class Belonging {
     this.#answers.set(node, seen)
     const isDefining = node.definesCluster && !this.#hasConfiguredAnswered
     this.#hasConfiguredAnswered ||= isDefining
-    if (isMuteReplica(seen) || this.#awaited(node, seen) !== undefined) return false
+    if (isRefusingReplica(seen) || this.#awaitedPrimary(node, seen) !== undefined) return false
     if (seen.role === 'replica' && seen.system === assumed) this.#provisional = undefined
     // A primary that stops telling positions does not name its system any more. It is still the primary.
     const decides = (isDefining && appointed === undefined) || (node === primary && seen.refusal !== undefined)
@@ -90,11 +90,11 @@ export class Belonging {
     const { nodes } = this.#members
     const leader = nodes.find(({ definesCluster }) => definesCluster) ?? inUse
     const next = leader && this.#answers.get(leader)
-    if (next === undefined || next.system === this.system || isMuteReplica(next)) return undefined
+    if (next === undefined || next.system === this.system || isRefusingReplica(next)) return undefined
     const answers = new Map<Node, Observation>()
     for (const node of nodes) {
       const seen = node.reachable ? this.#answers.get(node) : undefined
-      const abstains = seen === undefined ? node.unanswered >= SILENT_AFTER : isMuteReplica(seen)
+      const abstains = seen === undefined ? node.unanswered >= SILENT_AFTER : isRefusingReplica(seen)
       if (seen?.system === next.system) answers.set(node, seen)
       else if (!abstains || node === leader || node === inUse || this.#objections.get(node) === next.system) return undefined
     }
@@ -108,8 +108,8 @@ export class Belonging {
 
   /** Why the server that gave this answer must not be used. `undefined`: it belongs to the cluster. */
   problemOf(node: Node, seen: Observation): NodeProblem | undefined {
-    if (isMuteReplica(seen)) return { reason: `refuses position queries (${seen.refusal})` }
-    const awaited = this.#awaited(node, seen)
+    if (isRefusingReplica(seen)) return { reason: `refuses position queries (${seen.refusal})` }
+    const awaited = this.#awaitedPrimary(node, seen)
     if (awaited !== undefined) {
       return {
         reason: `takes writes and was never promoted, so it cannot replace the configured primary ${awaited.id}, which has not answered yet. If it is the primary, configure it as the primary`,
@@ -125,17 +125,17 @@ export class Belonging {
   }
 
   /** The configured primary, if this answer counts for nothing until that server has answered. */
-  #awaited(node: Node, { role, epoch, executed, decided = node.decided }: Observation): Node | undefined {
+  #awaitedPrimary(node: Node, { role, epoch, executed, decided = node.decided }: Observation): Node | undefined {
     const { nodes, appointed } = this.#members
     const isChosen = node === appointed || decided > 0
     if (this.#hasConfiguredAnswered || role !== 'primary' || (epoch ?? FIRST_EPOCH) > FIRST_EPOCH || isChosen) return undefined
     // A server with commits of another one has been a replica.
-    if (executed !== undefined && [...executed.highest.keys()].some(origin => !executed.own.includes(origin))) return undefined
+    if (executed !== undefined && [...executed.highest.keys()].some(uuid => !executed.own.includes(uuid))) return undefined
     return nodes.find(({ definesCluster }) => definesCluster)
   }
 }
 
 /** Nothing proves that such a replica has any write, or that it follows this primary at all. */
-function isMuteReplica({ role, refusal }: Observation): boolean {
+function isRefusingReplica({ role, refusal }: Observation): boolean {
   return role === 'replica' && refusal !== undefined
 }

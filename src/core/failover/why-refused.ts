@@ -1,7 +1,7 @@
 /** Tells an operator why a server that takes writes gets none. */
 
 import type { Node } from '../node/node.js'
-import type { Choice, Refusal } from './choice.js'
+import type { Choice, NoPrimaryReason } from './choice.js'
 import { type Claim, isLive } from './claim.js'
 import type { Evidence } from './evidence.js'
 
@@ -13,7 +13,7 @@ const FOLLOWED = {
 } as const
 
 /** Why no server is used as the primary, and what to do. */
-export function whyNoPrimary(refusal: Refusal): string {
+export function whyNoPrimary(refusal: NoPrimaryReason): string {
   switch (refusal.kind) {
     case 'not-ready': {
       const { id, reachable, role, problem } = refusal.node
@@ -43,26 +43,26 @@ export function whyNoPrimary(refusal: Refusal): string {
 }
 
 /** Why `choice` does not use this server. */
-export function whyRefused({ node, epoch, isStray }: Claim, choice: Choice, { held, appointed }: Evidence): string {
+export function whyRefused({ node, epoch, isStray }: Claim, choice: Choice, { inUse, appointed }: Evidence): string {
   if (choice.action === 'refuse') return `is not used as the primary: ${whyNoPrimary(choice.refusal)}`
   const next = choice.action === 'renumber' ? choice.claim.node : undefined
   if (next === node) return 'was promoted, and is about to be used'
   const chosen = appointed?.node ?? next
   if (chosen !== undefined) return `takes writes, and ${chosen.id} was chosen as the primary. It gets nothing.`
-  if (held === undefined) return 'takes writes, but it is not known yet whether it is the primary'
-  if (node.executed !== undefined && (isStray || epoch <= held.epoch)) {
+  if (inUse === undefined) return 'takes writes, but it is not known yet whether it is the primary'
+  if (node.executed !== undefined && (isStray || epoch <= inUse.epoch)) {
     const what = isStray ? 'is a stray: it was promoted while' : 'takes writes, as an old primary would, although'
-    return `${what} ${held.node.id} is the primary (split brain), and gets nothing. Make it a read-only replica. If it is to be the primary, point the replicas at it.`
+    return `${what} ${inUse.node.id} is the primary (split brain), and gets nothing. Make it a read-only replica. If it is to be the primary, point the replicas at it.`
   }
-  if (epoch < held.epoch && node === held.node)
-    return `is an old primary: it writes timeline ${epoch}, and its address led to timeline ${held.epoch} before. Check the address. If it is to be the primary, ${howToChoose(node)}`
-  if (epoch < held.epoch || (epoch === held.epoch && !isStray && !isLive(held)))
-    return `is an old primary: it writes timeline ${epoch}, and ${held.node.id} was promoted to timeline ${held.epoch}. Rejoin it as a standby before using it.`
-  if (!isStray && epoch === held.epoch)
-    return `is one of two primaries (split brain): it takes writes on the same timeline as ${held.node.id}, like a copy that follows no server, and gets nothing. Rebuild it as a standby.`
-  if (!isStray) return `was promoted, and the primary ${held.node.id} is asked whether it still is one`
+  if (epoch < inUse.epoch && node === inUse.node)
+    return `is an old primary: it writes timeline ${epoch}, and its address led to timeline ${inUse.epoch} before. Check the address. If it is to be the primary, ${howToChoose(node)}`
+  if (epoch < inUse.epoch || (epoch === inUse.epoch && !isStray && !isLive(inUse)))
+    return `is an old primary: it writes timeline ${epoch}, and ${inUse.node.id} was promoted to timeline ${inUse.epoch}. Rejoin it as a standby before using it.`
+  if (!isStray && epoch === inUse.epoch)
+    return `is one of two primaries (split brain): it takes writes on the same timeline as ${inUse.node.id}, like a copy that follows no server, and gets nothing. Rebuild it as a standby.`
+  if (!isStray) return `was promoted, and the primary ${inUse.node.id} is asked whether it still is one`
   return (
-    `is a stray: it was promoted (timeline ${epoch}) while the primary ${held.node.id} went on (split brain), and gets nothing. Rebuild it as a standby. ` +
+    `is a stray: it was promoted (timeline ${epoch}) while the primary ${inUse.node.id} went on (split brain), and gets nothing. Rebuild it as a standby. ` +
     `If it is to be the primary, run: npx tidemark use-primary NAME URL…`
   )
 }

@@ -16,25 +16,25 @@ import { lifePart } from '../position/executed.js'
 import type { Verdict } from '../position/failover-verdict.js'
 import type { Vector } from '../position/lineage.js'
 import { RecentMap } from '../support/recent-map.js'
-import { numberIn, type Reign } from './term.js'
+import { numberIn, type Term } from './term.js'
 
 /** A life that is forgotten costs one more question to the servers. */
-const MAX_LIVES = 256
+const MAX_INCARNATIONS = 256
 
-export class FormerLives {
+export class FormerIncarnations {
   /** For each former life, and each origin: the greatest number that can still name a commit of that life. */
-  readonly #limits = new RecentMap<string, Map<string, bigint>>(MAX_LIVES)
+  readonly #limits = new RecentMap<string, Map<string, bigint>>(MAX_INCARNATIONS)
 
-  /** Records that `reign` has followed the reign of the life `previous`. */
-  succeed(previous: string, reign: Reign): void {
-    const before = reign.before!.executed
+  /** Records that `term` has followed the reign of the life `previous`. */
+  succeed(previous: string, term: Term): void {
+    const before = term.before!.executed
     this.#add(previous)
-    this.#limits.delete(reign.life)
-    for (const origin of reign.first.executed.own) {
+    this.#limits.delete(term.incarnationHash)
+    for (const uuid of term.first.executed.own) {
       // The first look may come late. But what the previous primary had inherited is exact.
-      const inherited = before.own.includes(origin) ? undefined : numberIn(before.applied, origin)
+      const inherited = before.own.includes(uuid) ? undefined : numberIn(before.applied, uuid)
       for (const [, limits] of this.#limits.entries()) {
-        limits.set(origin, least(reign.keptOf(origin), least(inherited, limits.get(origin)))!)
+        limits.set(uuid, least(term.keptOf(uuid), least(inherited, limits.get(uuid)))!)
       }
     }
   }
@@ -42,35 +42,36 @@ export class FormerLives {
   /** Records that the new primary may lack the former lives' commits after these numbers. */
   limit(kept: Vector): void {
     for (const [, limits] of this.#limits.entries()) {
-      for (const [origin, number] of kept) limits.set(origin, least(number, limits.get(origin))!)
+      for (const [uuid, number] of kept) limits.set(uuid, least(number, limits.get(uuid))!)
     }
   }
 
   /** Records that the primary has answered after a position in `lineage` was met. */
-  confirm(lineage: string, reign: Reign): void {
-    const life = lifePart(lineage)
-    if (life !== undefined && life !== reign.life && reign.origins.has(reign.renamed(lineage))) this.#add(life)
+  confirm(lineage: string, term: Term): void {
+    const incarnationHash = lifePart(lineage)
+    if (incarnationHash !== undefined && incarnationHash !== term.incarnationHash && term.uuids.has(term.renamed(lineage)))
+      this.#add(incarnationHash)
   }
 
   /** Up to which number the primary has the commits of a former life's lineage. `undefined`: not known. */
-  keptOf(lineage: string, reign: Reign): bigint | undefined {
+  keptOf(lineage: string, term: Term): bigint | undefined {
     const limits = this.#limits.get(lifePart(lineage) ?? '')
     if (limits === undefined) return undefined
-    const origin = reign.origins.get(reign.renamed(lineage))
-    return origin === undefined ? 0n : least(reign.keptOf(origin), limits.get(origin))
+    const uuid = term.uuids.get(term.renamed(lineage))
+    return uuid === undefined ? 0n : least(term.keptOf(uuid), limits.get(uuid))
   }
 
-  verdict(lineage: string, offset: bigint, reign: Reign): Verdict {
-    const life = lifePart(lineage)
-    if (life === reign.life) return 'preserved'
-    if (life === undefined) return 'foreign'
-    const kept = this.keptOf(lineage, reign)
+  verdict(lineage: string, offset: bigint, term: Term): Verdict {
+    const incarnationHash = lifePart(lineage)
+    if (incarnationHash === term.incarnationHash) return 'preserved'
+    if (incarnationHash === undefined) return 'foreign'
+    const kept = this.keptOf(lineage, term)
     if (kept === undefined) return 'unknown'
     return offset <= kept ? 'preserved' : 'possibly-lost'
   }
 
-  #add(life: string): void {
-    this.#limits.set(life, this.#limits.get(life) ?? new Map())
+  #add(incarnationHash: string): void {
+    this.#limits.set(incarnationHash, this.#limits.get(incarnationHash) ?? new Map())
   }
 }
 

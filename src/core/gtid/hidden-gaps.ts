@@ -15,36 +15,36 @@
 import type { Node } from '../node/node.js'
 import type { Vector } from '../position/lineage.js'
 import { RecentMap } from '../support/recent-map.js'
-import { type Look, numberIn } from './term.js'
+import { type GtidSnapshot, numberIn } from './term.js'
 
-const MAX_LIVES = 256
+const MAX_INCARNATIONS = 256
 const NO_GAPS: Vector = new Map()
 
 export class HiddenGaps {
   /** For each life of a server, and each origin: the last number before the gap. */
-  readonly #byLife = new RecentMap<string, Vector>(MAX_LIVES)
+  readonly #byIncarnation = new RecentMap<string, Vector>(MAX_INCARNATIONS)
 
   /** Records that a server has become the primary. `extra`: its numbers that the previous primary lacked. */
-  succeed({ executed, incarnation: own }: Look, extra: Vector, nodes: readonly Node[]): void {
+  succeed({ executed, incarnation: own }: GtidSnapshot, extra: Vector, nodes: readonly Node[]): void {
     if (executed.hidesGaps !== true) return
     for (const { incarnation, executed: theirs } of nodes) {
       if (theirs === undefined || incarnation === undefined || incarnation === own) continue
-      const lacked = [...extra].filter(([origin, number]) => numberIn(theirs.applied, origin) < number)
-      const gaps = lacked.map(([origin]) => [origin, numberIn(theirs.applied, origin)] as const)
+      const lacked = [...extra].filter(([uuid, number]) => numberIn(theirs.applied, uuid) < number)
+      const gaps = lacked.map(([uuid]) => [uuid, numberIn(theirs.applied, uuid)] as const)
       // An earlier gap of the same origin stays.
-      if (gaps.length > 0) this.#byLife.set(incarnation, new Map([...gaps, ...this.of(incarnation)]))
+      if (gaps.length > 0) this.#byIncarnation.set(incarnation, new Map([...gaps, ...this.of(incarnation)]))
     }
   }
 
   of(incarnation: string | undefined): Vector {
-    return (incarnation === undefined ? undefined : this.#byLife.get(incarnation)) ?? NO_GAPS
+    return (incarnation === undefined ? undefined : this.#byIncarnation.get(incarnation)) ?? NO_GAPS
   }
 
   /** Why the replica in this life must not be used beside the primary in the life `primary`. */
   problemOf(incarnation: string | undefined, primary: string): string | undefined {
-    for (const [origin, number] of this.of(incarnation)) {
-      if (this.of(primary).get(origin) === number) continue
-      return `has diverged: it lacks transactions that the primary had before its promotion (${origin} after number ${number}), and replication skips them. Rebuild it as a replica.`
+    for (const [uuid, number] of this.of(incarnation)) {
+      if (this.of(primary).get(uuid) === number) continue
+      return `has diverged: it lacks transactions that the primary had before its promotion (${uuid} after number ${number}), and replication skips them. Rebuild it as a replica.`
     }
     return undefined
   }

@@ -18,7 +18,7 @@
  *    believed only if it was seen without the old ones.
  */
 import type { Executed, Vector } from '../position/lineage.js'
-import { hasFallen, type Look, numberIn, type Reign } from './term.js'
+import { type GtidSnapshot, hasLostGtids, numberIn, type Term } from './term.js'
 
 /** Numbers of one origin that the replica has, and the primary lacked. */
 interface Extra {
@@ -33,25 +33,25 @@ interface Extra {
   readonly at: number
 }
 
-export class Follower {
-  seen: Look
+export class ReplicaGtids {
+  seen: GtidSnapshot
   /** Whether the replica's numbers count in the present reign. */
-  isBelieved = false
+  isTrusted = false
   /** The oldest answer that waits for its comparison. */
-  #open: Look | undefined
+  #pending: GtidSnapshot | undefined
   /** What the replica must apply. `undefined`: it has not passed the comparison in this reign. */
   #base: Vector | undefined
   /** The fallen origins whose lost numbers the replica may have. */
   #suspect: readonly string[] = []
   readonly #extra = new Map<string, Extra>()
 
-  constructor(seen: Look) {
-    this.seen = this.#open = seen
+  constructor(seen: GtidSnapshot) {
+    this.seen = this.#pending = seen
   }
 
   /** Whether only a later look at the primary keeps the replica from being believed. */
   get awaitsPrimary(): boolean {
-    return this.#open !== undefined && this.#base === undefined && this.#extra.size === 0
+    return this.#pending !== undefined && this.#base === undefined && this.#extra.size === 0
   }
 
   /** Whether the replica has commits whose numbers name other commits, too. */
@@ -62,94 +62,94 @@ export class Follower {
   /** The replica's numbers that the primary was seen to lack. */
   get extra(): Vector {
     const seen = [...this.#extra].filter(([, { isGuess }]) => !isGuess)
-    return new Map(seen.map(([origin, { of }]) => [origin, numberIn(of.highest, origin)]))
+    return new Map(seen.map(([uuid, { of }]) => [uuid, numberIn(of.highest, uuid)]))
   }
 
   /** Why the replica must not be used. `undefined`: it has not diverged, as far as is known. */
   get problem(): string | undefined {
     if (this.#extra.size === 0) return undefined
     const all = [...this.#extra]
-    const named = all.slice(0, 3).map(([origin, { kept }]) => `${origin} after number ${kept}`)
+    const named = all.slice(0, 3).map(([uuid, { kept }]) => `${uuid} after number ${kept}`)
     const has = all.every(([, { isGuess }]) => isGuess) ? 'may have' : 'has'
     const then = this.hasReused ? ' Their numbers are used again, so give it a new server id, or restart this process then.' : ''
     return `has diverged: it ${has} transactions that the primary lacks (${named.join(', ')}). Rebuild it as a replica.${then}`
   }
 
   /** Takes in the replica's next answer. */
-  enter(seen: Look): void {
-    const isNewLife = seen.incarnation !== this.seen.incarnation
-    if (isNewLife || seen.role !== this.seen.role || hasFallen(this.seen, seen)) this.#doubt([], seen)
+  enter(seen: GtidSnapshot): void {
+    const hasRestarted = seen.incarnation !== this.seen.incarnation
+    if (hasRestarted || seen.role !== this.seen.role || hasLostGtids(this.seen, seen)) this.#distrust([], seen)
     this.seen = seen
-    this.#open ??= seen
-    for (const [origin, { kept, of, isGuess }] of this.#extra) {
+    this.#pending ??= seen
+    for (const [uuid, { kept, of, isGuess }] of this.#extra) {
       const { applied, highest } = seen.executed
-      const hasLost = numberIn(highest, origin) <= kept || (isNewLife && numberIn(applied, origin) < numberIn(of.applied, origin))
-      if (hasLost || (isGuess && isNewLife)) this.#extra.delete(origin)
+      const hasLost = numberIn(highest, uuid) <= kept || (hasRestarted && numberIn(applied, uuid) < numberIn(of.applied, uuid))
+      if (hasLost || (isGuess && hasRestarted)) this.#extra.delete(uuid)
     }
   }
 
   /** Begins the comparison with a new primary. */
-  begin({ fallen, before }: Reign): void {
+  begin({ reusedUuids, before }: Term): void {
     const wasCompared = this.#base !== undefined
-    this.#doubt(
-      fallen.filter(origin => !wasCompared || before!.executed.own.includes(origin)),
+    this.#distrust(
+      reusedUuids.filter(uuid => !wasCompared || before!.executed.own.includes(uuid)),
       this.seen,
     )
   }
 
   /** Takes in the answer of any server, which may show that it has lost commits of its own. */
-  noteAuthor({ executed: { own, highest }, sentAt }: Look): void {
-    for (const [origin, extra] of this.#extra) {
-      if (!own.includes(origin) || sentAt < extra.at) continue
-      extra.isReused ||= numberIn(highest, origin) < numberIn(extra.of.highest, origin)
+  noteLostGtids({ executed: { own, highest }, sentAt }: GtidSnapshot): void {
+    for (const [uuid, extra] of this.#extra) {
+      if (!own.includes(uuid) || sentAt < extra.at) continue
+      extra.isReused ||= numberIn(highest, uuid) < numberIn(extra.of.highest, uuid)
     }
   }
 
   /** Compares the replica with the primary. `isErrant`: whether an origin has only what was written on the replica itself. */
-  compare(reign: Reign, isErrant: (origin: string, of: Executed) => boolean): void {
-    for (const [origin, { isReused, of }] of this.#extra) if (!isReused && !reign.lacks(of, origin)) this.#extra.delete(origin)
-    if (this.#open !== undefined) this.#decide(this.#open, reign, isErrant)
-    if (this.#extra.size > 0) this.isBelieved = false
-    else if (this.#base !== undefined) this.isBelieved ||= hasAll(this.seen.executed.applied, this.#base)
+  compare(term: Term, isErrant: (uuid: string, of: Executed) => boolean): void {
+    for (const [uuid, { isReused, of }] of this.#extra) if (!isReused && !term.lacks(of, uuid)) this.#extra.delete(uuid)
+    if (this.#pending !== undefined) this.#decide(this.#pending, term, isErrant)
+    if (this.#extra.size > 0) this.isTrusted = false
+    else if (this.#base !== undefined) this.isTrusted ||= hasAll(this.seen.executed.applied, this.#base)
   }
 
-  #decide(open: Look, reign: Reign, isErrant: (origin: string, of: Executed) => boolean): void {
-    const { executed } = open
-    const { first, last, before } = reign
+  #decide(pending: GtidSnapshot, term: Term, isErrant: (uuid: string, of: Executed) => boolean): void {
+    const { executed } = pending
+    const { first, last, before } = term
     // After the comparison, new numbers of the primary's own origins can only come from the primary.
-    const isJudged = (origin: string) => this.#base === undefined || !reign.isOwn(origin)
+    const isJudged = (uuid: string) => this.#base === undefined || !term.isOwn(uuid)
     const ahead = [...executed.highest.keys()].filter(
-      origin => reign.lacks(executed, origin) && isJudged(origin) && !isErrant(origin, executed),
+      uuid => term.lacks(executed, uuid) && isJudged(uuid) && !isErrant(uuid, executed),
     )
-    if (ahead.length > 0 && last.sentAt < open.receivedAt) return
-    for (const origin of ahead) this.#note(origin, executed, reign, false)
-    this.#open = undefined
+    if (ahead.length > 0 && last.sentAt < pending.receivedAt) return
+    for (const uuid of ahead) this.#noteExtra(uuid, executed, term, false)
+    this.#pending = undefined
     // An answer from before the reign proves nothing good: the old primary may have sent more afterwards.
-    if (ahead.length === 0 && this.#base === undefined && (before === undefined || open.sentAt >= first.receivedAt)) {
-      for (const origin of this.#suspect) {
-        if (numberIn(executed.highest, origin) > reign.keptOf(origin)) this.#note(origin, executed, reign, true)
+    if (ahead.length === 0 && this.#base === undefined && (before === undefined || pending.sentAt >= first.receivedAt)) {
+      for (const uuid of this.#suspect) {
+        if (numberIn(executed.highest, uuid) > term.keptOf(uuid)) this.#noteExtra(uuid, executed, term, true)
       }
-      this.#base = reign.base()
+      this.#base = term.base()
     }
-    if (open === this.seen) return
-    this.#open = this.seen
-    this.#decide(this.seen, reign, isErrant)
+    if (pending === this.seen) return
+    this.#pending = this.seen
+    this.#decide(this.seen, term, isErrant)
   }
 
-  #note(origin: string, of: Executed, reign: Reign, isGuess: boolean): void {
-    if (this.#extra.get(origin)?.isReused) return
-    this.#extra.set(origin, { kept: reign.keptOf(origin), of, isReused: reign.isOwn(origin), isGuess, at: reign.last.sentAt })
+  #noteExtra(uuid: string, of: Executed, term: Term, isGuess: boolean): void {
+    if (this.#extra.get(uuid)?.isReused) return
+    this.#extra.set(uuid, { kept: term.keptOf(uuid), of, isReused: term.isOwn(uuid), isGuess, at: term.last.sentAt })
   }
 
-  #doubt(suspect: readonly string[], open: Look): void {
-    this.isBelieved = false
+  #distrust(suspect: readonly string[], pending: GtidSnapshot): void {
+    this.isTrusted = false
     this.#base = undefined
     this.#suspect = suspect
-    this.#open = open
+    this.#pending = pending
   }
 }
 
 export function hasAll(vector: Vector, needed: Vector): boolean {
-  for (const [origin, number] of needed) if (numberIn(vector, origin) < number) return false
+  for (const [uuid, number] of needed) if (numberIn(vector, uuid) < number) return false
   return true
 }

@@ -125,18 +125,18 @@ export class Node {
   }
 
   /**
-   * Records the position from the node's newest answer. `undefined`: the answer contains no position. `isSameLife`: the
+   * Records the position from the node's newest answer. `undefined`: the answer contains no position. `isSameIncarnation`: the
    * node has not restarted since its previous answer.
    */
-  notePosition(lineage: string | undefined, applied: bigint | undefined, isSameLife: boolean): void {
+  notePosition(lineage: string | undefined, applied: bigint | undefined, isSameIncarnation: boolean): void {
     if (this.balanced) {
       // The next connection may reach another server, so nothing is remembered.
       this.lineage = this.applied = undefined
     } else if (lineage === undefined || applied === undefined) {
       // Unknown means not caught up. But until the node restarts its position only grows, so a proven position stays
       // proven.
-      if (!isSameLife) this.lineage = this.applied = undefined
-    } else if (!isSameLife || this.lineage !== lineage || this.applied === undefined || this.applied < applied) {
+      if (!isSameIncarnation) this.lineage = this.applied = undefined
+    } else if (!isSameIncarnation || this.lineage !== lineage || this.applied === undefined || this.applied < applied) {
       this.lineage = lineage
       this.applied = applied
     }
@@ -144,8 +144,8 @@ export class Node {
 
   /** Whether it is *proven* that the node has applied the history `lineage` up to `offset` (rule 1 in ARCHITECTURE.md). */
   hasApplied(lineage: string, offset: bigint): boolean {
-    const origin = this.origins?.get(lineage)
-    if (origin !== undefined) return (this.executed!.applied.get(origin) ?? 0n) >= offset
+    const uuid = this.origins?.get(lineage)
+    if (uuid !== undefined) return (this.executed!.applied.get(uuid) ?? 0n) >= offset
     return this.lineage === lineage && this.applied !== undefined && this.applied >= offset
   }
 
