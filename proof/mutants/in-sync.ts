@@ -20,7 +20,7 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
     ],
     [
       'refused-writer-is-blind',
-      'void this.#readOnly(primary)',
+      'void this.#readWithoutShowing(primary)',
       '',
       [
         'test/engines/in-sync.long.test.ts',
@@ -47,7 +47,7 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
     ],
   ]),
   ...mutantsOf('src/core/commit-wait/read-lease.ts', [
-    ['leases-never-end', 'isWithin(LEASE_MS, this.#looked, now)', 'true', missed('by a reader that cannot look')],
+    ['leases-never-end', 'isWithin(LEASE_MS, this.#renewed, now)', 'true', missed('by a reader that cannot look')],
     ['renews-a-lapsed-lease', 'this.at(now)', 'this.#admission', missed('when an entry has come and gone between two looks')],
     ['admits-without-grace', 'now.at + GRACE_MS * (1 + CLOCK_MARGIN)', 'now.at', UNNOTICED],
   ]),

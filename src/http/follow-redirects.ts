@@ -6,7 +6,7 @@
  */
 
 /** Sends one request without following redirects. */
-export type Step = (url: URL, method: string, init: RequestInit) => Promise<Response>
+export type SendRequest = (url: URL, method: string, init: RequestInit) => Promise<Response>
 
 const MAX_REDIRECTS = 20
 /** Headers that identify the client. They must not go to another origin. */
@@ -20,7 +20,7 @@ const OF_THE_BODY = ['Content-Encoding', 'Content-Language', 'Content-Location',
 export async function followRedirects(
   response: Response,
   from: { readonly url: URL; readonly method: string; readonly init: RequestInit; readonly spare?: Request | undefined },
-  send: Step,
+  send: SendRequest,
 ): Promise<Response> {
   let { url, method, init, spare } = from
   let answer = response

@@ -3,7 +3,7 @@
 import type { Session } from '../core/session/session.js'
 import { EMPTY_HISTORY, sameHistory } from '../core/token/history.js'
 import { listItems, TOKEN_HEADER } from './carrier.js'
-import { followRedirects, type Step } from './follow-redirects.js'
+import { followRedirects, type SendRequest } from './follow-redirects.js'
 import { checkHeader, checkOrigins } from './origins.js'
 import { mayWrite } from './request-facts.js'
 
@@ -91,7 +91,7 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
     const spare = redirect === 'follow' && init.body == null && request?.body != null ? request.clone() : undefined
     const first = await call(method, url, send(input, sent))
     if (redirect !== 'follow') return first
-    const step: Step = (next, by, own) => call(by, next, send(next, own))
+    const step: SendRequest = (next, by, own) => call(by, next, send(next, own))
     const again = { ...sent, body: init.body ?? null, signal: init.signal ?? request?.signal ?? null }
     return followRedirects(first, { url, method, init: again, spare }, step)
   }

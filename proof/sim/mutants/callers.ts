@@ -8,7 +8,7 @@ function mutant(name: string, breaks: string, edit: Edit): Mutant {
 export const CALLER_MUTANTS: readonly Mutant[] = [
   mutant('changes-freely', 'a caller prefers its replica, but may use any server that satisfies the fence', {
     file: 'src/core/read/reading.js',
-    find: '!callers.allows(visit, source)',
+    find: '!callers.allows(callerRead, source)',
     replace: 'false',
   }),
   mutant('trusts-an-earlier-position', 'a position from before an answer counts as including that answer', {

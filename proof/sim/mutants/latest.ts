@@ -1,7 +1,7 @@
 /** Mutants of the guarantee `latest`. */
 import type { Mutant } from './mutant.js'
 
-const QUESTIONS = 'src/core/latest/position-queries.js'
+const QUERIES = 'src/core/latest/position-queries.js'
 const MARKS = 'src/core/latest/table-marks.js'
 const NODE = 'src/engines/simulated/simulated-node.js'
 const SNAPSHOT_CHECK = 'isSameLog && ended !== undefined && ended === known.ended'
@@ -10,7 +10,7 @@ export const LATEST_MUTANTS: readonly Mutant[] = [
   {
     name: 'latest-joins-a-question',
     breaks: 'a read joins a question that was sent before the read arrived',
-    edits: [{ file: QUESTIONS, find: 'this.#next ??= ', replace: 'if (this.#sent) return this.#sent;\n        this.#next ??= ' }],
+    edits: [{ file: QUERIES, find: 'this.#next ??= ', replace: 'if (this.#sent) return this.#sent;\n        this.#next ??= ' }],
     focus: { latest: 'plain' },
   },
   {
@@ -28,13 +28,13 @@ export const LATEST_MUTANTS: readonly Mutant[] = [
   {
     name: 'latest-ignores-the-snapshot',
     breaks: 'the fence follows the end of the log also when no transaction has ended, so an open one starves the replicas',
-    edits: [{ file: QUESTIONS, find: SNAPSHOT_CHECK, replace: 'false' }],
+    edits: [{ file: QUERIES, find: SNAPSHOT_CHECK, replace: 'false' }],
     focus: { latest: 'plain' },
   },
   {
     name: 'latest-keeps-its-position',
     breaks: 'the earlier position is kept although transactions have ended',
-    edits: [{ file: QUESTIONS, find: SNAPSHOT_CHECK, replace: 'isSameLog' }],
+    edits: [{ file: QUERIES, find: SNAPSHOT_CHECK, replace: 'isSameLog' }],
     focus: { latest: 'plain' },
   },
   {
@@ -42,15 +42,15 @@ export const LATEST_MUTANTS: readonly Mutant[] = [
     breaks: 'the router goes on asking an old primary that answers, and takes its position for that of the new one',
     edits: [
       {
-        file: QUESTIONS,
+        file: QUERIES,
         find: 'const { primary } = cluster;',
         replace:
           "const primary = this.asked = this.asked?.reachable && this.asked.role === 'primary' ? this.asked : cluster.primary;",
       },
-      { file: QUESTIONS, find: 'primary?.usable !== true', replace: 'primary?.reachable !== true' },
-      { file: QUESTIONS, find: 'writesOf(seen)', replace: 'writesOf(seen) && cluster.lineage' },
-      { file: QUESTIONS, find: 'cluster.positionOf(seen)', replace: 'lineage && Position.at(lineage, seen.applied)' },
-      { file: QUESTIONS, find: 'primary !== cluster.primary || lineage !== cluster.lineage', replace: 'false' },
+      { file: QUERIES, find: 'primary?.usable !== true', replace: 'primary?.reachable !== true' },
+      { file: QUERIES, find: 'writesOf(seen)', replace: 'writesOf(seen) && cluster.lineage' },
+      { file: QUERIES, find: 'cluster.positionOf(seen)', replace: 'lineage && Position.at(lineage, seen.applied)' },
+      { file: QUERIES, find: 'primary !== cluster.primary || lineage !== cluster.lineage', replace: 'false' },
     ],
     focus: { latest: 'plain', faults: ['split'] },
   },

@@ -4,17 +4,17 @@ import { hasPosition, type Target } from '../cluster/target.js'
 import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
 import type { ReplicaChoice } from './replica-choice.js'
-import type { Duty } from './wait-list.js'
+import type { RequiredWait } from './wait-list.js'
 
 export class AwaitedReplicas implements Target {
   readonly key: string
-  readonly #duty: Duty
+  readonly #wait: RequiredWait
   readonly #cluster: Cluster
   readonly #choice: ReplicaChoice
 
-  constructor(duty: Duty, cluster: Cluster, choice: ReplicaChoice) {
-    this.key = `commit-wait ${duty.everyNode} ${duty.waitsFor}`
-    this.#duty = duty
+  constructor(wait: RequiredWait, cluster: Cluster, choice: ReplicaChoice) {
+    this.key = `commit-wait ${wait.everyNode} ${wait.waitsFor}`
+    this.#wait = wait
     this.#cluster = cluster
     this.#choice = choice
   }
@@ -34,7 +34,7 @@ export class AwaitedReplicas implements Target {
   }
 
   includes(node: Node): boolean {
-    return this.#duty.everyNode === true || this.#duty.waitsFor.includes(this.#choice.keyOf(node))
+    return this.#wait.everyNode === true || this.#wait.waitsFor.includes(this.#choice.keyOf(node))
   }
 
   reached(cluster: Cluster, lineage: string, offset: bigint): boolean {
@@ -50,8 +50,8 @@ export class AwaitedReplicas implements Target {
 
   #each(holds: (node: Node) => boolean): boolean {
     const { nodes } = this.#cluster
-    if (this.#duty.everyNode && !nodes.every(holds)) return false
-    return this.#duty.waitsFor.every(key => nodes.some(node => this.#choice.keyOf(node) === key && holds(node)))
+    if (this.#wait.everyNode && !nodes.every(holds)) return false
+    return this.#wait.waitsFor.every(key => nodes.some(node => this.#choice.keyOf(node) === key && holds(node)))
   }
 
   #names(isMeant: (node: Node) => boolean): string[] {

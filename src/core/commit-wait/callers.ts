@@ -34,7 +34,7 @@ const SLACK_MS = 50
 const PATIENCE = 10
 
 /** One read of a caller. */
-export interface Visit {
+export interface CallerRead {
   readonly bookmark: Bookmark
   /** What the caller had seen when the read began. `undefined`: the read's fence is enough. */
   seen: Seen | undefined
@@ -84,7 +84,7 @@ export class Callers {
   }
 
   /** Begins a read. Without `isBound`, the caller only prefers its replica. */
-  visit(bookmark: Bookmark, isBound: boolean): Visit {
+  beginRead(bookmark: Bookmark, isBound: boolean): CallerRead {
     if (bookmark.streams !== undefined) {
       for (const source of bookmark.streams) {
         // No wait helps while the rows keep coming.
@@ -97,19 +97,19 @@ export class Callers {
   }
 
   /** Call it when the read has its fence, before the ladder chooses. */
-  prepare(visit: Visit, fence: Fence): void {
-    const { bookmark } = visit
+  prepare(read: CallerRead, fence: Fence): void {
+    const { bookmark } = read
     const { clock, latestByTable } = this.#context
     // This is no recent position, but the newest state of the read's tables.
-    if (latestByTable && fence.isLatest && fence.incarnations === undefined) visit.seen = undefined
+    if (latestByTable && fence.isLatest && fence.incarnations === undefined) read.seen = undefined
     const to = this.#spread.moveOf(bookmark, fence, clock.now())
     if (to === undefined) return
-    visit.leaves = bookmark.replica
+    read.leaves = bookmark.replica
     bookmark.replica = to
   }
 
   /** Whether a server that satisfies the read's fence has all that the caller has seen. */
-  allows({ seen, fenced }: Visit, source: Source): boolean {
+  allows({ seen, fenced }: CallerRead, source: Source): boolean {
     const needed = neededOn(source, seen)
     if (needed === undefined || needed === fenced || source.node === this.#context.cluster.primary) return true
     const position = this.#positionOf(needed)
@@ -120,8 +120,8 @@ export class Callers {
    * For a read that {@link allows} has kept from `source`. Waits for that replica if it pays, and returns the fence with
    * which the read starts again. `undefined`: it needs the fence of `latest`. Rejects only when `signal` aborts.
    */
-  async raise(visit: Visit, source: Source, fence: Fence, signal: AbortSignal | undefined): Promise<Fence | undefined> {
-    const { bookmark, seen, leaves } = visit
+  async raise(read: CallerRead, source: Source, fence: Fence, signal: AbortSignal | undefined): Promise<Fence | undefined> {
+    const { bookmark, seen, leaves } = read
     const { cluster, latestByTable } = this.#context
     const needed = neededOn(source, seen)!
     const isRecent = fence.kind === 'at' && fence.isLatest === true
@@ -129,16 +129,16 @@ export class Callers {
     // Behind a balanced address, only the fence can prove something. And only a caller with a socket there can stay.
     const isOfUse = !source.node.balanced || (source.incarnation !== undefined && needed === seen!.all)
     if (isRecent && pays && isOfUse) await this.#wait(bookmark, source.node, needed, signal)
-    visit.leaves = undefined
-    const hasAll = this.allows(visit, source)
+    read.leaves = undefined
+    const hasAll = this.allows(read, source)
     if (!hasAll && leaves !== undefined) {
       bookmark.replica = leaves
       return fence
     }
     const position = this.#positionOf(needed)
     const joins = isRecent && position !== undefined && cluster.isWritten(fence.lineage) && (hasAll || !latestByTable)
-    if (!joins || needed === seen!.all) visit.seen = undefined
-    visit.fenced = needed
+    if (!joins || needed === seen!.all) read.seen = undefined
+    read.fenced = needed
     if (!joins) return undefined
     return { ...fence, ...splitPosition(Position.of([...entriesOf(fence), ...entriesOf(position)])) }
   }

@@ -83,7 +83,7 @@ export class CommitWait {
 
   get #isAlone(): boolean {
     const { nodes, primary } = this.#context.cluster
-    return nodes.length === 1 && nodes[0] === primary && this.#inSync.duty.waitsFor.length === 0
+    return nodes.length === 1 && nodes[0] === primary && this.#inSync.requiredWait.waitsFor.length === 0
   }
 
   async #hold(commit: Moment, captured: Position | undefined): Promise<LastWrite> {
@@ -93,11 +93,11 @@ export class CommitWait {
     const ask = () => (asked ??= this.#latestPosition())
     const deadline = () => commit.at + inSync.boundFor(commit) * (1 + CLOCK_MARGIN)
     if (!inSync.isProven(commit)) await this.#within(deadline(), ask)
-    // Only a look tells the bounds of the others, so this wait has the look's own time limit.
-    if (!inSync.isProven(commit) && (!inSync.hasTerm || clock.now() < deadline())) await inSync.look()
+    // Only an exchange tells the bounds of the others, so this wait has the exchange's own time limit.
+    if (!inSync.isProven(commit) && (!inSync.hasPeriod || clock.now() < deadline())) await inSync.exchange()
 
     const until = deadline()
-    const awaited = new AwaitedReplicas(inSync.duty, cluster, inSync.choice)
+    const awaited = new AwaitedReplicas(inSync.requiredWait, cluster, inSync.choice)
     const usesReplicas = inSync.readsFromReplicas || !awaited.isEmpty
     if (usesReplicas) void inSync.choice.health.time(() => captured ?? ask())
     // Asking would only load the servers.

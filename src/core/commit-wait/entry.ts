@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 
 /** Durations of one process count this much longer, because its clock may run faster than another's. */
 export const CLOCK_MARGIN = 0.05
-/** A reader relies on a look at the entries for this long. All releases must agree on it. */
+/** A reader relies on an exchange at the entries for this long. All releases must agree on it. */
 export const LEASE_MS = 2_000
 /** A writer relies for this long on a proof that its entry stands. All releases must agree on it. */
 export const GRACE_MS = 50
@@ -37,7 +37,7 @@ export interface OtherEntry extends Entry {
   readonly oldServers?: number
 }
 
-export interface Look {
+export interface EntriesAnswer {
   /** The incarnation of the server that has answered. */
   readonly incarnation: string
   /** The connection that shows the caller's entry, as in `LatestAnswer`. `undefined`: none can, as behind a pooler. */
@@ -51,7 +51,7 @@ export interface EntryBoard<N> {
    * Shows `text` (ASCII, at most 63 bytes) on the connection of `EngineNode.latest`, and **after that** reads the other
    * entries. The entry must stand until the next call, or until its connection ends. It should end after five idle seconds.
    */
-  show(node: N, text: string, timeoutMs: number): Promise<Look>
+  show(node: N, text: string, timeoutMs: number): Promise<EntriesAnswer>
   /** Ends the entry of an idle process. Not needed if `EngineNode.rest` closes its connection. */
   withdraw?(node: N, timeoutMs: number): Promise<void>
   /** Reads the entries without a further connection. Without this method, a process that lacks commit wait is not warned. */

@@ -2,10 +2,10 @@
  * In-sync replicas: writes wait only for them, and only they serve by a recent position (`commit-wait/commit-wait.ts`).
  *
  * **The danger.** A writer cannot simply skip a replica that it finds dead or slow: a reader elsewhere may still use it. So
- * the writer tells the readers first, by way of the primary. A *look* reads the entries of all processes there.
+ * the writer tells the readers first, by way of the primary. A *exchange* reads the entries of all processes there.
  *
  * 1. **Each busy process shows an entry** (`entry.ts`): its bound, and the replicas that its writes wait for.
- * 2. **A reader admits a replica** (`read-lease.ts`) if a look that was sent at most `LEASE_MS` ago found it in every entry.
+ * 2. **A reader admits a replica** (`read-lease.ts`) if an exchange that was sent at most `LEASE_MS` ago found it in every entry.
  *    Only positions that are asked for `GRACE_MS` after the admission count. The least bound applies.
  * 3. **A writer waits** (`wait-list.ts`) for every replica that its entry has named within `LEASE_MS`. It needs a proof that the
  *    entry still stands: any answer on the entry's connection, to a query that was sent at most `GRACE_MS` before the commit.
@@ -29,13 +29,13 @@ import type { Timer } from '../support/clock.js'
 import { inBackground } from '../support/in-background.js'
 import { isWithin, LONG_AGO, type Moment, momentOf, sleepUntil } from '../support/moment.js'
 import {
+  type EntriesAnswer,
   type Entry,
   type EntryBoard,
   EXPIRY_MS,
   entryOf,
   GRACE_MS,
   LEASE_MS,
-  type Look,
   type OtherEntry,
   textOf,
   whoSkips,
@@ -43,9 +43,9 @@ import {
 import { ReadLease } from './read-lease.js'
 import { ReplicaChoice } from './replica-choice.js'
 import type { HealthContext } from './replica-health.js'
-import { Duties, type Duty } from './wait-list.js'
+import { type RequiredWait, WaitList } from './wait-list.js'
 
-const LOOK_EVERY_MS = LEASE_MS / 2
+const EXCHANGE_EVERY_MS = LEASE_MS / 2
 
 export interface InSyncContext extends HealthContext {
   readonly board: Required<EntryBoard<Node>>
@@ -55,11 +55,11 @@ export interface InSyncContext extends HealthContext {
 }
 
 /** An unbroken series of looks at one incarnation of the primary, on one connection. */
-interface Term {
+interface EntryPeriod {
   readonly primary: Node
   readonly incarnation: string
   readonly connection: object | undefined
-  /** When the last query was sent that has proved the entry. Without an entry: the last look. */
+  /** When the last query was sent that has proved the entry. Without an entry: the last exchange. */
   proved: Moment
 }
 
@@ -67,16 +67,16 @@ export class InSync {
   readonly boundMs: number
   readonly choice: ReplicaChoice
   readonly lease = new ReadLease()
-  /** The entries of the other processes, by the last look. */
+  /** The entries of the other processes, by the last exchange. */
   others: readonly OtherEntry[] = []
   /** Set while looks fail. `isLasting`: for longer than a lease, while the primary was usable. */
   failure: { readonly cause: unknown; readonly since: number; readonly isLasting: boolean } | undefined
-  /** Called after each look. */
-  onLooked: () => void = () => {}
+  /** Called after each exchange. */
+  onExchanged: () => void = () => {}
   readonly #context: InSyncContext
-  readonly #duties: Duties
-  #term: Term | undefined
-  #looking: Promise<void> | undefined
+  readonly #waitList: WaitList
+  #period: EntryPeriod | undefined
+  #exchanging: Promise<void> | undefined
   #isOutdated = false
   #isResting = true
   #timer: Timer | undefined
@@ -84,7 +84,7 @@ export class InSync {
   constructor(boundMs: number, context: InSyncContext) {
     this.boundMs = boundMs
     this.#context = context
-    this.#duties = new Duties(boundMs)
+    this.#waitList = new WaitList(boundMs)
     this.choice = new ReplicaChoice(boundMs, context)
     context.cluster.onChange(node => this.#changed(node))
   }
@@ -93,48 +93,48 @@ export class InSync {
     return this.#context.readsFromReplicas
   }
 
-  /** Whether the last look has succeeded, but could show no entry. */
+  /** Whether the last exchange has succeeded, but could show no entry. */
   get isHidden(): boolean {
-    return this.#term !== undefined && this.#term.connection === undefined
+    return this.#period !== undefined && this.#period.connection === undefined
   }
 
-  /** Whether the last look still counts. */
-  get hasTerm(): boolean {
-    return this.#term !== undefined
+  /** Whether the last exchange still counts. */
+  get hasPeriod(): boolean {
+    return this.#period !== undefined
   }
 
   /** What a write must wait for, if {@link isProven}. */
-  get duty(): Duty {
-    return this.#duties.joined
+  get requiredWait(): RequiredWait {
+    return this.#waitList.joined
   }
 
-  /** Whether {@link duty} is enough for a commit whose answer arrived at this moment. If not, a position query may prove it. */
+  /** Whether {@link requiredWait} is enough for a commit whose answer arrived at this moment. If not, a position query may prove it. */
   isProven(commit: Moment): boolean {
-    const term = this.#term
+    const period = this.#period
     // A full server may refuse the entry's connection for long. The process then goes on without an entry, and says so.
-    if (term === undefined) return this.failure?.isLasting === true
-    return isWithin(term.connection === undefined ? LEASE_MS : GRACE_MS, term.proved, commit)
+    if (period === undefined) return this.failure?.isLasting === true
+    return isWithin(period.connection === undefined ? LEASE_MS : GRACE_MS, period.proved, commit)
   }
 
   /** Without a proof, the entry may be gone, and each reader back at its own bound. */
   boundFor(commit: Moment): number {
-    return Math.max(this.duty.boundMs, ...(this.isProven(commit) ? [] : this.others.map(({ boundMs }) => boundMs)))
+    return Math.max(this.requiredWait.boundMs, ...(this.isProven(commit) ? [] : this.others.map(({ boundMs }) => boundMs)))
   }
 
   /** The primary has answered a position query that was `sent` on this connection. */
   answered(connection: object | undefined, sent: Moment): void {
-    const term = this.#term
-    if (term?.connection === undefined) return
-    if (!this.#continues(term, connection)) {
-      this.#endTerm()
-      void this.look()
-    } else this.#prove(term, sent)
+    const period = this.#period
+    if (period?.connection === undefined) return
+    if (!this.#continues(period, connection)) {
+      this.#endPeriod()
+      void this.exchange()
+    } else this.#prove(period, sent)
   }
 
-  /** Begins to look regularly. Settles after the first look. Never rejects. */
+  /** Begins to exchange regularly. Settles after the first exchange. Never rejects. */
   start(): Promise<void> {
     this.#isResting = false
-    return this.look()
+    return this.exchange()
   }
 
   /** Settles when positions count for the replicas that are admitted now. */
@@ -143,13 +143,13 @@ export class InSync {
     await sleepUntil(clock, this.lease.at(momentOf(clock))?.from ?? clock.now())
   }
 
-  /** Shows the entry and reads the others, or joins a look that is under way. Never rejects. */
-  look(): Promise<void> {
-    this.#looking ??= inBackground(() => this.#look()).finally(() => {
-      this.#looking = undefined
-      if (this.#isOutdated) void this.look()
+  /** Shows the entry and reads the others, or joins an exchange that is under way. Never rejects. */
+  exchange(): Promise<void> {
+    this.#exchanging ??= inBackground(() => this.#exchange()).finally(() => {
+      this.#exchanging = undefined
+      if (this.#isOutdated) void this.exchange()
     })
-    return this.#looking
+    return this.#exchanging
   }
 
   /** Withdraws the entry until the next {@link start}. An idle process would keep out each replica that restarts. */
@@ -157,93 +157,94 @@ export class InSync {
     if (this.#isResting) return
     this.#isResting = true
     this.#isOutdated = true
-    void this.look()
+    void this.exchange()
   }
 
   /** For a database that closes its connections. */
   close(): void {
     this.#isResting = true
     this.#timer?.cancel()
-    this.#endTerm()
+    this.#endPeriod()
   }
 
   #changed(node: Node): void {
     const { primary, writable } = this.#context.cluster
-    const term = this.#term
-    const isReplaced = term !== undefined && (term.primary !== primary || term.incarnation !== primary.incarnation)
-    if (isReplaced) this.#endTerm()
+    const period = this.#period
+    const isReplaced = period !== undefined && (period.primary !== primary || period.incarnation !== primary.incarnation)
+    if (isReplaced) this.#endPeriod()
     if (!writable) this.failure = undefined
     if (this.choice.judge(node) || isReplaced) this.#isOutdated = true
-    if (!this.#isResting && writable && (this.#isOutdated || (term ?? this.failure) === undefined)) void this.look()
+    if (!this.#isResting && writable && (this.#isOutdated || (period ?? this.failure) === undefined)) void this.exchange()
   }
 
-  async #look(): Promise<void> {
+  async #exchange(): Promise<void> {
     const { board, clock, cluster, pollTimeoutMs } = this.#context
     const { primary } = cluster
-    const term = this.#term
+    const period = this.#period
     this.#isOutdated = false
     this.#timer?.cancel()
     if (this.#isResting) {
-      this.#endTerm()
+      this.#endPeriod()
       this.failure = undefined
-      if (term?.connection !== undefined) await board.withdraw(term.primary, pollTimeoutMs).catch(() => {})
+      if (period?.connection !== undefined) await board.withdraw(period.primary, pollTimeoutMs).catch(() => {})
       return
     }
     this.#timer = clock.setTimer(() => {
       this.#isOutdated = true
-      void this.look()
-    }, LOOK_EVERY_MS)
+      void this.exchange()
+    }, EXCHANGE_EVERY_MS)
     if (primary?.usable !== true) return
     // The old connection may have broken although the server is well.
-    if (!(await this.#show(primary)) && term !== undefined && cluster.writable) await this.#show(cluster.primary!)
-    if (!this.#isResting) this.onLooked()
+    if (!(await this.#show(primary)) && period !== undefined && cluster.writable) await this.#show(cluster.primary!)
+    if (!this.#isResting) this.onExchanged()
   }
 
   async #show(primary: Node): Promise<boolean> {
     const { board, clock, cluster, pollTimeoutMs } = this.#context
     const sent = momentOf(clock)
     // Entries from before an idle time may name incarnations that have ended. Each would cost the writes of a lease the bound.
-    const entry = this.choice.entry(this.hasTerm ? this.others : [])
+    const entry = this.choice.entry(this.hasPeriod ? this.others : [])
     // A new writer trusts what the entry reads from, as soon as it stands.
     const admitted = [...(this.lease.at(sent)?.incarnations.keys() ?? [])]
     if (!admitted.every(node => entry.readsFrom.includes(this.choice.keyOf(node)))) this.lease.end()
-    this.#duties.begin(entry)
+    this.#waitList.begin(entry)
     try {
-      const look = await board.show(primary, textOf(entry), Math.max(pollTimeoutMs, LEASE_MS))
-      if (primary !== cluster.primary || look.incarnation !== primary.incarnation) throw new Error('another server has answered')
-      this.#enter(primary, entry, look, sent)
+      const exchange = await board.show(primary, textOf(entry), Math.max(pollTimeoutMs, LEASE_MS))
+      if (primary !== cluster.primary || exchange.incarnation !== primary.incarnation)
+        throw new Error('another server has answered')
+      this.#accept(primary, entry, exchange, sent)
       return true
     } catch (cause) {
       const since = this.failure?.since ?? clock.now()
       this.failure = { cause, since, isLasting: clock.now() - since > LEASE_MS }
-      this.#endTerm()
-      this.#duties.expire(sent.at)
-      this.#duties.inherit(this.others, clock.now())
-      void this.#readOnly(primary)
+      this.#endPeriod()
+      this.#waitList.expire(sent.at)
+      this.#waitList.inherit(this.others, clock.now())
+      void this.#readWithoutShowing(primary)
       return false
     }
   }
 
   /** The monitor's connection may still tell what the others read from. */
-  async #readOnly(primary: Node): Promise<void> {
+  async #readWithoutShowing(primary: Node): Promise<void> {
     const { board, clock, pollTimeoutMs } = this.#context
     const shown = await board.read(primary, pollTimeoutMs).catch(() => [])
-    if (this.failure !== undefined) this.#duties.inherit(shown.map(entryOf), clock.now())
+    if (this.failure !== undefined) this.#waitList.inherit(shown.map(entryOf), clock.now())
   }
 
-  #enter(primary: Node, entry: Entry, { incarnation, connection, others: shown }: Look, sent: Moment): void {
+  #accept(primary: Node, entry: Entry, { incarnation, connection, others: shown }: EntriesAnswer, sent: Moment): void {
     const { clock, cluster } = this.#context
     const now = momentOf(clock)
     const others = shown.map(entryOf)
-    if (this.#term === undefined || !this.#continues(this.#term, connection)) {
-      this.#endTerm()
-      this.#duties.begin(entry)
+    if (this.#period === undefined || !this.#continues(this.#period, connection)) {
+      this.#endPeriod()
+      this.#waitList.begin(entry)
     }
-    const isUnseen = this.#term?.connection === undefined || others.some(({ oldServers }) => oldServers !== undefined)
-    if (isUnseen) this.#duties.inherit(others, now.at)
-    this.#duties.end(now.at, entry)
-    this.#term ??= { primary, incarnation, connection, proved: LONG_AGO }
-    this.#prove(this.#term, sent)
+    const isUnseen = this.#period?.connection === undefined || others.some(({ oldServers }) => oldServers !== undefined)
+    if (isUnseen) this.#waitList.inherit(others, now.at)
+    this.#waitList.end(now.at, entry)
+    this.#period ??= { primary, incarnation, connection, proved: LONG_AGO }
+    this.#prove(this.#period, sent)
     this.others = others
     this.failure = undefined
 
@@ -253,19 +254,19 @@ export class InSync {
     if (textOf(this.choice.entry(others)) !== textOf(entry)) this.#isOutdated = true
   }
 
-  #prove(term: Term, sent: Moment): void {
-    if (sent.at > term.proved.at) term.proved = sent
-    this.#duties.expire(sent.at)
+  #prove(period: EntryPeriod, sent: Moment): void {
+    if (sent.at > period.proved.at) period.proved = sent
+    this.#waitList.expire(sent.at)
   }
 
   /** The writer counts its entry as expired before the primary does. */
-  #continues(term: Term, connection: object | undefined): boolean {
-    return term.connection === connection && isWithin(EXPIRY_MS, term.proved, momentOf(this.#context.clock))
+  #continues(period: EntryPeriod, connection: object | undefined): boolean {
+    return period.connection === connection && isWithin(EXPIRY_MS, period.proved, momentOf(this.#context.clock))
   }
 
-  #endTerm(): void {
-    this.#term = undefined
+  #endPeriod(): void {
+    this.#period = undefined
     this.lease.end()
-    this.#duties.end(this.#context.clock.now())
+    this.#waitList.end(this.#context.clock.now())
   }
 }

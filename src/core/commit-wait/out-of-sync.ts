@@ -41,8 +41,8 @@ export function outOfSync(node: Node, inSync: InSync, cluster: Cluster): OutOfSy
   return other && { reason: 'not-waited-for', because: `another process does not wait for it (${other.by})` }
 }
 
-/** Returns the function to call after each look. It logs each state once. */
-export function syncTeller(inSync: InSync, cluster: Cluster, clock: Clock, log: Pick<OperatorLog, 'info' | 'warn'>) {
+/** Returns the function to call after each exchange. It logs each state once. */
+export function syncLogger(inSync: InSync, cluster: Cluster, clock: Clock, log: Pick<OperatorLog, 'info' | 'warn'>) {
   const told = new WeakMap<object, string | undefined>()
   const inSyncAt = new WeakMap<Node, number>()
   const tell = (about: object, state: string | undefined, warning: string | undefined, relief: string) => {
@@ -51,11 +51,11 @@ export function syncTeller(inSync: InSync, cluster: Cluster, clock: Clock, log: 
     if (warning === undefined) log.info(relief)
     else log.warn(warning)
   }
-  const tellOfUnknown = unknownReplicaTeller(inSync, clock, log)
+  const tellOfUnknown = unknownReplicaLogger(inSync, clock, log)
   return (): void => {
     tellOfUnknown()
     const own = cluster.nodes.length > 1 || inSync.failure !== undefined ? ownProblem(inSync) : undefined
-    if (own !== undefined || inSync.hasTerm)
+    if (own !== undefined || inSync.hasPeriod)
       tell(inSync, own && String(inSync.isHidden), own, 'commit wait shows its entry again')
     if (isOff(inSync)) return
     for (const node of cluster.nodes) {
@@ -70,7 +70,7 @@ export function syncTeller(inSync: InSync, cluster: Cluster, clock: Clock, log: 
 }
 
 /** After a replica's restart, the others name its old incarnation for a moment. So only a lasting difference is told. */
-function unknownReplicaTeller(inSync: InSync, clock: Clock, log: Pick<OperatorLog, 'info' | 'warn'>): () => void {
+function unknownReplicaLogger(inSync: InSync, clock: Clock, log: Pick<OperatorLog, 'info' | 'warn'>): () => void {
   let since: number | undefined
   let isTold = false
   return () => {

@@ -4,7 +4,7 @@ import { isWithin, LONG_AGO, type Moment } from '../support/moment.js'
 import { CLOCK_MARGIN, GRACE_MS, LEASE_MS } from './entry.js'
 
 /** Replaced as a whole by every change. A position counts only for the admission under which its query was sent. */
-export interface Admission {
+export interface AdmittedReplicas {
   /** The admitted replicas, each in one incarnation. */
   readonly incarnations: ReadonlyMap<Node, string | undefined>
   /** The least bound of all processes. */
@@ -14,19 +14,19 @@ export interface Admission {
 }
 
 export class ReadLease {
-  #admission: Admission | undefined
-  #looked = LONG_AGO
+  #admission: AdmittedReplicas | undefined
+  #renewed = LONG_AGO
 
   /** `undefined`: no replica is admitted. Judged when a read arrives, since a timer may be late. */
-  at(now: Moment): Admission | undefined {
-    return isWithin(LEASE_MS, this.#looked, now) ? this.#admission : undefined
+  at(now: Moment): AdmittedReplicas | undefined {
+    return isWithin(LEASE_MS, this.#renewed, now) ? this.#admission : undefined
   }
 
-  /** A look that was `sent` has just been answered, and has found these replicas in every entry. */
+  /** An exchange that was `sent` has just been answered, and has found these replicas in every entry. */
   renew(replicas: readonly Node[], boundMs: number, sent: Moment, now: Moment): void {
     // After a gap, an entry without one of them may have come and gone.
     const last = this.at(now)
-    this.#looked = sent
+    this.#renewed = sent
     const isKept = (node: Node) => last!.incarnations.has(node) && last!.incarnations.get(node) === incarnationOf(node)
     if (last?.boundMs === boundMs && last.incarnations.size === replicas.length && replicas.every(isKept)) return
     const incarnations = new Map(replicas.map(node => [node, incarnationOf(node)]))

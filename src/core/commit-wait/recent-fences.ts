@@ -17,7 +17,7 @@ import type { Timer } from '../support/clock.js'
 import { isWithin, type Moment, momentOf } from '../support/moment.js'
 import type { CommitWaitContext, PrimaryPositions } from './context.js'
 import type { InSync } from './in-sync.js'
-import type { Admission } from './read-lease.js'
+import type { AdmittedReplicas } from './read-lease.js'
 
 /** The primary is asked this often within the bound. A replica then serves at once while it lags by half the bound. */
 const QUERIES_PER_BOUND = 4
@@ -36,21 +36,21 @@ interface Sample {
 export class RecentFences {
   readonly #inSync: InSync
   readonly #context: CommitWaitContext
-  readonly #questions: PrimaryPositions
+  readonly #queries: PrimaryPositions
   /** The oldest first. */
   #samples: Sample[] = []
   /** The samples count only while this admission lasts. */
-  #admission: Admission | undefined
+  #admission: AdmittedReplicas | undefined
   #newest: FencePosition | undefined
   #readAt = Number.NEGATIVE_INFINITY
   #movedAt = Number.NEGATIVE_INFINITY
   #timer: Timer | undefined
 
-  constructor(inSync: InSync, context: CommitWaitContext, questions: PrimaryPositions) {
+  constructor(inSync: InSync, context: CommitWaitContext, queries: PrimaryPositions) {
     this.#inSync = inSync
     this.#context = context
-    this.#questions = questions
-    questions.onSend = () => this.#expect()
+    this.#queries = queries
+    queries.onSend = () => this.#expect()
   }
 
   /** The fence of a read that has arrived. `undefined`: no position is young enough, so the primary must be asked. */
@@ -72,7 +72,7 @@ export class RecentFences {
     return (this.#admission ?? this.#inSync).boundMs
   }
 
-  #admissionAt(now: Moment): Admission | undefined {
+  #admissionAt(now: Moment): AdmittedReplicas | undefined {
     const admission = this.#inSync.lease.at(now)
     if (admission !== this.#admission) this.#samples = []
     this.#admission = admission
@@ -118,14 +118,14 @@ export class RecentFences {
     this.#timer = clock.setTimer(
       () => {
         this.#timer = undefined
-        if (!monitor.isStopped && !this.#questions.isAsking && this.#wasReadLately(clock.now())) void this.#questions.ask()
+        if (!monitor.isStopped && !this.#queries.isAsking && this.#wasReadLately(clock.now())) void this.#queries.ask()
       },
       Math.max(1, sentAt + pauseMs - clock.now()),
     )
   }
 
   #askIfDue(now: number): void {
-    const questions = this.#questions
-    if (now - questions.askedAt >= this.#boundMs / QUERIES_PER_BOUND && !questions.isAsking) void questions.ask()
+    const queries = this.#queries
+    if (now - queries.askedAt >= this.#boundMs / QUERIES_PER_BOUND && !queries.isAsking) void queries.ask()
   }
 }

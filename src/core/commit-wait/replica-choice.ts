@@ -41,7 +41,7 @@ export class ReplicaChoice {
     return this.#keys.get(node)!.key
   }
 
-  /** Call it whenever the node has answered, failed or left. Returns whether it is time for another look. */
+  /** Call it whenever the node has answered, failed or left. Returns whether it is time for another exchange. */
   judge(node: Node): boolean {
     this.health.judge(node)
     const before = this.#judged.get(node)

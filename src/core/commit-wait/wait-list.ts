@@ -1,7 +1,7 @@
 /** The writer's side of `in-sync.ts`: which replicas a write must wait for, because a reader's lease may name them. */
 import { CLOCK_MARGIN, type Entry, LEASE_MS, type OtherEntry } from './entry.js'
 
-export interface Duty {
+export interface RequiredWait {
   readonly boundMs: number
   /** The keys of the replicas. */
   readonly waitsFor: readonly string[]
@@ -9,13 +9,13 @@ export interface Duty {
   readonly everyNode?: boolean
 }
 
-/** After this time no lease rests on a look from before it began. */
+/** After this time no lease rests on an exchange from before it began. */
 const OUTLAST_MS = LEASE_MS * (1 + CLOCK_MARGIN)
 
-export class Duties {
+export class WaitList {
   readonly #boundMs: number
-  #all: { readonly duty: Duty; until: number }[] = []
-  #joined: Duty | undefined
+  #all: { readonly wait: RequiredWait; until: number }[] = []
+  #joined: RequiredWait | undefined
 
   constructor(boundMs: number) {
     this.#boundMs = boundMs
@@ -28,7 +28,7 @@ export class Duties {
 
   /** The primary shows no entry of this process any more, except `standing`. */
   end(now: number, standing?: Entry): void {
-    for (const each of this.#all) if (each.duty !== standing) each.until = Math.min(each.until, now + OUTLAST_MS)
+    for (const each of this.#all) if (each.wait !== standing) each.until = Math.min(each.until, now + OUTLAST_MS)
   }
 
   /** These processes may not have seen an entry of this one. Neither may others, which show none themselves. */
@@ -38,18 +38,18 @@ export class Duties {
     this.#add({ boundMs, waitsFor: readers.flatMap(each => each.readsFrom), everyNode: true }, now + OUTLAST_MS)
   }
 
-  /** The same object, as long as no duty begins or ends. */
-  get joined(): Duty {
+  /** The same object, as long as no wait begins or ends. */
+  get joined(): RequiredWait {
     this.#joined ??= {
-      boundMs: Math.max(this.#boundMs, ...this.#all.map(({ duty }) => duty.boundMs)),
-      waitsFor: [...new Set(this.#all.flatMap(({ duty }) => duty.waitsFor))].sort(),
-      everyNode: this.#all.some(({ duty }) => duty.everyNode),
+      boundMs: Math.max(this.#boundMs, ...this.#all.map(({ wait }) => wait.boundMs)),
+      waitsFor: [...new Set(this.#all.flatMap(({ wait }) => wait.waitsFor))].sort(),
+      everyNode: this.#all.some(({ wait }) => wait.everyNode),
     }
     return this.#joined
   }
 
-  #add(duty: Duty, until: number): void {
-    this.#all.push({ duty, until })
+  #add(wait: RequiredWait, until: number): void {
+    this.#all.push({ wait, until })
     this.#joined = undefined
   }
 

@@ -2,7 +2,7 @@
 
 import { type EntryBoard, entryOf } from '../commit-wait/entry.js'
 import { InSync } from '../commit-wait/in-sync.js'
-import { syncTeller } from '../commit-wait/out-of-sync.js'
+import { syncLogger } from '../commit-wait/out-of-sync.js'
 import type { HealthContext } from '../commit-wait/replica-health.js'
 import type { OperatorLog } from '../events/operator-log.js'
 import type { Node } from '../node/node.js'
@@ -37,7 +37,7 @@ export function commitWaitParts<N>(
       return ladder().some(({ fallback }) => !fallback)
     },
   })
-  inSync.onLooked = syncTeller(inSync, cluster, clock, log)
+  inSync.onExchanged = syncLogger(inSync, cluster, clock, log)
   return { commitWaitMs, inSync }
 }
 

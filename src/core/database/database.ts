@@ -384,7 +384,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   switchReplicas(isOn: boolean): boolean {
     if (isOn === this.#usesReplicas) return false
     this.#usesReplicas = isOn
-    void this.#inSync?.look()
+    void this.#inSync?.exchange()
     return true
   }
 

@@ -26,7 +26,7 @@ import { replicaTarget } from '../routing/single-replica.js'
 import type { Session } from '../session/session.js'
 import { untilAborted } from '../support/until-aborted.js'
 import type { ScopeId } from '../token/scope.js'
-import { LatestQuestions } from './position-queries.js'
+import { PositionQueries } from './position-queries.js'
 
 /** What the fence of a read depends on. */
 interface LatestRead {
@@ -45,44 +45,44 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
   readonly callers: Callers
   readonly #context: ExecutionContext<L, N>
   readonly #fences: Fences<L, N>
-  readonly #questions: LatestQuestions<L, N>
+  readonly #queries: PositionQueries<L, N>
   readonly #recent: RecentFences | undefined
 
   constructor(context: ExecutionContext<L, N>, fences: Fences<L, N>) {
     this.#context = context
     this.#fences = fences
-    this.#questions = new LatestQuestions(context)
-    this.callers = new Callers(context, this.#questions)
-    this.#recent = context.inSync && new RecentFences(context.inSync, context, this.#questions)
+    this.#queries = new PositionQueries(context)
+    this.callers = new Callers(context, this.#queries)
+    this.#recent = context.inSync && new RecentFences(context.inSync, context, this.#queries)
   }
 
   /** Whether a read waits for the primary's answer. */
   get isAsking(): boolean {
-    return this.#questions.isAsking
+    return this.#queries.isAsking
   }
 
   /** Returns the fence, and a promise only if a server must be asked first. Throws as {@link Fences.of} does. */
   of(session: Session | undefined, options: LatestRead, ladder: Ladder): Fence | Promise<Fence> {
-    if (session === undefined) return this.#beyond(NO_FENCE, false, ladder, options)
+    if (session === undefined) return this.#latestFence(NO_FENCE, false, ladder, options)
     // The primary's answer includes the session's writes, also those of unknown position. It may not include the
     // session's reads: a replica can show a commit that the primary has not acknowledged yet.
     const keepsOwn = session.guarantee === 'monotonic-reads'
     const own = this.#fences.of(session, options.scopes, options.signal, !keepsOwn)
-    if (own instanceof Promise) return own.then(fence => this.#beyond(fence, keepsOwn, ladder, options))
-    return this.#beyond(own, keepsOwn, ladder, options)
+    if (own instanceof Promise) return own.then(fence => this.#latestFence(fence, keepsOwn, ladder, options))
+    return this.#latestFence(own, keepsOwn, ladder, options)
   }
 
   /** As {@link of}, for a read with commit wait. */
   recent(session: Session | undefined, options: LatestRead, ladder: Ladder): Fence | Promise<Fence> {
-    if (session === undefined) return this.#recentFence() ?? this.#beyond(NO_FENCE, false, ladder, options)
+    if (session === undefined) return this.#recentFence() ?? this.#latestFence(NO_FENCE, false, ladder, options)
     const own = this.#fences.of(session, options.scopes, options.signal)
-    const join = (fence: Fence) => this.#recentWith(fence, session) ?? this.#beyond(fence, false, ladder, options)
+    const join = (fence: Fence) => this.#recentWith(fence, session) ?? this.#latestFence(fence, false, ladder, options)
     return own instanceof Promise ? own.then(join) : join(own)
   }
 
   /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
   async position(): Promise<Position | undefined> {
-    const latest = await this.#questions.ask()
+    const latest = await this.#queries.ask()
     return latest && Position.of(entriesOf(latest))
   }
 
@@ -97,7 +97,7 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
   ): Promise<boolean> {
     const { cluster, router, monitor } = this.#context
     const recent = isRecent ? this.#recent?.fence() : undefined
-    const asked = recent && !isOvertaken(recent, cluster, node) ? recent : await untilAborted(this.#questions.ask(), signal)
+    const asked = recent && !isOvertaken(recent, cluster, node) ? recent : await untilAborted(this.#queries.ask(), signal)
     const late = asked === undefined ? await askPatiently?.() : undefined
     const latest = late?.isZero === false ? splitPosition(late) : asked
     if (latest === undefined) return false
@@ -138,22 +138,22 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** Makes the fence `latest`. `own`: the session's fence. `keepsOwn`: a node must satisfy that one as well. */
-  #beyond(own: Fence, keepsOwn: boolean, ladder: Ladder, read: LatestRead): Fence | Promise<Fence> {
+  #latestFence(own: Fence, keepsOwn: boolean, ladder: Ladder, read: LatestRead): Fence | Promise<Fence> {
     if (own.kind === 'possibly-lost' || (keepsOwn && own.kind === 'primary')) return own
     const { cluster } = this.#context
     if (!cluster.writable) return onPrimary(own, 'no-primary')
     const unasked = onPrimary(own, 'behind')
     if (this.#isInVain(ladder, this.#atLeast(read), unasked)) {
-      if (this.#isLogDue && !this.#isInVain(ladder, NO_FENCE, unasked)) void this.#questions.ask()
+      if (this.#isLogDue && !this.#isInVain(ladder, NO_FENCE, unasked)) void this.#queries.ask()
       return unasked
     }
-    return this.#questions.ask().then(latest => {
+    return this.#queries.ask().then(latest => {
       if (latest === undefined) return onPrimary(own, cluster.writable ? 'uncertain' : 'no-primary')
       // A failover has happened meanwhile. The session's position must stay in the fence, or its loss would not be told.
       const isOfOther = (lineage: string) =>
         lineage !== latest.lineage && !(cluster.isWritten(lineage) && cluster.isWritten(latest.lineage))
       if (positionOf(own)?.entries.some(({ lineage }) => isOfOther(lineage))) return onPrimary(own, 'uncertain')
-      const marks = this.#questions.log?.marksFor(latest)
+      const marks = this.#queries.log?.marksFor(latest)
       const tables = marks && read.tables?.()
       const offset = tables === undefined ? latest.offset : marks!.neededBy(tables, latest.offset)
       return fenceAt({ ...latest, offset }, own, keepsOwn)
@@ -162,7 +162,7 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
 
   /** The least fence that the read can get, by earlier answers. It decides only whether to ask, never who may serve. */
   #atLeast(read: LatestRead): Fence {
-    const { known, log } = this.#questions
+    const { known, log } = this.#queries
     if (known === undefined) return NO_FENCE
     const marks = log?.marksFor(known)
     const tables = marks && read.tables?.()
@@ -171,13 +171,13 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
   }
 
   get #isLogDue(): boolean {
-    const { known, log, askedAt } = this.#questions
+    const { known, log, askedAt } = this.#queries
     return known !== undefined && log?.marksFor(known) !== undefined && this.#context.clock.now() - askedAt > FOLLOW_MS
   }
 
   /**
    * Whether the primary's answer would change nothing. It would be `atLeast` or later. If even that fence lets no replica
-   * serve, and the same rung decides without a position (`unasked`), the question only costs time.
+   * serve, and the same rung decides without a position (`unasked`), the query only costs time.
    */
   #isInVain(ladder: Ladder, atLeast: Fence, unasked: Fence): boolean {
     const rung = this.#endWithoutReplica(ladder, atLeast)

@@ -10,7 +10,7 @@ import type { Observation } from '../position/lineage.js'
 import type { FencePosition } from '../routing/fence.js'
 import { TableMarks } from './table-marks.js'
 
-/** The primary's position after an answer. It includes every commit that was acknowledged before the question. */
+/** The primary's position after an answer. It includes every commit that was acknowledged before the query. */
 export interface Latest extends FencePosition {
   readonly incarnation: string
 }

@@ -2,8 +2,8 @@
  * Asks the primary for a position that includes every commit that it has acknowledged. That position is the fence of
  * reads with the guarantee `latest`.
  *
- * **Reads share a question, but never one that was sent before they arrived.** The primary may have answered that one
- * already, and acknowledged another commit since. So at most one question is under way, and all reads that arrive
+ * **Reads share a query, but never one that was sent before they arrived.** The primary may have answered that one
+ * already, and acknowledged another commit since. So at most one query is under way, and all reads that arrive
  * meanwhile share the next one.
  *
  * **The position is the end of the log in memory**, not on disk: an asynchronous commit is acknowledged before it is
@@ -29,20 +29,20 @@ interface Known extends Latest {
   readonly ended: string | undefined
 }
 
-export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
+export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
   /** Reads the log after each answer. `undefined` without the option `latestByTable`. */
   readonly log: LogFollower<L, N> | undefined
-  /** When the last question was sent. */
+  /** When the last query was sent. */
   askedAt = Number.NEGATIVE_INFINITY
-  /** Called just before each question is sent. The function that it returns gets the position, if the answer counts. */
+  /** Called just before each query is sent. The function that it returns gets the position, if the answer counts. */
   onSend: (() => (position: FencePosition, connection: object | undefined) => void) | undefined
-  /** Gets the answer to the next question that is sent. */
+  /** Gets the answer to the next query that is sent. */
   upcoming: Ceiling = {}
   #known: Known | undefined
-  /** The question that is under way. */
+  /** The query that is under way. */
   #sent: Promise<Latest | undefined> | undefined
-  /** The question that has not been sent yet. */
+  /** The query that has not been sent yet. */
   #next: Promise<Latest | undefined> | undefined
   #isFailing = false
 
@@ -60,7 +60,7 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
     return this.#known?.lineage === lineage && this.#known?.incarnation === primary?.incarnation ? this.#known : undefined
   }
 
-  /** Whether a question is under way, or about to be sent. */
+  /** Whether a query is under way, or about to be sent. */
   get isAsking(): boolean {
     return this.#sent !== undefined || this.#next !== undefined
   }
@@ -83,7 +83,7 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
     return this.#sent
   }
 
-  /** Waits for the question under way, and for the other reads of this turn of the event loop. */
+  /** Waits for the query under way, and for the other reads of this turn of the event loop. */
   async #afterOthers(): Promise<void> {
     const { clock } = this.#context
     await this.#sent
@@ -121,7 +121,7 @@ export class LatestQuestions<L extends Lease, N extends EngineNode<L>> {
     return target.latest === undefined ? this.#polled(primary) : target.latest(pollTimeoutMs)
   }
 
-  /** For an engine without a question of its own: the answer to a poll that is sent after this call. */
+  /** For an engine without a query of its own: the answer to a poll that is sent after this call. */
   async #polled(primary: Node): Promise<LatestAnswer | undefined> {
     const { clock, cluster, monitor } = this.#context
     const since = clock.now()

@@ -62,7 +62,7 @@ export function covers(checked: Observation | undefined, fence: Fence, cluster?:
  * While there is no primary the answer counts all the same: otherwise every outage would end all monotonic reads at once.
  * Numbered commits name their origin, so they need no such guess.
  */
-export function isOfUnknownHistory<R>({ form }: SentRead, answer: ReadAnswer<R>, node: Node, cluster: Cluster): boolean {
+export function isOfUnknownTimeline<R>({ form }: SentRead, answer: ReadAnswer<R>, node: Node, cluster: Cluster): boolean {
   if (form !== 'bounded' || answer.bound !== undefined) return false
   return node !== cluster.primary && cluster.writable && cluster.numbering === undefined
 }

@@ -17,7 +17,7 @@
  * makes one only if it must wait.
  */
 
-import type { Visit } from '../commit-wait/callers.js'
+import type { CallerRead } from '../commit-wait/callers.js'
 import type { Outcome } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import type { ExecutionContext, NodeLease } from '../execution/execution-context.js'
@@ -38,7 +38,7 @@ import type { Session } from '../session/session.js'
 import { untilAborted } from '../support/until-aborted.js'
 import type { TokenlessGuarantee } from '../token/history.js'
 import { gatherFreshest } from './gather.js'
-import { covers, enterRead, formOf, isOfUnknownHistory, type ReadAnswer, readFloor, type SentRead } from './read-form.js'
+import { covers, enterRead, formOf, isOfUnknownTimeline, type ReadAnswer, readFloor, type SentRead } from './read-form.js'
 import type { RouteOptions } from './read-options.js'
 import { stillServes } from './still-serves.js'
 
@@ -77,7 +77,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   readonly #parts: ReadingParts<L, N>
   readonly #read: WantedRead
   readonly #cached: CacheEntry | undefined
-  readonly #visit: Visit | undefined
+  readonly #callerRead: CallerRead | undefined
   // The results of steps 1 to 4.
   #walk: Walk | undefined
   #stop: Stop | undefined
@@ -93,7 +93,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     this.#parts = parts
     this.#read = read
     this.#cached = cached
-    this.#visit = bookmark && parts.latest.callers.visit(bookmark, isBound)
+    this.#callerRead = bookmark && parts.latest.callers.beginRead(bookmark, isBound)
   }
 
   /**
@@ -174,7 +174,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       precaution: session?.precaution,
       signal: options.signal,
       by: session,
-      prefers: this.#visit?.bookmark,
+      prefers: this.#callerRead?.bookmark,
       quiet: session?.quiet,
       isUncounted: read.isUncounted ?? options.isUncounted,
       cached: this.#cached,
@@ -183,7 +183,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
 
   #begin(fence: Fence): void {
     const { cluster, useReplicas, commitWaitMs } = this.#parts.context
-    if (this.#visit !== undefined) this.#parts.latest.callers.prepare(this.#visit, fence)
+    if (this.#callerRead !== undefined) this.#parts.latest.callers.prepare(this.#callerRead, fence)
     const walk = new Walk(this.#requestOf(this.#read, fence))
     if (useReplicas === false) walk.primaryReason = reasonWithoutReplicas(walk.request, cluster, commitWaitMs)
     this.#walk = walk
@@ -198,7 +198,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   #connect(to: Node | Gather): Promise<void> | undefined {
     if (to.kind === 'gather') return this.#gather(to)
     // At once, so that the caller's parallel reads choose the same replica.
-    if (this.#visit !== undefined && to.role === 'replica') this.#visit.bookmark.replica = to
+    if (this.#callerRead !== undefined && to.role === 'replica') this.#callerRead.bookmark.replica = to
     const target = this.#parts.context.nodes.get(to)!
     const lease = target.take()
     if (lease === undefined) return this.#acquire(to, target)
@@ -229,7 +229,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const { clock, cluster } = this.#parts.context
     const { callers } = this.#parts.latest
     const fence = this.#fence
-    const visit = this.#visit
+    const callerRead = this.#callerRead
     // The server may have restarted or changed its role while the read waited.
     const hasChanged = to === node && !stillServes(cluster, node, lease, rung, fence)
     if (hasChanged || (rung.fenced && isOvertaken(fence, cluster, node))) {
@@ -237,7 +237,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       throw new Reroute(hasChanged ? 'new-incarnation' : 'not-caught-up')
     }
     const source = (node.balanced && options.serverBehind?.(node)) || sourceOf(node, lease)
-    if (rung.fenced && visit !== undefined && !callers.allows(visit, source)) {
+    if (rung.fenced && callerRead !== undefined && !callers.allows(callerRead, source)) {
       lease.release()
       return this.#raise(this.#walk!, source).finally(() => this.#leave())
     }
@@ -247,7 +247,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       lease,
       fence,
       source,
-      bookmark: visit?.bookmark,
+      bookmark: callerRead?.bookmark,
       form: formOf(fence, session, node.balanced, node === cluster.primary),
       lineage: node.lineage,
       doubts: session?.doubts ?? 0,
@@ -264,7 +264,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const { context, latest } = this.#parts
     const { request } = walk
     const startedAt = context.clock.now()
-    const raised = await latest.callers.raise(this.#visit!, source, request.fence, options.signal)
+    const raised = await latest.callers.raise(this.#callerRead!, source, request.fence, options.signal)
     walk.waitedMs += context.clock.now() - startedAt
     const fence = raised ?? (await untilAborted(Promise.resolve(latest.of(session, options, request.ladder)), options.signal))
     walk.request = { ...request, fence }
@@ -288,7 +288,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     if (form === 'checked' && !covers(answer.checked, fence, cluster)) throw new Reroute('not-caught-up')
     if (isReplaced(fence, cluster, node)) throw new Reroute('not-caught-up')
     if (isFenced && isOvertaken(fence, cluster, node)) throw new Reroute('not-caught-up')
-    if (isFenced && isOfUnknownHistory(pass, answer, node, cluster)) throw new Reroute('not-caught-up')
+    if (isFenced && isOfUnknownTimeline(pass, answer, node, cluster)) throw new Reroute('not-caught-up')
     if (bookmark !== undefined) this.#parts.latest.callers.saw(bookmark, pass.source)
     if (session === undefined) return
     enterRead(session, pass, answer)

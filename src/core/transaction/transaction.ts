@@ -56,7 +56,7 @@ interface TransactionContext<L extends Lease> extends Pick<Commits<L, EngineNode
 }
 
 /** A statement, and whether a transaction will be open after it, by its text. */
-interface Turn {
+interface SentStep {
   readonly step: Step
   readonly expectsEnd: boolean
   readonly sentAt: number
@@ -72,7 +72,7 @@ interface Turn {
  * A transaction that can move does not wait at all once it holds locks: the replay may be waiting for them.
  */
 const MOVABLE_WAIT_MS = 10
-const FIXED_WAIT_MS = 10_000
+const PINNED_WAIT_MS = 10_000
 
 /** A kept connection and its transactions. `Executor.begin` makes one. Send one statement at a time, and call `release`. */
 export class Transaction<L extends Lease, K extends L = L> {
@@ -175,15 +175,15 @@ export class Transaction<L extends Lease, K extends L = L> {
    * `ConfigurationError`, before anything is sent, if the statement's write policy cannot work.
    */
   async run<R>(step: Step, send: (plan: StepPlan) => Promise<StepAnswer<R>>): Promise<StepOutcome<R>> {
-    const turn = this.#begin(step)
+    const sentStep = this.#begin(step)
     const { policy, mayHaveWritten } = this.#record
     const { inFlight } = this.#host
     const use = step.canMove ? inFlight.enter(this.node, this.kept, true) : undefined
     const sending = send({
-      asks: (turn.expectsEnd && this.#needsEndPosition) || needsBound(step, false),
-      policy: turn.expectsEnd && mayHaveWritten && this.isOpen ? policy : undefined,
+      asks: (sentStep.expectsEnd && this.#needsEndPosition) || needsBound(step, false),
+      policy: sentStep.expectsEnd && mayHaveWritten && this.isOpen ? policy : undefined,
     })
-    const sent = await (step.isStream ? this.#host.callers.stream(turn.bookmark, this.#source, sending) : sending)
+    const sent = await (step.isStream ? this.#host.callers.stream(sentStep.bookmark, this.#source, sending) : sending)
     if (use !== undefined) inFlight.leave(use)
     const replaced = this.#replaced()
     const answer: StepAnswer<R> = replaced === undefined ? sent : { error: replaced, isLost: true, position: () => undefined }
@@ -191,7 +191,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     if (cache !== undefined && session !== undefined && !standby && answer.error === undefined) {
       this.keepWhenCommitted(session, cache, answer.rows)
     }
-    return await this.#end(turn, answer, (answer.rows?.length ?? 0) > 0)
+    return await this.#end(sentStep, answer, (answer.rows?.length ?? 0) > 0)
   }
 
   /**
@@ -202,12 +202,12 @@ export class Transaction<L extends Lease, K extends L = L> {
   async stream<R>(step: Step, send: (onEnd: () => void) => Promise<StepAnswer<R>>): Promise<StepOutcome<R>> {
     const replaced = this.#replaced()
     if (replaced !== undefined) throw replaced
-    const turn = { ...this.#begin(step), served: this.reads.count(step) }
+    const sentStep = { ...this.#begin(step), served: this.reads.count(step) }
     const sending = send(() => {
       if (!this.isOpen && this.#needsEndPosition) this.#record.doubt(this.lease)
     })
-    const answer = await this.#host.callers.stream(turn.bookmark, this.#source, sending)
-    const outcome = await this.#end(turn, answer, true)
+    const answer = await this.#host.callers.stream(sentStep.bookmark, this.#source, sending)
+    const outcome = await this.#end(sentStep, answer, true)
     await this.held
     return outcome
   }
@@ -230,10 +230,10 @@ export class Transaction<L extends Lease, K extends L = L> {
     if (this.#hasSnapshot && this.keepsSnapshot) return true
     const { clock } = this.#host.context
     const startedAt = clock.now()
-    const budgetMs = !canMove ? FIXED_WAIT_MS : this.#holdsLocks ? 0 : MOVABLE_WAIT_MS
+    const budgetMs = !canMove ? PINNED_WAIT_MS : this.#holdsLocks ? 0 : MOVABLE_WAIT_MS
     const { callers } = this.#host
     // Meanwhile the caller may have read on another connection.
-    const hasSeenMore = this.bookmark !== undefined && !callers.allows(callers.visit(this.bookmark, true), this.#source)
+    const hasSeenMore = this.bookmark !== undefined && !callers.allows(callers.beginRead(this.bookmark, true), this.#source)
     const hasLatest = await this.#host.reachesLatest(
       this.node,
       this.lease,
@@ -256,7 +256,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     return this.onPrimary && this.#record.needsPosition
   }
 
-  #begin(step: Step): Turn {
+  #begin(step: Step): SentStep {
     const { statement, session } = step
     const { isOpen } = this
     const { clock, cluster } = this.#host.context
@@ -276,8 +276,8 @@ export class Transaction<L extends Lease, K extends L = L> {
   }
 
   /** Tells the sessions which position the statement has committed, and how new the data is that it has shown. */
-  async #end<R>(turn: Turn, answer: StepAnswer<R>, hasRows: boolean): Promise<StepOutcome<R>> {
-    const { step, expectsEnd, sentAt } = turn
+  async #end<R>(sentStep: SentStep, answer: StepAnswer<R>, hasRows: boolean): Promise<StepOutcome<R>> {
+    const { step, expectsEnd, sentAt } = sentStep
     const { statement, session } = step
     const { result, error, isLost = false } = answer
     const record = this.#record
@@ -291,7 +291,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     // A ROLLBACK TO a savepoint may have undone the statement of a staged value. So it drops all staged values, too.
     const isUndone = error !== undefined || answer.isRolledBack === true
     const position = enters || bounds ? await answer.position(bounds || isUndone ? 'shown' : 'commit') : undefined
-    if (enters || showsData(statement) || hasRows) this.#noteSeen(turn, enters ? position : undefined)
+    if (enters || showsData(statement) || hasRows) this.#noteSeen(sentStep, enters ? position : undefined)
     // Nothing else is held inside a transaction: it has locks.
     const waits = this.onPrimary && record.mustWait && (!isOpen || (step.mayCommit ?? mayHaveCommitted(statement, false)))
     const held = waits ? this.#hold(enters ? position : undefined, enters ? [...record.sessions] : []) : undefined
@@ -307,7 +307,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     if (isOpen && !isLost && answer.isRefused && this.onPrimary && record.mayHaveWritten) session?.sawUnbounded(undefined)
     if (bounds && position !== undefined) session!.saw(position)
     else if (bounds) session!.sawUnbounded(this.node.lineage)
-    const served = turn.served ?? (error === undefined ? this.reads.count(step) : undefined)
+    const served = sentStep.served ?? (error === undefined ? this.reads.count(step) : undefined)
     if (!isOpen) this.#clear()
     if (held !== undefined && error !== undefined) await held
     const acknowledge =
@@ -317,7 +317,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     return { result, error, isOpen, served, authors, acknowledge }
   }
 
-  #noteSeen({ bookmark, seen }: Turn, commit: Position | undefined): void {
+  #noteSeen({ bookmark, seen }: SentStep, commit: Position | undefined): void {
     if (bookmark === undefined) return
     // A read-only transaction did not need the primary, even if the ladder has sent it there.
     if (this.bookmark !== undefined && commit === undefined) this.#host.callers.saw(bookmark, this.#source)

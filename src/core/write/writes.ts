@@ -133,7 +133,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     }
     const doubts = session?.doubts ?? 0
     const keepsOwn = own !== undefined && session !== undefined && !isRead
-    const turn = keepsOwn ? caches.begin(session.author, own.key, cluster.reached) : undefined
+    const cacheWrite = keepsOwn ? caches.begin(session.author, own.key, cluster.reached) : undefined
     const sentAt = clock.now()
     const capture = (policy ?? commitWait) !== undefined || (session !== undefined && (mayWrite || needsPosition(session, fence)))
     const bookmark = options.bookmark ?? session?.bookmark
@@ -156,7 +156,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     }
     session?.readFrom(Position.zero, 0)
     // Check for other writes of this user first: once recorded, this commit would count as one of them.
-    const isAlone = turn === undefined || caches.isAlone(turn)
+    const isAlone = cacheWrite === undefined || caches.isAlone(cacheWrite)
     const commit = {
       node,
       sentAt,
@@ -166,18 +166,18 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
       isSkimmedRead: options.isSkimmedRead,
     }
     const stored = capture ? this.#commits.entered(session, captured, options.scopes, commit) : undefined
-    if (turn !== undefined) {
+    if (cacheWrite !== undefined) {
       const rows = isAlone && sent.result !== undefined ? own!.rowsOf(sent.result) : undefined
-      keepWritten(turn, rows, captured, this.#context)
+      keepWritten(cacheWrite, rows, captured, this.#context)
     }
     // Released first: no connection is held while the write waits for replicas or for the token store.
     const released = sent.release()
-    const shown = released instanceof Promise ? await released : released
+    const callerError = released instanceof Promise ? await released : released
     if (stored !== undefined) await stored
-    if (shown !== undefined) {
+    if (callerError !== undefined) {
       // The statement may have committed before it failed, or its error may tell of somebody's row.
       await held
-      throw shown
+      throw callerError
     }
     const sessions = session === undefined ? [] : [session]
     const acknowledged = mayWrite ? this.#commits.acknowledged(sessions, captured, policy, signal, held) : undefined

@@ -4,7 +4,7 @@
  */
 
 import type { Cluster } from '../../core/cluster/cluster.js'
-import type { Look } from '../../core/commit-wait/entry.js'
+import type { EntriesAnswer } from '../../core/commit-wait/entry.js'
 import type { EngineNode, LatestAnswer, LogAnswer, NodeSpec, OlderEpoch } from '../../core/execution/engine.js'
 import type { Caller } from '../../core/fairness/fair-queue.js'
 import type { Node } from '../../core/node/node.js'
@@ -106,7 +106,7 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
   }
 
   /** See `EntryBoard.show`. */
-  showEntry(text: string, timeoutMs: number): Promise<Look> {
+  showEntry(text: string, timeoutMs: number): Promise<EntriesAnswer> {
     return this.#ask(timeoutMs, async ({ connection, identity: { incarnation } }) => ({
       incarnation,
       connection,

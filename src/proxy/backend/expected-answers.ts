@@ -1,6 +1,6 @@
 /** Knows which step a server's next message answers, and which statements are prepared there. */
 import { FRONT } from '../wire/index.js'
-import type { Prepared, Step } from './step.js'
+import type { Prepared, WireStep } from './step.js'
 
 /**
  * A server answers in the order of the steps, with two exceptions. After an error in an extended query it skips
@@ -10,14 +10,14 @@ export class ExpectedAnswers {
   /** By the answers so far. */
   readonly prepared = new Map<string, Prepared>()
   /** For each name: the last step that makes or ends that statement, while it has no answer. */
-  readonly changing = new Map<string, Step>()
-  #steps: Step[] = []
+  readonly changing = new Map<string, WireStep>()
+  #steps: WireStep[] = []
   #at = 0
   #lacksSync = false
   /** What the server does with the next step that is sent. */
   #mode: 'run' | 'skip-to-sync' | 'copy-in' = 'run'
 
-  get first(): Step | undefined {
+  get first(): WireStep | undefined {
     return this.#steps[this.#at]
   }
 
@@ -27,7 +27,7 @@ export class ExpectedAnswers {
   }
 
   /** Whether the step has neither been answered nor skipped. */
-  includes(step: Step): boolean {
+  includes(step: WireStep): boolean {
     return this.#steps.includes(step, this.#at)
   }
 
@@ -38,7 +38,7 @@ export class ExpectedAnswers {
   }
 
   /** Call it for each step that is sent. */
-  add(step: Step): void {
+  add(step: WireStep): void {
     const { type } = step
     if (type === FRONT.copyData || type === FRONT.flush || type === FRONT.terminate) return
     if (step.isCopy) {

@@ -8,7 +8,7 @@
 import type { Socket } from 'node:net'
 import * as wire from '../wire/index.js'
 import type { ExpectedAnswers } from './expected-answers.js'
-import type { Step } from './step.js'
+import type { WireStep } from './step.js'
 
 const WORDS = 'cached plan must not change result type'
 const FAILING = wire.describe('P', WORDS)
@@ -18,9 +18,9 @@ const OTHER_COLUMNS = wire.message(wire.BACK.error, `SERROR\0VERROR\0C0A000\0M${
 export class Outbox {
   readonly #socket: Socket
   readonly #expected: ExpectedAnswers
-  #guard: Step | undefined
-  #waiting: readonly Step[] = []
-  #refused: Step | undefined
+  #guard: WireStep | undefined
+  #waiting: readonly WireStep[] = []
+  #refused: WireStep | undefined
 
   constructor(socket: Socket, expected: ExpectedAnswers) {
     this.#socket = socket
@@ -32,12 +32,12 @@ export class Outbox {
   }
 
   /** The steps must be among the expected answers already. */
-  send(steps: readonly Step[]): void {
+  send(steps: readonly WireStep[]): void {
     if (this.isWaiting) this.#waiting = [...this.#waiting, ...steps]
     else this.#socket.write(steps[0]?.arrived?.steps === steps ? steps[0].arrived.bytes : this.#bytesUpToGuard(steps))
   }
 
-  #bytesUpToGuard(steps: readonly Step[]): Buffer {
+  #bytesUpToGuard(steps: readonly WireStep[]): Buffer {
     const chunks: Buffer[] = []
     for (const step of steps) {
       chunks.push(step === this.#refused ? FAILING : step.bytes)
@@ -51,12 +51,12 @@ export class Outbox {
   }
 
   /** The answer to this Describe has other columns than the client knows. */
-  noteOtherColumns(step: Step): void {
+  noteOtherColumns(step: WireStep): void {
     if (step === this.#guard) this.#refused = this.#waiting[0]
   }
 
   /** The error that the client is to see for this step, if not the server's. */
-  errorFor(step: Step | undefined): Buffer | undefined {
+  errorFor(step: WireStep | undefined): Buffer | undefined {
     return step !== undefined && step === this.#refused ? OTHER_COLUMNS : undefined
   }
 

@@ -6,7 +6,7 @@ import { BACK, type ErrorFields, Fields, FRONT, HEADER_BYTES, Refusal, STATUS } 
 import type { SocketLease } from './engine.js'
 import { ExpectedAnswers } from './expected-answers.js'
 import { Outbox } from './outbox.js'
-import { type Prepared, type Question, Step } from './step.js'
+import { type Prepared, type Question, WireStep } from './step.js'
 
 /** A longer row is forwarded in pieces. All other messages are forwarded whole, so that an error can follow at any time. */
 const WHOLE_ROW_BYTES = 64 * 1024
@@ -15,7 +15,7 @@ const WHOLE_ROW_BYTES = 64 * 1024
 export interface Receiver {
   write(bytes: Buffer): void
   /** The client has made or ended a prepared statement, or failed to. */
-  onChange(step: Step, isDone: boolean): void
+  onChange(step: WireStep, isDone: boolean): void
   /** The client is about to see this error. */
   onError(error: ErrorFields): void
   /** Returns the status of the transaction that the client is to see. */
@@ -29,7 +29,7 @@ export interface Receiver {
   /** SQL has ended one prepared statement, or all. */
   onDeallocated?(name: string | undefined): void
   /** Sees each message of the client's but rows. Returns whether {@link hold} is to come before it. */
-  mustHold?(message: Buffer, at: number, step: Step | undefined): boolean
+  mustHold?(message: Buffer, at: number, step: WireStep | undefined): boolean
   /** Comes before the whole messages that have arrived with that one: returned rows tell of a commit, too. */
   hold?(): void
   /** Whether a hold may follow the rows that arrive now. They wait for the next other message then, unless they are many. */
@@ -97,7 +97,7 @@ export class ServerConnection implements SocketLease {
     return this.#passing > 0
   }
 
-  send(steps: readonly Step[]): void {
+  send(steps: readonly WireStep[]): void {
     for (const step of steps) this.expected.add(step)
     this.#noteLoad()
     this.outbox.send(steps)
@@ -112,11 +112,11 @@ export class ServerConnection implements SocketLease {
 
   /** Runs SQL of the proxy's own, and resolves to the rows of all its statements. Only between two requests. */
   ask(text: string): Promise<(string | null)[][]> {
-    return this.perform([Step.hidden(wire.query(text))])
+    return this.perform([WireStep.hidden(wire.query(text))])
   }
 
   /** As {@link ask}, for one request of hidden steps. Rejects with a {@link Refusal} for an error of the server. */
-  perform(steps: readonly Step[]): Promise<(string | null)[][]> {
+  perform(steps: readonly WireStep[]): Promise<(string | null)[][]> {
     return new Promise((resolve, reject) => {
       if (this.isClosed) throw new ConnectionLostError(this.node)
       const settle = () => (question.error === undefined ? resolve(question.rows) : reject(question.error))
@@ -270,13 +270,13 @@ export class ServerConnection implements SocketLease {
     return step?.isHidden !== true
   }
 
-  #settle(step: Step): void {
+  #settle(step: WireStep): void {
     this.expected.settle(true)
     if (step.type === FRONT.execute) this.#deallocated = 0
     if (step.isChange && !step.isHidden) this.receiver?.onChange(step, true)
   }
 
-  #fail(message: Buffer, step: Step | undefined): boolean {
+  #fail(message: Buffer, step: WireStep | undefined): boolean {
     const error = wire.readError(message)
     if (error.severity !== 'ERROR') {
       this.#refusal = new Refusal(error, message)
@@ -292,7 +292,7 @@ export class ServerConnection implements SocketLease {
     return true
   }
 
-  #describe(step: Step, bytes: Buffer, at: number): void {
+  #describe(step: WireStep, bytes: Buffer, at: number): void {
     const { prepared, isHidden } = step
     if (prepared === undefined || (prepared.columns !== undefined && !isHidden)) return
     const fields = new Fields(bytes, at + HEADER_BYTES)
@@ -305,7 +305,7 @@ export class ServerConnection implements SocketLease {
     this.receiver?.onOtherColumns?.()
   }
 
-  #noteTag(tag: string, step: Step | undefined): void {
+  #noteTag(tag: string, step: WireStep | undefined): void {
     const name = tag === 'DEALLOCATE' ? step?.shape?.deallocates[this.#deallocated++] : undefined
     if (name === undefined && !tag.endsWith(' ALL')) return
     const { prepared } = this.expected

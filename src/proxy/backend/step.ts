@@ -24,7 +24,7 @@ export interface Question {
 /** For steps that nobody waits for. */
 export const ownQuestion = (): Question => ({ rows: [], error: undefined, settle() {} })
 
-export class Step {
+export class WireStep {
   readonly type: number
   readonly bytes: Buffer
   /** The prepared statement that it makes, uses or closes. */
@@ -44,7 +44,7 @@ export class Step {
   /** Set if it runs more than a plain read: whether the commit that follows is to wait for the replicas. */
   write: 'waits' | 'skips-wait' | undefined
   /** For the first step of a request that was one chunk: the request, and that chunk. It can be sent without a copy. */
-  arrived: { readonly steps: readonly Step[]; readonly bytes: Buffer } | undefined
+  arrived: { readonly steps: readonly WireStep[]; readonly bytes: Buffer } | undefined
 
   constructor(bytes: Buffer, name?: string, portal?: string) {
     this.type = bytes[0]!
@@ -54,8 +54,8 @@ export class Step {
     this.portal = portal
   }
 
-  static hidden(bytes: Buffer, name?: string, prepared?: Prepared): Step {
-    const step = new Step(bytes, name)
+  static hidden(bytes: Buffer, name?: string, prepared?: Prepared): WireStep {
+    const step = new WireStep(bytes, name)
     step.prepared = prepared
     step.isHidden = true
     return step

@@ -4,7 +4,7 @@ import type { PrimaryStatements } from '../../core/events/primary-statements.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
 import type { Context } from '../backend/context.js'
 import type { Receiver, ServerConnection } from '../backend/server-connection.js'
-import type { Step } from '../backend/step.js'
+import type { WireStep } from '../backend/step.js'
 import type { Login } from '../login/open-server.js'
 import { GUARANTEE, GUARANTEES, MISUSES, TOKEN } from '../sql/own-settings.js'
 import * as wire from '../wire/index.js'
@@ -268,7 +268,7 @@ export class ClientSession implements Client, Receiver {
     }
   }
 
-  mustHold(bytes: Buffer, at: number, step: Step | undefined): boolean {
+  mustHold(bytes: Buffer, at: number, step: WireStep | undefined): boolean {
     const { commitWait } = this.context.database.executor
     if (commitWait === undefined && !this.context.hasSecret) return false
     return this.gate.isEnd(bytes, at, step) && (commitWait ?? this.tokens.session) !== undefined
@@ -293,7 +293,7 @@ export class ClientSession implements Client, Receiver {
     this.output.write(bytes)
   }
 
-  onChange(step: Step, isDone: boolean): void {
+  onChange(step: WireStep, isDone: boolean): void {
     this.statements.change(step, isDone)
   }
 

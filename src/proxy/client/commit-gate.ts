@@ -6,16 +6,16 @@
  * outside a transaction block is held, and so is the end of the block. Inside the block nothing is, since it has locks.
  * A notification tells of another client's commit.
  */
-import type { Step } from '../backend/step.js'
+import type { WireStep } from '../backend/step.js'
 import { BACK, HEADER_BYTES, STATUS } from '../wire/index.js'
 
 export class CommitGate {
   /** What the session has run since it was last idle, if more than plain reads. */
-  write: Step['write']
+  write: WireStep['write']
   #isInBlock = false
-  #due: Step['write']
+  #due: WireStep['write']
   /** What the last hold is for, while it covers the bytes that have arrived. */
-  #covered: Step['write']
+  #covered: WireStep['write']
 
   /** Whether the end of the running statement may be a commit. */
   get mayCommit(): boolean {
@@ -23,7 +23,7 @@ export class CommitGate {
   }
 
   /** Call it for each message but rows, in their order. Returns whether a hold must begin before this one. */
-  isEnd(bytes: Buffer, at: number, step: Step | undefined): boolean {
+  isEnd(bytes: Buffer, at: number, step: WireStep | undefined): boolean {
     if (step?.write !== undefined && this.write !== 'waits') this.write = step.write
     this.#due = bytes[at] === BACK.notification ? 'waits' : this.write
     // A COMMIT that fails has ended the block. Drivers report its error before ReadyForQuery tells that.

@@ -1,5 +1,5 @@
 /** Answers a statement in the server's place. */
-import type { Step } from '../backend/step.js'
+import type { WireStep } from '../backend/step.js'
 import { COLUMNS, REASONS, TOKEN, TOTALS, tokensIn } from '../sql/own-settings.js'
 import type { Shape } from '../sql/shape.js'
 import * as wire from '../wire/index.js'
@@ -36,7 +36,7 @@ export function leadingStatement(request: Request): { shape: Shape; length: numb
 }
 
 /** Runs the statement of `step`, if the proxy can do that alone. `last`: the value of `tidemark.last`. */
-export function runLocally(step: Step, client: Client, last: () => string): Result | Promise<Result> | undefined {
+export function runLocally(step: WireStep, client: Client, last: () => string): Result | Promise<Result> | undefined {
   const { context, transaction, servers, status } = client
   const { tag = '', text, shows, token } = step.shape!
   if (tag === 'COMMIT' || tag === 'ROLLBACK') {
@@ -73,7 +73,7 @@ function deallocate(name: string, { statements, servers }: Client): Result | und
   return { tag: 'DEALLOCATE' }
 }
 
-function runForToken(step: Step, { context, tokens, gate, servers }: Client): Result | Promise<Result> {
+function runForToken(step: WireStep, { context, tokens, gate, servers }: Client): Result | Promise<Result> {
   const { tag = '' } = step.shape!
   const given = tokensOf(step)
   if (!context.hasSecret && (tag === 'SHOW' || given.length > 0)) return NO_SECRET
@@ -85,7 +85,7 @@ function runForToken(step: Step, { context, tokens, gate, servers }: Client): Re
 }
 
 /** The tokens that the statement of `step` sets. */
-export function tokensOf({ shape, prepared, bytes }: Step): string[] {
+export function tokensOf({ shape, prepared, bytes }: WireStep): string[] {
   if (shape!.token !== 'set') return []
   return tokensIn(prepared === undefined ? wire.readQuery(bytes) : wire.readParse(prepared.bytes).text)
 }
@@ -99,7 +99,7 @@ const PLAIN = new Map([
 ])
 
 /** The answer to a step, without ReadyForQuery. */
-export function answerTo({ type, name, shape }: Step, result: Result): Buffer[] {
+export function answerTo({ type, name, shape }: WireStep, result: Result): Buffer[] {
   const plain = PLAIN.get(type)
   if (plain !== undefined) return [plain]
   const columns = shape!.shows && wire.rowDescription(COLUMNS[shape!.shows])

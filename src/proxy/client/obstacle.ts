@@ -1,7 +1,7 @@
 /** Decides whether a replica may run a request. Whatever is not understood runs on the primary. */
 import { PRIMARY_REASONS, type PrimaryReason } from '../../core/events/primary-reason.js'
 import type { Classified } from '../../engines/postgres/statement/classified.js'
-import type { Step } from '../backend/step.js'
+import type { WireStep } from '../backend/step.js'
 import { FRONT } from '../wire/index.js'
 import type { Client } from './client.js'
 import { mayPrepareAway, onlyPrepares } from './preparation.js'
@@ -70,7 +70,7 @@ export function obstacleTo(request: Request, client: Client): Obstacle | string[
 }
 
 function obstacleIn(
-  { type, shape, prepared }: Step,
+  { type, shape, prepared }: WireStep,
   classified: Classified,
   { state, transaction }: Client,
 ): Obstacle | undefined {
@@ -111,7 +111,7 @@ function runsAllPortals(request: Request): boolean {
 
 /** Whether the client may go on with a portal of the request, after the primary has run it. */
 export function leavesPortal(request: Request): boolean {
-  const isOpen = ({ portal, isPartial, shape }: Step) => Boolean(portal) || (isPartial && shape?.hasRows !== false)
+  const isOpen = ({ portal, isPartial, shape }: WireStep) => Boolean(portal) || (isPartial && shape?.hasRows !== false)
   return !isWhole(request) || !runsAllPortals(request) || request.some(isOpen)
 }
 

@@ -1,11 +1,11 @@
 /** Finds the steps of a request that only prepare, describe or close statements, and says who may answer them. */
-import { Step } from '../backend/step.js'
+import { WireStep } from '../backend/step.js'
 import { FRONT, STATUS, SYNC } from '../wire/index.js'
 import type { Client } from './client.js'
 import type { Request } from './request-reader.js'
 
-const isEnd = ({ type }: Step) => type === FRONT.sync || type === FRONT.flush
-const isAboutStatement = ({ type, name }: Step) => name !== undefined && type !== FRONT.bind && type !== FRONT.query
+const isEnd = ({ type }: WireStep) => type === FRONT.sync || type === FRONT.flush
+const isAboutStatement = ({ type, name }: WireStep) => name !== undefined && type !== FRONT.bind && type !== FRONT.query
 
 /** Whether the request runs nothing, and the client waits for its answer. */
 export const onlyPrepares = (request: Request): boolean =>
@@ -42,5 +42,5 @@ export function mayPrepareAway(request: Request, { servers, statements }: Client
 /** asyncpg and postgres.js describe a statement with Flush. Without a Sync, its Bind would have to follow it to that server. */
 export function withSync(steps: Request): Request {
   const { type } = steps.at(-1)!
-  return type === FRONT.sync ? steps : [...(type === FRONT.flush ? steps.slice(0, -1) : steps), Step.hidden(SYNC)]
+  return type === FRONT.sync ? steps : [...(type === FRONT.flush ? steps.slice(0, -1) : steps), WireStep.hidden(SYNC)]
 }

@@ -13,7 +13,7 @@
  */
 
 import type { ServerConnection } from '../backend/server-connection.js'
-import { type Prepared, Step } from '../backend/step.js'
+import { type Prepared, WireStep } from '../backend/step.js'
 import * as wire from '../wire/index.js'
 import { FRONT } from '../wire/index.js'
 import type { Request } from './request-reader.js'
@@ -54,7 +54,7 @@ export class PreparedStatements {
   }
 
   /** Enters a step that makes or ends a statement, when the client gets its answer. `onReplica`: the settings there. */
-  change(step: Step, isDone: boolean, onReplica?: Values): void {
+  change(step: WireStep, isDone: boolean, onReplica?: Values): void {
     if (onReplica && isDone && step.type === FRONT.parse && step.name) {
       this.#away.add(step.name)
       if (LITERAL.test(step.prepared!.shape.text!))
@@ -81,7 +81,7 @@ export class PreparedStatements {
       if (step.shape?.namesPrepared) this.#noteSql(primary)
       if (step.isChange || step.type === FRONT.close) continue
       const { name, portal } = step
-      let source: Step | undefined
+      let source: WireStep | undefined
       for (let before = at - 1; before >= 0 && source === undefined && (name ?? portal) !== undefined; before--) {
         const other = request[before]!
         const isSource =
@@ -111,7 +111,7 @@ export class PreparedStatements {
   /** The steps to send to `connection`: the request, and hidden ones that give the server what the request needs. */
   stepsFor(connection: ServerConnection, request: Request): Request {
     if (request[0]!.isCopy) return request
-    const steps: Step[] = []
+    const steps: WireStep[] = []
     if (connection.unwanted.size > 0 && !connection.expected.isOpen) {
       for (const name of connection.unwanted) if (!this.#known.has(name)) this.#copy(steps, connection, name)
       connection.unwanted.clear()
@@ -130,7 +130,7 @@ export class PreparedStatements {
       if (type !== FRONT.parse) continue
       const next = request[at + 1]
       const needsNoTypes = next?.name === name && (next!.type === FRONT.describe || (name === '' && next!.type === FRONT.bind))
-      if (!needsNoTypes) steps.push(Step.hidden(wire.describe('S', name!), name, step.prepared))
+      if (!needsNoTypes) steps.push(WireStep.hidden(wire.describe('S', name!), name, step.prepared))
     }
     return steps.length === request.length ? request : steps
   }
@@ -143,7 +143,7 @@ export class PreparedStatements {
     const copies = [...this.#away].map(name => {
       const prepared = this.#known.get(name)!
       const settings = { ...this.#readBy.get(prepared), lock_timeout: '1ms' }
-      return primary.perform([...copyOf(name, prepared, settings), Step.hidden(wire.SYNC)])
+      return primary.perform([...copyOf(name, prepared, settings), WireStep.hidden(wire.SYNC)])
     })
     this.#away.clear()
     await Promise.allSettled(copies)
@@ -167,15 +167,15 @@ export class PreparedStatements {
     if (!named.every(([, prepared]) => meansTheSame(prepared, dialect))) return false
     const copies = named.map(([, { bytes, shape }]): Prepared => ({ bytes, shape }))
     const steps = named.flatMap(([name, prepared], at) => [
-      Step.hidden(prepared.bytes, name, prepared),
-      Step.hidden(wire.describe('S', name), name, copies[at]),
+      WireStep.hidden(prepared.bytes, name, prepared),
+      WireStep.hidden(wire.describe('S', name), name, copies[at]),
     ])
-    await primary.perform([...steps, Step.hidden(wire.SYNC)])
+    await primary.perform([...steps, WireStep.hidden(wire.SYNC)])
     return named.every(([, { columns }], at) => columns === copies[at]!.columns)
   }
 
   /** Makes the server's statement of this name the client's. */
-  #copy(steps: Step[], { expected, writes }: ServerConnection, name: string, isUsed = false): void {
+  #copy(steps: WireStep[], { expected, writes }: ServerConnection, name: string, isUsed = false): void {
     const prepared = this.#known.get(name)
     const changing = expected.changing.size === 0 ? undefined : expected.changing.get(name)
     // A hidden step that is under way may be skipped after an error. Then it must come again.
@@ -186,15 +186,15 @@ export class PreparedStatements {
   }
 }
 
-function copyOf(name: string, prepared: Prepared | undefined, settings?: object): Step[] {
-  const steps = [Step.hidden(wire.close('S', name), name)]
-  if (prepared !== undefined) steps.push(...withSettings(settings, Step.hidden(prepared.bytes, name, prepared)))
+function copyOf(name: string, prepared: Prepared | undefined, settings?: object): WireStep[] {
+  const steps = [WireStep.hidden(wire.close('S', name), name)]
+  if (prepared !== undefined) steps.push(...withSettings(settings, WireStep.hidden(prepared.bytes, name, prepared)))
   // After a migration, PostgreSQL refuses a statement whose columns have changed. A new copy would run.
-  if (prepared?.columns !== undefined) steps.push(Step.hidden(wire.describe('S', name), name, prepared))
+  if (prepared?.columns !== undefined) steps.push(WireStep.hidden(wire.describe('S', name), name, prepared))
   return steps
 }
 
-function clientsChange({ expected }: ServerConnection, name: string): Step | undefined {
+function clientsChange({ expected }: ServerConnection, name: string): WireStep | undefined {
   const step = expected.changing.get(name)
   return step?.isHidden ? undefined : step
 }

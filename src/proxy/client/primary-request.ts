@@ -2,7 +2,7 @@
 import { countPrimaryRead } from '../../core/read/read-on-primary.js'
 import { pinsTransaction } from '../../engines/postgres/transaction-rule.js'
 import { tellOfLongRead } from '../../engines/sql/skim.js'
-import type { Step } from '../backend/step.js'
+import type { WireStep } from '../backend/step.js'
 import { COMMIT_WAIT } from '../sql/own-settings.js'
 import { type Shape, UNKNOWN } from '../sql/shape.js'
 import { FRONT } from '../wire/index.js'
@@ -20,7 +20,7 @@ export interface Fallback extends Obstacle {
   readonly writes?: boolean
 }
 
-export const startsStatement = ({ type }: Step): boolean =>
+export const startsStatement = ({ type }: WireStep): boolean =>
   type === FRONT.bind || type === FRONT.query || type === FRONT.functionCall
 
 export function noteOnPrimary(request: Request, why: Fallback, client: Client): void {
@@ -71,7 +71,7 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
 }
 
 /** A SET among others, or RESET ALL. */
-function noteToken(step: Step, { token, misuses }: Shape, { context, tokens, servers, output }: Client): void {
+function noteToken(step: WireStep, { token, misuses }: Shape, { context, tokens, servers, output }: Client): void {
   if (token === undefined || misuses !== undefined || !context.hasSecret) return
   tokens.set(tokensOf(step))
   const report = servers.primary!.isInMessage ? undefined : tokens.report()

@@ -10,7 +10,7 @@
  */
 import { Reroute } from '../../core/routing/reroute.js'
 import type { Receiver, ServerConnection } from '../backend/server-connection.js'
-import { ownQuestion, type Question, Step } from '../backend/step.js'
+import { ownQuestion, type Question, WireStep } from '../backend/step.js'
 import * as wire from '../wire/index.js'
 import { type ErrorFields, FRONT, STATUS } from '../wire/index.js'
 import type { Client } from './client.js'
@@ -44,7 +44,7 @@ export class ReplicaAnswer implements Receiver {
   /** Takes the row behind a row limit. */
   #more: Question | undefined
   #chunks: Buffer[] | undefined
-  #changes: [step: Step, isDone: boolean][] | undefined
+  #changes: [step: WireStep, isDone: boolean][] | undefined
   #bytes = 0
   #isLeft = false
 
@@ -77,7 +77,7 @@ export class ReplicaAnswer implements Receiver {
     }
     if (this.#client.transaction.canMove && request.at(-2)?.isPartial) {
       this.#more = ownQuestion()
-      steps = steps.toSpliced(-1, 0, Object.assign(Step.hidden(ONE_MORE_ROW), { question: this.#more }))
+      steps = steps.toSpliced(-1, 0, Object.assign(WireStep.hidden(ONE_MORE_ROW), { question: this.#more }))
     }
     connection.send(steps)
   }
@@ -137,7 +137,7 @@ export class ReplicaAnswer implements Receiver {
     }
   }
 
-  onChange(step: Step, isDone: boolean): void {
+  onChange(step: WireStep, isDone: boolean): void {
     if (!this.isHeld) this.#client.statements.change(step, isDone, this.#reader.needs.settings.values)
     else if (this.#changes === undefined) this.#changes = [[step, isDone]]
     else this.#changes.push([step, isDone])

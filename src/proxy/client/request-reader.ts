@@ -1,12 +1,12 @@
 /** Cuts what a client sends into requests. A request runs on one server. */
-import { Step } from '../backend/step.js'
+import { WireStep } from '../backend/step.js'
 import { type OwnSettings, textInPlaceOf } from '../sql/own-settings.js'
 import { type Shape, shapeOf } from '../sql/shape.js'
 import * as wire from '../wire/index.js'
 import { FRONT, MessageReader, ProtocolError } from '../wire/index.js'
 
 /** The steps up to a Sync, a Flush or a simple query. A long run of steps, or one with pauses, comes in parts. */
-export type Request = readonly Step[]
+export type Request = readonly WireStep[]
 
 const MAX_REQUEST_BYTES = 1024 * 1024
 const MAX_STEPS = 1_024
@@ -15,7 +15,7 @@ export class RequestReader {
   readonly #messages: MessageReader
   readonly #parameters: ReadonlyMap<string, string>
   readonly #own: OwnSettings
-  #steps: Step[] = []
+  #steps: WireStep[] = []
   #bytes = 0
   /** The chunk that begins with the first of the steps, while they are its unchanged messages. */
   #chunk: Buffer | undefined
@@ -62,12 +62,12 @@ export class RequestReader {
     return steps
   }
 
-  #stepOf(message: Buffer): Step {
+  #stepOf(message: Buffer): WireStep {
     switch (message[0]) {
       case FRONT.query: {
         const shape = shapeOf(wire.readQuery(message), this.#parameters)
         const own = textInPlaceOf(shape, this.#own)
-        const step = new Step(own === undefined ? message : wire.query(own))
+        const step = new WireStep(own === undefined ? message : wire.query(own))
         step.shape = shape
         return step
       }
@@ -79,23 +79,23 @@ export class RequestReader {
       }
       case FRONT.bind: {
         const { statement, portal } = wire.readBind(message)
-        return new Step(message, statement, portal)
+        return new WireStep(message, statement, portal)
       }
       case FRONT.describe:
       case FRONT.close: {
         const { kind, name } = wire.readTarget(message)
-        return kind === 'S' ? new Step(message, name) : new Step(message, undefined, name)
+        return kind === 'S' ? new WireStep(message, name) : new WireStep(message, undefined, name)
       }
       case FRONT.execute: {
         const { portal, maxRows } = wire.readExecute(message)
-        const step = new Step(message, undefined, portal)
+        const step = new WireStep(message, undefined, portal)
         step.isPartial = maxRows > 0
         return step
       }
       case FRONT.password:
         break
       default:
-        if (TYPES.has(message[0]!)) return new Step(message)
+        if (TYPES.has(message[0]!)) return new WireStep(message)
     }
     throw new ProtocolError(`invalid frontend message type ${message[0]}`)
   }
@@ -110,8 +110,8 @@ function parseOwn(name: string, text: string, shape: Shape): Buffer {
   return wire.message(FRONT.parse, `${name}\0${text}\0`, wire.int16(count), wire.int32(wire.TEXT_TYPE).repeat(count))
 }
 
-function parseStep(message: Buffer, name: string, shape: Shape): Step {
-  const step = new Step(name === '' ? message : wire.ownCopy(message), name)
+function parseStep(message: Buffer, name: string, shape: Shape): WireStep {
+  const step = new WireStep(name === '' ? message : wire.ownCopy(message), name)
   step.shape = shape
   step.prepared = { bytes: step.bytes, shape }
   return step

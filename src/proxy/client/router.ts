@@ -8,7 +8,7 @@
 import type { Node } from '../../core/node/node.js'
 import { CHECK_WAIT_MS } from '../../engines/postgres/statement/catalog-classifier.js'
 import type { ServerConnection } from '../backend/server-connection.js'
-import { Step } from '../backend/step.js'
+import { WireStep } from '../backend/step.js'
 import { COMMIT_WAIT } from '../sql/own-settings.js'
 import * as wire from '../wire/index.js'
 import { FRONT, Refusal, STATUS } from '../wire/index.js'
@@ -130,7 +130,7 @@ export class Router {
     const isConfirmed = isEnd && (askedGuarantee(client) === 'latest' || state.hasUnlisted)
     if (isWhole && !isConfirmed) return this.#finish(answers)
     output.write(Buffer.concat(answers))
-    if (isWhole) servers.primary!.send([new Step(wire.SYNC)])
+    if (isWhole) servers.primary!.send([new WireStep(wire.SYNC)])
     return isWhole || rest.length === 0 ? undefined : this.route(rest)
   }
 

@@ -9,7 +9,7 @@
 
 import { Bookmark } from '../../core/session/bookmark.js'
 import type { ServerConnection } from '../backend/server-connection.js'
-import { Step } from '../backend/step.js'
+import { WireStep } from '../backend/step.js'
 import * as wire from '../wire/index.js'
 import { FRONT, HEADER_BYTES, STATUS } from '../wire/index.js'
 import type { Request } from './request-reader.js'
@@ -33,7 +33,7 @@ export class Transaction {
   #hasRead = false
   #begin = ''
   /** The Bind of a read with a row limit that a replica has served. Its portal has no more rows, but the client may ask. */
-  #portal: Step | undefined
+  #portal: WireStep | undefined
 
   /** Whether a transaction is open whose reads may use replicas. */
   get canMove(): boolean {
@@ -105,9 +105,9 @@ export class Transaction {
 }
 
 /** Makes the portal of `bind` again, and reads it to its end. By the unnamed statement: the client may have closed its own. */
-function emptied({ name, bytes, prepared }: Step): Step[] {
+function emptied({ name, bytes, prepared }: WireStep): WireStep[] {
   const parse = wire.message(FRONT.parse, prepared!.bytes.subarray(HEADER_BYTES + name!.length))
   const bind = wire.message(FRONT.bind, '\0', bytes.subarray(HEADER_BYTES + 1 + name!.length))
-  const others = [bind, wire.execute(''), wire.SYNC].map(each => Step.hidden(each))
-  return [Step.hidden(parse, '', { ...prepared!, bytes: parse }), ...others]
+  const others = [bind, wire.execute(''), wire.SYNC].map(each => WireStep.hidden(each))
+  return [WireStep.hidden(parse, '', { ...prepared!, bytes: parse }), ...others]
 }

@@ -1,5 +1,5 @@
 /** Runs one step under other settings, also inside the client's transaction, and without a round trip. */
-import { Step } from '../backend/step.js'
+import { WireStep } from '../backend/step.js'
 import * as wire from '../wire/index.js'
 
 /** Of the statement, its portal, and the local setting that keeps the client's values. So the client's unnamed ones stay. */
@@ -11,7 +11,7 @@ const setFrom = (json: string) => `select from pg_catalog.json_each_text(${json}
   when value operator(pg_catalog.<>) pg_catalog.current_setting(key) then pg_catalog.set_config(key, value, true) is null end`
 const RESTORE = setFrom(`pg_catalog.current_setting('${NAME}')::pg_catalog.json`)
 
-function run(text: string, values: readonly string[] = []): Step[] {
+function run(text: string, values: readonly string[] = []): WireStep[] {
   const close = wire.close('S', NAME)
   const messages = [
     close,
@@ -21,11 +21,11 @@ function run(text: string, values: readonly string[] = []): Step[] {
     wire.close('P', NAME),
     close,
   ]
-  return messages.map(each => Step.hidden(each))
+  return messages.map(each => WireStep.hidden(each))
 }
 
 /** If the step fails, the rollback restores the settings. */
-export function withSettings(settings: object | undefined, step: Step): Step[] {
+export function withSettings(settings: object | undefined, step: WireStep): WireStep[] {
   if (settings === undefined) return [step]
   const values = [JSON.stringify(settings)]
   return [...run(SAVE, values), ...run(setFrom('$1'), values), step, ...run(RESTORE)]

@@ -5,13 +5,13 @@ import { OWN_TYPES } from '../server/own-types.js'
 import type { QueryCallback, QueryInput } from './driver.js'
 import { codeOf } from './driver-errors.js'
 import { type DriverQuery, extendedOnce, type Wire } from './driver-query.js'
-import { decides, type Reply, type Step } from './steps.js'
+import { type DriverStep, decides, type Reply } from './steps.js'
 
 type RequestClass = new (
   input: QueryInput,
   values: unknown,
   callback: QueryCallback,
-  steps: readonly Step[],
+  steps: readonly DriverStep[],
   reply: Reply,
 ) => DriverQuery
 
@@ -22,7 +22,7 @@ type RequestClass = new (
 export const requestClassOf = extendedOnce<RequestClass>(
   Query =>
     class Request extends Query {
-      readonly #steps: readonly Step[]
+      readonly #steps: readonly DriverStep[]
       readonly #reply: Reply
       readonly #own = { name: this.name, text: this.text }
       /** The step that the server answers next. -1 before and while the request is sent. */
@@ -32,7 +32,7 @@ export const requestClassOf = extendedOnce<RequestClass>(
       /** Why the driver could not send the application's statement. No answer comes for that one. */
       #unsent: Error | undefined
 
-      constructor(input: QueryInput, values: unknown, callback: QueryCallback, steps: readonly Step[], reply: Reply) {
+      constructor(input: QueryInput, values: unknown, callback: QueryCallback, steps: readonly DriverStep[], reply: Reply) {
         super(input, values, callback)
         this.#steps = steps
         this.#reply = reply

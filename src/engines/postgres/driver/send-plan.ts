@@ -5,7 +5,7 @@ import { type Connection, prepareInput, type QueryCallback, type QueryInput, sen
 import { queryClassOf } from './driver-query.js'
 import type { TimedQuery } from './query-timeout.js'
 import { requestClassOf } from './request.js'
-import { type Plan, Reply, type Step } from './steps.js'
+import { type DriverStep, type Plan, Reply } from './steps.js'
 
 /** The application's statement. */
 export interface Given {
@@ -54,11 +54,11 @@ export function sendPlan(
   stream?.uncork?.()
 }
 
-const isStatement = ({ role }: Step) => role === 'statement'
+const isStatement = ({ role }: DriverStep) => role === 'statement'
 
 function sendRequest(
   connection: Connection,
-  steps: readonly Step[],
+  steps: readonly DriverStep[],
   given: Given | undefined,
   reply: Reply,
   callback: QueryCallback,
@@ -89,7 +89,7 @@ function sendRequest(
 /** Sends our statements as one simple query. A client that lacks the driver's class `Query` can take no other. */
 function sendByDriver(
   connection: Connection,
-  steps: readonly Step[],
+  steps: readonly DriverStep[],
   query_timeout: number | undefined,
   reply: Reply,
   callback: QueryCallback,

@@ -8,13 +8,13 @@ import type { OwnSql } from '../server/own-sql.js'
  * - `before`, `position`: a position query. Its row is kept.
  * - `clean-up`: for the connection's next user. If it fails, the application's statement stands.
  */
-export type Step =
+export type DriverStep =
   | { readonly role: 'statement'; readonly sql?: undefined }
   | { readonly role: 'required' | 'before' | 'position' | 'clean-up'; readonly sql: OwnSql }
 
 export interface Plan {
   /** Each request ends with one Sync message. */
-  readonly requests: readonly (readonly Step[])[]
+  readonly requests: readonly (readonly DriverStep[])[]
   /**
    * Whether all requests are sent at once. Otherwise each waits for the answer to the one before. After an error only the
    * last one is sent then, since it ends the transaction.
@@ -34,12 +34,12 @@ export class Reply {
   /** The rows of the clean-up. `undefined`: there was none, or it has failed. */
   cleanUp: unknown[] | undefined
 
-  take({ role }: Step, row: unknown): void {
+  take({ role }: DriverStep, row: unknown): void {
     if (role === 'before' || role === 'position') this[role] = row
     else if (role === 'clean-up') this.cleanUp?.push(row)
   }
 
-  fail(steps: readonly Step[], error: Error): void {
+  fail(steps: readonly DriverStep[], error: Error): void {
     for (const step of steps) {
       if (decides(step)) this.error ??= error
       else if (step.role === 'clean-up') this.cleanUp = undefined
@@ -49,4 +49,4 @@ export class Reply {
 }
 
 /** Whether the application gets the step's error. */
-export const decides = ({ role }: Step) => role === 'statement' || role === 'required'
+export const decides = ({ role }: DriverStep) => role === 'statement' || role === 'required'

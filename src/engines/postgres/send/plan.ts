@@ -9,7 +9,7 @@
  * - A pooler gives one request to one session. Pipelined requests are not safe there: PgBouncer before 1.21 takes a
  *   session for idle at the first answer. If our connection breaks then, another client gets the other answers.
  */
-import type { Plan, Step } from '../driver/steps.js'
+import type { DriverStep, Plan } from '../driver/steps.js'
 import type { Question, Questions } from '../server/questions.js'
 import { LIST_PREPARED, RESETS, UNLOCK } from '../server/reset-statements.js'
 import type { Statement } from '../statement/index.js'
@@ -42,13 +42,13 @@ export interface Facts {
   readonly needs: 'reset' | 'remote-apply' | undefined
 }
 
-const required = (text: string): Step => ({ role: 'required', sql: { text, columns: [] } })
-const cleanUp = (text: string): Step => ({ role: 'clean-up', sql: { text, columns: [] } })
-const position = (sql: Question): Step => ({ role: 'position', sql })
-const inTurn = (...requests: readonly (readonly Step[])[]): Plan => ({ requests, isPipelined: false })
-const pipelined = (...requests: readonly (readonly Step[])[]): Plan => ({ requests, isPipelined: true })
+const required = (text: string): DriverStep => ({ role: 'required', sql: { text, columns: [] } })
+const cleanUp = (text: string): DriverStep => ({ role: 'clean-up', sql: { text, columns: [] } })
+const position = (sql: Question): DriverStep => ({ role: 'position', sql })
+const inTurn = (...requests: readonly (readonly DriverStep[])[]): Plan => ({ requests, isPipelined: false })
+const pipelined = (...requests: readonly (readonly DriverStep[])[]): Plan => ({ requests, isPipelined: true })
 
-const STATEMENT: Step = { role: 'statement' }
+const STATEMENT: DriverStep = { role: 'statement' }
 const BEGIN = required('BEGIN')
 const COMMIT = required('COMMIT')
 const ROLLBACK = required('ROLLBACK')
@@ -57,7 +57,7 @@ const READ_ONLY = required("SELECT pg_catalog.set_config('transaction_read_only'
 const FREE_LOCKS = required(UNLOCK)
 const UNDO = required(`ROLLBACK; ${UNLOCK}`)
 const END_REMOTE_APPLY = cleanUp('RESET synchronous_commit')
-const RESET: readonly Step[] = [...RESETS.map(cleanUp), { role: 'clean-up', sql: LIST_PREPARED }]
+const RESET: readonly DriverStep[] = [...RESETS.map(cleanUp), { role: 'clean-up', sql: LIST_PREPARED }]
 
 export const ALONE = inTurn([STATEMENT])
 export const RESET_ALONE = inTurn(RESET)
@@ -84,7 +84,7 @@ export function planFor(facts: Facts): Plan {
 }
 
 /** Puts the position queries around a read. Each statement takes its own snapshot, so the read sees what `before` says. */
-function around({ asks, questions }: Facts, read: readonly Step[]): readonly Step[] {
+function around({ asks, questions }: Facts, read: readonly DriverStep[]): readonly DriverStep[] {
   if (asks === 'nothing') return read
   if (asks === 'fence') return [{ role: 'before', sql: questions.check }, ...read, position(questions.check)]
   return [...read, position(asks === 'which-server' ? questions.whichServer : questions.position)]
