@@ -13,7 +13,7 @@ export const NUMBERED_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'diverged-replica-believed',
-    breaks: 'a replica serves although it has commits that a later look at the primary lacks',
+    breaks: 'a replica serves although it has commits that a later snapshot of the primary lacks',
     edits: [{ file: REPLICA_GTIDS, find: 'term.lacks(executed, uuid) &&', replace: 'false &&' }],
     focus: { numbered: true, faults: ['failover'] },
   },

@@ -1,6 +1,6 @@
 /**
- * Compares positions with the primary's: what a server has applied, how far it is behind, and which writes a failover
- * has kept. The answers mean the same for servers with one log and with numbered commits. `cluster.ts` keeps the facts current.
+ * Compares positions with the primary's: what a server has applied, how far it is behind, and which writes a failover has
+ * kept. The answers mean the same for LSNs and for GTID sets. `cluster.ts` keeps the facts current.
  */
 
 import { RivalTimelines } from '../failover/rival-timelines.js'
@@ -18,11 +18,11 @@ import { PrimaryLog } from '../position/primary-log.js'
 export class ClusterPositions extends NodeList {
   /** Where the primary's log ended, and when. */
   readonly log = new PrimaryLog()
-  /** What is known of servers that number their commits. `undefined`: the servers have one log. */
+  /** Tracks the servers' GTID sets. `undefined`: the servers have no GTIDs. */
   numbering: GtidTracker | undefined
   /** The primary, even while it cannot be reached: its `usable` is then false. `undefined`: not known. */
   primary: Node | undefined
-  /** The history that the primary writes. */
+  /** The name of the timeline that the primary writes. With GTIDs: its usual source UUID in its present incarnation. */
   lineage: string | undefined
   /** @internal */
   protected ancestry: Ancestry | undefined
@@ -30,21 +30,21 @@ export class ClusterPositions extends NodeList {
   protected readonly rivalTimelines = new RivalTimelines()
 
   /**
-   * Records that the primary's log had reached `offset` when the primary answered a question for its position, sent at
-   * `sentAt`. Such a question follows each write, for example.
+   * Records that the primary's log had reached `offset`, by a position query that was sent at `sentAt`. Such a query
+   * follows each write, for example.
    */
   primaryAt(lineage: string, offset: bigint, sentAt: number): void {
     this.#logOf(lineage)?.record(sentAt, offset)
     this.numbering?.noteCommit(lineage, offset, sentAt)
   }
 
-  /** Whether positions in this lineage are those of the present primary. With numbered commits there may be several. */
+  /** Whether positions in this lineage are those of the present primary. With GTIDs there may be several. */
   isWritten(lineage: string): boolean {
     return lineage === this.lineage || (this.term !== undefined && lifePart(lineage) === this.term.incarnationHash)
   }
 
   /**
-   * The position of the server that gave this answer. On a primary it includes every commit. With numbered commits, it
+   * The position of the server that gave this answer. On a primary it includes every commit. With GTIDs, it
    * also includes everything that a replica's readers have seen. `undefined`: the answer has none.
    */
   positionOf(seen: Observation): Position | undefined {
@@ -53,7 +53,7 @@ export class ClusterPositions extends NodeList {
     return epoch === undefined || applied === undefined ? undefined : Position.at(lineageOf(system, epoch), applied)
   }
 
-  /** How far `node` is proven to have applied the lineages that the primary writes, or an older history. */
+  /** How far `node` is proven to have applied the lineages that the primary writes, or an older timeline. */
   appliedOn({ lineage, applied, executed, origins }: Node): Position | undefined {
     if (executed !== undefined)
       return origins !== undefined && origins === this.term?.uuids ? this.numbering!.appliedBy(executed) : undefined
@@ -67,20 +67,20 @@ export class ClusterPositions extends NodeList {
   }
 
   /**
-   * Whether the history that the primary writes now includes the write at this position (rule 4 in ARCHITECTURE.md).
+   * Whether the timeline that the primary writes now includes the write at this position (rule 4 in ARCHITECTURE.md).
    * After a failover it may not. `unknown` before the first primary was seen.
    */
   verdict(lineage: string, offset: bigint): Verdict {
     return (this.term ? this.numbering : this.ancestry)?.verdict(lineage, offset) ?? 'unknown'
   }
 
-  /** Up to which offset the primary's present history includes the older history `lineage`. `undefined`: not known. */
+  /** Up to which offset the primary's present timeline includes the older timeline `lineage`. `undefined`: not known. */
   ancestor(lineage: string): Ancestor | undefined {
     const includedUpTo = this.numbering?.keptOf(lineage)
     return includedUpTo === undefined ? this.ancestry?.ancestor(lineage) : { lineage, includedUpTo, exact: false }
   }
 
-  /** Whether all histories before the primary's present one are known, each with its exact branch point. */
+  /** Whether all timelines before the primary's present one are known, each with its exact branch point. */
   get ancestryComplete(): boolean {
     return this.ancestry?.complete ?? false
   }
@@ -89,8 +89,8 @@ export class ClusterPositions extends NodeList {
   declare readonly logs: undefined
 
   /**
-   * Adds older histories that the primary's history `lineage` descends from, and where it branched off from each one.
-   * Changes nothing if the primary writes another history by now.
+   * Adds older timelines that the primary's timeline `lineage` descends from, and where it branched off from each one.
+   * Changes nothing if the primary writes another timeline by now.
    */
   learnAncestry(lineage: string, ancestors: readonly Ancestor[], complete: boolean): void {
     if (this.ancestry?.lineage === lineage) this.ancestry.learn(ancestors, complete)
@@ -108,7 +108,7 @@ export class ClusterPositions extends NodeList {
   }
 
   /**
-   * In about how many milliseconds `node` will have applied `offset`. `Infinity` when the node has another history.
+   * In about how many milliseconds `node` will have applied `offset`. `Infinity` when the node has another timeline.
    * This is an estimate. It decides whether waiting is worth it, and never what a read may see. `others`: further
    * positions that the node must have applied. Default: none.
    */
@@ -138,7 +138,7 @@ export class ClusterPositions extends NodeList {
     return node.role === 'replica' && newest !== undefined && (node.applied === undefined || node.applied < newest)
   }
 
-  /** @internal `undefined` unless the primary numbers its commits. */
+  /** @internal The present primary's term. `undefined` without GTIDs. */
   protected get term() {
     const term = this.numbering?.term
     return term !== undefined && term.lineage === this.lineage ? term : undefined

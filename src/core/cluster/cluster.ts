@@ -1,8 +1,27 @@
 /**
- * Takes in what this process learns of the cluster, and decides which nodes are used, and which one is the primary.
+ * Keeps this process's picture of the cluster: which nodes may serve, their positions, and which node is the primary.
  *
- * The knowledge comes from answers of nodes (`observe`), from missing answers (`lose`), and from the positions of
- * commits (`primaryAt`). If several servers take writes, `choose-primary.ts` decides which one is the primary.
+ * **The problem.** Reads are routed by remembered answers. Those arrive on many connections and in any order, while servers
+ * restart and change roles. So all news passes through this class: answers (`observe`), missing answers (`lose`), and the
+ * positions of commits (`primaryAt`). Answers are ordered by the time when their query was *sent*. A late answer changes
+ * nothing, so it cannot bring back a position from before a restart.
+ *
+ * **Example.**
+ *
+ * 1. A read needs LSN 500. The only replica was last seen at 480, so the read waits in the waiting room.
+ * 2. The monitor sends the replica a position query (a *poll*). The answer is LSN 510.
+ * 3. {@link Cluster.observe} updates the `Node`, checks that it may serve, and chooses the primary anew.
+ * 4. The waiting room hears of the change, and the read is routed again.
+ *
+ * **Order of reading.**
+ *
+ * 1. This file, from `observe`. It uses `node/node.ts`, `failover/choose-primary.ts` and, for MySQL,
+ *    `gtid/gtid-tracker.ts`.
+ * 2. `cluster-positions.ts`, the base class: compares positions with the primary's.
+ * 3. `monitor.ts`: when a node is polled. `renewal.ts`: when the monitor connects anew.
+ * 4. `waiting-room.ts` and `target.ts`: waits for replication.
+ * 5. `authority.ts`: a failover manager names the primary.
+ * 6. `connect-deadlines.ts` and `staggered-start.ts`: how long requests wait for a connection.
  */
 
 import { DEFAULT_NAME, publish } from '../events/events.js'
@@ -36,7 +55,7 @@ export interface ClusterOptions {
 export interface Decision {
   readonly node: Node
   readonly number: number
-  /** A new number for the node's history, if another history has the same one. Default: the history keeps its number. */
+  /** A new timeline ID for the node, such as 2.001, if another timeline has the same ID. Default: the timeline keeps its ID. */
   readonly epoch?: number | undefined
 }
 
@@ -47,7 +66,7 @@ export class Cluster extends ClusterPositions {
   /** The region of this process. Nodes in it are preferred. */
   readonly region: string | undefined
   readonly #systemCheck = new SystemCheck(this)
-  /** When the primary's present history was seen first. */
+  /** When the primary's present timeline was seen first. */
   #timelineSince = Number.NEGATIVE_INFINITY
   /** The last primary, also after it has lost that role. */
   #lastPrimary: Node | undefined
@@ -83,7 +102,7 @@ export class Cluster extends ClusterPositions {
 
   /** Takes in a node's answer about its role and position. Ignores the answer if it is older than the last one. */
   observe(node: Node, seen: Observation): void {
-    // A node that has left the cluster may still answer an earlier question for its position.
+    // A node that has left the cluster may still answer an earlier position query.
     if (seen.sentAt < node.observedAt || !this.nodes.includes(node)) return
     if (isFromBeforePromotion(seen, this.#succession.claims.of(node))) return
     const { observedAt: at, applied, lineage: previous, incarnation, role } = node
@@ -163,7 +182,7 @@ export class Cluster extends ClusterPositions {
    */
   resume(enter: () => void): void {
     this.#succession.resume()
-    // The newest entry is from before that time. By it, a replica without the last few commits would seem to be as old.
+    // The newest entry is from before the pause. A replica that lacks only the last commits would seem stale by the whole pause.
     for (const log of this.term?.logs.values() ?? [this.log]) log.clear()
     this.#isEntering = true
     try {
@@ -209,7 +228,7 @@ export class Cluster extends ClusterPositions {
     return this.#succession.isOpen
   }
 
-  /** Whether a server is chosen as the primary, and is used as soon as its history has a new number (`claims.ts`). */
+  /** Whether a server is chosen as the primary, and is used as soon as its timeline has a new number (`claims.ts`). */
   get isRenumbering(): boolean {
     return this.choice.action === 'renumber'
   }
@@ -218,7 +237,7 @@ export class Cluster extends ClusterPositions {
    * Whether to ask `node` for its stored decisions on which server is the primary. They matter in these cases:
    *
    * - Several servers take writes, or none does, or a node knows a newer decision than the primary.
-   * - Another process may have given the node's history a new number, because another history has the same one.
+   * - Another process may have given the node's timeline a new number, because another timeline has the same one.
    */
   needsDecisions({ lineage, observedAt, toldAt }: Node): boolean {
     if (
@@ -275,7 +294,7 @@ export class Cluster extends ClusterPositions {
     return reason === undefined ? this.rivalTimelines.problemOf(node) : { reason }
   }
 
-  /** Compares the numbers of each replica with the primary's. A replica that has another problem keeps that one. */
+  /** Compares each replica's GTID set with the primary's. A replica that has another problem keeps that one. */
   #compareReplicas(numbering: GtidTracker): void {
     for (const node of this.nodes) {
       if (node.role !== 'replica' || node.executed === undefined) continue
@@ -325,8 +344,8 @@ export class Cluster extends ClusterPositions {
   }
 
   /**
-   * Returns the function that brings back what is known of the primary now. A fresh start would take a deposed primary of this
-   * system, and would not cut the connections to the other system's.
+   * Returns a function that restores the present knowledge of the primary, for a switch back to this system. Without that
+   * knowledge, Tidemark could choose a deposed primary, and would not cut the connections to the other system's primary.
    */
   #saveSystem(): () => void {
     const { primary, lineage, ancestry } = this
@@ -362,7 +381,7 @@ export class Cluster extends ClusterPositions {
     const chosen = choice.action === 'use' ? choice.claim : undefined
     this.dispute = choice.action === 'refuse' ? whyNoPrimary(choice.refusal) : undefined
     if (chosen !== undefined) this.#accept(chosen)
-    // While the chosen server's history gets its new number, the old primary gets no writes: the chosen one would lack them.
+    // While the chosen server's timeline gets its new number, the old primary gets no writes: the chosen one would lack them.
     else if (choice.action !== 'keep') this.primary = undefined
     if (this.term !== undefined) this.#compareReplicas(this.numbering!)
     this.rivalTimelines.enter(chosen, this.nodes, node => this.#succession.claims.of(node))
@@ -396,8 +415,8 @@ export class Cluster extends ClusterPositions {
   }
 
   /**
-   * Returns which older histories the new primary's history `lineage` descends from, as far as is known. This process
-   * may have seen the server as a standby, without a restart since. Then its history includes everything that it had
+   * Returns which older timelines the new primary's timeline `lineage` descends from, as far as is known. This process
+   * may have seen the server as a standby, without a restart since. Then its timeline includes everything that it had
    * applied as a standby.
    */
   #ancestryOf(lineage: string, seen: Observation, before: KnownBefore): Ancestry {

@@ -154,7 +154,7 @@ export class Monitor {
 
   /**
    * Asks all nodes for their positions soon. To be called when a read waits, a write was committed, or a connection
-   * broke. Cheap: several calls cause one question to each node. Does nothing before {@link start}. While the
+   * broke. Cheap: several calls cause one position query to each node. Does nothing before {@link start}. While the
    * monitor rests, it calls `wake` instead.
    */
   nudge(): void {
@@ -164,7 +164,7 @@ export class Monitor {
 
   /**
    * Asks every node for its position. Resolves when each has answered or failed, within the poll's time-out. Every
-   * question is sent after this call, so no answer is older than the call. Never rejects.
+   * position query is sent after this call, so no answer is older than the call. Never rejects.
    */
   refresh(): Promise<void> {
     if (this.#refreshing === undefined) {
@@ -306,7 +306,7 @@ class Poller {
     return this.#poll
   }
 
-  /** Polls the node, with a question for its position that is sent after this call. */
+  /** Polls the node, with a position query that is sent after this call. */
   async refresh(): Promise<void> {
     try {
       await this.#poll
@@ -403,7 +403,7 @@ class Poller {
       return Math.min(BEHIND_PAUSE_MS, pollIntervalMs, Math.max(MIN_PAUSE_MS, busyMs, lagMs * PART_OF_LAG_WHEN_MISSED))
     }
     if (role === 'primary' && cluster.numbering?.awaitsPrimary) return Math.min(MAX_URGENT_PAUSE_MS, pollIntervalMs)
-    // No read waits for the primary. But the delay of the others is measured by its position.
+    // No read waits for the primary, and faster polls would slow its writes. But the replicas' delay is measured by its position.
     return somebodyWaits || cluster.isBehind(node) ? Math.min(BEHIND_PAUSE_MS, pollIntervalMs) : pollIntervalMs
   }
 

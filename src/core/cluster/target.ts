@@ -7,7 +7,7 @@ export interface Target {
   /** Two targets with the same key are the same. */
   readonly key: string
   /**
-   * Whether enough nodes have applied the history `lineage` up to `offset`. Monotonic: if an offset is reached, all
+   * Whether enough nodes have applied the timeline `lineage` up to `offset`. Monotonic: if an offset is reached, all
    * smaller offsets are reached, too.
    */
   reached(cluster: Cluster, lineage: string, offset: bigint): boolean
@@ -18,7 +18,7 @@ export interface Target {
 /** Whether the node has applied a position. False for a node that is not usable, or does not tell its position. */
 export function hasPosition(node: Node, cluster: Cluster, lineage: string, offset: bigint): boolean {
   if (!node.usable) return false
-  // The primary has everything in the history that it writes. The position that is remembered of it is older than that.
+  // The primary has everything on the timeline that it writes. The position that is remembered of it is older than that.
   return (node === cluster.primary && cluster.isWritten(lineage)) || node.hasApplied(lineage, offset)
 }
 

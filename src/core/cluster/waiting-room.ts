@@ -2,7 +2,7 @@
  * Holds reads that wait for replication, and writes whose acknowledgement waits for it. They wait in memory and hold
  * no connection. Ten thousand waits cause no more polls of the servers than one.
  *
- * There is one heap for each history of the log (`lineage`) and each {@link Target}, with the smallest offset on top.
+ * There is one heap for each timeline (`lineage`) and each {@link Target}, with the smallest offset on top.
  * So an answer of a node ends exactly the waits that it satisfies. After its wait, a read decides anew where to go: the
  * end of the wait is a hint, not a proof.
  */
@@ -72,7 +72,7 @@ export class WaitingRoom {
   }
 
   /**
-   * Waits until `target` has applied the history `lineage` up to `offset`, but at most `budgetMs`. Default target: any
+   * Waits until `target` has applied the timeline `lineage` up to `offset`, but at most `budgetMs`. Default target: any
    * usable replica. Rejects only when `signal` aborts. Does not check whether the offset is reached already: then the
    * wait ends with the next answer of a node.
    */

@@ -16,14 +16,17 @@ export type NoPrimaryReason =
   | { readonly kind: 'polling'; readonly node: Node }
   /** `witness` knows of a newer primary than `writers`. `newer`: that server, if it answers. */
   | { readonly kind: 'outdated'; readonly writers: readonly Claim[]; readonly witness: Node; readonly newer?: Claim | undefined }
-  /** Nothing tells `writers` apart. `followed`: which of them the standbys follow. */
+  /**
+   * No evidence favours one of `writers`. `followed`: which of them the standbys follow (`untold`: no replica names its
+   * source).
+   */
   | { readonly kind: 'split-brain'; readonly writers: readonly Claim[]; readonly followed: 'none' | 'each' | 'either' | 'untold' }
 
 interface Findings {
   readonly rule: Rule
   /** Servers that were promoted while the primary in use went on. They never take over, and the log names them. */
   readonly strays?: readonly Claim[]
-  /** Servers with a later timeline than a server that is chosen in spite of them. They never take over either. */
+  /** Servers that were not chosen although their timeline is later. They never take over either. */
   readonly passedOver?: readonly Claim[]
 }
 

@@ -1,14 +1,33 @@
 /**
- * Chooses the primary (rule 8 in ARCHITECTURE.md). The choice is a pure function: `succession.ts` keeps the evidence, and
- * applies the result.
+ * Chooses one primary, also in a split brain (rule 8 in ARCHITECTURE.md). The choice is a pure function with named rules,
+ * so Tidemark can tell an operator why.
  *
- * **The danger.** A standby that is promoted by mistake, a *stray*, looks like one that is promoted for a good reason: it
+ * **The problem.** A standby that is promoted by mistake, a *stray*, looks like one that is promoted for a good reason: it
  * takes writes, on a later timeline. If Tidemark followed the latest timeline, it would send all writes to a server that
- * somebody will throw away.
+ * the operator will throw away.
  *
- * Servers with GTIDs have no timelines. They get the same rules, with the evidence of `gtid-claims.ts`.
+ * **Example.** A is the primary in use, on timeline 1. Standby B is promoted, and begins timeline 2.
  *
- * **Only an authority can settle these cases:**
+ * - If A misses three polls in a row, B takes over (rule `failover`).
+ * - If A goes on answering, A stays (rule `incumbent`). B is a stray, and does not take over even if A fails later.
+ * - If the operator then points a standby at B, B takes over after all (rule `followed`).
+ *
+ * Each time, this process stores a numbered *decision* on the chosen server. So other processes come to agree (rule
+ * `decision`).
+ *
+ * **Order of reading.**
+ *
+ * 1. This file, from {@link choosePrimary} down. Its input is `evidence.ts`, and its result `choice.ts`.
+ * 2. `claim.ts` and `claims.ts`: the servers that take writes. `gtid-claims.ts` lets the same rules work without timelines.
+ * 3. `succession.ts` keeps the evidence, and applies the choice. `why-refused.ts` explains it to the operator.
+ * 4. Four checks keep a node out of use: `system-check.ts`, `duplicate-nodes.ts`, `diverged-standby.ts` and
+ *    `rival-timelines.ts`.
+ *
+ * Outside this folder, `database/decisions.ts` has the decision stored. `execution/in-flight.ts` cuts the work on a deposed
+ * primary, and `execution/judge.ts` finds the lost writes.
+ *
+ * **Only an authority can settle these cases.** Tidemark follows an authority, and never judges it
+ * (`cluster/authority.ts`).
  *
  * - Neither of two servers has a standby, and no process has decided yet.
  * - Two timelines have one number, and either both seem to be followed, or their order is not known.
@@ -66,7 +85,7 @@ function infer(evidence: Evidence): Choice {
   return startAfterRest(now) ?? decision(now) ?? followed(now) ?? restart(now) ?? failover(now) ?? incumbent(now)
 }
 
-/** An authority or the operator decides. Until its server takes writes, no other gets any: that server would lack them. */
+/** An authority or the operator decides. Only the appointed server may get writes: it would lack those sent elsewhere. */
 function authority({ appointed, inUse, claims }: Evidence): Choice | undefined {
   if (appointed === undefined) return undefined
   const { node, by } = appointed
@@ -101,8 +120,9 @@ function start(evidence: Evidence): Choice {
 }
 
 /**
- * A process that has rested does not know whether the primary was silent meanwhile. So the primary's answer is no evidence
- * against a promoted server, and the process chooses as at the start. If that fails, a restart of the primary may decide.
+ * A process has *rested* if it was idle or frozen, and polled no server. It does not know whether the primary was silent
+ * meanwhile. So the primary's answer is no evidence against a promoted server, and the process chooses as at the start. If
+ * that finds no primary, the rules for a restarted primary may still decide.
  */
 function startAfterRest(now: Running): Choice | undefined {
   const { hasRested, own, candidates } = now
@@ -151,7 +171,7 @@ function failover(now: Running): Choice | undefined {
   return last.length === 0 ? undefined : useSole('failover', last, 'none')
 }
 
-/** The primary in use stays. Its answers make strays of servers that are promoted beside it (`Succession.answered`). */
+/** The primary in use stays. If it answers after another server's promotion, that server is a stray (`Succession.answered`). */
 function incumbent(now: Running): Choice {
   return now.own === undefined ? { action: 'keep', rule: 'incumbent' } : useUnlessOutdated('incumbent', now.own, now)
 }
@@ -182,7 +202,7 @@ function useUnlessOutdated(rule: Rule, claim: Claim, evidence: Evidence): Choice
   return refuse(rule, { kind: 'outdated', writers: [claim], witness, newer: primaryKnownTo(witness, claim, evidence) })
 }
 
-/** The server that answers and writes the timeline which `witness` holds against `outdated`. */
+/** The newer primary that `witness` knows of, if that server answers. */
 function primaryKnownTo({ lineage, record = 0 }: Node, outdated: Claim, { claims }: Evidence): Claim | undefined {
   const others = claims.all.filter(claim => claim !== outdated && isLive(claim))
   const isRecorded = ({ epoch }: Claim) => epoch > outdated.epoch && Math.floor(epoch) === Math.floor(record)

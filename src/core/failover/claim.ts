@@ -6,7 +6,7 @@
 import type { Node } from '../node/node.js'
 import { type Observation, parseLineage } from '../position/lineage.js'
 
-/** The number of a database system's first timeline. Each promotion begins one with a higher number. */
+/** The ID (`epoch`) of a database system's first timeline. Each promotion begins a timeline with a higher ID. */
 export const FIRST_EPOCH = 1
 
 /**
@@ -46,6 +46,7 @@ export interface KnownBefore {
 export interface Claim {
   /** The address at which the server answers. */
   node: Node
+  /** The timeline ID. With GTIDs: the number that this process gave to the server's promotion (`gtid-claims.ts`). */
   readonly epoch: number
   /** The timeline that the server writes. With GTIDs: the server's own name, by which replicas follow it. */
   readonly lineage: string
@@ -61,7 +62,7 @@ export interface Claim {
   restartedAt: number
   /** Whether this server is a stray: somebody promoted it although the primary was still working. */
   isStray: boolean
-  /** This server was promoted by mistake, and the decision that the other server stays the primary is still due. */
+  /** Whether this server is a stray, and the primary's decision must still be raised above this server's. */
   isToOutbid: boolean
   /** The server has refused to store a new number for its timeline, so the timeline keeps the old one. */
   keepsEpoch: boolean
@@ -77,11 +78,11 @@ export interface Claim {
 /**
  * Whether the answer "I am a standby" is late, and describes the server before its promotion.
  *
- * Two connections may ask a server at the same time. The question that was sent first may be answered last. So the times
+ * Two connections may ask a server at the same time. The position query that was sent first may be answered last. So the times
  * of sending do not tell which answer is newer. If Tidemark believed the late answer, the next poll would look like a
  * second promotion. Then all writes since the real one would be reported as possibly lost.
  *
- * A question that was sent after the promotion was known cannot have such an answer. So a real demotion is noticed.
+ * A position query that was sent after the promotion was known cannot have such an answer. So a real demotion is noticed.
  */
 export function isFromBeforePromotion({ role, incarnation, sentAt }: Observation, claim: Claim | undefined): boolean {
   return role === 'replica' && claim?.seen.incarnation === incarnation && sentAt < claim.since

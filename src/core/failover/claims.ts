@@ -16,7 +16,7 @@
  * server tells of another promotion, or lacks the decision that it had stored. The decision alone is not enough: a process
  * that sees only the second timeline may store one with the same number.
  *
- * **A claim belongs to a server, not to an address.** If the same life of a server answers at another address, its claim
+ * **A claim belongs to a server, not to an address.** If the same incarnation of a server answers at another address, its claim
  * moves there. Otherwise the one promotion would look like two.
  */
 
@@ -35,7 +35,7 @@ export class Claims {
    * another one.
    */
   readonly #firstWith = new Map<number, Node | undefined>()
-  /** The last claim of each life of a server, and whether it was the first with its number. Also after its address has moved. */
+  /** The last claim of each incarnation, and whether it was the first with its timeline ID. It outlasts a change of address. */
   readonly #byIncarnation = new RecentMap<string, { readonly claim: Claim; readonly isFirst: boolean }>(MAX_INCARNATIONS)
 
   get all(): readonly Claim[] {

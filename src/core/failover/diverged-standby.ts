@@ -1,8 +1,8 @@
 /**
- * Takes standbys out of use that stay on an old history after a failover. Reads without a fence (`db.eventual`) would
+ * Takes standbys out of use that stay on an old timeline after a failover. Reads without a fence (`db.eventual`) would
  * otherwise go on using them, and show old data for ever.
  *
- * - A standby may have nothing beyond the point where the new primary's history began. Then it can still follow the
+ * - A standby may have nothing beyond the point where the new primary's timeline began. Then it can still follow the
  *   primary. It is only late, and stays in use.
  * - A standby may have changes from beyond that point. Then it can never follow the new primary. It is not used until
  *   it has been rebuilt.
@@ -17,21 +17,21 @@ import { isLater } from '../position/lineage.js'
 /** A standby that can follow the new primary does so within this time after a failover. Milliseconds. */
 export const GRACE_MS = 30_000
 
-/** The history that the primary writes. */
+/** The timeline that the primary writes. */
 export interface PresentTimeline {
   readonly lineage: string | undefined
   verdict(lineage: string, offset: bigint): Verdict
 }
 
-/** Whether the node is a standby whose history is older than the one that the primary writes (`present`). */
+/** Whether the node is a standby whose timeline is older than the one that the primary writes (`present`). */
 export function isOnOlderTimeline({ role, balanced, lineage }: Node, present: string | undefined): boolean {
   if (role !== 'replica' || balanced || lineage === undefined || present === undefined) return false
   return lineage !== present && !isLater(lineage, present)
 }
 
 /**
- * Says why a standby must not be used after a failover: it has changes that the primary's history lacks, or seems to
- * have some. `undefined`: it may be used. `since`: when the primary's history was seen first. `since` and `now` are
+ * Says why a standby must not be used after a failover: it has changes that the primary's timeline lacks, or seems to
+ * have some. `undefined`: it may be used. `since`: when the primary's timeline was seen first. `since` and `now` are
  * on this process's monotonic clock.
  */
 export function divergedStandbyProblem(

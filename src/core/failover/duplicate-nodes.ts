@@ -5,8 +5,9 @@
 import type { Node, NodeProblem } from '../node/node.js'
 
 /**
- * Decides which node stands for the server that has just answered at `node`. That is `preferred`, the primary's address, or
- * else the node that has reached the server first. Returns the other node if it has lost its place to `node`.
+ * Decides through which node to use the server that has just answered at `node`, and sets `twinOf` on the duplicate. The
+ * primary's address, `preferred`, wins. Otherwise the node that reached the server first wins. Returns the other node if
+ * that has just become the duplicate.
  */
 export function resolveDuplicates(node: Node, nodes: readonly Node[], preferred: Node | undefined): Node | undefined {
   const standsFor = (other: Node) => other.reachable && !other.balanced && other.twinOf === undefined

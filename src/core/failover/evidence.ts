@@ -1,4 +1,4 @@
-/** All that `choosePrimary` may look at, and how a promoted server stands to the primary in use. */
+/** The input of `choosePrimary`, and the comparisons of a promoted server with the primary in use. */
 
 import type { Node } from '../node/node.js'
 import { type Claim, FIRST_EPOCH, isPromotedAfter, operatorRankOf } from './claim.js'

@@ -18,7 +18,7 @@ export function isPromoted(seen: GtidSnapshot, before: KnownBefore, known: Claim
   if (before.role === 'replica' || (earlier !== undefined && earlier.server !== seen.executed.server)) return true
   const uuid = inUse?.seen.executed?.own[0]
   if (uuid === undefined || known === inUse || known?.seen.incarnation === seen.incarnation) return false
-  // Nobody saw it as a replica, but it has got commits of the primary in use.
+  // This process never saw the server as a replica. But new GTIDs from the primary in use show that it was one.
   return numberIn(seen.executed.applied, uuid) > (earlier?.applied.get(uuid) ?? 0n)
 }
 
@@ -29,8 +29,8 @@ export function isPointedAt(claim: Claim, inUse: Claim, nodes: readonly Node[]):
 }
 
 /**
- * A standby that follows a server which cannot be reached, and has commits that `claim` lacks, while no standby follows
- * `claim`. Then `claim` may be an old primary.
+ * Finds a standby which suggests that `claim` is an old primary. Its source cannot be reached, and it has GTIDs that
+ * `claim` lacks. `undefined`: there is none, or a standby follows `claim`.
  */
 export function standbyOfUnreachableSource(claim: Claim, nodes: readonly Node[]): Node | undefined {
   const writer = claim.seen.executed
@@ -44,9 +44,10 @@ export function standbyOfUnreachableSource(claim: Claim, nodes: readonly Node[])
 }
 
 /**
- * The configured primary, if no other server that takes writes has ever committed anything itself. A replica that is not
- * read-only looks like that, where Tidemark may not ask whom it follows. A server without any commit of the configured
- * primary's is of another cluster, and does not count either.
+ * Returns the configured primary if every other writable server is one of these:
+ *
+ * - A server without commits of its own. It may be a replica without `read_only`, whose source Tidemark may not query.
+ * - A server that shares no source UUID with the configured primary. It belongs to another cluster.
  */
 export function soleCommitter(writers: readonly Claim[]): Claim | undefined {
   const isIdle = ({ seen: { executed }, epoch }: Claim) =>

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { answer, clusterAt, promote, T2 } from '../../../test/core/kit.js'
 import type { Observation } from '../position/lineage.js'
 
-/** `r1` was promoted to history 2, and `r3` follows it. `decided`: the decision that `r1` has stored. */
+/** `r1` was promoted to timeline 2, and `r3` follows it. `decided`: the decision that `r1` has stored. */
 function afterFailover(decided: number) {
   const cluster = clusterAt(100, 80, 70, 80)
   let now = 10
@@ -19,7 +19,7 @@ function afterFailover(decided: number) {
 }
 
 test.each([1, 0])(
-  "a standby that is rebuilt from a second server with the primary's history serves nothing (decision %i)",
+  "a standby that is rebuilt from a second server with the primary's timeline serves nothing (decision %i)",
   decided => {
     const { cluster, says, standby } = afterFailover(decided)
     says('r2', 'primary', { decided: 0 })

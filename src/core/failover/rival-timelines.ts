@@ -1,30 +1,31 @@
 /**
- * Takes standbys out of use that may follow a *namesake*: another server whose history has the same number as the primary's.
+ * Takes standbys out of use that may follow a *rival*: another server whose timeline has the same ID as the primary's.
  *
- * **The danger.** A namesake's history gets a new number only when that server becomes the primary (`claims.ts`). Until then
- * its standbys report the primary's history. Their offsets would open fences, although they lack the writes.
+ * **The danger.** A rival's timeline is renumbered (2 becomes 2.001) only when that server becomes the primary
+ * (`claims.ts`). Until then its standbys seem to be on the primary's timeline. Their LSNs would open fences, although they
+ * lack the writes.
  *
- * **The rule.** A namesake was promoted without having followed the primary. So it lacks the stored decision that chose the
- * primary, and so do its standbys. Once a namesake was seen, a standby serves only with a newer decision than the namesake's.
- * That holds as long as the history has this number: the namesake's standbys may outlive it.
+ * **The rule.** A rival was promoted without having followed the primary. So it lacks the stored decision that chose the
+ * primary, and so do its standbys. Once a rival was seen, a standby serves only with a newer decision than the rival's.
+ * That holds as long as the timeline has this ID: the rival's standbys may outlive the rival.
  *
- * **Without such a decision**, nothing tells the standbys apart. Those go on serving that were in the history before the
- * namesake was seen: a standby changes sides only by a rebuild. Others serve when the namesake takes no writes any more.
+ * **Without such a decision**, the standbys cannot be told apart. A standby that was on the timeline before the rival was
+ * seen goes on serving: it could change sides only by a rebuild. Other standbys serve once the rival takes no writes.
  */
 
 import type { Node, NodeProblem } from '../node/node.js'
 import { type Claim, FIRST_EPOCH } from './claim.js'
 
 export class RivalTimelines {
-  /** The server whose history the cluster's positions name. It stays here when it is the primary no more. */
+  /** The server that was chosen last, even if it is no longer the primary. The cluster's positions name its timeline. */
   #own: Claim | undefined
-  /** The namesake that has stored the newest decision. */
+  /** The rival that has stored the newest decision. */
   #rival: Claim | undefined
-  /** The incarnations of the standbys that were in the history when the first namesake was seen. */
+  /** The incarnations of the standbys that were on the timeline when the first rival was seen. */
   #earlier: readonly (string | undefined)[] = []
   #isWriting = false
 
-  /** Whether a namesake takes writes, as far as is known. */
+  /** Whether a rival takes writes, as far as is known. */
   get isWriting(): boolean {
     return this.#isWriting
   }
@@ -37,7 +38,7 @@ export class RivalTimelines {
     }
     const own = this.#own
     this.#isWriting = false
-    // No promotion begins the first history. Servers with numbered commits are compared by `replica-gtids.ts`.
+    // No promotion begins the first timeline. Servers with GTIDs are compared by `replica-gtids.ts`.
     if (own === undefined || own.epoch === FIRST_EPOCH || own.seen.executed !== undefined) return
     for (const claim of nodes.map(claimOf)) {
       if (claim === own || claim?.lineage !== own.lineage) continue
@@ -48,7 +49,7 @@ export class RivalTimelines {
     }
   }
 
-  /** Why the standby must not be used. `undefined`: nothing suggests that it follows a namesake. */
+  /** Why the standby must not be used. `undefined`: nothing suggests that it follows a rival. */
   problemOf(node: Node): NodeProblem | undefined {
     const own = this.#own
     const rival = this.#rival

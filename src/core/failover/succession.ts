@@ -1,5 +1,5 @@
 /**
- * Keeps the evidence on which server is the primary, and applies what `choose-primary.ts` makes of it.
+ * Keeps the evidence on which server is the primary, and applies the choice of `choose-primary.ts`.
  *
  * **Decisions.** When a process has chosen between servers, it stores a decision on the chosen one. A decision is a
  * number, greater than those of all other servers that take writes. It is replicated like all data. A process that has

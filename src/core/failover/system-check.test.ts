@@ -137,7 +137,7 @@ describe('a new system behind the same addresses', () => {
   })
 })
 
-test('a primary that begins to refuse the questions for its position stays the primary, without a position', () => {
+test('a primary that begins to refuse position queries stays the primary, without a position', () => {
   const { cluster, p, r } = withConfiguredPrimary()
   cluster.observe(p, answer('primary', 100, 0))
   cluster.observe(r, answer('replica', 100, 0))

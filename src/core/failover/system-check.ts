@@ -1,22 +1,24 @@
 /**
- * Decides which database system a cluster replicates, and which servers belong to it.
+ * The system identifier check: decides which database system a cluster replicates, and which servers belong to it.
  *
- * **The danger.** A server that is listed by mistake, such as a logical subscriber, takes writes and may answer before
- * the primary does. If the first answer decided, that server would get all writes.
+ * **The danger.** A server that is listed by mistake, such as a logical subscriber, takes writes and may answer before the
+ * primary does. If the first answer decided, that server would get all writes.
  *
- * **The rule.** The configured primary says which system this is, whenever its first answer comes. But a process must
- * also start while that server is down. So until then the first other answer counts. One kind of answer does not: that
- * of a server which takes writes and was never promoted. Such a server cannot be the successor of the configured one.
+ * **The rule.** The configured primary gives the system identifier, whenever its first answer comes. But a process must
+ * also start while that server is down. So until then the first other answer counts. The exception is a server that takes
+ * writes and was never promoted: it cannot be the configured primary's successor.
  *
  * **A blue/green switch** puts a new system behind the same addresses. Tidemark follows when the configured primary and
- * every other node that answers name that system: a restart would choose it, too. One wrong address never suffices while
- * the old system answers at another. After a failover, the primary in use must name the new system as well. Otherwise an
- * empty server, installed at the old primary's address, would take over while the real primary restarts.
+ * every other node that answers name that system: a restarted process would choose it, too. One wrong address never
+ * suffices while the old system answers at another. After a failover, the primary in use must name the new system as well.
+ * Otherwise an empty server, installed at the old primary's address, would take over while the real primary restarts.
  *
- * **Silence is no consent.** A primary that has lost its volume looks like one after `pg_upgrade`, as long as the replicas are
- * down. To refuse both would fail every write until the upgraded replicas are rebuilt. So a switch past silent nodes is
- * provisional until a standby names the new system. If one of those nodes names the former system first, the switch is taken
- * back, and that node's later silence does not repeat it.
+ * **A switch is provisional if some nodes do not answer.** While the replicas are down, a primary that has lost its volume
+ * looks like one after `pg_upgrade`. To refuse both would fail every write until the upgraded replicas are rebuilt. So
+ * Tidemark switches, and the first of these events decides:
+ *
+ * - A standby names the new system. The switch is final.
+ * - A silent node returns with the former system. Tidemark switches back, and stays there even if that node fails again.
  */
 
 import type { Node, NodeProblem } from '../node/node.js'
@@ -32,13 +34,13 @@ export interface Members {
 }
 
 export class SystemCheck {
-  /** The id of the system. `undefined`: no answer has counted yet. */
+  /** The system identifier. `undefined`: no answer has counted yet. */
   system: string | undefined
   readonly #members: Members
   #hasConfiguredAnswered = false
   readonly #answers = new WeakMap<Node, Observation>()
   #provisional: { readonly former: string; readonly silent: readonly Node[] } | undefined
-  /** For each node whose answer has taken a switch back: the system that it has spoken against. */
+  /** For each node whose answer has undone a switch: the system identifier that was rejected. */
   readonly #objections = new WeakMap<Node, string | undefined>()
 
   constructor(members: Members) {
@@ -59,7 +61,7 @@ export class SystemCheck {
     this.#hasConfiguredAnswered ||= isDefining
     if (isRefusingReplica(seen) || this.#awaitedPrimary(node, seen) !== undefined) return false
     if (seen.role === 'replica' && seen.system === assumed) this.#provisional = undefined
-    // A primary that stops telling positions does not name its system any more. It is still the primary.
+    // A primary that begins to refuse position queries no longer reports its system identifier. It is still the primary.
     const decides = (isDefining && appointed === undefined) || (node === primary && seen.refusal !== undefined)
     if (assumed === undefined || decides) this.system = seen.system
     return assumed !== undefined && assumed !== this.system
@@ -135,7 +137,7 @@ export class SystemCheck {
   }
 }
 
-/** Nothing proves that such a replica has any write, or that it follows this primary at all. */
+/** Whether a replica refuses position queries. Then nothing proves that it has any write, or follows this primary at all. */
 function isRefusingReplica({ role, refusal }: Observation): boolean {
   return role === 'replica' && refusal !== undefined
 }

@@ -1,16 +1,16 @@
 /**
- * Decides whether a failover kept a write, for servers that keep no record of promotions (rule 4 in ARCHITECTURE.md).
+ * Decides whether a failover kept a write, on servers with GTIDs (rule 4 in ARCHITECTURE.md).
  *
- * A position names the life of the primary that told it. A write of another life is preserved if the primary has its
- * number. Two things make that sound:
+ * A position names the incarnation of the primary that reported it. A write of another incarnation is preserved if the
+ * present primary has its GTID. That test alone would fail in two cases:
  *
- * - **The life may be a later one,** which this process has missed. Then its picture of the primary is outdated, and may
- *   show the number although it names another commit now. So a life counts as a former one only if this process has seen
- *   it end, or has asked the primary after it first met the life.
- * - **The number may have been used again.** So numbers of the primary's own origins count only as far as they reached
- *   when its reign began. This limit stays with the former lives for good.
+ * - **The incarnation may be a later primary,** which this process has missed. Then this process's snapshot is outdated,
+ *   and the same GTID there may name another commit. So an incarnation counts as *former* only if this process saw its term
+ *   end, or has polled the primary after receiving the position.
+ * - **The GTID may have been used again.** So the primary's own GTIDs count only up to its first snapshot. Each former
+ *   incarnation keeps this limit through all later terms.
  *
- * If numbers were used again before this process first looked at the new primary, nothing can tell.
+ * **Known limit:** a process cannot notice GTIDs that were used again before its first snapshot of the new primary.
  */
 import { lifePart } from '../position/executed.js'
 import type { Verdict } from '../position/failover-verdict.js'
@@ -18,20 +18,24 @@ import type { Vector } from '../position/lineage.js'
 import { RecentMap } from '../support/recent-map.js'
 import { numberIn, type Term } from './term.js'
 
-/** A life that is forgotten costs one more question to the servers. */
+/** A forgotten incarnation costs one more poll of the servers. */
 const MAX_INCARNATIONS = 256
 
 export class FormerIncarnations {
-  /** For each former life, and each origin: the greatest number that can still name a commit of that life. */
+  /**
+   * By the hash of a former incarnation, and by source UUID: the greatest transaction number that still names the same
+   * commit.
+   */
   readonly #limits = new RecentMap<string, Map<string, bigint>>(MAX_INCARNATIONS)
 
-  /** Records that `term` has followed the reign of the life `previous`. */
+  /** Records that `term` has begun. `previous`: the incarnation hash of the term before it. */
   succeed(previous: string, term: Term): void {
     const before = term.before!.executed
     this.#add(previous)
     this.#limits.delete(term.incarnationHash)
     for (const uuid of term.first.executed.own) {
-      // The first look may come late. But what the previous primary had inherited is exact.
+      // The first snapshot may already include commits of the new term. The previous primary's inherited GTIDs are an exact
+      // limit.
       const inherited = before.own.includes(uuid) ? undefined : numberIn(before.applied, uuid)
       for (const [, limits] of this.#limits.entries()) {
         limits.set(uuid, least(term.keptOf(uuid), least(inherited, limits.get(uuid)))!)
@@ -39,21 +43,21 @@ export class FormerIncarnations {
     }
   }
 
-  /** Records that the new primary may lack the former lives' commits after these numbers. */
+  /** Records that the new primary may lack the former incarnations' commits after these numbers. */
   limit(kept: Vector): void {
     for (const [, limits] of this.#limits.entries()) {
       for (const [uuid, number] of kept) limits.set(uuid, least(number, limits.get(uuid))!)
     }
   }
 
-  /** Records that the primary has answered after a position in `lineage` was met. */
+  /** Records that the primary was polled after this process received a position in `lineage`. */
   confirm(lineage: string, term: Term): void {
     const incarnationHash = lifePart(lineage)
     if (incarnationHash !== undefined && incarnationHash !== term.incarnationHash && term.uuids.has(term.renamed(lineage)))
       this.#add(incarnationHash)
   }
 
-  /** Up to which number the primary has the commits of a former life's lineage. `undefined`: not known. */
+  /** Up to which number the primary has the commits of a former incarnation's lineage. `undefined`: not known. */
   keptOf(lineage: string, term: Term): bigint | undefined {
     const limits = this.#limits.get(lifePart(lineage) ?? '')
     if (limits === undefined) return undefined

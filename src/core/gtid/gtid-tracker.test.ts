@@ -4,14 +4,14 @@ import { lineageIn } from '../position/executed.js'
 import type { Observation } from '../position/lineage.js'
 
 type Numbers = Record<string, number>
-const vector = (numbers: Numbers) => new Map(Object.entries(numbers).map(([origin, number]) => [origin, BigInt(number)]))
+const vector = (numbers: Numbers) => new Map(Object.entries(numbers).map(([uuid, number]) => [uuid, BigInt(number)]))
 
 /** Three servers. Each answer is later than all earlier ones. */
 function servers({ hidesGaps = false } = {}) {
   const cluster = new Cluster([{ id: 'a', definesCluster: true }, { id: 'b' }, { id: 'c' }])
   let now = 0
   /** Without `source`, the server takes writes. `beyondGaps`: numbers that it has without all smaller ones. */
-  const says = (id: string, numbers: Numbers, source?: string, life = 1, beyondGaps: Numbers = {}): Observation => {
+  const says = (id: string, numbers: Numbers, source?: string, incarnation = 1, beyondGaps: Numbers = {}): Observation => {
     const seen: Observation = {
       sentAt: ++now,
       receivedAt: ++now,
@@ -19,7 +19,7 @@ function servers({ hidesGaps = false } = {}) {
       system: 'mysql',
       epoch: undefined,
       applied: undefined,
-      incarnation: `${id}${life}`,
+      incarnation: `${id}${incarnation}`,
       executed: {
         hidesGaps,
         server: id,
@@ -38,7 +38,7 @@ function servers({ hidesGaps = false } = {}) {
   return { cluster, says, dies, now: () => ++now }
 }
 
-test('a position leaves out 200 old origins, but not one that a replica lacks', () => {
+test('a position leaves out 200 old source UUIDs, but not one that a replica lacks', () => {
   const { cluster, says } = servers()
   const old = Object.fromEntries(Array.from({ length: 200 }, (_, i) => [`old-${i}`, 5]))
   const primary = says('a', { ...old, a: 7 })
@@ -60,29 +60,29 @@ test('a replica counts only while it has what the primary has inherited', () => 
   expect(counts(3, { old: 5 })).toEqual([false, false])
   expect(counts(5)).toEqual([true, true])
   expect(counts(4)).toEqual([false, false])
-  // Of two answers that overlap in time, only the new life shows that commits are lost.
+  // Of two answers that overlap in time, only the new incarnation shows that commits are lost.
   const seen = says('b', { old: 5, a: 7 }, 'a')
   const executed = { ...seen.executed!, applied: vector({ old: 4, a: 7 }) }
   cluster.observe(cluster.node('b'), { ...seen, incarnation: 'b2', executed })
   expect(cluster.node('b').hasApplied(cluster.lineage!, 7n)).toBe(false)
 })
 
-test.each(['a', 'b'])('after a failover, a replica counts only when it has the inherited commits of %s', origin => {
+test.each(['a', 'b'])('after a failover, a replica counts only when it has the inherited commits of %s', uuid => {
   const { cluster, says, dies } = servers()
-  // The successor has been a primary before, so the old primary has inherited its origin.
+  // The successor has been a primary before, so the old primary has inherited its source UUID.
   const all = { a: 5, b: 5 }
   says('a', all)
   says('b', all, 'a')
-  says('c', { a: 4, b: origin === 'a' ? 5 : 4 }, 'a')
+  says('c', { a: 4, b: uuid === 'a' ? 5 : 4 }, 'a')
   dies('a')
   says('b', all)
-  says('c', { ...all, [origin]: 4 }, 'b')
+  says('c', { ...all, [uuid]: 4 }, 'b')
   expect([cluster.primary?.id, cluster.node('c').lineage]).toEqual(['b', undefined])
   says('c', all, 'b')
   expect(cluster.node('c').lineage).toBe(cluster.lineage)
 })
 
-test('a replica has diverged only if a later look at the primary lacks its numbers', () => {
+test('a replica has diverged only if a later snapshot of the primary lacks its GTIDs', () => {
   const { cluster, says, dies } = servers()
   says('a', { a: 5 })
   says('b', { a: 5 }, 'a')
@@ -126,7 +126,7 @@ test('an old primary that returns writable gets nothing, until the replicas are 
   expect(cluster.primary?.id).toBe('a')
 })
 
-test("a silent replica's source from an earlier reign does not make a stray the primary", () => {
+test("a silent replica's source from an earlier term does not make a stray the primary", () => {
   const { cluster, says, dies } = servers()
   says('a', { a: 5 })
   for (const id of ['b', 'c']) says(id, { a: 5 }, 'a')
@@ -139,13 +139,13 @@ test("a silent replica's source from an earlier reign does not make a stray the 
   expect([cluster.primary?.id, cluster.node('a').problem?.reason]).toEqual(['b', expect.stringContaining('is a stray')])
 })
 
-test('a commit with too small a number suspends the replicas, until the next look at the primary decides', () => {
+test('a commit with too small a number suspends the replicas, until the next snapshot of the primary decides', () => {
   const { cluster, says, now } = servers()
   const counts = () => cluster.node('b').hasApplied(cluster.lineage!, 1n)
   const early = now()
   says('a', { a: 40 })
   const seen = says('b', { a: 40 }, 'a')
-  // This commit was sent before the look.
+  // This commit was sent before the snapshot.
   cluster.primaryAt(cluster.lineage!, 39n, early)
   expect(counts()).toBe(true)
   cluster.primaryAt(cluster.lineage!, 1n, now())
@@ -200,7 +200,7 @@ test('a diverged server stays refused at another address', () => {
   expect(cluster.node('c').problem?.reason).toContain('has diverged')
 })
 
-test('a commit in doubt may be of a later primary while the former one runs, and not when it has died', () => {
+test('an in-doubt commit may be of a later primary while the former one runs, and not when it has died', () => {
   const { cluster, says, dies } = servers()
   says('a', { a: 7 })
   const inDoubt = { lineage: cluster.lineage!, offset: 0n }

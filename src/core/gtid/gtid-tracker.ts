@@ -1,9 +1,35 @@
 /**
- * What this process knows of servers with numbered commits (`position/executed.ts`), and how their vectors become
- * positions. Everything else in the core then works as with one log.
+ * Turns the GTID sets of MySQL and MariaDB into positions, and decides which replicas' GTID sets can be trusted.
  *
- * **Positions stay short.** A primary may have inherited hundreds of origins. A position leaves one out if every replica
- * has its commits. A replica that is new, or has lost data, must apply them before it counts (`replica-gtids.ts`).
+ * **The problem.** A GTID is a source UUID and a transaction number, such as `A:7`. (On MariaDB, read "domain and server
+ * id" for "source UUID".) These servers have no timelines, and keep no record of promotions. A server that loses its last
+ * commits gives their GTIDs to new ones. So a GTID alone does not name a write. A position therefore names a source UUID
+ * *in one incarnation of the primary*. That pair is a `lineage`, and the rest of the core treats it as a timeline. A fence
+ * may have several.
+ *
+ * **Example.**
+ *
+ * 1. A user's write gets `A:8`. Replica B has applied `A:1-5`, and replica C `A:1-8`.
+ * 2. A dies, and B is promoted. B's *term* begins. B has *inherited* `A:1-5`, and commits under its *own* source UUID.
+ * 3. B lacks `A:8`, so the write is reported as possibly lost. That holds even if A returns and uses `A:8` again.
+ * 4. C has GTIDs that the primary lacks. C has diverged, and serves nothing.
+ *
+ * **Order of reading.**
+ *
+ * 1. `position/executed.ts`: how a position names a GTID.
+ * 2. `term.ts`: the present primary, and its *GTID snapshots* (answers to the position query).
+ * 3. This file: `Cluster` calls `observe` for each answer, `accept` for the primary, and then `compare` for each replica.
+ * 4. `replica-gtids.ts`: has a replica diverged?
+ * 5. `former-incarnations.ts`: has a failover kept a write?
+ * 6. `hidden-gaps.ts`: commits that a MariaDB replica has skipped.
+ *
+ * **Positions stay short.** A primary may have inherited hundreds of source UUIDs. A position leaves one out if every
+ * replica has its commits. A replica that is new, or has lost data, must apply them before it counts (`replica-gtids.ts`).
+ *
+ * **Known limits.**
+ *
+ * - If a crash takes those omitted commits from the primary, the loss is not reported.
+ * - A process cannot notice GTIDs that were used again before its first snapshot of the new primary.
  */
 
 import type { Node } from '../node/node.js'
@@ -26,13 +52,16 @@ export class GtidTracker {
   readonly #nodes: readonly Node[]
   readonly #log: PrimaryLog
   readonly #replicas = new WeakMap<Node, ReplicaGtids>()
-  /** The same by the server's life. So what is known of a server stays with it when it answers at another address. */
+  /** The same records by incarnation. So a server keeps its record when it answers at another address. */
   readonly #byIncarnation = new RecentMap<string, ReplicaGtids>(MAX_INCARNATIONS)
   readonly #former = new FormerIncarnations()
   readonly #gaps = new HiddenGaps()
-  /** When a commit was sent that got too small a number. Until a later look at the primary, no replica's numbers count. */
+  /**
+   * When the last commit was sent that suggests a reset ({@link noteCommit}). No replica is trusted until the primary's
+   * next snapshot.
+   */
   #resetSuspectedAt = Number.NEGATIVE_INFINITY
-  /** For the origins of all servers that have taken writes: the last number that was seen on a primary. */
+  /** The last transaction number seen on a primary, for the source UUID of each server that has taken writes. */
   readonly #written = new Map<string, bigint>()
 
   constructor(nodes: readonly Node[], log: PrimaryLog) {
@@ -72,16 +101,18 @@ export class GtidTracker {
       for (const each of this.#nodes) this.#replicas.get(each)?.begin(term)
     } else if (previous.last !== seen) previous.enter(seen)
     for (const uuid of seen.executed.own) this.#written.set(uuid, numberIn(seen.executed.applied, uuid))
-    // The primary defines what the numbers mean, whatever it had as a replica.
+    // The primary defines which commit a GTID names. So forget any divergence from its time as a replica.
     this.#keep(node, new ReplicaGtids(seen))
     node.origins = this.term!.uuids
     return this.term!.lineage
   }
 
   /**
-   * Takes in the position of a commit that was sent at `sentAt`. After RESET BINARY LOGS AND GTIDS, or RESET MASTER, a running
-   * primary counts from 1 again, and each replica seems to have every new commit. The commit's own number shows that before
-   * any poll does: it is smaller than one that the primary had before. The next look at the primary then decides.
+   * Takes in the position of a commit that was sent at `sentAt`, and suspends the replicas if it suggests a reset.
+   *
+   * After RESET BINARY LOGS AND GTIDS, or RESET MASTER, a running primary counts from 1 again. Each replica then seems to
+   * have every new commit. A commit shows the reset before any poll does: its GTID is below one that the primary already
+   * had. The primary's next snapshot then decides.
    */
   noteCommit(lineage: string, offset: bigint, sentAt: number): void {
     const { term } = this
@@ -121,9 +152,11 @@ export class GtidTracker {
   }
 
   /**
-   * Whether a position may come from a later primary than the present one. Lives of servers have no order, so that holds for
-   * every position that is not known to be preserved. The number 0 is always preserved, but may stand for a commit in doubt.
-   * So it counts while its server still answers in that life: it may have been promoted since it was asked.
+   * Whether a position may come from a later primary than the present one. Incarnations have no order, so this is true for
+   * every position that is not known to be preserved.
+   *
+   * Transaction number 0 is always preserved, but may stand for an in-doubt commit. So the result is also true while that
+   * incarnation still answers: the server may have been promoted since its last poll.
    */
   mayBeLater({ lineage, offset }: PositionEntry): boolean {
     if (this.verdict(lineage, offset) !== 'preserved') return true
@@ -139,26 +172,26 @@ export class GtidTracker {
     return this.term && this.#former.keptOf(lineage, this.term)
   }
 
-  /** Records that all nodes were asked at `since` or later, after `position` was met. */
+  /** Records that all nodes were polled at `since` or later. This process must have received `position` before `since`. */
   confirm({ entries }: Position, since: number): void {
     const { term } = this
     if (term === undefined || term.last.sentAt < since) return
-    // A life that still takes writes is no former one.
+    // An incarnation that still takes writes is no former one.
     const writing = this.#nodes
       .filter(node => node.role === 'primary' && node.reachable)
       .map(node => lifePart(node.lineage ?? ''))
     for (const { lineage } of entries) if (!writing.includes(lifePart(lineage))) this.#former.confirm(lineage, term)
   }
 
-  /** A preserved position, as the present reign names it. */
+  /** Translates a preserved position into a lineage of the present term. */
   translate({ lineage, offset }: PositionEntry): PositionEntry {
     const term = this.term!
     const renamed = term.renamed(lineage)
     const uuid = term.uuids.get(renamed)
-    // A former primary that never committed has left no origin. No replica would ever report one of its name.
+    // If a former primary never committed, no GTID set has its source UUID. No replica could reach a position that names it.
     if (offset === 0n) return { lineage: renamed === lineage && uuid !== undefined ? lineage : term.lineage, offset }
     if (uuid === undefined || !this.#isInheritedByAll(uuid, offset)) return { lineage: renamed, offset }
-    // A commit of this reign stands for the inherited ones. So a later failover that loses them is still noticed.
+    // The first commit of this term stands for the inherited commits. So a later failover that loses them is still noticed.
     const next = numberIn(term.first.executed.highest, term.uuids.get(term.lineage)!) + 1n
     const stands = this.#nodes.every(node => !this.#isUsableReplica(node) || node.hasApplied(term.lineage, next))
     return stands && next <= (this.#log.newest ?? 0n) ? { lineage: term.lineage, offset: next } : { lineage: renamed, offset }
@@ -171,21 +204,21 @@ export class GtidTracker {
     const isWriter = role === 'primary'
     if (!isWriter && term === undefined) return undefined
     const named = isWriter ? own : term!.last.executed.own
-    // The answer may be older than this reign, and its numbers those of lost commits.
+    // The snapshot may be older than this term. Then its GTIDs may name lost commits.
     const isUnproven = !isWriter && term!.before !== undefined && !this.#isTrusted(incarnation)
     const entries: PositionEntry[] = []
     for (const uuid of new Set([named[0]!, ...highest.keys()])) {
       const offset = numberIn(highest, uuid)
       if (!named.includes(uuid) && (this.#isInheritedByAll(uuid, offset) || (!isWriter && this.#isErrant(uuid, executed))))
         continue
-      // What a replica has beyond the primary gets the name of its own life, so that it is judged.
+      // GTIDs that the primary lacks are named by the replica's incarnation. The primary's would make them count as preserved.
       const isItsOwn = isWriter || isUnproven || (!named.includes(uuid) && term!.lacks(executed, uuid))
       entries.push({ lineage: isItsOwn ? lineageIn(uuid, incarnation) : term!.lineageOf(uuid), offset })
     }
     return Position.of(entries)
   }
 
-  /** How far a server has applied the primary's own origins. */
+  /** How far a server has applied the primary's own source UUIDs. */
   appliedBy({ applied }: Executed): Position {
     const { logs, uuids } = this.term!
     let position = Position.zero
@@ -196,7 +229,7 @@ export class GtidTracker {
   /** Whether the answer of a server behind a balanced address proves that it had applied `position`. */
   proves({ executed }: GtidSnapshot, entries: readonly PositionEntry[]): boolean {
     const { term } = this
-    // Nothing is remembered of such a server, so nothing says which commits its numbers name if they are used twice.
+    // Such a server has no `ReplicaGtids`. So if a GTID was used twice, the server may have either commit.
     if (term === undefined || term.reusedUuids.length > 0 || this.#suspectsReset) return false
     if (this.#nodes.some(node => this.#replicas.get(node)?.hasReused || this.#gapOf(node) !== undefined)) return false
     for (const uuid of executed.highest.keys()) {
@@ -244,14 +277,14 @@ export class GtidTracker {
     this.#byIncarnation.set(replica.seen.incarnation, replica)
   }
 
-  /** Whether the primary had inherited the commits up to this number when its reign began, and every replica has them. */
+  /** Whether the primary had inherited the commits up to this number when its term began, and every replica has them. */
   #isInheritedByAll(uuid: string, number: bigint): boolean {
     const { term } = this
     if (term === undefined || term.isOwn(uuid) || numberIn(term.first.executed.applied, uuid) < number) return false
     return this.#nodes.every(node => !this.#isUsableReplica(node) || numberIn(node.executed!.applied, uuid) >= number)
   }
 
-  /** Whether the numbers of the server in this life mean the primary's commits. It may be behind a balanced address. */
+  /** Whether this incarnation's GTIDs name the same commits as the primary's. The server may be behind a balanced address. */
   #isTrusted(incarnation: string): boolean {
     const node = this.#nodes.find(each => each.executed !== undefined && each.incarnation === incarnation)
     return node === undefined ? this.term!.reusedUuids.length === 0 : node.lineage === this.term!.lineage
@@ -262,8 +295,8 @@ export class GtidTracker {
   }
 
   /**
-   * Whether the origin has only commits that somebody made on this replica directly, such as a FLUSH statement. They do not
-   * make it diverge, unless it has nothing in common with the primary.
+   * Whether the source UUID has only errant transactions: commits made directly on this replica, such as a FLUSH statement.
+   * The replica has not diverged by those, unless it shares no source UUID with the primary.
    */
   readonly #isErrant = (uuid: string, { own, highest }: Executed): boolean => {
     const primary = this.term!.last.executed.highest

@@ -1,15 +1,17 @@
 /**
- * Remembers which servers lack commits although their numbers say otherwise (`Executed.hidesGaps`: MariaDB).
+ * Remembers which MariaDB servers have skipped a commit. MariaDB reports only the last GTID of each source, so a gap does
+ * not show (`Executed.hidesGaps`).
  *
  * **The danger.**
  *
- * 1. After a switchover, an open transaction commits on the old primary A. A has diverged: the new primary B lacks that commit.
+ * 1. After a switchover, an open transaction commits on the old primary A. A has diverged: the new primary B lacks that
+ *    commit.
  * 2. The operator switches back to A. B asks for everything after its own last commit, so it never gets A's late one.
- * 3. B applies A's next commit, and reports that number. The number seems to include the late commit.
+ * 3. B applies A's next commit, and reports that GTID. The GTID seems to include the late commit.
  *
  * **The rule.** When a diverged server becomes the primary, every server that lacked its commits has a gap for the rest of
- * its life. It serves no reads beside a primary without that gap. If it becomes the primary, that origin's commits count as
- * possibly lost from the gap on.
+ * its incarnation. Such a server serves no reads, unless the primary has the same gap. If it becomes the primary, that
+ * source's commits count as possibly lost from the gap on.
  */
 
 import type { Node } from '../node/node.js'
@@ -21,17 +23,17 @@ const MAX_INCARNATIONS = 256
 const NO_GAPS: Vector = new Map()
 
 export class HiddenGaps {
-  /** For each life of a server, and each origin: the last number before the gap. */
+  /** For each incarnation of a server, and each source UUID: the last number before the gap. */
   readonly #byIncarnation = new RecentMap<string, Vector>(MAX_INCARNATIONS)
 
-  /** Records that a server has become the primary. `extra`: its numbers that the previous primary lacked. */
+  /** Records that a server has become the primary. `extra`: its GTIDs that the previous primary lacked. */
   succeed({ executed, incarnation: own }: GtidSnapshot, extra: Vector, nodes: readonly Node[]): void {
     if (executed.hidesGaps !== true) return
     for (const { incarnation, executed: theirs } of nodes) {
       if (theirs === undefined || incarnation === undefined || incarnation === own) continue
       const lacked = [...extra].filter(([uuid, number]) => numberIn(theirs.applied, uuid) < number)
       const gaps = lacked.map(([uuid]) => [uuid, numberIn(theirs.applied, uuid)] as const)
-      // An earlier gap of the same origin stays.
+      // An earlier gap of the same source UUID stays.
       if (gaps.length > 0) this.#byIncarnation.set(incarnation, new Map([...gaps, ...this.of(incarnation)]))
     }
   }
@@ -40,7 +42,7 @@ export class HiddenGaps {
     return (incarnation === undefined ? undefined : this.#byIncarnation.get(incarnation)) ?? NO_GAPS
   }
 
-  /** Why the replica in this life must not be used beside the primary in the life `primary`. */
+  /** Why a replica must not be used: it has a gap that the primary has not. Both arguments are incarnations. */
   problemOf(incarnation: string | undefined, primary: string): string | undefined {
     for (const [uuid, number] of this.of(incarnation)) {
       if (this.of(primary).get(uuid) === number) continue

@@ -1,33 +1,34 @@
 /**
- * Decides whether the numbers of a replica mean the same commits as the primary's (`term.ts`).
+ * Decides whether a replica is *trusted*: whether its GTIDs name the same commits as the primary's (`term.ts`).
  *
- * **The danger.** A replica that was ahead at a failover follows the new primary without an error, and goes on showing
- * lost rows. If the lost numbers are used again, it skips the new commits, and yet reports their numbers.
+ * **The danger.** A replica that was ahead at a failover follows the new primary without an error, and goes on showing lost
+ * rows. If the lost GTIDs are used again, the replica skips the new commits, and yet reports their GTIDs.
  *
- * **The obvious way fails.** A replica is often ahead of the last look at the primary, because that look is older. And
- * once the primary has used the numbers again, no comparison shows anything.
+ * **A plain comparison of GTID sets fails.** A healthy replica is often ahead of the primary's last snapshot, because that
+ * snapshot is older. And once the primary has used the GTIDs again, the sets show no difference.
  *
  * **The rules.**
  *
- * 1. A replica has *diverged* if it has numbers that a *later* look at the primary lacks. It serves nothing.
- * 2. It is believed again when it has lost these numbers, or when the primary has got them. The second way is closed
- *    once their own server has lost them: that server will give them to other commits.
- * 3. In each reign, a replica's position counts only after it has passed the comparison, and has applied what the primary
- *    has inherited. So tokens need not name inherited origins.
- * 4. If the primary's own numbers have fallen, a replica beyond them may have the old commits or the new ones. It is
- *    believed only if it was seen without the old ones.
+ * 1. A replica has *diverged* if it has GTIDs that a *later* snapshot of the primary lacks. It serves nothing.
+ * 2. The replica is trusted again when it has lost these GTIDs, or when the primary has got them. The second way is closed
+ *    once the server that committed them has lost them: that server will give them to other commits.
+ * 3. In each term, a replica's position counts only after it has passed the comparison, and has applied the primary's
+ *    inherited GTIDs. So tokens need not name inherited source UUIDs.
+ * 4. If the primary has lost GTIDs of its own, a replica with those GTIDs may have the old commits or the new ones. The
+ *    replica is trusted only if it was seen without the old ones.
  */
 import type { Executed, Vector } from '../position/lineage.js'
 import { type GtidSnapshot, hasLostGtids, numberIn, type Term } from './term.js'
 
-/** Numbers of one origin that the replica has, and the primary lacked. */
+/** GTIDs of one source UUID that the replica has, and the primary lacked. */
 interface Extra {
-  /** The primary had the numbers up to this one. */
+  /** The primary had the transactions up to this number. */
   readonly kept: bigint
+  /** The replica's GTID set at the comparison. */
   readonly of: Executed
-  /** Their own server has lost them. */
+  /** Whether the server that committed these GTIDs has lost them, and so gives them to other commits. */
   isReused: boolean
-  /** By rule 4: the replica may have them. */
+  /** Whether the replica is only suspected of having the lost commits, by rule 4 above. */
   readonly isGuess: boolean
   /** When the primary was seen to lack them. */
   readonly at: number
@@ -35,13 +36,13 @@ interface Extra {
 
 export class ReplicaGtids {
   seen: GtidSnapshot
-  /** Whether the replica's numbers count in the present reign. */
+  /** Whether the replica's GTID set counts in the present term. */
   isTrusted = false
-  /** The oldest answer that waits for its comparison. */
+  /** The replica's oldest snapshot that has not been compared with the primary yet. */
   #pending: GtidSnapshot | undefined
-  /** What the replica must apply. `undefined`: it has not passed the comparison in this reign. */
+  /** The inherited GTIDs that the replica must apply. `undefined`: it has not passed the comparison in this term. */
   #base: Vector | undefined
-  /** The fallen origins whose lost numbers the replica may have. */
+  /** The source UUIDs whose lost commits may still be on the replica (`Term.reusedUuids`). */
   #suspect: readonly string[] = []
   readonly #extra = new Map<string, Extra>()
 
@@ -49,17 +50,17 @@ export class ReplicaGtids {
     this.seen = this.#pending = seen
   }
 
-  /** Whether only a later look at the primary keeps the replica from being believed. */
+  /** Whether the replica's comparison in this term still waits for a later snapshot. */
   get awaitsPrimary(): boolean {
     return this.#pending !== undefined && this.#base === undefined && this.#extra.size === 0
   }
 
-  /** Whether the replica has commits whose numbers name other commits, too. */
+  /** Whether the replica has commits whose GTIDs name other commits, too. */
   get hasReused(): boolean {
     return [...this.#extra.values()].some(({ isReused }) => isReused)
   }
 
-  /** The replica's numbers that the primary was seen to lack. */
+  /** The replica's GTIDs that the primary was seen to lack. */
   get extra(): Vector {
     const seen = [...this.#extra].filter(([, { isGuess }]) => !isGuess)
     return new Map(seen.map(([uuid, { of }]) => [uuid, numberIn(of.highest, uuid)]))
@@ -105,7 +106,7 @@ export class ReplicaGtids {
     }
   }
 
-  /** Compares the replica with the primary. `isErrant`: whether an origin has only what was written on the replica itself. */
+  /** Compares the replica with the primary. `isErrant`: whether a source UUID has only commits made directly on the replica. */
   compare(term: Term, isErrant: (uuid: string, of: Executed) => boolean): void {
     for (const [uuid, { isReused, of }] of this.#extra) if (!isReused && !term.lacks(of, uuid)) this.#extra.delete(uuid)
     if (this.#pending !== undefined) this.#decide(this.#pending, term, isErrant)
@@ -116,7 +117,7 @@ export class ReplicaGtids {
   #decide(pending: GtidSnapshot, term: Term, isErrant: (uuid: string, of: Executed) => boolean): void {
     const { executed } = pending
     const { first, last, before } = term
-    // After the comparison, new numbers of the primary's own origins can only come from the primary.
+    // Once the replica has passed, new GTIDs of the primary's own source UUIDs can only come from the primary.
     const isJudged = (uuid: string) => this.#base === undefined || !term.isOwn(uuid)
     const ahead = [...executed.highest.keys()].filter(
       uuid => term.lacks(executed, uuid) && isJudged(uuid) && !isErrant(uuid, executed),
@@ -124,7 +125,7 @@ export class ReplicaGtids {
     if (ahead.length > 0 && last.sentAt < pending.receivedAt) return
     for (const uuid of ahead) this.#noteExtra(uuid, executed, term, false)
     this.#pending = undefined
-    // An answer from before the reign proves nothing good: the old primary may have sent more afterwards.
+    // A snapshot from before the term cannot clear the replica: the old primary may have sent more commits afterwards.
     if (ahead.length === 0 && this.#base === undefined && (before === undefined || pending.sentAt >= first.receivedAt)) {
       for (const uuid of this.#suspect) {
         if (numberIn(executed.highest, uuid) > term.keptOf(uuid)) this.#noteExtra(uuid, executed, term, true)

@@ -1,15 +1,15 @@
 /**
- * A *reign*: the time in which one life of a server with numbered commits is the primary (`position/executed.ts`). It
- * stands for the history that such servers do not name.
+ * A *term* is the time in which one incarnation of a server with GTIDs is the primary. It takes the place of a timeline,
+ * which these servers lack (`position/executed.ts`).
  *
- * During a reign, only the primary's *own* origins get new numbers. It has *inherited* the others.
+ * During a term, only the primary's *own* source UUIDs get new GTIDs. The primary has *inherited* the other source UUIDs.
  */
 import { lifePart, lineageIn, originPart } from '../position/executed.js'
 import type { Executed, Observation, Vector } from '../position/lineage.js'
 import { Position } from '../position/position.js'
 import { PrimaryLog } from '../position/primary-log.js'
 
-/** The answer of a server with numbered commits. */
+/** A server's answer to the position query, with its GTID set. */
 export type GtidSnapshot = Observation & { readonly executed: Executed }
 
 export function isGtidSnapshot(seen: Observation | undefined): seen is GtidSnapshot {
@@ -29,23 +29,24 @@ export function hasLostGtids(before: GtidSnapshot, now: GtidSnapshot): boolean {
 }
 
 export class Term {
-  /** The lineage of the primary's usual origin. */
+  /** The lineage of the primary's usual source UUID. */
   readonly lineage: string
+  /** The primary's incarnation, as the lineages of this term contain it. */
   readonly incarnationHash: string
-  /** This process's first look at the primary. The reign began at these numbers, or before them. */
+  /** This process's first snapshot of the primary. The term began at this GTID set, or before it. */
   readonly first: GtidSnapshot
   last: GtidSnapshot
-  /** The last look at the previous primary. `undefined`: this process knew of none. */
+  /** The last snapshot of the previous primary. `undefined`: this process knew of none. */
   readonly before: GtidSnapshot | undefined
-  /** The origin of each lineage that the primary has. */
+  /** The source UUID of each lineage that the primary has. */
   readonly uuids = new Map<string, string>()
-  /** For each own lineage: where it ended, and when. */
+  /** For the lineage of each own source UUID: which transaction number the primary had reached at which time. */
   readonly logs = new Map<string, PrimaryLog>()
-  /** The own origins that had greater numbers before. The primary uses these numbers a second time. */
+  /** The primary's own source UUIDs that had greater transaction numbers before. The primary uses those GTIDs a second time. */
   readonly reusedUuids: readonly string[]
   readonly #lineages = new Map<string, string>()
 
-  /** `log`: for the usual origin. `most`: the greatest number that each origin is known to have reached. */
+  /** `log`: for the usual source UUID. `most`: the greatest number that each source UUID is known to have reached. */
   constructor(first: GtidSnapshot, before: GtidSnapshot | undefined, log: PrimaryLog, most: Vector) {
     const { own, highest } = first.executed
     this.first = this.last = first
@@ -69,7 +70,7 @@ export class Term {
     }
   }
 
-  /** The primary's own origins, as far as it is known to have got. */
+  /** The primary's newest known position in its own source UUIDs. */
   get reached(): Position {
     let position = Position.zero
     for (const [lineage, { newest }] of this.logs)
@@ -81,7 +82,7 @@ export class Term {
     return this.last.executed.own.includes(uuid)
   }
 
-  /** The name of the origin's numbers in this reign. */
+  /** The lineage that names this source UUID in this term. */
   lineageOf(uuid: string): string {
     let lineage = this.#lineages.get(uuid)
     if (lineage === undefined) {
@@ -92,30 +93,30 @@ export class Term {
     return lineage
   }
 
-  /** The lineage of this reign that has the same origin as a lineage of any life. */
+  /** Returns this term's lineage for the source UUID of `lineage`, which may be of any incarnation. */
   renamed(lineage: string): string {
     return `${originPart(lineage)}.${this.incarnationHash}`
   }
 
-  /** Up to which number the primary has the commits that *earlier* reigns gave to the origin. */
+  /** Up to which transaction number the primary has this source UUID's commits from *earlier* terms. */
   keptOf(uuid: string): bigint {
-    // Greater numbers of an own origin belong to this reign.
+    // Greater numbers of an own source UUID belong to this term.
     const { executed } = this.isOwn(uuid) ? this.first : this.last
     return numberIn(executed.applied, uuid)
   }
 
-  /** What a replica must have applied before its numbers count in this reign: everything that the primary has inherited. */
+  /** The GTID set that the primary has inherited. A replica must have applied it to be trusted in this term. */
   base(): Vector {
     const base = new Map<string, bigint>()
     const { before } = this
     for (const uuid of this.last.executed.applied.keys()) {
-      // Tokens always name own origins. But the previous primary may have inherited this one.
+      // Tokens always name the primary's own source UUIDs. But tokens of the previous term may omit one that was inherited then.
       if (!this.isOwn(uuid) || before?.executed.own.includes(uuid) === false) base.set(uuid, this.keptOf(uuid))
     }
     return base
   }
 
-  /** Whether a server has numbers of the origin that the last look at the primary lacks. */
+  /** Whether the primary's last snapshot lacks GTIDs of this source UUID that the given server has. */
   lacks({ applied, highest }: Executed, uuid: string): boolean {
     const primary = this.last.executed
     if (numberIn(highest, uuid) > numberIn(primary.highest, uuid)) return true

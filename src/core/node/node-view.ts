@@ -22,8 +22,8 @@ export interface NodeViews {
 /**
  * Why a node with these views must not be used. `undefined`: no difference is known.
  *
- * `takesWrites`: then only the database counts. The other settings can change while servers run, and a failed primary
- * cannot be asked again. Its outdated view must not keep a successor out of use.
+ * If the node `takesWrites`, only the database is compared. The other settings can change while servers run, and a failed
+ * primary cannot be asked again. Its outdated view must not keep a successor out of use.
  */
 export function differenceOf(views: NodeViews, ofPrimary: NodeViews, takesWrites: boolean): string | undefined {
   const kind = views.application && ofPrimary.application ? 'application' : 'monitor'

@@ -1,4 +1,23 @@
-/** What this process knows of one node: its role, its position, its health and its load. */
+/**
+ * What this process knows of one node: its role, its position, its health and its load. A *node* is one configured address.
+ *
+ * **The problem.** A read needs a server that has the user's writes. A position query before each read would add a round
+ * trip. So `Node` remembers the last answer. A remembered position is a lower bound only on its timeline, and only within
+ * one *incarnation*: one unbroken run of a server on its data directory.
+ *
+ * **Example.**
+ *
+ * 1. A standby reports LSN 500 on timeline 1. {@link Node.hasApplied} is true for a write at LSN 480 of that timeline.
+ * 2. The standby loses its primary, and names no timeline any more. LSN 500 stays proven, so the standby goes on serving.
+ * 3. The standby restarts, perhaps from an older backup. {@link Node.notePosition} forgets LSN 500.
+ *
+ * **Order of reading.**
+ *
+ * 1. This file. `cluster/cluster.ts` fills in the fields, and `routing` reads them.
+ * 2. `node-list.ts`: nodes join, leave and go out of use.
+ * 3. `replay-lag.ts`: how far a replica is behind.
+ * 4. `node-view.ts`: whether a table's name means the same on a replica as on the primary.
+ */
 
 import type { Executed, Role } from '../position/lineage.js'
 import type { NodeViews } from './node-view.js'
@@ -31,7 +50,7 @@ const SMOOTHING = 0.2
 
 /** @deprecated Has no effect: each read has a connection to itself. */
 export interface QuickKind {
-  /** How long they take, in milliseconds. */
+  /** How long such reads take, in milliseconds. */
   readonly tookMs: number
 }
 
@@ -45,38 +64,44 @@ export class Node {
   readonly definesCluster: boolean
 
   role: Role | undefined
-  /** Whether the node answered the last question for its position. */
+  /** Whether the node answered the last position query. */
   reachable = false
-  /** How many questions for its position the node has left unanswered in a row. Another system's answer is no answer. */
+  /** How many position queries the node has left unanswered in a row. An answer from another database system counts as none. */
   unanswered = 0
   /** Whether the node may serve: it has answered the last poll, belongs to the cluster, and is no outdated primary. */
   usable = false
   problem: NodeProblem | undefined = { reason: 'not heard of yet' }
-  /** The server's reason, if it refuses the questions for its position. */
+  /** The server's reason, if it refuses the position queries. */
   refusal: string | undefined
   /** A line for the operator: the node is used, but something of Tidemark's own fails there. An engine may set it. */
   limitation: string | undefined
   readonly views: NodeViews = {}
+  /** Names one unbroken run of the server. A restart or a rebuild begins a new incarnation. */
   incarnation: string | undefined
-  /** Another node that leads to the same server, and stands for it. Then this one is not used: no server may count twice. */
+  /** Set if this node is a duplicate: the node through which the same server is used. No server may count twice. */
   twinOf: Node | undefined
-  /** The history that `applied` belongs to. `undefined`: not known, so the node counts as behind. */
+  /**
+   * The name of the timeline that `applied` belongs to. On PostgreSQL, a *lineage* is the system identifier and the
+   * timeline ID (`epoch`). With GTIDs, it is one source UUID in one incarnation of the primary. `undefined`: not known, so
+   * the node counts as behind.
+   */
   lineage: string | undefined
+  /** The LSN up to which the node's readers see all writes. With GTIDs: the transaction number in `lineage`. */
   applied: bigint | undefined
-  /** The node's numbered commits, by its last answer. `undefined`: it has one log. */
+  /** The node's GTID set, by its last answer. `undefined`: the server has no GTIDs. */
   executed: Executed | undefined
-  /** For each lineage, the origin in `executed` that it names. `undefined`: these numbers prove nothing now. */
+  /** The source UUID (*origin*) in `executed` that each lineage names. `undefined`: the node's GTID set proves nothing now. */
   origins: ReadonlyMap<string, string> | undefined
   /** When the node was first seen to replicate from its present source, after another one. */
   pointedAt = Number.NEGATIVE_INFINITY
-  /** The number of the newest history that the node is known to have followed, or to have a record of. */
+  /** The newest timeline ID that the node is known to have followed, or to have a record of. */
   record: number | undefined
   /** The number of the newest decision on who is the primary, as stored in this node's data (see `succession.ts`). 0: none. */
   decided = 0
   /** When the node was asked for `decided`. */
   toldAt = Number.NEGATIVE_INFINITY
   /**
-   * When this process last asked the node for its position, counting only answered questions. On the monotonic clock of
+   * When this process last asked the node for its position, counting only answered position queries. On the monotonic clock of
    * this process.
    */
   observedAt = Number.NEGATIVE_INFINITY
@@ -111,7 +136,7 @@ export class Node {
    */
   isMissed = false
   /**
-   * How long the node takes to answer the question for its position, in milliseconds (a moving average). Infinity until
+   * How long the node takes to answer the position query, in milliseconds (a moving average). Infinity until
    * measured.
    */
   latencyMs = Number.POSITIVE_INFINITY
@@ -125,8 +150,8 @@ export class Node {
   }
 
   /**
-   * Records the position from the node's newest answer. `undefined`: the answer contains no position. `isSameIncarnation`: the
-   * node has not restarted since its previous answer.
+   * Records the position from the node's newest answer. `undefined`: the answer contains no position. `isSameIncarnation`:
+   * the node has neither restarted nor changed its role since its previous answer.
    */
   notePosition(lineage: string | undefined, applied: bigint | undefined, isSameIncarnation: boolean): void {
     if (this.balanced) {
@@ -142,7 +167,7 @@ export class Node {
     }
   }
 
-  /** Whether it is *proven* that the node has applied the history `lineage` up to `offset` (rule 1 in ARCHITECTURE.md). */
+  /** Whether it is *proven* that the node has applied the timeline `lineage` up to `offset` (rule 1 in ARCHITECTURE.md). */
   hasApplied(lineage: string, offset: bigint): boolean {
     const uuid = this.origins?.get(lineage)
     if (uuid !== undefined) return (this.executed!.applied.get(uuid) ?? 0n) >= offset
