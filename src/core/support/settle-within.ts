@@ -1,31 +1,52 @@
-/** A time limit for work that may hang, such as a question to a server or a store. */
+/** A time limit for work that may hang, such as a query to a server or a store. */
 
-import type { Clock, Timer } from './clock.js'
+import type { Clock } from './clock.js'
 import { setDeadline } from './deadline.js'
 
 /** The result of finished work: its value, or the error that it ended with. */
 export type Settled<T> = { readonly value: T } | { readonly cause: unknown }
 
-/** Runs `work` and waits for at most `timeoutMs`. Never rejects: an error or a time-out becomes `cause`. */
-export function settleWithin<T>(clock: Clock, timeoutMs: number, work: () => Promise<T>): Promise<Settled<T>> {
-  return settle(onLate => clock.setTimer(onLate, timeoutMs, { keepAlive: true }), timeoutMs, work)
+export interface LimitOptions {
+  /** Whether the wait keeps the process alive. Default true. */
+  readonly keepAlive?: boolean
+  /** Counts only the time in which this process runs (`deadline.ts`). Set it if a time-out counts against a server. */
+  readonly skipsStandstill?: boolean
+  /** An abort during the wait ends it, with the signal's reason. */
+  readonly signal?: AbortSignal | undefined
+  /** Makes the error for a time-out. Default: "no answer within … ms". */
+  readonly lateError?: () => Error
 }
 
-/** As {@link settleWithin}, where a time-out counts against a server. Only the time in which this process runs counts. */
-export function answerWithin<T>(clock: Clock, timeoutMs: number, work: () => Promise<T>): Promise<Settled<T>> {
-  return settle(onLate => setDeadline(clock, onLate, timeoutMs), timeoutMs, work)
-}
-
-async function settle<T>(limit: (onLate: () => void) => Timer, timeoutMs: number, work: () => Promise<T>): Promise<Settled<T>> {
-  let timer: Timer | undefined
-  const timeout = new Promise<never>((_, reject) => {
-    timer = limit(() => reject(new Error(`no answer within ${timeoutMs} ms`)))
+/** Runs `work` and waits for at most `timeoutMs`. Does not end `work`. Never rejects: an error or a time-out becomes `cause`. */
+export async function settleWithin<T>(
+  clock: Clock,
+  timeoutMs: number,
+  work: () => Promise<T>,
+  { keepAlive = true, skipsStandstill = false, signal, lateError }: LimitOptions = {},
+): Promise<Settled<T>> {
+  let giveUp: (reason: unknown) => void
+  const givenUp = new Promise<never>((_, reject) => {
+    giveUp = reject
   })
+  const onLate = () => giveUp(lateError?.() ?? new Error(`no answer within ${timeoutMs} ms`))
+  const onAbort = () => giveUp(signal?.reason)
+  const timer = skipsStandstill
+    ? setDeadline(clock, onLate, timeoutMs, { keepAlive })
+    : clock.setTimer(onLate, timeoutMs, { keepAlive })
+  signal?.addEventListener('abort', onAbort)
   try {
-    return { value: await Promise.race([work(), timeout]) }
+    return { value: await Promise.race([work(), givenUp]) }
   } catch (cause) {
     return { cause }
   } finally {
-    timer?.cancel()
+    timer.cancel()
+    signal?.removeEventListener('abort', onAbort)
   }
+}
+
+/** As {@link settleWithin}, but resolves to the value and rejects with the cause. */
+export async function within<T>(clock: Clock, timeoutMs: number, work: () => Promise<T>, options?: LimitOptions): Promise<T> {
+  const settled = await settleWithin(clock, timeoutMs, work, options)
+  if ('cause' in settled) throw settled.cause
+  return settled.value
 }

@@ -6,9 +6,10 @@
  */
 
 import { createHash } from 'node:crypto'
+import { systemClock } from '../../core/support/clock.js'
 import { having, number } from '../../core/support/kinds.js'
 import type { Kinds } from '../../core/support/options.js'
-import { clearTimeout, setTimeout } from '../../core/support/timers.js'
+import { within } from '../../core/support/settle-within.js'
 
 /** A client of the package `redis` (node-redis), or any object that sends a command given as strings. */
 export interface NodeRedisClient {
@@ -102,14 +103,7 @@ function isUnknownScript(error: unknown): boolean {
   return error instanceof Error && error.message.startsWith('NOSCRIPT')
 }
 
-async function withTimeout<T>(timeoutMs: number, answer: Promise<T>): Promise<T> {
-  let timer: NodeJS.Timeout | undefined
-  const late = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new Error(`Redis gave no answer within ${timeoutMs} ms`)), timeoutMs)
-  })
-  try {
-    return await Promise.race([answer, late])
-  } finally {
-    clearTimeout(timer)
-  }
+function withTimeout<T>(timeoutMs: number, answer: Promise<T>): Promise<T> {
+  const lateError = () => new Error(`Redis gave no answer within ${timeoutMs} ms`)
+  return within(systemClock, timeoutMs, () => answer, { lateError })
 }

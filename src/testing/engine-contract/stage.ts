@@ -7,6 +7,7 @@ import type { EngineNode, Lease, NodeSpec } from '../../core/execution/engine.js
 import type { Observation } from '../../core/position/lineage.js'
 import { Session } from '../../core/session/session.js'
 import { type Clock, systemClock } from '../../core/support/clock.js'
+import { within } from '../../core/support/settle-within.js'
 import type { ConsistencyToken } from '../../core/token/codec.js'
 import type { ContractClient, ContractCluster } from './engine-under-test.js'
 
@@ -111,17 +112,8 @@ export class Stage {
 
   /** Waits for `work`, and returns its result. Throws an `AssertionError` if that takes too long. */
   async settled<T>(work: Promise<T>, what: string): Promise<T> {
-    let cancel = () => {}
-    const hangs = new Promise<never>((_, reject) => {
-      const fail = () => reject(new assert.AssertionError({ message: `hangs: ${what}` }))
-      const timer = this.clock.setTimer(fail, this.#patienceMs, { keepAlive: true })
-      cancel = () => timer.cancel()
-    })
-    try {
-      return await Promise.race([work, hangs])
-    } finally {
-      cancel()
-    }
+    const lateError = () => new assert.AssertionError({ message: `hangs: ${what}` })
+    return within(this.clock, this.#patienceMs, () => work, { lateError })
   }
 
   /** The error of `work`. Fails if `work` succeeds. */

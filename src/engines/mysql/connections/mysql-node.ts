@@ -21,7 +21,7 @@ import { check } from './check.js'
 import { Connections, timedOut } from './connections.js'
 import type { Lease } from './lease.js'
 import { Observer, type Peer } from './observer.js'
-import { OwnConnections, type Purpose, within } from './own-connections.js'
+import { OwnConnections, onLease, type Purpose } from './own-connections.js'
 import { NodeSettings } from './primary-settings.js'
 
 export interface NodeContext {
@@ -154,7 +154,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
       return lease.checked.seen.sentAt > sentAt ? Promise.resolve(lease.checked.seen) : this.#ask(lease)
     }
     try {
-      const seen = await within(clock, this.own.acquired('monitor'), this.idleCount > 0 ? limitMs / 2 : limitMs, limitMs, ask)
+      const seen = await onLease(clock, this.own.acquired('monitor'), this.idleCount > 0 ? limitMs / 2 : limitMs, limitMs, ask)
       node.limitation = undefined
       return seen
     } catch (error) {
@@ -168,7 +168,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
         if (!isLate) node.limitation = `${TURNED_AWAY} Reason: ${(error as Error)?.message}`
         return seen
       }
-      return within(clock, this.#turns.acquire(), leftMs, leftMs, ask).then(noted, () => {
+      return onLease(clock, this.#turns.acquire(), leftMs, leftMs, ask).then(noted, () => {
         // A server that turns the monitor away is running. With busy connections to it, it has not restarted either.
         if (!isTurnedAway || node !== cluster.primary || this.totalCount === 0 || this.idleCount > 0) throw error
         const known = { role: 'primary', system: SYSTEM, incarnation: node.incarnation!, refusal: node.refusal } as const

@@ -1,7 +1,7 @@
 /** Tidemark's own connections to one server. Each purpose has its own, so none waits behind the application, or another. */
 import type { PoolOptions } from 'mysql2'
 import type { Clock } from '../../../core/support/clock.js'
-import { answerWithin } from '../../../core/support/settle-within.js'
+import { settleWithin } from '../../../core/support/settle-within.js'
 import type { MysqlNodeSpec } from '../config.js'
 import type { Connections } from './connections.js'
 import type { Lease } from './lease.js'
@@ -41,7 +41,7 @@ export class OwnConnections {
 
   /** Runs `work` on a connection for this purpose. Rejects after `timeoutMs`. */
   run<T>(purpose: Purpose, timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
-    return within(this.#clock, this.acquired(purpose), timeoutMs, timeoutMs, work)
+    return onLease(this.#clock, this.acquired(purpose), timeoutMs, timeoutMs, work)
   }
 
   /** Runs `work` on a connection to this life of the server. Elsewhere, ids and numbers mean other things. */
@@ -74,7 +74,7 @@ export class OwnConnections {
 }
 
 /** Waits `connectMs` for the lease, and `timeoutMs` in all. Gives the lease back, also one that comes too late. */
-export async function within<T>(
+export async function onLease<T>(
   clock: Clock,
   coming: Promise<Lease>,
   connectMs: number,
@@ -82,14 +82,14 @@ export async function within<T>(
   work: (lease: Lease) => Promise<T>,
 ): Promise<T> {
   const until = clock.now() + timeoutMs
-  const got = await answerWithin(clock, connectMs, () => coming)
+  const got = await settleWithin(clock, connectMs, () => coming, { skipsStandstill: true })
   if ('cause' in got) {
     coming.then(late => late.release()).catch(() => {})
     throw got.cause
   }
   // If the connection has come after the limit, this process has stood still.
   const leftMs = Math.ceil(until - clock.now())
-  const done = await answerWithin(clock, leftMs > 0 ? leftMs : timeoutMs, () => work(got.value))
+  const done = await settleWithin(clock, leftMs > 0 ? leftMs : timeoutMs, () => work(got.value), { skipsStandstill: true })
   got.value.release('cause' in done)
   if ('cause' in done) throw done.cause
   return done.value

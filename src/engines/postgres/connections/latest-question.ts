@@ -10,7 +10,7 @@
 
 import type { LatestAnswer } from '../../../core/execution/engine.js'
 import type { Clock } from '../../../core/support/clock.js'
-import { setDeadline } from '../../../core/support/deadline.js'
+import { within } from '../../../core/support/settle-within.js'
 import { destroy, OWN_TYPES, sendAndWait } from '../driver/driver.js'
 import { sendPlan } from '../driver/send-plan.js'
 import type { Reply } from '../driver/steps.js'
@@ -26,39 +26,36 @@ interface LatestRow extends PositionRow {
  * Runs `work` on the connection that `acquire` gives, and releases it. Rejects when there is no answer within `timeoutMs`.
  * Then `work` is not begun any more, or its connection is closed.
  */
-export function withinOn<T>(
+export function onLease<T>(
   acquire: (callback: LeaseCallback) => void,
   clock: Clock,
   timeoutMs: number,
   work: (lease: Lease) => Promise<T>,
 ): Promise<T> {
-  return new Promise((resolve, reject) => {
-    let inUse: Lease | undefined
-    let isLate = false
-    const giveUp = () => {
-      isLate = true
-      if (inUse !== undefined) destroy(inUse.connection)
-      reject(new Error(`no answer within ${timeoutMs} ms`))
-    }
-    const timer = setDeadline(clock, giveUp, timeoutMs)
-    const end = (hasFailed: boolean) => {
-      timer.cancel()
-      inUse?.release(hasFailed)
-    }
-    const succeed = (answer: T) => {
-      end(false)
-      resolve(answer)
-    }
-    const fail = (error: unknown) => {
-      end(true)
-      reject(error)
-    }
-    acquire((error, lease) => {
-      if (isLate) return lease?.release()
-      inUse = lease
-      if (lease === undefined) fail(error)
-      else work(lease).then(succeed, fail)
-    })
+  let inUse: Lease | undefined
+  let isOver = false
+  const answer = () =>
+    new Promise<T>((resolve, reject) =>
+      acquire((error, lease) => {
+        if (isOver) return lease?.release()
+        if (lease === undefined) return reject(error)
+        inUse = lease
+        const release = (hasFailed: boolean) => {
+          inUse = undefined
+          lease.release(hasFailed)
+          resolve(working)
+        }
+        const working = work(lease)
+        working.then(
+          () => release(false),
+          () => release(true),
+        )
+      }),
+    )
+  return within(clock, timeoutMs, answer, { skipsStandstill: true }).catch(error => {
+    isOver = true
+    if (inUse !== undefined) destroy(inUse.connection)
+    throw error
   })
 }
 

@@ -24,7 +24,7 @@ import { DecisionKeeper } from './decision-keeper.js'
 import { flushWal } from './flush-wal.js'
 import { type AsMonitor, Identifier } from './identifier.js'
 import { lastRows, withKeptPlan } from './kept-plan.js'
-import { askLatest, withinOn } from './latest-question.js'
+import { askLatest, onLease } from './latest-question.js'
 import type { Lease, LeaseCallback } from './lease.js'
 import { MonitorConnection } from './monitor-connection.js'
 import { PoolProbe } from './pool-probe.js'
@@ -178,7 +178,7 @@ export class PostgresNode implements EngineNode<Lease> {
 
   /** Runs `work` on the connection for the guarantee `latest`, as the monitor's user. Rejects after `timeoutMs`. */
   forLatest<T>(timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
-    return withinOn(
+    return onLease(
       callback => this.#acquireFor('latest', 1, this.spec.monitorConfig ?? this.spec.clientConfig, callback),
       this.#clock,
       timeoutMs,

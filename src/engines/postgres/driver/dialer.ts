@@ -9,7 +9,7 @@
 
 import type pg from 'pg'
 import type { Clock, Timer } from '../../../core/support/clock.js'
-import { setDeadline } from '../../../core/support/deadline.js'
+import { type LimitOptions, within } from '../../../core/support/settle-within.js'
 import { connectClient, destroy } from './driver.js'
 
 /** A server has not answered by the deadline. */
@@ -19,12 +19,12 @@ export class LateError extends Error {
   }
 }
 
+/** For a wait whose time-out counts against the server. */
+export const SERVER_LIMIT: LimitOptions = { skipsStandstill: true, lateError: () => new LateError() }
+
 /** Settles like `work`, or rejects with {@link LateError} at the deadline. Does not end `work`. */
 export function byDeadline<T>(work: Promise<T>, deadline: number, clock: Clock): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const timer = setDeadline(clock, () => reject(new LateError()), Math.max(1, deadline - clock.now()))
-    work.finally(() => timer.cancel()).then(resolve, reject)
-  })
+  return within(clock, Math.max(1, deadline - clock.now()), () => work, SERVER_LIMIT)
 }
 
 interface Attempt {
