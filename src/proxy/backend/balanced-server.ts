@@ -6,14 +6,14 @@ import type { Fence } from '../../core/routing/fence.js'
 import type { Clock } from '../../core/support/clock.js'
 import { FAR_BEHIND_MS } from '../../core/support/hysteresis.js'
 import { processIdOf } from '../../engines/postgres/driver/driver.js'
+import type { OwnConnection } from '../../engines/postgres/driver/own-connection.js'
 import { learnEpochs } from '../../engines/postgres/server/decisions.js'
 import { type CheckRow, identityOf, observationOf, type ServerIdentity } from '../../engines/postgres/server/position-query.js'
 import { identifyServer, type Question, type Questions } from '../../engines/postgres/server/questions.js'
-import type { KeptConnection } from './kept-connection.js'
 
 /** One of the servers behind a balanced address, known by the proxy's own connection to it. So its position only grows. */
 export class BalancedServer {
-  readonly connection: KeptConnection
+  readonly connection: OwnConnection
   readonly identity: ServerIdentity
   seen: Observation
   readonly #questions: Questions
@@ -22,7 +22,7 @@ export class BalancedServer {
   /** A fence that it did not reach in time, and when. */
   #missed: { readonly fence: Fence; readonly at: number } | undefined
 
-  private constructor(connection: KeptConnection, row: CheckRow, questions: Questions, sentAt: number, clock: Clock) {
+  private constructor(connection: OwnConnection, row: CheckRow, questions: Questions, sentAt: number, clock: Clock) {
     this.connection = connection
     this.identity = identityOf(row)
     this.seen = observationOf(row, this.identity, sentAt, clock.now())
@@ -31,7 +31,7 @@ export class BalancedServer {
   }
 
   /** Finds out where a new connection leads. If it rejects, close the connection. */
-  static async on(connection: KeptConnection, clock: Clock, timeoutMs: number): Promise<BalancedServer> {
+  static async on(connection: OwnConnection, clock: Clock, timeoutMs: number): Promise<BalancedServer> {
     const sentAt = clock.now()
     const ask = async (question: Question) => (await connection.ask<CheckRow>(question, timeoutMs))[0]
     const { row, questions } = await identifyServer(undefined, ask)

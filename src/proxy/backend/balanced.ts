@@ -19,9 +19,9 @@ import { Reroute } from '../../core/routing/reroute.js'
 import type { Clock } from '../../core/support/clock.js'
 import { describeError } from '../../core/support/describe-error.js'
 import { LateError } from '../../engines/postgres/driver/dialer.js'
+import type { OwnConnection } from '../../engines/postgres/driver/own-connection.js'
 import { startOf } from '../../engines/postgres/server/position-query.js'
 import { BalancedServer } from './balanced-server.js'
-import type { KeptConnection } from './kept-connection.js'
 
 const DIALS = 8
 const SEARCH_AGAIN_MS = 2_000
@@ -41,7 +41,7 @@ export interface BalancedParts {
   readonly waitMs: number
   readonly pollTimeoutMs: number
   readonly connectTimeoutMs: number
-  dial(): KeptConnection
+  dial(): OwnConnection
 }
 
 export class Balanced {
@@ -156,7 +156,7 @@ export class Balanced {
   /** Further connections to known servers stay open meanwhile. A balancer may choose the server with the fewest. */
   async #dialUntil(wanted: number, signal: AbortSignal): Promise<void> {
     const { clock, connectTimeoutMs, dial } = this.#parts
-    const spare = new Set<KeptConnection>()
+    const spare = new Set<OwnConnection>()
     this.#failure = 'the balancer has not led there'
     for (let dials = 0; dials < DIALS && !this.#servers.has(wanted) && !signal.aborted; dials++) {
       try {

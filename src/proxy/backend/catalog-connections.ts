@@ -7,12 +7,11 @@
 import { lastRows } from '../../engines/postgres/connections/kept-plan.js'
 import { inDatabase } from '../../engines/postgres/driver/client-config.js'
 import type { Driver } from '../../engines/postgres/driver/driver.js'
-import type { OwnQueryOptions } from '../../engines/postgres/driver/own-connection.js'
+import { OwnConnection, type OwnQueryOptions } from '../../engines/postgres/driver/own-connection.js'
 import { SharedConnection } from '../../engines/postgres/driver/shared-connection.js'
 import type { AskCatalog } from '../../engines/postgres/statement/index.js'
 import type { ProxyDatabase } from './connector.js'
 import type { ProxyNode } from './engine.js'
-import { KeptConnection } from './kept-connection.js'
 
 const TIMEOUT_MS = 5_000
 /** A database without statements for this long yields its connection to one that has some. */
@@ -22,7 +21,7 @@ const FULL_MS = 10_000
 
 interface Kept {
   readonly target: ProxyNode
-  readonly connection: KeptConnection
+  readonly connection: OwnConnection
   usedAt: number
 }
 
@@ -87,7 +86,7 @@ export class CatalogConnections {
     const { clock } = this.#database
     if (clock.now() < this.#fullUntil) throw new Error('the server is full')
     if (this.#kept.size >= this.#limit()) this.#evictFor(usedAt)
-    const connection = new KeptConnection(this.#driver, inDatabase(name, target.spec.clientConfig, this.#driver), clock)
+    const connection = new OwnConnection(this.#driver, inDatabase(name, target.spec.clientConfig, this.#driver), clock)
     const kept = { target, connection, usedAt }
     this.#kept.set(name, kept)
     return kept

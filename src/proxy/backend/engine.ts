@@ -12,8 +12,8 @@ import type { PostgresNode } from '../../engines/postgres/connections/postgres-n
 import { inDatabase } from '../../engines/postgres/driver/client-config.js'
 import type { Driver } from '../../engines/postgres/driver/driver.js'
 import { codeOf } from '../../engines/postgres/driver/driver-errors.js'
+import { OwnConnection } from '../../engines/postgres/driver/own-connection.js'
 import { Balanced, type BalancedParts } from './balanced.js'
-import { KeptConnection } from './kept-connection.js'
 
 const NO_SUCH_DATABASE = '3D000'
 
@@ -89,9 +89,9 @@ export class ProxyNode implements EngineNode<SocketLease> {
   }
 
   /** Opens a further connection like the monitor's. */
-  dial(): KeptConnection {
+  dial(): OwnConnection {
     const { monitorConfig, clientConfig } = this.own.spec
-    return new KeptConnection(this.#parts.driver, monitorConfig ?? clientConfig, this.#parts.clock)
+    return new OwnConnection(this.#parts.driver, monitorConfig ?? clientConfig, this.#parts.clock)
   }
 
   /** Replaces the proxy's own connections, for another password or another database. The clients' sockets stay. */

@@ -12,8 +12,8 @@ import type { ConnectLimit } from '../../core/cluster/connect-deadlines.js'
 import { LateError } from '../../engines/postgres/driver/dialer.js'
 import { OWN_TYPES } from '../../engines/postgres/driver/driver.js'
 import { codeOf } from '../../engines/postgres/driver/driver-errors.js'
+import type { OwnConnection } from '../../engines/postgres/driver/own-connection.js'
 import type { ProxyDatabase } from './connector.js'
-import type { KeptConnection } from './kept-connection.js'
 
 const RETRY_MS = 100
 const LOGIN_REFUSED = new Set(['28000', '28P01', '53300'])
@@ -22,7 +22,7 @@ export class Secrets {
   readonly #database: ProxyDatabase
   readonly #timeoutMs: number
   readonly #isStrict: boolean
-  #kept: { readonly to: unknown; readonly connection: KeptConnection } | undefined
+  #kept: { readonly to: unknown; readonly connection: OwnConnection } | undefined
   #isClosed = false
 
   constructor(database: ProxyDatabase, { timeoutMs, isStrict }: ConnectLimit) {
@@ -71,7 +71,7 @@ export class Secrets {
     return this.#database.nodes.find(({ node }) => node === this.#database.cluster.primary && (node.usable || !node.reachable))
   }
 
-  #connection(): KeptConnection {
+  #connection(): OwnConnection {
     const primary = this.#primary
     if (primary === undefined || this.#isClosed) throw new Error('no server is known to be the primary')
     if (this.#kept?.to !== primary.own) void this.#kept?.connection.close()

@@ -1,13 +1,103 @@
-/** Connections to a server for single queries that Tidemark itself needs, not the application. */
+/**
+ * A connection outside every pool, for queries that Tidemark itself needs. It is used in three ways:
+ *
+ * - for one piece of work: {@link onOwnConnection}
+ * - for a burst of work: `SharedConnection`, which opens the next one when needed
+ * - for queries that must all reach the same server: {@link OwnConnection.ask}
+ */
 import type pg from 'pg'
-import type { Clock } from '../../../core/support/clock.js'
+import type { Clock, Timer } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
-import { connectClient, type Driver, destroy } from './driver.js'
+import { type LimitOptions, settleWithin, within } from '../../../core/support/settle-within.js'
+import { SERVER_LIMIT } from './dialer.js'
+import { connectClient, type Driver, destroy, OWN_TYPES } from './driver.js'
+import { codeOf } from './driver-errors.js'
+
+const IDLE_MS = 3_000
+/** How long the server may take for its side of an orderly end. */
+const CLOSE_MS = 1_000
+const NO_PRIVILEGE = '42501'
 
 export interface OwnQueryOptions {
   readonly signal?: AbortSignal
   /** Whether the query keeps the process alive. Default true. */
   readonly keepAlive?: boolean
+}
+
+/** Connects at once, and never again. Closes when its socket fails. */
+export class OwnConnection {
+  readonly client: pg.Client
+  readonly #clock: Clock
+  readonly #limit: LimitOptions
+  readonly #connected: Promise<void>
+  #last: Promise<unknown> | undefined
+  #idle: Timer | undefined
+  #closed: Promise<void> | undefined
+
+  /** `limit` applies to each wait, and its `keepAlive` to the socket, too. By default a time-out is a `LateError`. */
+  constructor(driver: Driver, config: pg.ClientConfig, clock: Clock, limit = SERVER_LIMIT) {
+    this.#clock = clock
+    this.#limit = limit
+    this.client = new driver.Client(config)
+    this.client.on('error', () => void this.close())
+    this.#connected = inBackground(async () => {
+      await connectClient(this.client)
+      if (limit.keepAlive === false) (this.client as pg.Client & { unref(): void }).unref()
+    })
+    this.#connected.catch(() => {})
+  }
+
+  get isClosed(): boolean {
+    return this.#closed !== undefined
+  }
+
+  /** Rejects with the error of `work`, after `timeoutMs`, or with the signal's reason. The connection is closed then. */
+  async run<T>(work: (client: pg.Client) => Promise<T>, timeoutMs: number, signal?: AbortSignal): Promise<T> {
+    this.#idle?.cancel()
+    const answer = () => inBackground(() => this.#connected.then(() => work(this.client)))
+    try {
+      return await within(this.#clock, timeoutMs, answer, { ...this.#limit, signal })
+    } catch (error) {
+      this.#destroy()
+      throw error
+    }
+  }
+
+  /**
+   * Runs `query` after the earlier ones, and resolves to the rows of its last statement. Rejects after `timeoutMs`.
+   * The connection closes after any error but a missing privilege, and after a few seconds without a query.
+   */
+  async ask<R>(query: pg.QueryConfig | pg.QueryArrayConfig, timeoutMs: number): Promise<R[]> {
+    const answer = Promise.all([this.#connected, this.#last]).then(() => this.client.query({ types: OWN_TYPES, ...query }))
+    const last = answer.catch(() => {})
+    this.#last = last
+    this.#idle?.cancel()
+    try {
+      return [await within(this.#clock, Math.max(1, timeoutMs), () => answer, this.#limit)].flat().at(-1)!.rows
+    } catch (error) {
+      if (codeOf(error) !== NO_PRIVILEGE) void this.close()
+      throw error
+    } finally {
+      if (this.#last === last) this.closeIfIdleFor(IDLE_MS)
+    }
+  }
+
+  closeIfIdleFor(idleMs: number): void {
+    this.#idle = this.#clock.setTimer(() => void this.close(), idleMs)
+  }
+
+  /** An orderly end, so that the server logs no error. Waits at most `timeoutMs` for the server's side. Never rejects. */
+  close(timeoutMs = CLOSE_MS, signal?: AbortSignal): Promise<void> {
+    this.#idle?.cancel()
+    const end = () => this.client.end()
+    this.#closed ??= settleWithin(this.#clock, timeoutMs, end, { ...this.#limit, signal }).then(() => this.#destroy())
+    return this.#closed
+  }
+
+  #destroy(): void {
+    this.#closed ??= Promise.resolve()
+    destroy(this.client)
+  }
 }
 
 /**
@@ -26,29 +116,10 @@ export async function onOwnConnection<T>(
   { signal, keepAlive = true }: OwnQueryOptions = {},
 ): Promise<T> {
   signal?.throwIfAborted()
-  const client = new driver.Client(config)
-  client.on('error', () => {})
-  let giveUp = (_reason: unknown) => {}
-  const givenUp = new Promise<never>((_, reject) => {
-    giveUp = reject
-  })
-  const timer = clock.setTimer(() => giveUp(new Error(`no answer within ${timeoutMs} ms`)), timeoutMs, { keepAlive })
-  const abort = () => giveUp(signal?.reason)
-  signal?.addEventListener('abort', abort)
-  const answer = async () => {
-    await connectClient(client)
-    if (!keepAlive) (client as pg.Client & { unref(): void }).unref()
-    return work(client)
-  }
-  try {
-    const result = await Promise.race([inBackground(answer), givenUp])
-    // An orderly end, so that the server logs no error. The server may fall silent even now, so the deadline still
-    // counts.
-    await Promise.race([client.end(), givenUp]).catch(() => {})
-    return result
-  } finally {
-    timer.cancel()
-    signal?.removeEventListener('abort', abort)
-    destroy(client)
-  }
+  const deadline = clock.now() + timeoutMs
+  const connection = new OwnConnection(driver, config, clock, { keepAlive })
+  const result = await connection.run(work, timeoutMs, signal)
+  // The server may fall silent even now, so the deadline still counts.
+  await connection.close(signal?.aborted ? 0 : Math.max(0, deadline - clock.now()), signal)
+  return result
 }
