@@ -1,5 +1,6 @@
 /** The database, the search path and the settings of a connection. `core/node/node-view.ts` says why they are compared. */
 import type { NodeView } from '../../../core/node/node-view.js'
+import { parseSearchPath } from '../statement/index.js'
 import { differencesOf, type SettingsSample } from './settings-sample.js'
 
 /** The settings to warn of where no `SettingsSample` is taken. */
@@ -34,8 +35,6 @@ export interface ViewRow {
   /** Whether the search path leads to a schema with the user's name. */
   readonly has_own_schema: boolean
 }
-
-const SCHEMA = /"((?:[^"]|"")*)"|[^\s,"]+/g
 
 export class ConnectionView implements NodeView {
   readonly database: string
@@ -87,7 +86,7 @@ function valuesOf({ user_name, settings = '' }: ViewRow): string[] {
 
 /** The search path in one spelling. Replicas often have a user of their own, so `$user` counts only if it names a schema. */
 function pathOf({ path_setting, user_name, has_own_schema }: ViewRow): string {
-  const schemas = [...path_setting.matchAll(SCHEMA)].map(([text, quoted]) => quoted?.replaceAll('""', '"') ?? text.toLowerCase())
+  const schemas = parseSearchPath(path_setting)
   const ownSchema = has_own_schema ? [user_name] : []
   return [...new Set(schemas.flatMap(schema => (schema === '$user' ? ownSchema : [schema])))].join(', ')
 }

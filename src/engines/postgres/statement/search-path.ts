@@ -24,6 +24,11 @@ export const READING_SETTINGS: ReadonlySet<string> = new Set([
 const CATALOG = 'pg_catalog'
 const SCHEMA = /"((?:[^"]|"")*)"|[^\s,"]+/g
 
+/** The names in a search path, as the catalog spells them. `$user` is not replaced. */
+export function parseSearchPath(path: string): string[] {
+  return [...path.matchAll(SCHEMA)].map(([text, quoted]) => quoted?.replaceAll('""', '"') ?? text.toLowerCase())
+}
+
 /** The schemas of a search path. PostgreSQL skips those that do not exist, or that the user may not use. */
 export class Schemas {
   readonly #all: ReadonlySet<string>
@@ -31,9 +36,7 @@ export class Schemas {
   readonly #first: ReadonlySet<string>
 
   constructor(path: string) {
-    const [user = '', ...schemas] = [...path.matchAll(SCHEMA)].map(([text, quoted]) =>
-      quoted === undefined ? text.toLowerCase() : quoted.replaceAll('""', '"'),
-    )
+    const [user = '', ...schemas] = parseSearchPath(path)
     const searched = schemas.map(schema => (schema === '$user' ? user : schema))
     this.#all = new Set([CATALOG, ...searched])
     this.#first = new Set(searched.slice(0, Math.max(0, searched.indexOf(CATALOG))))
