@@ -8,7 +8,6 @@ export type { Authority, AuthorityStatus, ChosenServer } from './core/cluster/au
 export type { Cluster } from './core/cluster/cluster.js'
 export { Database } from './core/database/database.js'
 export { DATABASE_DEFAULTS, DATABASE_OPTIONS, type DatabaseConfig } from './core/database/database-config.js'
-export { checkBounds } from './core/database/deprecated-config.js'
 export type { BeginOptions, Executor } from './core/database/executor.js'
 export type { NodeStatus } from './core/database/node-status.js'
 export type { RerouteReason } from './core/events/events.js'
@@ -61,6 +60,7 @@ export type {
 } from './core/transaction/transaction-steps.js'
 export type { Sent } from './core/write/sent.js'
 export type { SendWrite, WriteOptions, WritePlan } from './core/write/writes.js'
+export { checkBounds } from './deprecated.js'
 
 /**
  * Says for whom a statement runs: a session, no session on any replica (`eventual`), or no session on the `primary`. The

@@ -19,7 +19,6 @@ export { DEFAULT_LADDER, type FastestOptions, fastest } from './core/routing/fas
 export type { Fence } from './core/routing/fence.js'
 export type { Ladder, Refusal, Rung, Situation, Step, Wait } from './core/routing/ladder.js'
 export { NotServedError } from './core/routing/not-served-error.js'
-export { type PinnedOptions, pinned } from './core/routing/pinned.js'
 export { PRESETS, type Preset, type PresetName } from './core/routing/presets.js'
 export { primary } from './core/routing/primary.js'
 export { type Quorum, type QuorumOptions, quorum } from './core/routing/quorum.js'
@@ -42,3 +41,4 @@ export { ConfigurationError, MissingPeerError, TidemarkError } from './core/supp
 export { type ConsistencyToken, TokenCodec, type TokenCodecOptions } from './core/token/codec.js'
 export type { Guarantee, History } from './core/token/history.js'
 export { readLayout, TokenRejectedError, type TokenRejection } from './core/token/layout.js'
+export { type PinnedOptions, pinned } from './deprecated.js'

@@ -11,6 +11,7 @@ export * from '../engines/simulated/index.js'
 export type { Cluster } from './cluster.js'
 export type { AddReplicaOptions, PromoteOptions, TimeoutOption, UrlOptions } from './cluster-options.js'
 export type { ServerUser } from './copy-tree.js'
+export type { ServerCluster } from './deprecated.js'
 export type { ContractCase } from './engine-contract/contract-case.js'
 export { ENGINE_CONTRACT, missingFor, runCase } from './engine-contract/engine-contract.js'
 export type {
@@ -51,5 +52,4 @@ export { MYSQL_CLUSTER_DEFAULTS, type StartMysqlClusterOptions, startMysqlCluste
 export { startCluster } from './postgres/start-cluster.js'
 export type { RegionAddresses, Regions } from './regions/regions.js'
 export { type StartRegionsOptions, startRegions } from './regions/start-regions.js'
-export type { ServerCluster } from './server-cluster.js'
 export { CLUSTER_DEFAULTS, type StartClusterOptions } from './start-in-workspace.js'
