@@ -4,7 +4,7 @@
  * clients of its proxy, too.
  */
 import pg from 'pg'
-import { startProxy } from '../../src/proxy/index.js'
+import { openProxy } from '../../src/proxy/open-proxy.js'
 import { postgres } from '../../src/verify/engines/postgres.js'
 import { onOneConnection, readThrough } from '../../src/verify/paths/proxy-paths.js'
 import { type ApplicationConfig, COMMIT_WAIT_MS, TIME_OUTS } from './application.js'
@@ -22,7 +22,7 @@ export async function startProxyApplication(
   { nodes, authority, port, flaw }: ApplicationConfig,
   ports: NonNullable<ApplicationConfig['proxyPorts']>,
 ): Promise<() => Promise<void>> {
-  const proxy = await startProxy({
+  const proxy = await openProxy({
     ...TIME_OUTS,
     nodes: nodes.map(({ url }) => url),
     ...(authority && { authority }),

@@ -1,9 +1,9 @@
 import { connect, type Socket } from 'node:net'
 import fc from 'fast-check'
 import { MissingPeerError } from '../../src/core/support/errors.js'
-import { startProxy } from '../../src/proxy/index.js'
 import { openServer } from '../../src/proxy/login/open-server.js'
 import { keysOf } from '../../src/proxy/login/scram.js'
+import { openProxy } from '../../src/proxy/open-proxy.js'
 import * as wire from '../../src/proxy/wire/index.js'
 import { startCluster } from '../../src/testing/index.js'
 import { type Finding, Tally, type Target } from './target.js'
@@ -35,7 +35,7 @@ export async function openProxyTarget(): Promise<Target<ProxyCase> | undefined> 
   if (cluster === undefined) return undefined
   await cluster.query('primary', SCHEMA)
   await cluster.caughtUp()
-  const proxy = await startProxy({ nodes: cluster.urls, port: 0, users: new Map([['app', 'secret']]), logger: { warn() {} } })
+  const proxy = await openProxy({ nodes: cluster.urls, port: 0, users: new Map([['app', 'secret']]), logger: { warn() {} } })
   const bystander = await logIn(proxy.url)
   const seen = new Tally()
 

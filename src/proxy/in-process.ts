@@ -8,8 +8,8 @@ import { FLAG, oneOf, TEXT, text } from '../core/support/kinds.js'
 import { checkOptions, type Kinds } from '../core/support/options.js'
 import { splitUrls } from '../engines/postgres/split-urls.js'
 import { unquoted } from '../engines/sql/config.js'
-import { startProxy as start } from './index.js'
 import { destinationOf, withLibpqModes } from './login/destination.js'
+import { openProxy } from './open-proxy.js'
 
 /** Options of {@link startProxy}. */
 export interface ProxyConfig extends Pick<DatabaseConfig, 'name' | 'commitWaitMs' | 'useReplicas' | 'logger'> {
@@ -81,7 +81,7 @@ export async function startProxy(config: ProxyConfig): Promise<LocalProxy> {
   const { user, password = randomBytes(24).toString('base64url') } = destinationOf(first)
   const servers = { primary: primaries.join(' '), nodes: [...primaries, ...urlsIn(replicas)], balanced: urlsIn(balanced) }
   const users = new Map([[user, password]])
-  const proxy = await inBackground(() => start({ ...shared, ...servers, users, port: 0, isInProcess: true }))
+  const proxy = await inBackground(() => openProxy({ ...shared, ...servers, users, port: 0, isInProcess: true }))
   const options = (/\?(.*)/s.exec(first)?.[1] ?? '').split('&').filter(each => each !== '' && !OF_THE_WAY.test(each))
   // Without `sslmode`, the driver would follow PGSSLMODE, which is meant for the servers.
   const search = [...options, 'sslmode=disable'].join('&')

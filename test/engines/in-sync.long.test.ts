@@ -8,7 +8,7 @@ import { tidemark as mysql } from '../../src/engines/mysql/index.js'
 import { shownEntries, showText, takeSlot } from '../../src/engines/mysql/server/entries.js'
 import { tidemark as postgres } from '../../src/engines/postgres/index.js'
 import { entriesIn, SHOW_ENTRY, SHOWN_ENTRIES } from '../../src/engines/postgres/server/entries.js'
-import { startProxy } from '../../src/proxy/index.js'
+import { openProxy } from '../../src/proxy/open-proxy.js'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
 import { until } from '../support/database.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
@@ -114,7 +114,7 @@ describe('PostgreSQL', () => {
 
   describe('the proxy', () =>
     testInSync(cluster, async config => {
-      const proxy = await startProxy({ ...config, port: 0 })
+      const proxy = await openProxy({ ...config, port: 0 })
       const client = new pg.Client(proxy.url)
       onTestFinished(() => client.end().then(() => proxy.close()))
       await client.connect()

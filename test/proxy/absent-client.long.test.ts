@@ -1,6 +1,6 @@
 /** While replicas serve a client, the primary neither prepares its reads nor takes it for idle. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { type RunningProxy, startProxy } from '../../src/proxy/index.js'
+import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.js'
 import { close, FLUSH, parse, query, SYNC } from '../../src/proxy/wire/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { portOf, withPort } from '../support/database.js'
@@ -24,7 +24,7 @@ beforeAll(async () => {
   relay.onRequest = chunk => void sent.push(chunk)
   const nodes = [withPort(cluster.url('primary'), relay.port), cluster.url('replica-1')]
   const patient = { waitMs: 3_600_000, pollTimeoutMs: 60_000, connectTimeoutMs: 60_000, waitForCatalog: true }
-  proxy = await startProxy({ nodes, port: 0, logger: { warn() {} }, ...patient })
+  proxy = await openProxy({ nodes, port: 0, logger: { warn() {} }, ...patient })
 })
 afterAll(async () => {
   await proxy?.close()
@@ -175,7 +175,7 @@ describe('a statement that only a replica has', () => {
 
 test('a replica that lacks a migration describes nothing', async () => {
   await cluster.query('primary', 'create table growing (old int)')
-  const hasty = await startProxy({
+  const hasty = await openProxy({
     nodes: cluster.urls,
     port: 0,
     waitMs: 0,

@@ -1,6 +1,6 @@
 /** The proxy follows an address that leads to the primary, though two servers take writes. The tests build on each other. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { type RunningProxy, startProxy } from '../../src/proxy/index.js'
+import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { portOf, withPort } from '../support/database.js'
 import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.js'
@@ -22,7 +22,7 @@ beforeAll(async () => {
   address = await tcpProxy(portOf(cluster.url('primary')))
   const authority = withPort(cluster.url('primary'), address.port)
   const patient = { waitMs: 1_000, pollTimeoutMs: 60_000, waitForCatalog: true }
-  proxy = await startProxy({ nodes: NODES.map(node => cluster.url(node)), authority, port: 0, logger: { warn() {} }, ...patient })
+  proxy = await openProxy({ nodes: NODES.map(node => cluster.url(node)), authority, port: 0, logger: { warn() {} }, ...patient })
 })
 
 afterAll(async () => {

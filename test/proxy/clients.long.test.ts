@@ -4,7 +4,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type RunningProxy, startProxy } from '../../src/proxy/index.js'
+import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { keepFlushing } from './flushing.js'
 
@@ -30,9 +30,9 @@ beforeAll(async () => {
   stopFlushing = await keepFlushing(cluster.url('primary'))
   const limits = { pollTimeoutMs: 60_000, connectTimeoutMs: 60_000, loginTimeoutMs: 60_000 }
   const options = { nodes: cluster.urls, port: 0, users: USERS, logger: { warn() {} }, ...limits }
-  writer = await startProxy(options)
-  reader = await startProxy(options)
-  patient = await startProxy({ ...options, waitMs: 3_600_000, waitForCatalog: true })
+  writer = await openProxy(options)
+  reader = await openProxy(options)
+  patient = await openProxy({ ...options, waitMs: 3_600_000, waitForCatalog: true })
 })
 
 afterAll(async () => {

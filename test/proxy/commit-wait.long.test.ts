@@ -2,7 +2,7 @@
 import { subscribe } from 'node:diagnostics_channel'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { tidemark } from '../../src/engines/postgres/index.js'
-import { type ProxyOptions, type RunningProxy, startProxy } from '../../src/proxy/index.js'
+import { openProxy, type ProxyOptions, type RunningProxy } from '../../src/proxy/open-proxy.js'
 import * as wire from '../../src/proxy/wire/index.js'
 import { FLUSH, FRONT, query, SYNC } from '../../src/proxy/wire/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
@@ -26,7 +26,7 @@ let holds = 0
 subscribe('tidemark:acknowledged', () => holds++)
 
 const start = (options: Partial<ProxyOptions>) =>
-  startProxy({ nodes: cluster.urls, port: 0, pollTimeoutMs: 30_000, waitForCatalog: true, logger: { warn() {} }, ...options })
+  openProxy({ nodes: cluster.urls, port: 0, pollTimeoutMs: 30_000, waitForCatalog: true, logger: { warn() {} }, ...options })
 
 beforeAll(async () => {
   cluster = await startCluster({ replicas: 1, settings: { autovacuum: 'off' } })

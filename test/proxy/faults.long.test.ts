@@ -1,9 +1,9 @@
 /** What clients of the proxy notice when servers fail. The tests share one cluster, and the last ones replace its primary. */
 import { connect } from 'node:net'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import type { ProxyOptions } from '../../src/proxy/index.js'
-import { startProxy } from '../../src/proxy/index.js'
 import { Conversation } from '../../src/proxy/login/conversation.js'
+import type { ProxyOptions } from '../../src/proxy/open-proxy.js'
+import { openProxy } from '../../src/proxy/open-proxy.js'
 import { cancelRequest, parse, query, readError, SYNC, startupMessage } from '../../src/proxy/wire/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { portOf, withPort } from '../support/database.js'
@@ -33,7 +33,7 @@ afterAll(() => cluster?.close())
 async function proxyOf(nodes: readonly string[], options: Partial<ProxyOptions> = {}) {
   const limits = { pollTimeoutMs: 30_000, connectTimeoutMs: 60_000 }
   const urls = nodes.map(node => cluster.url(node))
-  const proxy = await startProxy({ nodes: urls, port: 0, waitForCatalog: true, logger: { warn() {} }, ...limits, ...options })
+  const proxy = await openProxy({ nodes: urls, port: 0, waitForCatalog: true, logger: { warn() {} }, ...limits, ...options })
   onTestFinished(() => proxy.close())
   return proxy
 }

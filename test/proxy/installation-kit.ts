@@ -1,7 +1,7 @@
 /** Proxies and clients that end with their test. */
 import pg from 'pg'
 import { expect, onTestFinished } from 'vitest'
-import { type ProxyOptions, startProxy } from '../../src/proxy/index.js'
+import { openProxy, type ProxyOptions } from '../../src/proxy/open-proxy.js'
 
 const PATIENT = { pollTimeoutMs: 20_000, connectTimeoutMs: 20_000, loginTimeoutMs: 60_000 }
 
@@ -10,7 +10,7 @@ export const changed = (url: string, parts: Partial<Record<'username' | 'passwor
 
 export async function proxyOf(options: ProxyOptions) {
   const log: string[] = []
-  const proxy = await startProxy({ port: 0, logger: { warn: line => log.push(line) }, ...PATIENT, ...options })
+  const proxy = await openProxy({ port: 0, logger: { warn: line => log.push(line) }, ...PATIENT, ...options })
   onTestFinished(() => proxy.close())
   return Object.assign(proxy, { log })
 }

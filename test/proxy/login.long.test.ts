@@ -7,11 +7,11 @@ import { connect, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import { type ProxyOptions, type RunningProxy, startProxy } from '../../src/proxy/index.js'
 import { Conversation } from '../../src/proxy/login/conversation.js'
 import { withLibpqModes } from '../../src/proxy/login/destination.js'
 import { openServer } from '../../src/proxy/login/open-server.js'
 import * as scram from '../../src/proxy/login/scram.js'
+import { openProxy, type ProxyOptions, type RunningProxy } from '../../src/proxy/open-proxy.js'
 import * as wire from '../../src/proxy/wire/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { createWorkspace } from '../../src/testing/workspace.js'
@@ -33,7 +33,7 @@ const cleanups: (() => unknown)[] = []
 
 const onServer = (sql: string) => cluster.query<{ value: string }>('primary', sql)
 const start = (options: Partial<ProxyOptions> = {}) =>
-  startProxy({ nodes: cluster.urls, port: 0, users, logger: { warn() {} }, ...PATIENT, ...options })
+  openProxy({ nodes: cluster.urls, port: 0, users, logger: { warn() {} }, ...PATIENT, ...options })
 
 async function another(options: Partial<ProxyOptions>): Promise<RunningProxy> {
   const proxy = await start(options)

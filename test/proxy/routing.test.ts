@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { tableLogGrantsFor } from '../../src/engines/postgres/server/table-log-grants.js'
-import { type RunningProxy, startProxy } from '../../src/proxy/index.js'
+import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.js'
 import * as wire from '../../src/proxy/wire/index.js'
 import { FLUSH, FRONT, parse, query, SYNC } from '../../src/proxy/wire/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
@@ -39,8 +39,8 @@ beforeAll(async () => {
   await cluster.query('primary', SCHEMA)
   await cluster.caughtUp()
   const options = { ...PATIENT, nodes: cluster.urls }
-  proxy = await startProxy({ ...options, waitMs: 3_600_000, users: new Map([['app', 'app']]) })
-  hasty = await startProxy({ ...options, waitMs: 0, deferBegin: false })
+  proxy = await openProxy({ ...options, waitMs: 3_600_000, users: new Map([['app', 'app']]) })
+  hasty = await openProxy({ ...options, waitMs: 0, deferBegin: false })
   stopFlushing = await keepFlushing(cluster.url('primary'))
 })
 afterAll(async () => {
@@ -322,7 +322,7 @@ describe('the guarantee', () => {
   test('by table, a read waits only for the tables that it reads', async () => {
     await cluster.query('primary', tableLogGrantsFor(['postgres']))
     await cluster.caughtUp()
-    const byTable = await startProxy({ ...PATIENT, nodes: cluster.urls, waitMs: 0, latestByTable: true })
+    const byTable = await openProxy({ ...PATIENT, nodes: cluster.urls, waitMs: 0, latestByTable: true })
     onTestFinished(() => byTable.close())
     const client = await RawClient.open(byTable.url)
     const count = 'select count(*) from busy'

@@ -1,6 +1,6 @@
 /** Rules of the proxy's router, one in each test. `npm run mutants` shows that a test fails without its rule. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { type ProxyOptions, type RunningProxy, startProxy } from '../../src/proxy/index.js'
+import { openProxy, type ProxyOptions, type RunningProxy } from '../../src/proxy/open-proxy.js'
 import { bind, execute, FLUSH, parse, query, SYNC } from '../../src/proxy/wire/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.js'
@@ -24,7 +24,7 @@ let stopFlushing: () => Promise<void>
 
 function start(options: Partial<ProxyOptions> = {}): Promise<RunningProxy> {
   const patient = { waitMs: 3_600_000, pollTimeoutMs: 30_000, connectTimeoutMs: 30_000, waitForCatalog: true }
-  return startProxy({ nodes: cluster.urls, port: 0, logger: { warn() {} }, ...patient, ...options })
+  return openProxy({ nodes: cluster.urls, port: 0, logger: { warn() {} }, ...patient, ...options })
 }
 
 beforeAll(async () => {

@@ -1,7 +1,7 @@
 /** A client of the proxy gets what a direct connection of the same age gets, whatever happens on the servers meanwhile. */
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { type ProxyOptions, type RunningProxy, startProxy } from '../../src/proxy/index.js'
+import { openProxy, type ProxyOptions, type RunningProxy } from '../../src/proxy/open-proxy.js'
 import { query } from '../../src/proxy/wire/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { portOf, withPort } from '../support/database.js'
@@ -40,7 +40,7 @@ let stopFlushing: () => Promise<void>
 const log: string[] = []
 
 const start = (options: Partial<ProxyOptions> = {}) =>
-  startProxy({
+  openProxy({
     nodes: cluster.urls,
     port: 0,
     waitMs: 60_000,

@@ -1,6 +1,6 @@
 /** Gets a client's reads onto the proxy's short way. The cluster has one replica, and a table `one` with one row. */
 import { expect, test } from 'vitest'
-import type { RunningProxy } from '../../src/proxy/index.js'
+import type { RunningProxy } from '../../src/proxy/open-proxy.js'
 import { query } from '../../src/proxy/wire/index.js'
 import type { Cluster } from '../../src/testing/index.js'
 import type { RawClient } from './raw-client.js'

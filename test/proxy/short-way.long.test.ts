@@ -1,6 +1,6 @@
 /** Reads that leave for a replica without any wait. The proxy's count shows that each test's read has gone that way. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import type { ProxyOptions } from '../../src/proxy/index.js'
+import type { ProxyOptions } from '../../src/proxy/open-proxy.js'
 import { parse, query, SYNC } from '../../src/proxy/wire/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { keepFlushing } from './flushing.js'

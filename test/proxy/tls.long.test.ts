@@ -1,7 +1,7 @@
 /** TLS on both sides of the proxy. The servers let its users in only by TLS, and only with a client's certificate. */
 import { chmodSync, chownSync, statSync, writeFileSync } from 'node:fs'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { type ProxyOptions, startProxy } from '../../src/proxy/index.js'
+import { openProxy, type ProxyOptions } from '../../src/proxy/open-proxy.js'
 import { cancelRequest, query } from '../../src/proxy/wire/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { createWorkspace, type Workspace } from '../../src/testing/workspace.js'
@@ -74,7 +74,7 @@ describe.skipIf(tlsMissing)('with servers that demand TLS', () => {
   /** A read waits for the replica. */
   async function proxyOf(nodes: readonly string[], options: Partial<ProxyOptions> = {}) {
     const patient = { waitMs: 3_600_000, pollTimeoutMs: 60_000, connectTimeoutMs: 60_000, loginTimeoutMs: 60_000 }
-    const proxy = await startProxy({
+    const proxy = await openProxy({
       nodes,
       port: 0,
       tls: own,

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { tidemark } from '../../src/engines/postgres/index.js'
 import { tokenExchange } from '../../src/http/index.js'
-import { type RunningProxy, startProxy } from '../../src/proxy/index.js'
+import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { pgBouncerMissing, pgBouncerTracksParameters, type Settings, startPgBouncer } from '../support/pgbouncer.js'
 import { keepFlushing } from './flushing.js'
@@ -40,7 +40,7 @@ beforeAll(async () => {
   stopFlushing = await keepFlushing(cluster.url('primary'))
   const limits = { pollTimeoutMs: 60_000, connectTimeoutMs: 60_000, loginTimeoutMs: 60_000 }
   const options = { nodes: cluster.urls, port: 0, secret: SECRET, waitForCatalog: true, logger: { warn() {} }, ...limits }
-  proxies = await Promise.all([startProxy(options), startProxy(options)])
+  proxies = await Promise.all([openProxy(options), openProxy(options)])
 })
 
 afterAll(async () => {

@@ -1,6 +1,6 @@
 /** Plays a scenario: each client does the same through the proxy and on a direct connection, and the answers are compared. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { startProxy } from '../../../src/proxy/index.js'
+import { openProxy } from '../../../src/proxy/open-proxy.js'
 import * as wire from '../../../src/proxy/wire/index.js'
 import type { Tally } from '../target.js'
 import { CLOSED, Connection, isError, PATIENCE_MS } from './connection.js'
@@ -50,7 +50,7 @@ const isSame = (one: readonly string[], other: readonly string[]) => one.join('\
 export async function play(stage: Stage, scenario: Scenario, seen: Tally): Promise<Difference | undefined> {
   await stage.reset()
   const waits = scenario.options.guarantee === 'commit-wait'
-  const proxy = await startProxy({
+  const proxy = await openProxy({
     nodes: stage.urls,
     port: 0,
     users: new Map([['app', 'app']]),

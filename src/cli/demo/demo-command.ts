@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { PROXY_DEFAULTS } from '../../proxy/index.js'
+import { PROXY_DEFAULTS } from '../../proxy/open-proxy.js'
 import { type Command, EXIT, type Parsed, parse, refusePositionals, wholeNumber } from '../command.js'
 import { engineOption } from '../engine-option.js'
 import { UsageError } from '../errors.js'

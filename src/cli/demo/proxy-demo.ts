@@ -1,6 +1,6 @@
 /** `tidemark demo --proxy`: a primary with lagging replicas behind a proxy, to try with `psql` or any other client. */
 import { once } from 'node:events'
-import { startProxy } from '../../proxy/index.js'
+import { openProxy } from '../../proxy/open-proxy.js'
 import { startCluster } from '../../testing/index.js'
 import { count, duration } from '../format.js'
 import type { Terminal } from '../terminal.js'
@@ -24,7 +24,7 @@ export async function runProxyDemo(options: ProxyDemoOptions, terminal: Terminal
     await cluster.caughtUp()
     for (const node of cluster.replicas) await cluster.lag(node, lagMs)
     const nodes = cluster.nodes.map(node => cluster.url(node))
-    const proxy = await startProxy({ nodes, host, port, waitForCatalog: true, logger: { warn: onWarning } })
+    const proxy = await openProxy({ nodes, host, port, waitForCatalog: true, logger: { warn: onWarning } })
     try {
       terminal.print(
         `${count(replicas, 'replica')}, ${duration(lagMs)} behind the primary. Connect to the proxy:`,

@@ -3,7 +3,7 @@ import type { Logger } from '../../core/events/operator-log.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { LEAST_CATALOG_CONNECTIONS } from '../../proxy/backend/catalogs.js'
 import { BACKEND_DEFAULTS } from '../../proxy/backend.js'
-import { PROXY_DEFAULTS, type RunningProxy, startProxy } from '../../proxy/index.js'
+import { openProxy, PROXY_DEFAULTS, type RunningProxy } from '../../proxy/open-proxy.js'
 import { type Command, EXIT } from '../command.js'
 import { describeError, usageErrorOf } from '../errors.js'
 import { serveHttp } from './http-port.js'
@@ -58,7 +58,7 @@ export const proxyCommand: Command = {
     const settings = () => settingsOf(args, terminal.env, logger.warn)
     const { options, offBy, http, drainMs } = settings()
     terminal.signal.throwIfAborted()
-    const starting = startProxy({ ...options, logger })
+    const starting = openProxy({ ...options, logger })
     const reload = async (started: RunningProxy) => {
       const next = settings()
       const changes = await started.reload(next.options)

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { AUTH_QUERY } from '../../engines/postgres/server/auth-query-grants.js'
 import { parseUsersFile } from '../../proxy/frontend/users-file.js'
-import { PROXY_DEFAULTS, type ProxyOptions } from '../../proxy/index.js'
+import { PROXY_DEFAULTS, type ProxyOptions } from '../../proxy/open-proxy.js'
 import { oneOf, parse, wholeNumber } from '../command.js'
 import { UsageError, usageErrorOf } from '../errors.js'
 import { parseServersFile, urlsIn } from './servers-file.js'

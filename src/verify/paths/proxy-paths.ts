@@ -5,7 +5,7 @@
 import type pg from 'pg'
 import type { TokenlessGuarantee } from '../../core/token/history.js'
 import { loadDriver } from '../../engines/postgres/driver/driver.js'
-import { type RunningProxy, startProxy } from '../../proxy/index.js'
+import { openProxy, type RunningProxy } from '../../proxy/open-proxy.js'
 import type { Client, Path, Seen } from '../path.js'
 import { QUERY_TIMEOUT_MS } from '../raw-nodes.js'
 import { UNDISTURBED } from '../routers.js'
@@ -29,12 +29,12 @@ export class Proxies {
     this.#names = new Map(nodes.map(({ name, url }) => [engine.nodesOf([url])[0]!.name, name]))
   }
 
-  /** Starts both proxies on free ports of 127.0.0.1. Throws the errors of `startProxy`. */
+  /** Starts both proxies on free ports of 127.0.0.1. Throws the errors of `openProxy`. */
   async start(): Promise<void> {
     const { Pool } = await loadDriver()
     const nodes = this.#context.target.nodes.map(({ url }) => url)
     while (this.#proxies.length < 2) {
-      const proxy = await startProxy({ ...UNDISTURBED, nodes, port: 0, guarantee: this.#guarantee })
+      const proxy = await openProxy({ ...UNDISTURBED, nodes, port: 0, guarantee: this.#guarantee })
       this.#proxies.push(proxy)
       // `ssl`: PGSSLMODE is meant for the servers.
       const pool = new Pool({ connectionString: proxy.url, ssl: false, max: MAX_CONNECTIONS, query_timeout: QUERY_TIMEOUT_MS })

@@ -61,7 +61,7 @@ export interface RunningProxy {
 }
 
 /** Rejects with {@link ConfigurationError} for options that cannot work, and when no server answers. */
-export async function startProxy(options: ProxyOptions): Promise<RunningProxy> {
+export async function openProxy(options: ProxyOptions): Promise<RunningProxy> {
   const {
     host,
     port,
