@@ -1,4 +1,4 @@
-/** The replicas that one write waits for. A key counts only while a node leads to that very server: an address may move. */
+/** The replicas that one write waits for. They are matched by key (`entry.ts`), since an address may move to another server. */
 import type { Cluster } from '../cluster/cluster.js'
 import { hasPosition, type Target } from '../cluster/target.js'
 import type { Node } from '../node/node.js'
@@ -23,7 +23,7 @@ export class AwaitedReplicas implements Target {
     return this.#each(node => node === this.#cluster.primary)
   }
 
-  /** Whether answers of the nodes can prove that all of them have a commit. */
+  /** Whether polls can prove that every awaited replica has a commit. */
   get canBeSeen(): boolean {
     return this.#each(isSeen)
   }
@@ -41,7 +41,7 @@ export class AwaitedReplicas implements Target {
     return this.#each(node => hasPosition(node, cluster, lineage, offset))
   }
 
-  /** The names of the servers that have cost the write the bound. */
+  /** The names of the replicas that have made the write wait for the whole bound. */
   lacking(position: Position | undefined): string[] {
     const lacks = (node: Node) =>
       position?.entries.some(({ lineage, offset }) => !hasPosition(node, this.#cluster, lineage, offset))

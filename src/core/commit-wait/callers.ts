@@ -1,5 +1,6 @@
 /**
- * One caller's reads never go backwards. A caller is a session, a checked-out client, or a client of the proxy.
+ * One caller's reads never go backwards. A caller is a session, a checked-out client, or a client of the proxy. The proxy's
+ * transactions follow this rule also without commit wait.
  *
  * **The race.** With commit wait, a commit shows on one server before the others have it. A page reads a post there, and
  * then its author on another replica. Both servers satisfy the fence, and the author is missing.
@@ -8,11 +9,11 @@
  * one incarnation a server only moves forward, so staying needs no proof.
  *
  * **What has a server shown?** Its known position is only a lower bound. But no server is ahead of the primary's log. So
- * the answer to any position query that is *sent after* the rows have arrived includes them: their ceiling. Commit wait
- * sends such queries anyway. Only a caller that changes servers before the next one has to ask.
+ * the answer to any position query that is *sent after* the rows have arrived includes those rows. That position is their
+ * *ceiling*. Commit wait sends such queries anyway. Only a caller that changes servers before the next one has to ask.
  *
  * **Leaving the primary takes a wait.** Under steady writes, each read there raises the ceiling, and no replica ever has
- * it at once. So a caller that reads on and on waits once for a replica. One that keeps needing the primary does not.
+ * it at once. So a caller with many reads in a row waits once for a replica. A caller that often needs the primary does not wait.
  *
  * **Known limits.** A failover may lose what the caller has seen. And a replica may show a commit that the primary has not
  * finished, as while it waits for a synchronous standby. Neither the primary's rows nor its answer need include that.
@@ -26,11 +27,11 @@ import { untilAborted } from '../support/until-aborted.js'
 import type { CommitWaitContext, PrimaryPositions } from './context.js'
 import { Spread } from './spread.js'
 
-/** A wait for a replica pays for a caller that makes so many reads in a row. */
+/** After this many reads in a row, a wait for a replica is worth its time. */
 const LONG_RUN = 3
 /** A caller waits twice the expected time, and this much more for the polls. Milliseconds. */
 const SLACK_MS = 50
-/** After a wait in vain, a caller does without one for this many times as long. */
+/** After a failed wait, the caller does not wait again for this multiple of the wait's budget. */
 const PATIENCE = 10
 
 /** One read of a caller. */
@@ -62,7 +63,8 @@ export class Callers {
 
   /**
    * As {@link saw}, for a statement that needed the primary. `commit`: its position, which commit wait has the replicas apply.
-   * That is a ceiling, unless the caller has got another answer since it had seen `before` and sent the statement.
+   * `before`: what the caller had seen when it sent the statement. If the caller has got no other answer since, `commit` is a
+   * ceiling.
    */
   sawPrimary(bookmark: Bookmark, source: Source, commit?: Position, before?: Seen): void {
     if (commit === undefined || commit.isZero || bookmark.seen !== before) this.saw(bookmark, source)
@@ -83,7 +85,7 @@ export class Callers {
     })
   }
 
-  /** Begins a read. Without `isBound`, the caller only prefers its replica. */
+  /** Begins a read. Without `isBound`, the rule does not apply: the caller only prefers its last replica. */
   beginRead(bookmark: Bookmark, isBound: boolean): CallerRead {
     if (bookmark.streams !== undefined) {
       for (const source of bookmark.streams) {
@@ -100,7 +102,7 @@ export class Callers {
   prepare(read: CallerRead, fence: Fence): void {
     const { bookmark } = read
     const { clock, latestByTable } = this.#context
-    // This is no recent position, but the newest state of the read's tables.
+    // This fence has the newest state of the read's tables, so the caller cannot have seen a newer one.
     if (latestByTable && fence.isLatest && fence.incarnations === undefined) read.seen = undefined
     const to = this.#spread.moveOf(bookmark, fence, clock.now())
     if (to === undefined) return
@@ -117,8 +119,8 @@ export class Callers {
   }
 
   /**
-   * For a read that {@link allows} has kept from `source`. Waits for that replica if it pays, and returns the fence with
-   * which the read starts again. `undefined`: it needs the fence of `latest`. Rejects only when `signal` aborts.
+   * For a read that {@link allows} has kept from `source`. Waits for that replica if that is worth the time, and returns the
+   * fence with which the read starts again. `undefined`: it needs the fence of `latest`. Rejects only when `signal` aborts.
    */
   async raise(read: CallerRead, source: Source, fence: Fence, signal: AbortSignal | undefined): Promise<Fence | undefined> {
     const { bookmark, seen, leaves } = read
@@ -126,7 +128,7 @@ export class Callers {
     const needed = neededOn(source, seen)!
     const isRecent = fence.kind === 'at' && fence.isLatest === true
     const pays = leaves !== undefined || Math.max(bookmark.run, bookmark.lastRun) >= LONG_RUN
-    // Behind a balanced address, only the fence can prove something. And only a caller with a socket there can stay.
+    // Behind a balanced address, a wait helps only a caller whose own socket keeps it on one server.
     const isOfUse = !source.node.balanced || (source.incarnation !== undefined && needed === seen!.all)
     if (isRecent && pays && isOfUse) await this.#wait(bookmark, source.node, needed, signal)
     read.leaves = undefined

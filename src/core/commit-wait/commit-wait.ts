@@ -1,20 +1,46 @@
 /**
- * Commit wait: a read sees every write that was acknowledged with it, in any process, and the read asks no server.
+ * Commit wait: a read sees every write that was acknowledged with it, in any process, and needs no token.
  *
- * 1. **Writers** (this file). A commit is acknowledged when every replica has applied it, or when the bound has passed
- *    since the commit's answer arrived.
+ * **The problem.** Some clients carry no token. `latest` serves them, but its reads wait for a position query on the primary.
+ * Commit wait moves that cost to the writes. The *bound* (`commitWaitMs`) limits how long a write waits for replicas.
+ *
+ * 1. **Writers** (this file). A commit is *held* until every in-sync replica has applied it, or until the bound has passed
+ *    since the commit's answer arrived. The writer adds 5 % to the bound, for clocks that drift.
  * 2. **Readers** (`recent-fences.ts`). A replica may serve if it has applied a position that the primary gave to a query
  *    that was sent at most the bound ago.
  *
- * **Why that is enough.** A read begins after the acknowledgement. If every replica had the commit, any replica will do.
+ * **Example.** The bound is 100 ms. Process A commits at 0 ms. The replica has stalled, so A acknowledges at 105 ms. Process B
+ * reads at 110 ms, with a position that it asked for at 10 ms or later. That position includes the commit, so the replica
+ * cannot serve. Had the replica applied the commit after 2 ms, A would have acknowledged it then.
+ *
+ * **Why that is enough.** A read begins after the acknowledgement. If every in-sync replica had the commit, any of them will do.
  * Otherwise the bound has passed since the commit. So the reader's query was sent after the commit, and its position
  * includes the commit. Each process measures only durations, on its own monotonic clock.
  *
- * **Every replica means every replica that some reader may use in this way** (`commit-wait/in-sync.ts`). If this process cannot
- * see one of them, or sees only one server behind a balanced address, the write waits for the bound.
+ * **A write skips a dead replica** in `#hold` below, which waits only for the replicas in `inSync.requiredWait`.
+ * `replica-health.ts` finds the replica dead, and `replica-choice.ts` takes it out of this process's entry on the primary.
+ * `wait-list.ts` drops it about two seconds later, when no reader's lease can name it. Until then, each write waits for the
+ * bound. So does a write that must wait for a balanced address, where it sees only one of the servers.
  *
- * **Nothing ends a hold early**: no signal, no full waiting room, no `close()`. The write is committed, and a caller who
- * heard of it sooner could miss it.
+ * **Nothing ends a hold early**: no signal, no full waiting room, no `close()`. The write is committed, and a caller that
+ * heard of it sooner could miss it. Errors, rollbacks after writes and notifications are held, too: they may reveal a commit.
+ *
+ * **Order of reading.**
+ *
+ * 1. This file with `awaited-replicas.ts`, then `recent-fences.ts`: the two rules.
+ * 2. `in-sync.ts`: why a writer may skip a replica. Its parts are `entry.ts`, `wait-list.ts` and `read-lease.ts`.
+ * 3. `replica-choice.ts`, `replica-health.ts`: which replicas are in sync. `out-of-sync.ts` tells the operator.
+ * 4. `callers.ts`, `spread.ts`: one caller's reads never go backwards.
+ *
+ * **Outside this folder,** under `src`:
+ *
+ * - `core/database/commit-wait-parts.ts` connects commit wait to an engine.
+ * - `core/write/writes.ts` and `core/transaction/transaction.ts` begin the holds.
+ * - `core/latest/latest-fences.ts` gives a read its fence. `core/session/bookmark.ts` records what a caller has seen.
+ * - `core/cache/fenced-cache.ts` needs the primary's present position, because writes do not wait for caches.
+ * - `engines/postgres` and `engines/mysql` show the entries: `server/entries.ts`, `connections/entry-board.ts`.
+ * - `engines/sql/held-rows.ts` holds a write's rows. `engines/sql/admin/entry-findings.ts` serves `tidemark status`.
+ * - `proxy/client/commit-gate.ts` holds the proxy's messages. `proxy/client/bookmarks.ts` makes each client a caller.
  */
 
 import type { Target } from '../cluster/target.js'
@@ -55,7 +81,7 @@ export class CommitWait {
 
   /**
    * Resolves when a commit may be acknowledged. Call it after the primary's answer has arrived, also if that is an error:
-   * a duplicate key tells of somebody's row. `position` must include the commit. Without it the primary is asked, by a
+   * a duplicate key reveals another user's row. `position` must include the commit. Without it the primary is asked, by a
    * query that is sent after this call. `undefined`: there is no other server to wait for. Never rejects.
    *
    * Without `position`, the commit is in doubt for its `authors`, and the hold's end makes them uncertain again. The server may
@@ -93,14 +119,14 @@ export class CommitWait {
     const ask = () => (asked ??= this.#latestPosition())
     const deadline = () => commit.at + inSync.boundFor(commit) * (1 + CLOCK_MARGIN)
     if (!inSync.isProven(commit)) await this.#within(deadline(), ask)
-    // Only an exchange tells the bounds of the others, so this wait has the exchange's own time limit.
+    // Only an exchange of entries tells the other processes' bounds. So this wait has the exchange's own time limit.
     if (!inSync.isProven(commit) && (!inSync.hasPeriod || clock.now() < deadline())) await inSync.exchange()
 
     const until = deadline()
     const awaited = new AwaitedReplicas(inSync.requiredWait, cluster, inSync.choice)
     const usesReplicas = inSync.readsFromReplicas || !awaited.isEmpty
     if (usesReplicas) void inSync.choice.health.time(() => captured ?? ask())
-    // Asking would only load the servers.
+    // No answer could end such a hold before the bound, so position queries would only load the servers.
     const isInVain = !inSync.isProven(commit) || !cluster.writable || !awaited.canBeSeen
     const position = captured ?? (isInVain || awaited.isEmpty ? undefined : await this.#within(until, ask))
     const reached = !isInVain && (awaited.isEmpty || (await this.#reaches(awaited, position, until)))

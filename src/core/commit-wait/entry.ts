@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 
 /** Durations of one process count this much longer, because its clock may run faster than another's. */
 export const CLOCK_MARGIN = 0.05
-/** A reader relies on an exchange at the entries for this long. All releases must agree on it. */
+/** A reader relies on the entries that it has read for this long. All releases must agree on it. */
 export const LEASE_MS = 2_000
 /** A writer relies for this long on a proof that its entry stands. All releases must agree on it. */
 export const GRACE_MS = 50
@@ -20,7 +20,7 @@ export interface Entry {
   readonly boundMs: number
   /** The keys of the replicas that the process's writes wait for. */
   readonly waitsFor: readonly string[]
-  /** Those of them that it may read from. */
+  /** The keys in `waitsFor` of the replicas that the process may read from. */
   readonly readsFrom: readonly string[]
 }
 
@@ -37,6 +37,7 @@ export interface OtherEntry extends Entry {
   readonly oldServers?: number
 }
 
+/** The primary's answer to an exchange of entries: see {@link EntryBoard.show}. */
 export interface EntriesAnswer {
   /** The incarnation of the server that has answered. */
   readonly incarnation: string
@@ -64,7 +65,10 @@ const TEXT = new RegExp(`^${ENTRY_PREFIX}(\\d{1,5}) ((?:[\\w*-]{4})*)/((?:[\\w*-
 const OLD_TEXT = /^tidemark commit wait (\d{1,5}) ms, (\d{1,4}) servers, \d{1,4}$/
 const [MIN_BOUND_MS, MAX_BOUND_MS] = [10, 10_000]
 
-/** Names and addresses differ between processes, and incarnations do not. Two share a key once in 16 million. */
+/**
+ * A replica's key is a hash of its incarnation, because names and addresses differ between processes. Two incarnations share
+ * a key once in 16 million.
+ */
 export function keyOf(server: string): string {
   return createHash('sha256').update(server).digest('base64url').slice(0, ALL_SERVERS.length)
 }

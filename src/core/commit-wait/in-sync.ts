@@ -1,8 +1,9 @@
 /**
- * In-sync replicas: writes wait only for them, and only they serve by a recent position (`commit-wait/commit-wait.ts`).
+ * In-sync replicas: writes wait only for them, and only they serve by a recent position (`commit-wait.ts`).
  *
  * **The danger.** A writer cannot simply skip a replica that it finds dead or slow: a reader elsewhere may still use it. So
- * the writer tells the readers first, by way of the primary. A *exchange* reads the entries of all processes there.
+ * the writer tells the readers first, by way of the primary. In an *exchange*, a process shows its own entry there, and then
+ * reads the entries of all other processes.
  *
  * 1. **Each busy process shows an entry** (`entry.ts`): its bound, and the replicas that its writes wait for.
  * 2. **A reader admits a replica** (`read-lease.ts`) if an exchange that was sent at most `LEASE_MS` ago found it in every entry.
@@ -10,16 +11,21 @@
  * 3. **A writer waits** (`wait-list.ts`) for every replica that its entry has named within `LEASE_MS`. It needs a proof that the
  *    entry still stands: any answer on the entry's connection, to a query that was sent at most `GRACE_MS` before the commit.
  *
+ * **An entry can end unnoticed,** with its connection. So a write needs the proof even if it skips nothing: a new reader may
+ * have one more replica. Thanks to `GRACE_MS`, the readers' position queries mostly serve as the proof.
+ *
  * **Why that is enough.** A write has skipped a replica. So an entry without it stood for a whole lease, up to the proof. In
  * that time each reader has seen the entry, or its lease has ended. A later admission comes after the proof. So each
  * position that counts for it was asked for after the commit.
  *
  * **A new entry has not stood for a lease.** Until then its writer also waits for all servers of its own list, and for those that
- * the other entries read from, with their bounds. Each process shows its entry before it looks, so of two new ones, one sees
- * the other. A process that can show no entry stays in this state, and so do all while release 0.2.0 shows one.
+ * the other entries read from, with their bounds. Each process shows its entry before it reads the others. So of two new
+ * processes, one sees the other. A process that can show no entry stays in this state, and so do all while release 0.2.0
+ * shows one.
  *
- * **In another region a process shows no entry.** The argument needs the entries of those that hold writes or admit replicas.
- * There it does neither: its reads have a token's fence, and it writes only rows of positions, which no such read looks for.
+ * **In another region a process shows no entry.** The argument needs only the entries of processes that hold writes or admit
+ * replicas. In another region a process does neither: its reads have a token's fence, and it writes only rows of positions,
+ * which no such read looks for.
  *
  * **Known limit.** A new writer cannot see a reader whose entry has just ended with its connection. That reader's positions
  * count for one more bound. It can miss the write if it also has a replica or a greater bound that the writer lacks.
@@ -54,7 +60,7 @@ export interface InSyncContext extends HealthContext {
   readonly readsFromReplicas: boolean
 }
 
-/** An unbroken series of looks at one incarnation of the primary, on one connection. */
+/** An unbroken series of exchanges with one incarnation of the primary, on one connection. */
 interface EntryPeriod {
   readonly primary: Node
   readonly incarnation: string
@@ -69,7 +75,7 @@ export class InSync {
   readonly lease = new ReadLease()
   /** The entries of the other processes, by the last exchange. */
   others: readonly OtherEntry[] = []
-  /** Set while looks fail. `isLasting`: for longer than a lease, while the primary was usable. */
+  /** Set while exchanges fail. `isLasting`: for longer than a lease, while the primary was usable. */
   failure: { readonly cause: unknown; readonly since: number; readonly isLasting: boolean } | undefined
   /** Called after each exchange. */
   onExchanged: () => void = () => {}
@@ -108,7 +114,10 @@ export class InSync {
     return this.#waitList.joined
   }
 
-  /** Whether {@link requiredWait} is enough for a commit whose answer arrived at this moment. If not, a position query may prove it. */
+  /**
+   * Whether {@link requiredWait} is enough for a commit whose answer arrived at this moment. If not, a position query may
+   * prove that the entry stands.
+   */
   isProven(commit: Moment): boolean {
     const period = this.#period
     // A full server may refuse the entry's connection for long. The process then goes on without an entry, and says so.
@@ -116,7 +125,7 @@ export class InSync {
     return isWithin(period.connection === undefined ? LEASE_MS : GRACE_MS, period.proved, commit)
   }
 
-  /** Without a proof, the entry may be gone, and each reader back at its own bound. */
+  /** Without a proof, the entry may be gone, and each reader may use its own bound again. */
   boundFor(commit: Moment): number {
     return Math.max(this.requiredWait.boundMs, ...(this.isProven(commit) ? [] : this.others.map(({ boundMs }) => boundMs)))
   }
@@ -131,7 +140,7 @@ export class InSync {
     } else this.#prove(period, sent)
   }
 
-  /** Begins to exchange regularly. Settles after the first exchange. Never rejects. */
+  /** Begins the regular exchanges. Settles after the first exchange. Never rejects. */
   start(): Promise<void> {
     this.#isResting = false
     return this.exchange()
@@ -152,7 +161,10 @@ export class InSync {
     return this.#exchanging
   }
 
-  /** Withdraws the entry until the next {@link start}. An idle process would keep out each replica that restarts. */
+  /**
+   * Withdraws the entry until the next {@link start}. An idle process does not update its entry, which would keep each
+   * restarted replica out of sync.
+   */
   rest(): void {
     if (this.#isResting) return
     this.#isResting = true
@@ -202,9 +214,9 @@ export class InSync {
   async #show(primary: Node): Promise<boolean> {
     const { board, clock, cluster, pollTimeoutMs } = this.#context
     const sent = momentOf(clock)
-    // Entries from before an idle time may name incarnations that have ended. Each would cost the writes of a lease the bound.
+    // Entries from before an idle time may name incarnations that have ended. Writes would wait for those in vain.
     const entry = this.choice.entry(this.hasPeriod ? this.others : [])
-    // A new writer trusts what the entry reads from, as soon as it stands.
+    // A new writer trusts the entry's `readsFrom` at once. So stop reading from a replica before the entry drops it.
     const admitted = [...(this.lease.at(sent)?.incarnations.keys() ?? [])]
     if (!admitted.every(node => entry.readsFrom.includes(this.choice.keyOf(node)))) this.lease.end()
     this.#waitList.begin(entry)
@@ -225,7 +237,7 @@ export class InSync {
     }
   }
 
-  /** The monitor's connection may still tell what the others read from. */
+  /** After a failed exchange, the monitor's connection may still tell which replicas the other processes read from. */
   async #readWithoutShowing(primary: Node): Promise<void> {
     const { board, clock, pollTimeoutMs } = this.#context
     const shown = await board.read(primary, pollTimeoutMs).catch(() => [])

@@ -24,7 +24,7 @@ export class ReadLease {
 
   /** An exchange that was `sent` has just been answered, and has found these replicas in every entry. */
   renew(replicas: readonly Node[], boundMs: number, sent: Moment, now: Moment): void {
-    // After a gap, an entry without one of them may have come and gone.
+    // After a gap, an entry without one of these replicas may have come and gone.
     const last = this.at(now)
     this.#renewed = sent
     const isKept = (node: Node) => last!.incarnations.has(node) && last!.incarnations.get(node) === incarnationOf(node)

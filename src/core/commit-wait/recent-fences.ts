@@ -8,7 +8,7 @@
  *
  * **A replica that restarts may have less than it had.** A writer has seen the commit there, and acknowledged it at once.
  * The replica comes back without the commit, but with a position from just before it. So a position counts only for the
- * incarnations that were admitted when its query was sent (`commit-wait/read-lease.ts`). Every commit that an earlier incarnation
+ * incarnations that were admitted when its query was sent (`read-lease.ts`). Every commit that an earlier incarnation
  * has shown to a writer is older than that query. `admits` checks this, also when the read has its connection.
  */
 
@@ -23,7 +23,7 @@ import type { AdmittedReplicas } from './read-lease.js'
 const QUERIES_PER_BOUND = 4
 /** At most so many positions are kept, however many reads with `latest` and writers ask the primary. */
 const MAX_SAMPLES = 16
-/** While the primary takes writes, it is asked for this many bounds after the last read. Pages have such pauses. */
+/** While the primary takes writes, it is asked for this many bounds after the last read. Reads come in bursts. */
 const LINGER_BOUNDS = 3
 
 export type RecentFence = Extract<Fence, { readonly kind: 'at' }>
@@ -61,7 +61,7 @@ export class RecentFences {
     if (this.#admissionAt(now) === undefined) return undefined
     const samples = this.#samples
     while (samples.length > 0 && !isWithin(this.#boundMs, samples[0]!.sent, now)) samples.shift()
-    // A read asks only if a replica may have the primary's present position. With steady lag, none ever has.
+    // Ask in the background. A read itself asks only if a replica may have caught up, which steady lag rules out.
     if (this.#timer === undefined) this.#askIfDue(now.at)
     const fence = samples[0]?.fence
     if (fence === undefined || fence.lineage !== cluster.lineage || !cluster.writable) return undefined
@@ -79,7 +79,7 @@ export class RecentFences {
     return admission !== undefined && now.at >= admission.from ? admission : undefined
   }
 
-  /** Notes what is known as a query is sent, and returns the function that takes its answer. */
+  /** Notes the time and the admitted replicas as a position query is sent, and returns the function that takes its answer. */
   #expect(): (position: FencePosition, connection: object | undefined) => void {
     const sent = momentOf(this.#context.clock)
     const admission = this.#admissionAt(sent)

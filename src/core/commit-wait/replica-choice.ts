@@ -2,15 +2,16 @@
  * Chooses the replicas that this process names in its entry. Any choice is safe: a write waits for the whole bound if it
  * cannot see a named replica (`awaited-replicas.ts`).
  *
- * A replica that one entry leaves out is lost to all readers. So an entry names the replicas that *any* process reads from,
- * unless this process has found fault with one. A process that does not list or reach a replica then pays the bound alone.
- * Only `readsFrom` is taken over, never `waitsFor`: two entries would keep a dead replica's key alive for each other.
+ * If one entry leaves a replica out, no reader admits that replica. So an entry names the replicas that *any* process reads from,
+ * unless this process finds one dead or lagging. If a process does not list or reach a replica, only its own writes then wait
+ * for the bound. Only `readsFrom` is taken over, never `waitsFor`: two entries would keep a dead replica's key alive for each
+ * other.
  */
 import type { Node } from '../node/node.js'
 import { ALL_SERVERS, type Entry, type EntryBoard, keyOf, MAX_SERVERS, type OtherEntry } from './entry.js'
 import { type HealthContext, ReplicaHealth } from './replica-health.js'
 
-/** By then the other processes have given up a dead replica too, and this one has seen their entries. */
+/** After this time the other processes have given up a dead replica too, and this one has seen their entries. */
 const AGREED_MS = 3_000
 
 export interface ChoiceContext extends HealthContext {
@@ -60,7 +61,7 @@ export class ReplicaChoice {
     return { boundMs: this.#boundMs, waitsFor, readsFrom: waitsFor.filter(key => read.includes(key)) }
   }
 
-  /** Whether only this process cannot use the replica. It then pays the bound, and the others keep their replica. */
+  /** Whether only this process cannot use the replica. Its writes then wait for the bound, and the others keep the replica. */
   isCutOff(node: Node, others: readonly OtherEntry[]): boolean {
     return !node.usable && this.entry(others).waitsFor.includes(this.keyOf(node))
   }
@@ -75,7 +76,7 @@ export class ReplicaChoice {
     return nodes.map(node => this.keyOf(node))
   }
 
-  /** Lag counts whatever the others read from: a process that does not write times no commits. */
+  /** A lagging replica is faulty even while other processes read from it: a process that does not write cannot notice lag. */
   #isFaulty(node: Node): boolean {
     const trouble = this.health.troubleOf(node)
     return trouble !== undefined && (trouble.reason === 'lagging' || this.#context.clock.now() - trouble.since < AGREED_MS)
@@ -86,5 +87,5 @@ export class ReplicaChoice {
   }
 }
 
-/** None for an entry that is not understood. It keeps every replica out, so waiting would help no reader. */
+/** Empty for an entry that is not understood. Such an entry keeps every replica out, so waiting would help no reader. */
 const keysReadBy = ({ readsFrom, waitsFor }: Entry) => readsFrom.filter(key => waitsFor.includes(key))

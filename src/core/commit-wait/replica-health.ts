@@ -12,9 +12,9 @@ import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
 import type { Clock } from '../support/clock.js'
 
-/** A replica leaves when it has been late for this long. One that cannot be used leaves at once. */
+/** A replica is out of sync when it has been late for this long. An unusable replica is out of sync at once. */
 const LEAVE_MS = 500
-/** It returns when it has given no reason to leave for this long. A longer time would let recurring stalls keep it out for good. */
+/** A replica is in sync again after this long without trouble. With a longer time, recurring stalls would keep it out. */
 const RETURN_MS = 3_000
 
 export interface Trouble {
@@ -24,7 +24,7 @@ export interface Trouble {
 
 interface Health {
   trouble?: Trouble | undefined
-  /** The last commit for which it was late, unless it had a later one in time. */
+  /** The last commit for which the replica was late, unless it had a later one in time. */
   late?: { readonly since: number; readonly position: Position } | undefined
   isAsked?: boolean
   troubledAt: number

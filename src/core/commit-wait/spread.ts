@@ -1,5 +1,5 @@
 /**
- * Spreads long-lived callers over the replicas. They stay where they are, so a replica that returns would get none.
+ * Spreads long-lived callers over the replicas. Callers stay on their replica, so a replica that returns would get none.
  *
  * Each caller that outlives a round is counted on its replica. It moves only if that makes the last round's counts more
  * even. A move may cost a wait, so callers that are evenly spread never move.

@@ -5,11 +5,11 @@ export interface RequiredWait {
   readonly boundMs: number
   /** The keys of the replicas. */
   readonly waitsFor: readonly string[]
-  /** Also every configured server, for readers whose entries do not tell what they read from. */
+  /** Also every configured server, for readers whose entries do not name their replicas. */
   readonly everyNode?: boolean
 }
 
-/** After this time no lease rests on an exchange from before it began. */
+/** Writes wait for an entry's replicas this long after the entry has ended. By then, each lease based on it has expired. */
 const OUTLAST_MS = LEASE_MS * (1 + CLOCK_MARGIN)
 
 export class WaitList {
@@ -31,14 +31,17 @@ export class WaitList {
     for (const each of this.#all) if (each.wait !== standing) each.until = Math.min(each.until, now + OUTLAST_MS)
   }
 
-  /** These processes may not have seen an entry of this one. Neither may others, which show none themselves. */
+  /**
+   * Call it when `others` may not have seen this process's entry. For one lease, writes then wait for the replicas that they
+   * read from. Writes also wait for every configured server, because some readers may show no entry.
+   */
   inherit(others: readonly OtherEntry[], now: number): void {
     const readers = others.filter(({ readsFrom, oldServers }) => readsFrom.length > 0 || oldServers !== undefined)
     const boundMs = Math.max(0, ...readers.map(each => each.boundMs))
     this.#add({ boundMs, waitsFor: readers.flatMap(each => each.readsFrom), everyNode: true }, now + OUTLAST_MS)
   }
 
-  /** The same object, as long as no wait begins or ends. */
+  /** The union of all required waits. It stays the same object until the list changes. */
   get joined(): RequiredWait {
     this.#joined ??= {
       boundMs: Math.max(this.#boundMs, ...this.#all.map(({ wait }) => wait.boundMs)),
@@ -53,7 +56,10 @@ export class WaitList {
     this.#joined = undefined
   }
 
-  /** `now`: the last time at which the entry is known to have stood. */
+  /**
+   * Drops the waits that have ended: from here on, writes skip a dead replica. `now`: the last time at which the entry is
+   * known to have stood.
+   */
   expire(now: number): void {
     if (this.#all.every(({ until }) => now < until)) return
     this.#all = this.#all.filter(({ until }) => now < until)

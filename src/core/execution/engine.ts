@@ -1,7 +1,22 @@
 /**
- * The interfaces that an engine implements. An engine connects Tidemark to one kind of database. It opens
- * connections, asks the servers for their positions, and sends statements. Tidemark's own code decides the order of
- * these steps, because safe reads and writes depend on the order (`reading.ts`, `writes.ts`).
+ * The interfaces that an engine implements. This folder also has the parts that reads, writes and transactions share.
+ *
+ * **The problem.** The guarantee depends on the order of a few steps, and each kind of database has its own driver. So the core
+ * decides the order, and an *engine* only opens connections, sends position queries, and sends statements. The simulated
+ * engine therefore tests the same order that runs on PostgreSQL and MySQL.
+ *
+ * **Example.** The core chooses a replica for a read, and calls `EngineNode.take` for a connection. The `Lease` names the
+ * server's incarnation. The core checks that this is the incarnation whose position it knows. Only then does the engine send.
+ *
+ * **Order of reading.**
+ *
+ * 1. This file, then `execution-context.ts`.
+ * 2. `fences.ts`: the fence of a session's read. `settle-by-primary.ts` finds a position for an uncertain session.
+ * 3. `judge.ts`, `cut-off-writes.ts`: which writes a failover or a crash has lost.
+ * 4. `primary-access.ts` finds a connection to the primary. `in-flight.ts` cuts the work on a replaced server.
+ * 5. `log-flusher.ts`: has the primary flush a position that replicas would otherwise get late.
+ *
+ * Engines call `database/executor.ts`. It leads to `read/reading.ts`, `write/writes.ts` and `transaction/transaction.ts`.
  */
 
 import type { Authority } from '../cluster/authority.js'
@@ -25,18 +40,18 @@ export interface NodeSpec extends NodeConfig {
 /**
  * A lease: one connection to a server, while one caller uses it. When the connection was opened, the engine asked the
  * server for its identity and position, and passed the answer to `cluster.observe`. Only then may statements use the
- * connection (rule 1 in ARCHITECTURE.md).
+ * connection: a remembered position holds only within one incarnation.
  */
 export interface Lease {
-  /** Identifies one uninterrupted life of the connection's server. A restart or a rebuild begins another one. */
+  /** Identifies one uninterrupted run of the connection's server. A restart or a rebuild begins another one. */
   readonly incarnation: string
-  /** The history (the log since a promotion) that the server writes; `undefined` on a replica. Fixed for each connection. */
+  /** The timeline (the log since a promotion) that the server writes; `undefined` on a replica. Fixed for each connection. */
   readonly writes: string | undefined
   /** Ends the use of the connection. Call it once. `discard`: the connection is closed, not reused. Default false. */
   release(discard?: boolean): void
 }
 
-/** A primary's answer to the question behind the guarantee `latest`. */
+/** A primary's answer to the position query of the guarantee `latest`. */
 export interface LatestAnswer {
   /** Its position must include every commit that the server has acknowledged, also one that is not on disk yet. */
   readonly seen: Observation
@@ -67,7 +82,7 @@ export interface LogAnswer extends LogPart {
   readonly seen: Observation
 }
 
-/** The engine's access to one server: its connections for statements, and one for questions about its position. */
+/** The engine's access to one server: its connections for statements, and one for position queries. */
 export interface EngineNode<L extends Lease = Lease> {
   readonly spec: NodeSpec
   readonly node: Node
@@ -83,12 +98,12 @@ export interface EngineNode<L extends Lease = Lease> {
    */
   acquired(quick?: QuickKind, signal?: AbortSignal, caller?: Caller): Promise<L>
   /**
-   * Asks the server for its role and position, on a connection that only serves such questions. Settles within
+   * Asks the server for its role and position, on a connection that only serves position queries. Settles within
    * `timeoutMs`. If it rejects, the server counts as unreachable.
    */
   probe(timeoutMs: number): Promise<Observation>
   /**
-   * Asks the primary what a read with the guarantee `latest` must see. It is called for one question at a time, and must
+   * Asks the primary what a read with the guarantee `latest` must see. It is called for one query at a time, and must
    * not wait behind the application's statements. Settles within `timeoutMs`. Without this method, `probe` is used.
    */
   latest?(timeoutMs: number): Promise<LatestAnswer>
@@ -111,7 +126,7 @@ export interface EngineNode<L extends Lease = Lease> {
   /**
    * Stores on a server the decision that it is the primary. The server must replicate the decision like other data.
    * From then on, it must report the decision's number as `Observation.decided`. If the decision has an `epoch`, that
-   * becomes the number of the server's history, on all nodes.
+   * becomes the number of the server's timeline, on all nodes.
    *
    * Resolves to whether the server has accepted the decision. Rejects when the server does not answer within
    * `timeoutMs`; it may then be asked again. Without this method, a process that has not seen the failover chooses
@@ -131,14 +146,13 @@ export interface EngineNode<L extends Lease = Lease> {
 }
 
 /**
- * A history of the log from before a failover, which the node's present history continues. `epoch` is its number (for
- * PostgreSQL: the timeline).
+ * A timeline from before a failover, which the node's present timeline continues. `epoch` is its timeline ID.
  */
 export interface OlderEpoch {
   readonly epoch: number
-  /** The present history includes every write of the older one up to this offset. */
+  /** The present timeline includes every write of the older one up to this offset. */
   readonly includedUpTo: bigint
-  /** `true`: the present history includes nothing beyond `includedUpTo`. `false`: it may include more. */
+  /** `true`: the present timeline includes nothing beyond `includedUpTo`. `false`: it may include more. */
   readonly exact: boolean
 }
 
@@ -160,10 +174,10 @@ export interface Engine<S extends NodeSpec = NodeSpec, N extends EngineNode = En
   /** Why another node may run a *read* that failed with this error. `undefined`: the caller gets the error. */
   rerouteReasonOf(error: unknown, onReplica: boolean): RerouteReason | undefined
   /**
-   * Reads a node's record of failovers, each of which began a new history of the log. For each history before number
-   * `epoch`, the record says how much of it the present one includes. So Tidemark can tell which writes are lost (rule
-   * 4 in ARCHITECTURE.md). Resolves to `undefined` when the record cannot be read within `timeoutMs`. Never rejects.
-   * Without this method, a promotion that this process did not see itself counts as a possible loss.
+   * Reads a node's timeline history: its record of failovers. For each timeline with an ID below `epoch`, the record says how
+   * much of it the present one includes. So Tidemark can tell which writes are lost. Resolves to `undefined` when the record
+   * cannot be read within `timeoutMs`. Never rejects. Without this method, a promotion that this process did not see itself
+   * counts as a possible loss.
    */
   history?(node: N, epoch: number, timeoutMs: number): Promise<readonly OlderEpoch[] | undefined>
   /**

@@ -1,6 +1,22 @@
 /**
  * Computes the fence of a read with the guarantee `latest`: it must see every commit that was acknowledged before it began.
- * A read with commit wait gets the same fence whenever a recent position does not serve (`recent-fences.ts`).
+ *
+ * **The problem.** A token names only one user's writes. Only the primary knows of all commits. So the fence is the primary's
+ * position (its LSN or GTID set), from a position query that is sent after the read has arrived.
+ *
+ * **Example.** A job commits an order at LSN 500. Then a request without a token reads it. The primary answers 520. A replica
+ * at 520 may serve. If all replicas are at 480, the ladder waits for one or chooses the primary.
+ *
+ * No position query is sent if the last answer already rules out every replica (`#isInVain`).
+ *
+ * **Order of reading.**
+ *
+ * 1. This file: `of`, then `#latestFence`.
+ * 2. `position-queries.ts`: how reads share a position query, and which answers count.
+ * 3. `table-marks.ts`, then `log-follower.ts`: with `latestByTable`, a read needs only the commits to its own tables.
+ *
+ * A POST becomes `latest` in `session/request-needs.ts`. A read with commit wait gets the same fence whenever a recent position
+ * does not serve (`commit-wait/recent-fences.ts`).
  */
 
 import { Callers } from '../commit-wait/callers.js'
@@ -160,7 +176,7 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
     })
   }
 
-  /** The least fence that the read can get, by earlier answers. It decides only whether to ask, never who may serve. */
+  /** The least fence that the read can get, by earlier answers. It decides only whether to ask, never which node may serve. */
   #atLeast(read: LatestRead): Fence {
     const { known, log } = this.#queries
     if (known === undefined) return NO_FENCE
@@ -181,7 +197,7 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
    */
   #isInVain(ladder: Ladder, atLeast: Fence, unasked: Fence): boolean {
     const rung = this.#endWithoutReplica(ladder, atLeast)
-    // A pin that has ended at `atLeast` may hold at a later position, and keep the read from a rung without a guarantee.
+    // `sticky()` may pin the read at a later position than `atLeast`, and so keep it from a rung without a guarantee.
     if (rung !== 'replica' && rung?.fenced !== true && ladder.some(({ pins }) => pins)) return false
     return rung !== 'replica' && rung === this.#endWithoutReplica(ladder, unasked)
   }
@@ -194,7 +210,7 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
       const step = rung.step(situation)
       if (step === undefined || step.kind === 'vain') continue
       if (step === cluster.primary || step.kind === 'refusal' || !rung.fenced) return rung
-      // While a read waits for its turn on the primary, a replica may catch up.
+      // While a read waits for a slot on the primary, a replica may catch up.
       const hasNoReplica = step.kind === 'turn' && !cluster.nodes.some(node => isReadable(node, undefined))
       return hasNoReplica ? rung : 'replica'
     }

@@ -1,6 +1,6 @@
 /**
  * Keeps the marks of tables (`table-marks.ts`) up to date, for the option `latestByTable`. After each answer of the
- * primary, it reads what the primary has logged since. Marks belong to one history and one incarnation of the primary.
+ * primary, it reads what the primary has logged since. Marks belong to one timeline and one incarnation of the primary.
  */
 
 import type { EngineNode, LatestAnswer, Lease } from '../execution/engine.js'

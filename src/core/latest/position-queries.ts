@@ -2,13 +2,13 @@
  * Asks the primary for a position that includes every commit that it has acknowledged. That position is the fence of
  * reads with the guarantee `latest`.
  *
- * **Reads share a query, but never one that was sent before they arrived.** The primary may have answered that one
+ * **Reads share a position query, but never one that was sent before they arrived.** The primary may have answered that one
  * already, and acknowledged another commit since. So at most one query is under way, and all reads that arrive
  * meanwhile share the next one.
  *
- * **The position is the end of the log in memory**, not on disk: an asynchronous commit is acknowledged before it is
- * on disk. But that end also moves by the changes of open transactions, which reach no replica until something flushes
- * them. So the primary also says which transactions have ended (`LatestAnswer.ended`). While that stays the same,
+ * **The position is the end of the log in memory** (the insert LSN), not on disk: an asynchronous commit is acknowledged
+ * before it is on disk. But that end also moves by the changes of open transactions, which reach no replica until something
+ * flushes them. So the primary also says which transactions have ended (`LatestAnswer.ended`). While that stays the same,
  * nothing was acknowledged, and the earlier position is still enough.
  *
  * **Only the present primary's answer counts.** A server that was replaced knows nothing of its successor's commits.
@@ -52,7 +52,7 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
   }
 
   /**
-   * The position of the last answer, if it is from the primary's present history and incarnation. The next answer will be
+   * The position of the last answer, if it is from the primary's present timeline and incarnation. The next answer will be
    * no earlier. After a crash it may be: the log that was not on disk is gone.
    */
   get known(): Latest | undefined {
@@ -83,7 +83,7 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
     return this.#sent
   }
 
-  /** Waits for the query under way, and for the other reads of this turn of the event loop. */
+  /** Waits for the query under way, and for the other reads of this tick of the event loop. */
   async #afterOthers(): Promise<void> {
     const { clock } = this.#context
     await this.#sent
@@ -121,7 +121,7 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
     return target.latest === undefined ? this.#polled(primary) : target.latest(pollTimeoutMs)
   }
 
-  /** For an engine without a query of its own: the answer to a poll that is sent after this call. */
+  /** For an engine without `EngineNode.latest`: the answer to a poll that is sent after this call. */
   async #polled(primary: Node): Promise<LatestAnswer | undefined> {
     const { clock, cluster, monitor } = this.#context
     const since = clock.now()

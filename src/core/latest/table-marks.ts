@@ -7,7 +7,8 @@
  * a replica at the greatest mark of the read's tables has every such commit that could change the result.
  *
  * **Whatever is not understood marks everything:** the log from before this object, a change of unknown tables, and a
- * change of the schema. If the log has not been read up to the answered position, the read needs that position itself.
+ * change of the schema. If the log has not been read up to the answered position, the read needs that position itself. After
+ * any program's DDL, the engine maps files and statements to tables anew (`engines/postgres/connections/table-log.ts`).
  */
 
 import type { LogPart } from '../execution/log-part.js'
@@ -51,7 +52,7 @@ export class TableMarks {
     if (isSchemaChanged !== true) return
     this.#everything = to
     this.#marks.clear()
-    // Their changes are noted under names that may mean other tables now.
+    // The changes of open transactions are noted under names that may mean other tables now.
     for (const transaction of this.#open.keys()) this.#open.set(transaction, 'any')
   }
 

@@ -33,9 +33,9 @@ interface Answered<L extends Lease> extends NodeLease<L> {
  * which sends the read on down its ladder, in these cases:
  *
  * - Fewer nodes answer in time.
- * - Some node does not have the history that the primary writes now. Positions in different histories cannot be
- *   compared. Or each of two nodes is ahead in another lineage.
- * - The newest position has not reached the fence.
+ * - Some node does not have the timeline that the primary writes now. Positions in different timelines cannot be
+ *   compared. Or each of two nodes has GTIDs that the other lacks.
+ * - The newest position has not reached the fence: a node may have lost data.
  */
 export async function gatherFreshest<L extends Lease>(
   step: Gather,
@@ -78,7 +78,7 @@ function ask<L extends Lease>(
     const askNext = (): void => {
       if (over) return
       const node = rest.shift()
-      // Nobody is left to ask, so too few can answer.
+      // No node is left to ask, so too few can answer.
       if (node === undefined) fail(new Reroute('unreachable', lastError))
       else askOne(node, timeoutMs, context, signal).then(onAnswer, onError)
     }
@@ -107,14 +107,14 @@ async function askOne<L extends Lease>(
 ): Promise<Answered<L>> {
   const target = nodes.get(node)!
   const lease = target.take() ?? (await target.acquired(undefined, signal))
-  // A server that accepts the question for its position and never answers must not keep the connection.
+  // A server that accepts the position query and never answers must not keep the connection.
   const cut = clock.setTimer(() => target.cut(lease), timeoutMs, { keepAlive: true })
   try {
     const seen = await target.locate(lease)
     cluster.observe(node, seen)
     const isRemembered = seen.executed !== undefined && seen.incarnation === node.incarnation
     const position = seen.executed === undefined ? cluster.positionOf(seen) : isRemembered ? cluster.appliedOn(node) : undefined
-    // A node that does not tell its position is not caught up. An old primary that came back is no member.
+    // A node that does not tell its position is not caught up. An old primary that came back is not in the quorum.
     if (position === undefined || !node.usable) throw new Error(`${node.id} cannot say where it is`)
     return { node, lease, seen, position }
   } catch (error) {

@@ -7,7 +7,7 @@ import { entriesOf, type Fence } from '../routing/fence.js'
 import type { Session } from '../session/session.js'
 
 /**
- * How a read is sent: alone, or with questions for the server's position on the same connection.
+ * How a read is sent: alone, or with position queries on the same connection.
  *
  * - `plain`: alone.
  * - `settling`: on the primary, for a session with a write whose position is not known. After the read, the primary
@@ -15,13 +15,13 @@ import type { Session } from '../session/session.js'
  * - `bounded`: for monotonic reads, which never show older data than an earlier read. After the read, the server is
  *   asked for a position that includes everything that the read has shown (`bound`).
  * - `checked`: for an address that hides several servers. The server is asked for its position (`checked`) *before*
- *   the read takes its snapshot, and for `bound` after the read. The read and both questions reach the same server.
+ *   the read takes its snapshot, and for `bound` after the read. The read and both queries reach the same server.
  *   Nothing is remembered of that server, because the next read may reach another one.
  */
 export type ReadForm = 'plain' | 'settling' | 'bounded' | 'checked'
 
 /**
- * The result of a read, and the server's answers to the questions for its position (see {@link ReadForm}). If an answer
+ * The result of a read, and the server's answers to the position queries (see {@link ReadForm}). If an answer
  * is not known, it stays `undefined`. It is never guessed.
  */
 export interface ReadAnswer<R> {
@@ -45,7 +45,7 @@ export function formOf(fence: Fence, session: Session | undefined, balanced: boo
 
 /**
  * Whether the server had reached the fence before it ran the read. `checked`: its answer on the same connection.
- * Without `cluster`, numbered commits prove nothing.
+ * Without `cluster`, a GTID set proves nothing.
  */
 export function covers(checked: Observation | undefined, fence: Fence, cluster?: Cluster): boolean {
   if (fence.kind !== 'at') return true
@@ -53,14 +53,15 @@ export function covers(checked: Observation | undefined, fence: Fence, cluster?:
 }
 
 /**
- * Whether a monotonic read must run again on another node, because nobody can say which history it has shown.
+ * Whether a monotonic read must run again on another node, because the timeline of its rows is not known.
  *
- * A standby names its history only while it follows a primary. Since the last poll it may have followed a rival of this
- * process's primary, and lost it again. The session would note the read in the history of that poll, or in none. Then
+ * A standby names its timeline only while it has a WAL receiver. Since the last poll it may have followed a rival of this
+ * process's primary, and lost it again. The session would note the read in the timeline of that poll, or in none. Then
  * the primary would show older data, and no loss would be reported.
  *
- * While there is no primary the answer counts all the same: otherwise every outage would end all monotonic reads at once.
- * Numbered commits name their origin, so they need no such guess.
+ * **Known limit.** While there is no primary, the standby's last known timeline counts: otherwise every outage would end all
+ * monotonic reads at once. It counts in a transaction, too. A split brain can make that timeline wrong. GTIDs name their
+ * source UUID, so they need no such guess.
  */
 export function isOfUnknownTimeline<R>({ form }: SentRead, answer: ReadAnswer<R>, node: Node, cluster: Cluster): boolean {
   if (form !== 'bounded' || answer.bound !== undefined) return false
@@ -72,7 +73,7 @@ export interface SentRead {
   readonly form: ReadForm
   readonly fence: Fence
   readonly doubts: number
-  /** The history that the node's log belongs to; `undefined` when it is not known. */
+  /** The timeline that the node's log belongs to; `undefined` when it is not known. */
   readonly lineage: string | undefined
 }
 
@@ -88,7 +89,7 @@ export function enterRead<R>(session: Session, { form, fence, doubts, lineage }:
     session.settle(captured, doubts, fence.kind === 'possibly-lost' ? fence.position : undefined)
     if (monotonic) session.saw(captured)
   } else if (monotonic) {
-    // Nothing bounds what the read has shown. So only the primary is certain not to show an older state next time.
+    // The read's rows have no known upper bound. So only the primary is certain not to show an older state next time.
     if (answer.bound === undefined) session.sawUnbounded(lineage)
     else session.saw(answer.bound)
   }

@@ -30,7 +30,10 @@ export interface RouteOptions {
   readonly onServed?: ((outcome: Outcome) => void) | undefined
   /** @internal See `ReadRequest.isUncounted`. */
   readonly isUncounted?: boolean
-  /** @internal The caller whose reads must not go backwards (`callers.ts`). Default: the session, if it has commit wait. */
+  /**
+   * @internal The caller whose reads must not go backwards (`commit-wait/callers.ts`). Default: the session, if it has commit
+   * wait.
+   */
   readonly bookmark?: Bookmark | undefined
   /** @internal The session's precaution cannot be met: see `precautions.ts`. */
   readonly skipsPrecaution?: boolean

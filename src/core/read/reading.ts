@@ -1,10 +1,19 @@
 /**
- * The order of one read, in two halves. The engine sends the read between them.
+ * The order of one read.
+ *
+ * **The problem.** A read goes to a node that was seen at the read's *fence*: the position that the server must have reached.
+ * That takes no extra round trip. But a remembered position holds only within one incarnation, and the cluster may change
+ * while the read waits or runs. So the read is judged again when it has its connection, and again when it has its answer.
+ *
+ * **Example.** Ann has written at LSN 500, and a replica was seen at 520. The replica restarts from a copy at 400. The check
+ * of the new connection finds that out, however slow the monitor is. So step 4 sends Ann's read to another node.
+ *
+ * A read has two halves. The engine sends the statement between them.
  *
  * **`choose`:**
  *
- * 1. Compute the fence: the position that the server must have reached.
- * 2. Walk down the ladder, which chooses a node.
+ * 1. Compute the fence.
+ * 2. Walk down the *ladder*: the list of routing patterns (*rungs*), such as replica, wait, primary. A rung chooses a node.
  * 3. Get a connection to that node.
  * 4. Check that the node may still serve the read. If it may lack something that the caller has seen, raise the fence.
  *
@@ -14,7 +23,13 @@
  * 6. Note what the session and the caller have seen, and count the read.
  *
  * If a node fails at any step, the read goes on down its ladder. Promises would be the greater part of a read's cost, so a step
- * makes one only if it must wait.
+ * makes one only if it must wait. `npm run trace -- read` prints the calls.
+ *
+ * **Order of reading.**
+ *
+ * 1. This file, then `reads.ts`, which calls both halves.
+ * 2. `still-serves.ts` (step 4), and `read-form.ts`: which position queries travel with the read.
+ * 3. The special cases: `gather.ts` (quorums), `own-values.ts` (the session cache), `precautions.ts`, `read-on-primary.ts`.
  */
 
 import type { CallerRead } from '../commit-wait/callers.js'
@@ -54,7 +69,7 @@ export interface WantedRead {
   readonly session: Session | undefined
   readonly tokenless?: TokenlessGuarantee | undefined
   readonly options: RouteOptions
-  /** It only chooses the connection of a transaction, which judges its own reads. */
+  /** The read only chooses the connection of a transaction, which judges its own reads. */
   readonly isTransaction?: boolean
   /** See `ReadRequest.isUncounted`. */
   readonly isUncounted?: boolean
@@ -62,7 +77,7 @@ export interface WantedRead {
   outcome?: Outcome
 }
 
-/** Allows a read to be sent on `lease`. Its facts are from before that: the read need not see what the node applies later. */
+/** Allows a read to be sent on `lease`. Its facts are noted before sending, since the read may miss later commits. */
 export interface Pass<L extends Lease> extends SentRead, NodeLease<L> {
   readonly kind: 'pass'
   readonly source: Source
@@ -189,7 +204,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     this.#walk = walk
   }
 
-  /** A quorum without a fence serves what it finds. The outcome tells the caller. */
+  /** A quorum rung with `fenced: false` reads from its newest node, even behind the fence. The outcome says so. */
   get #fence(): Fence {
     const { to, rung } = this.#stop!
     return to.kind === 'gather' && !rung.fenced ? NO_FENCE : this.#walk!.request.fence
@@ -271,7 +286,10 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     walk.restartAt(0)
   }
 
-  /** The wait for a silent primary has ended in a failover. The session's writes need their verdict before the successor serves. */
+  /**
+   * The wait for a silent primary has ended in a failover. Before the new primary serves, this checks which of the session's
+   * writes it has.
+   */
   async #fenceAnew(walk: Walk): Promise<void> {
     this.#awaited = undefined
     this.#connection?.lease.release()

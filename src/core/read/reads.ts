@@ -16,7 +16,7 @@ import { Reading, type ReadingParts, type WantedRead } from './reading.js'
 export type ReadAttempt<L extends Lease, R> = (lease: L, node: Node, fence: Fence) => Promise<R>
 
 /**
- * Sends one read over the connection `lease`, together with the questions for the server's position that `form`
+ * Sends one read over the connection `lease`, together with the position queries that `form`
  * names. Releases the lease when the read has ended. Rejects with the driver's own error. The engine's
  * `rerouteReasonOf` then tells whether another node is to be tried.
  */

@@ -19,7 +19,7 @@ type Rows = StepAnswer<unknown>['rows']
 export class TransactionRecord<L extends Lease> {
   readonly sessions = new Set<Session>()
   mayHaveWritten = false
-  /** It holds back the answer to the COMMIT until enough nodes have applied it. */
+  /** The write policy. It delays the answer to the COMMIT until enough nodes have applied the commit. */
   policy: WritePolicy | undefined
   /** Whether commit wait holds the answer to the statement that ends the transaction. */
   mustWait = false

@@ -34,7 +34,7 @@ export interface StatementFacts {
   readonly readOnly: boolean
   /** For an `end`: whether it commits, and does not roll back. */
   readonly commits: boolean
-  /** Whether it may commit the open transaction by the way, even if it fails, as DDL does in MySQL. Default false. */
+  /** Whether it may commit the open transaction implicitly, even if it fails, as DDL does in MySQL. Default false. */
   readonly mayCommit?: boolean | undefined
   /** Whether the server takes a snapshot for it. Default: true for the kinds `read` and `unknown`. */
   readonly takesSnapshot?: boolean | undefined
@@ -46,7 +46,7 @@ export function takesSnapshot({ kind, takesSnapshot }: StatementFacts): boolean 
   return takesSnapshot ?? (kind === 'read' || kind === 'unknown')
 }
 
-/** One statement on a kept connection, before it is sent. */
+/** One statement on a kept connection, before it is sent. (The `Step` of a ladder is another type: a rung's decision.) */
 export interface Step {
   /** @internal Rows reach the caller before the answer is whole. */
   readonly isStream?: boolean | undefined
@@ -77,7 +77,7 @@ export interface Step {
 
 /** Tells the engine how to send a statement. It follows from the text: the server's answer may decide otherwise. */
 export interface StepPlan {
-  /** Whether {@link StepAnswer.position} will be called. Then the question can travel with the statement. */
+  /** Whether {@link StepAnswer.position} will be called. Then the position query can travel with the statement. */
   readonly asks: boolean
   /** The write policy, if the statement ends a transaction that may have written. For servers that can delay a COMMIT. */
   readonly policy: WritePolicy | undefined

@@ -1,14 +1,28 @@
 /**
  * The order of events on a connection that a caller keeps for several statements: a transaction, or several in a row.
  *
+ * **The problem.** A transaction's writes have no position until it commits. Its statements may belong to several sessions,
+ * and their text does not prove where it ends.
+ *
+ * **Example.** Ann sends BEGIN, INSERT and COMMIT. A position from after the INSERT would lie before the commit record, so a
+ * replica could reach it and not show the row. So her session is given the position from after the COMMIT.
+ *
+ * **The steps.**
+ *
  * 1. Before a statement, its session joins the transaction. On the primary, the session's tokens say from now on that
  *    a write may be under way.
  * 2. The engine sends it. An answer does not count if another server has become the primary meanwhile.
- * 3. If no transaction is open afterwards, the position is taken on the same connection (ARCHITECTURE.md, rule 2). The
+ * 3. If no transaction is open afterwards, the position is taken on the same connection. The
  *    server's answer decides that, not the text: a COMMIT may be answered with ROLLBACK, and DDL may commit.
  * 4. Every session that took part gets the position. Without one, as after a lost answer, they all become uncertain.
  * 5. The caller waits for commit wait and for the write policy, and holds no connection for that. Commit wait also holds
- *    a ROLLBACK after writes, and an error outside a transaction: they may tell of other users' rows.
+ *    a ROLLBACK after writes, and an error outside a transaction: they may reveal other users' rows.
+ *
+ * **Order of reading.** `transaction-steps.ts` (the engine's side), `run` and `#end` in this file, `transaction-record.ts`
+ * (writes and their sessions), `transaction-reads.ts` (outcomes). `npm run trace -- transaction` prints the calls.
+ *
+ * The engine moves a read-only transaction between servers (`engines/sql/movable-transaction.ts`). A transaction that cannot
+ * move any more is *pinned*.
  */
 
 import type { Callers } from '../commit-wait/callers.js'
@@ -60,7 +74,7 @@ interface SentStep {
   readonly step: Step
   readonly expectsEnd: boolean
   readonly sentAt: number
-  /** Of the statement's caller, and what that had seen when the statement was sent. */
+  /** The caller's bookmark, and what the caller had seen when the statement was sent. */
   readonly bookmark: Bookmark | undefined
   readonly seen: Seen | undefined
   /** The outcome of a stream. It is counted when it begins, since its rows reach the application from then on. */
@@ -68,7 +82,7 @@ interface SentStep {
 }
 
 /**
- * How long a `latest` read waits for the replica while the transaction can still move, and when it cannot. Milliseconds.
+ * How long a `latest` read waits for the replica while the transaction can still move, and when it is pinned. Milliseconds.
  * A transaction that can move does not wait at all once it holds locks: the replay may be waiting for them.
  */
 const MOVABLE_WAIT_MS = 10
@@ -84,7 +98,7 @@ export class Transaction<L extends Lease, K extends L = L> {
   needsLatest = false
   /** @internal Whether those reads have commit wait, so that a recent position of the primary is enough. */
   isRecentEnough = false
-  /** @internal Of the caller that has begun a read-only transaction. */
+  /** @internal The bookmark of the caller that has begun a read-only transaction. */
   bookmark: Bookmark | undefined
   /**
    * Resolves when commit wait lets the last statement be acknowledged. The answer to a later statement would tell of that
@@ -292,7 +306,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     const isUndone = error !== undefined || answer.isRolledBack === true
     const position = enters || bounds ? await answer.position(bounds || isUndone ? 'shown' : 'commit') : undefined
     if (enters || showsData(statement) || hasRows) this.#noteSeen(sentStep, enters ? position : undefined)
-    // Nothing else is held inside a transaction: it has locks.
+    // An open transaction has locks. So commit wait holds a statement there only if it may have committed.
     const waits = this.onPrimary && record.mustWait && (!isOpen || (step.mayCommit ?? mayHaveCommitted(statement, false)))
     const held = waits ? this.#hold(enters ? position : undefined, enters ? [...record.sessions] : []) : undefined
     const putStaged = isUndone || !isOpen ? record.takeStaged() : undefined
@@ -300,10 +314,10 @@ export class Transaction<L extends Lease, K extends L = L> {
     const { policy } = record
     if (enters) await this.#enter(position, sentAt, !isUndone)
     putStaged?.(enters && !isUndone ? position : undefined)
-    // COMMIT AND CHAIN has committed and begun the next transaction. A question for the position would take that
+    // COMMIT AND CHAIN has committed and begun the next transaction. A position query would take that
     // one's snapshot.
     if (isOpen && mayHaveCommitted(statement, isUndone) && record.mayHaveWritten) record.doubt(this.lease)
-    // An error tells of rows, too: a duplicate key, for example. The caller may look for them before he rolls back.
+    // An error tells of rows, too: a duplicate key, for example. The caller may look for them before it rolls back.
     if (isOpen && !isLost && answer.isRefused && this.onPrimary && record.mayHaveWritten) session?.sawUnbounded(undefined)
     if (bounds && position !== undefined) session!.saw(position)
     else if (bounds) session!.sawUnbounded(this.node.lineage)
@@ -352,7 +366,7 @@ export class Transaction<L extends Lease, K extends L = L> {
 
 /**
  * Whether to ask how new the data is that this statement has shown. Only sessions with monotonic reads need to know.
- * Behind SHOW or LOCK, the question would take the snapshot that the statement has not taken.
+ * Behind SHOW or LOCK, the position query would take the snapshot that the statement has not taken.
  */
 function needsBound({ statement, session }: Step, hasRows: boolean): boolean {
   if (session?.guarantee !== 'monotonic-reads') return false

@@ -1,6 +1,7 @@
 /**
  * After a commit, makes the caller wait until the write policy is met: for example, until a replica has applied the
- * write. No connection is held meanwhile.
+ * write. No connection is held meanwhile. Tidemark counts the replicas itself, also with `remoteApply`: the server may count
+ * standbys that are not in the list of nodes.
  */
 
 import type { Cluster } from '../cluster/cluster.js'

@@ -18,7 +18,7 @@ export interface SentCommit {
   readonly node: Node
   /** On this router's clock. */
   readonly sentAt: number
-  /** The history that the server wrote. `undefined`: not known. */
+  /** The timeline that the server wrote. `undefined`: not known. */
   readonly lineage: string | undefined
   readonly acknowledged: boolean
   /** See `WriteOptions.isPending`. */
@@ -86,7 +86,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
    * That position includes every earlier commit.
    *
    * - If the server restarts, Tidemark asks until it answers.
-   * - If another history has begun, its log includes every write that has survived. This one may not have. So the
+   * - If another timeline has begun, its log includes every write that has survived. This one may not have. So the
    *   store also gets "somewhere in the old log", and the user's other devices are told of the possible loss.
    * - After {@link LOCATE_TIMEOUT_MS} the write is acknowledged all the same. A later answer is still stored. Until
    *   then only this session knows of the write.

@@ -1,8 +1,23 @@
 /**
- * Runs writes, and everything else that has to run on the primary.
+ * Runs writes, and every other single statement that has to run on the primary.
  *
- * The order of the steps prevents two mistakes: to take a committed write for not committed, and to take a write for
- * committed on a server that does not have it.
+ * **The problem.** Later reads need the write's position, and the answer may be lost or come from a replaced primary. Tidemark
+ * must not take a committed write for not committed, nor take a write for committed on a server that does not have it.
+ *
+ * 1. Get a connection to the primary.
+ * 2. Send the write, once. The engine *captures* the position after the commit, on the same connection. Each write carries
+ *    its own position query: a shared one would need another round trip.
+ * 3. Give the position to the session. Without a position the session becomes uncertain: Tidemark never guesses.
+ * 4. Release the connection. Then wait for the token store, for commit wait and for the write policy.
+ *
+ * **Example.** Ann's UPDATE commits, and the position query answers LSN 500. Her next read needs a server at 500. If the
+ * connection breaks before the answer, the commit is in doubt. Her next read then needs the primary's position.
+ *
+ * **Known limit.** A COMMIT may still run when its connection breaks. It can become visible after the read that settles the
+ * session. The user's other devices do not learn of that in-doubt commit.
+ *
+ * **Order of reading.** `write` in this file, `sent.ts` (step 2), `commits.ts` (step 3), `acknowledgement.ts` (step 4).
+ * `commit-wait/commit-wait.ts` says which replicas commit wait skips. `npm run trace -- write` prints the calls.
  */
 
 import type { Callers } from '../commit-wait/callers.js'
@@ -78,7 +93,7 @@ export interface WriteOptions<R, L extends Lease = Lease> {
 }
 
 export interface WritePlan {
-  /** Whether to ask for the write's position after the commit, on the same connection (ARCHITECTURE.md, rule 2). */
+  /** Whether to ask for the write's position after the commit, on the same connection. */
   readonly capture: boolean
   /** The write policy, for engines whose servers can delay a COMMIT until replicas have it. `undefined`: there is none. */
   readonly policy: WritePolicy | undefined
@@ -126,7 +141,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     const commitWait = mayWrite && waitsWith(ownPolicy) ? this.#commitWait : undefined
     const { lease, node } =
       options.on ?? checkArrived(session, this.#primary.take() ?? (await this.#acquire(isRead, signal, session)))
-    // The session has written in a later history. So this server is not the primary any more, and lacks that write.
+    // The session has written in a later timeline. So this server is not the primary any more, and lacks that write.
     if (fence.kind === 'at' && isLater(fence.lineage, cluster.lineage)) {
       lease.release()
       throw this.#refused(new NoPrimaryError(cluster), session)
@@ -175,7 +190,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     const callerError = released instanceof Promise ? await released : released
     if (stored !== undefined) await stored
     if (callerError !== undefined) {
-      // The statement may have committed before it failed, or its error may tell of somebody's row.
+      // The statement may have committed before it failed, or its error may reveal another user's row.
       await held
       throw callerError
     }

@@ -11,7 +11,7 @@ export class DatabaseCatalog {
   /** Whether the log tells which of its tables were written (`latestByTable`). Only for the database of the URLs. */
   readonly hasMarks: boolean
   /** Counts the migrations that have added code. Clients may have run it before that was noticed. */
-  surprises = 0
+  codeChanges = 0
   clients = 0
   readonly #classifier: CatalogClassifier
   readonly #database: ProxyDatabase
@@ -41,7 +41,7 @@ export class DatabaseCatalog {
   }
 
   #sourceOf(target: ProxyNode, name: string | undefined): Omit<CatalogSource, 'node'> {
-    const resetConnections = () => void this.surprises++
+    const resetConnections = () => void this.codeChanges++
     if (name !== undefined) {
       return {
         resetConnections,

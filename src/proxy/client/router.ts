@@ -4,6 +4,9 @@
  * The client changes servers only while no answer is outstanding and no request is open. Everything else goes to the
  * primary at once, in its order, and exactly once. Without a living session on the primary, nothing is served: an
  * operator locks a user out there.
+ *
+ * A *request* is a series of protocol messages (*steps*). It is *open* while the primary waits for its rest. The primary is
+ * *quiet* when it has answered every step. A transaction that cannot move is *pinned* to the primary. Begin at `route`.
  */
 import type { Node } from '../../core/node/node.js'
 import { CHECK_WAIT_MS } from '../../engines/postgres/statement/catalog-classifier.js'
@@ -52,6 +55,16 @@ export class Router {
     this.#client = client
   }
 
+  /**
+   * Takes a request through four stages. Each stage deals with the request, or passes it to the next.
+   *
+   * 1. **Keep the order** (here): wait for earlier answers, skip steps after an error, continue an open request or a COPY.
+   * 2. **Answer locally** (`#answerLocally`): statements that need no server, such as a deferred BEGIN.
+   * 3. **Split off preparation** (`#splitPreparation`): leading steps that only prepare, describe or close statements.
+   * 4. **Choose the server** (`#chooseServer`): a replica, unless an obstacle keeps the request on the primary.
+   *
+   * A stage that returns `request` postpones it: the client's session routes it again when the primary is quiet.
+   */
   route(request: Request): Routed {
     const client = this.#client
     const { primary } = client.servers
@@ -65,13 +78,24 @@ export class Router {
     client.statements.resolve(request, primary, client.state.dialect)
     if (isOpen || last.isCopy) return this.#toPrimary(request, OPEN_REQUEST)
     if (isQuiet && request.length === 1 && last.type === FRONT.flush) return undefined
+    return this.#answerLocally(request, primary, isQuiet)
+  }
+
+  #answerLocally(request: Request, primary: ServerConnection, isQuiet: boolean): Routed {
+    const client = this.#client
     const leading = leadingStatement(request)
+    // Only the proxy can answer these two kinds of statements, and its answer must not overtake the primary's.
     if (!isQuiet && (leading?.shape.shows ?? leading?.shape.token) !== undefined) return request
     if (!isQuiet && leading?.shape.deallocates.some(name => client.statements.get(name) && !primary.expected.prepared.has(name)))
       return request
     const result = leading && isQuiet ? runLocally(request[leading.length - 1]!, client, this.#describeLast) : undefined
     if (result instanceof Promise) return result.then(known => this.#answerPart(request, leading!.length, known))
     if (result !== undefined) return this.#answerPart(request, leading!.length, result)
+    return this.#splitPreparation(request, primary, isQuiet)
+  }
+
+  #splitPreparation(request: Request, primary: ServerConnection, isQuiet: boolean): Routed {
+    const client = this.#client
     const { status, transaction } = client
     const canMove = status === STATUS.idle || (status === STATUS.inTransaction && transaction.canMove)
     const prepares = isQuiet ? preparingSteps(request, client, canMove) : 0
@@ -79,6 +103,12 @@ export class Router {
     if (prepares > 0 && onlyCloses(request, client)) return this.#close(request)
     const onPrimary = (why: Fallback) =>
       prepares > 0 ? this.#prepare(request, prepares, primary) : this.#toPrimary(request, why)
+    return this.#chooseServer(request, primary, isQuiet, canMove, onPrimary)
+  }
+
+  #chooseServer(request: Request, primary: ServerConnection, isQuiet: boolean, canMove: boolean, onPrimary: OnPrimary): Routed {
+    const client = this.#client
+    // An array means no obstacle: it names the settings that the request reads. The catalog may yet clear two obstacles.
     const obstacle = canMove ? obstacleTo(request, client) : IN_TRANSACTION
     if (!Array.isArray(obstacle) && obstacle !== PENDING && obstacle !== COMPUTED_NAME) return onPrimary(obstacle)
     if (isQuiet) return this.#toReplica(request, primary, obstacle, onPrimary)
@@ -125,7 +155,7 @@ export class Router {
     const rest = request.slice(length)
     const isWhole = steps.at(-1)!.isFinal || rest[0]?.type === FRONT.sync
     // Only the primary knows whether the session, with its locks, has lived to the end of the transaction. A Sync is the
-    // cheapest way to ask. Where reads do not ask the primary, their end asks only for a session that may have locks.
+    // cheapest way to ask. Except with `latest`, the proxy asks only for a session that may have locks.
     const isEnd = result.tag === 'COMMIT' || result.tag === 'ROLLBACK'
     const isConfirmed = isEnd && (askedGuarantee(client) === 'latest' || state.hasUnlisted)
     if (isWhole && !isConfirmed) return this.#finish(answers)
@@ -139,7 +169,7 @@ export class Router {
     this.#client.output.write(Buffer.concat([...messages, wire.readyForQuery(this.#client.status)]))
   }
 
-  /** Fails a request that no server has, as a server would. */
+  /** Fails a request that was sent to no server. The client sees the same messages as after a server's error. */
   #refuse(request: Request, error: Buffer): undefined {
     const { output, servers, transaction } = this.#client
     transaction.fail(servers.primary?.status)
@@ -149,7 +179,7 @@ export class Router {
     this.#flow = 'discarding'
   }
 
-  /** Servers close their copies with their next request. */
+  /** Answers a request that only closes prepared statements. Each server closes its copies with its next request. */
   #close(request: Request): undefined {
     const closes = request.slice(0, -1)
     for (const step of closes) this.#client.statements.change(step, true)
@@ -158,7 +188,7 @@ export class Router {
     else this.#client.output.write(Buffer.concat(answers))
   }
 
-  /** That needs no transaction. */
+  /** Sends the first `length` steps to the primary. They only prepare statements, so a deferred BEGIN stays deferred. */
   #prepare(request: Request, length: number, primary: ServerConnection): Left {
     const { statements, transaction } = this.#client
     const head = request.slice(0, length)
@@ -191,7 +221,7 @@ export class Router {
   /** Returns as {@link ReplicaRead.start} does. `names`: the settings that the request reads. */
   #startRead(request: Request, primary: ServerConnection, names: string[], onPrimary: OnPrimary): boolean {
     const client = this.#client
-    const needs = { settings: client.state.settings!, names, surprises: client.state.catalog.surprises }
+    const needs = { settings: client.state.settings!, names, codeChanges: client.state.catalog.codeChanges }
     this.#read = new ReplicaRead(client, request, needs, end => {
       try {
         client.resume(this.#afterRead(request, primary, end, onPrimary))
@@ -213,7 +243,7 @@ export class Router {
     return undefined
   }
 
-  /** Finds out what is missing to judge the request. Rejects as `SessionState.ask` does. */
+  /** Waits for the catalog and the session's settings, and judges the request again. Rejects as `SessionState.ask` does. */
   async #learn(request: Request, primary: ServerConnection): Promise<Obstacle | string[]> {
     const { context, state } = this.#client
     for (const { shape } of request) {
@@ -247,11 +277,11 @@ export class Router {
   #toPrimary(request: Request, why: Fallback): Routed {
     const { context, servers, state, statements, transaction } = this.#client
     const primary = servers.primary!
-    // A pooler's DISCARD ALL would only end the copies.
+    // The primary first gets the prepared statements that it lacks, unless a pooler's DISCARD ALL would drop them at once.
     const discards = request.length === 1 && request[0]!.shape?.resets === 'all' && !transaction.isAhead
     const catchesUp = statements.isAhead && !discards && primary.status === STATUS.idle && !primary.expected.isOpen
     if (catchesUp && !primary.isQuiet) return request
-    // A job that has turned commit wait off may have turned it on again.
+    // The client may have turned commit wait off or on again, so its session is asked for the setting.
     const asks =
       context.database.executor.commitWait !== undefined &&
       state.uses(COMMIT_WAIT) &&

@@ -25,7 +25,7 @@ export interface Needs {
   /** Those that only some reads depend on. */
   readonly names: readonly string[]
   /** Grows when code may have changed a setting on a replica. */
-  readonly surprises: number
+  readonly codeChanges: number
 }
 
 export class Servers {
@@ -124,7 +124,11 @@ export class Servers {
   }
 
   #matches({ connection, settings }: Replica, needs: Needs): boolean {
-    return settings.match(needs.settings, needs.names, this.#context.serverSettings.reloadsOf(connection.node) + needs.surprises)
+    return settings.match(
+      needs.settings,
+      needs.names,
+      this.#context.serverSettings.reloadsOf(connection.node) + needs.codeChanges,
+    )
   }
 
   #drop(node: Node): void {

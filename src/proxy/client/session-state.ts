@@ -64,14 +64,14 @@ export class SessionState {
   #loginDefaults: string | null | undefined
   #retryAt = 0
   #reloads = 0
-  #surprises: number
+  #codeChanges: number
   #hasWritten = false
   #changesCatalog = false
 
   constructor(context: Context, catalog: DatabaseCatalog) {
     this.#context = context
     this.catalog = catalog
-    this.#surprises = catalog.surprises
+    this.#codeChanges = catalog.codeChanges
   }
 
   /** The present values. `undefined`: {@link ask} must come before a read on a replica. */
@@ -286,8 +286,8 @@ export class SessionState {
   }
 
   #review(): void {
-    if (this.#surprises !== this.catalog.surprises && this.#hasWritten) this.leave('anything')
-    this.#surprises = this.catalog.surprises
+    if (this.#codeChanges !== this.catalog.codeChanges && this.#hasWritten) this.leave('anything')
+    this.#codeChanges = this.catalog.codeChanges
     if (this.#suspects.size === 0) return
     for (const text of this.#suspects) if (this.#judge(this.classify(text))) this.#suspects.delete(text)
   }
