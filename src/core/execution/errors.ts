@@ -1,4 +1,4 @@
-/** The errors that tell a caller what a failover, or another region's delay, means for his write. */
+/** The errors that tell a caller what a failover, or another region's delay, means for its write. */
 
 import type { Cluster } from '../cluster/cluster.js'
 import type { Verdict } from '../position/failover-verdict.js'
@@ -18,11 +18,11 @@ export type LostWrites = 'error' | 'reissue'
 export class LostWriteError extends TidemarkError {
   declare readonly code: 'TIDEMARK_LOST_WRITE'
   readonly verdict: Verdict
-  /** The position of the write, in the history in which it was made. */
+  /** The position of the write, in the timeline in which it was made. */
   readonly position: string
-  /** The name of the history that the primary writes now. A promotion begins a new history. `undefined`: not known. */
+  /** The name of the timeline that the primary writes now. A promotion begins a new timeline. `undefined`: not known. */
   readonly lineage: string | undefined
-  /** The present history includes the write's own history at least up to this offset. `undefined`: not known. */
+  /** The present timeline includes the write's own timeline at least up to this offset. `undefined`: not known. */
   readonly includedUpTo: bigint | undefined
   constructor(verdict: Verdict, position: string, lineage: string | undefined, includedUpTo: bigint | undefined) {
     super(

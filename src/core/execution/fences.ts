@@ -1,6 +1,6 @@
 /**
  * Computes the fence of a session's read. After a failover, it first checks which of the session's writes the new
- * primary has (rule 4 in ARCHITECTURE.md).
+ * primary has.
  */
 import { publish } from '../events/events.js'
 import type { Position } from '../position/position.js'

@@ -1,9 +1,9 @@
 /**
- * Collects the facts that tell which writes a failover has lost (rule 4 in ARCHITECTURE.md). Each promotion begins a
- * new history of writes.
+ * Collects the facts that tell which writes a failover has lost. Each promotion begins a
+ * new timeline.
  *
- * - If a session knows a later history than this process, every node is asked for its state.
- * - If a session knows an older history, Tidemark reads from a server how much of it the present history includes.
+ * - If a session knows a later timeline than this process, every node is asked for its state.
+ * - If a session knows an older timeline, Tidemark reads from a server how much of it the present timeline includes.
  *
  * The record comes from the first of these sources that answers:
  *
@@ -40,7 +40,7 @@ import type { OlderEpoch } from './engine.js'
 import { type SettlingContext, settleByPrimary } from './settle-by-primary.js'
 
 /**
- * Reads a node's record of failovers, each of which began a new history of the log. For each history before number
+ * Reads a node's record of failovers, each of which began a new timeline. For each timeline before number
  * `epoch`, the record says how much of it the present one includes. Resolves to `undefined` when the record cannot be
  * read. Never rejects.
  */
@@ -56,7 +56,7 @@ export class Judge {
   readonly #clock: Clock
   readonly #context: SettlingContext
   #learning: Promise<void> | undefined
-  /** The history (the log since a promotion) for which `#compare` has run already. Once is enough for each. */
+  /** The timeline (the log since a promotion) for which `#compare` has run already. Once is enough for each. */
   #compared: string | undefined
   #learnt: { readonly lineage: string; readonly at: number } | undefined
 
@@ -101,10 +101,10 @@ export class Judge {
   }
 
   /**
-   * Looks for a newer primary before a session's write or transaction is sent. A session may know of a later history
+   * Looks for a newer primary before a session's write or transaction is sent. A session may know of a later timeline
    * than this process. Then the primary that is known here may be an old one. It lacks the session's writes, and new
    * writes there would be lost. So every node is asked first. Returns `undefined` when the session knows of no later
-   * history, which is the normal case. Takes a limited time; never rejects.
+   * timeline, which is the normal case. Takes a limited time; never rejects.
    */
   findLaterPrimary({ history }: { readonly history: History }): Promise<void> | undefined {
     const { lineage, numbering } = this.#cluster

@@ -5,12 +5,12 @@ import type { Position } from '../position/position.js'
 import type { Clock } from '../support/clock.js'
 import type { EngineNode, Lease } from './engine.js'
 
-/** How long to wait for a server's answer to the question for its position. Milliseconds. */
+/** How long to wait for a server's answer to a position query. Milliseconds. */
 export const LOCATE_TIMEOUT_MS = 1_000
 
 /**
  * Asks the server behind `lease` where its log ends now. That position includes every write that the server has
- * acknowledged before. Resolves to `undefined` when the server does not tell, or writes another history than `lineage`.
+ * acknowledged before. Resolves to `undefined` when the server does not tell, or writes another timeline than `lineage`.
  * Releases the lease.
  */
 export async function positionOfWriter<L extends Lease>(

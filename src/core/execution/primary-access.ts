@@ -1,6 +1,6 @@
 /**
  * Finds a connection to the primary. It must lead to the node that Tidemark has accepted as the primary. The server
- * there must still take writes, in the history that Tidemark knows as the present one.
+ * there must still take writes, in the timeline that Tidemark knows as the present one.
  */
 
 import type { Node } from '../node/node.js'
@@ -114,14 +114,14 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
   }
 
   /**
-   * With several regions, a new primary must tell the other regions of its new history before it takes any write.
+   * With several regions, a new primary must tell the other regions of its new timeline before it takes any write.
    * Returns a promise until that is done: see `regions/region-rows.ts`.
    */
   #begin({ writes }: L): Promise<void> | undefined {
     return writes === undefined ? undefined : this.#context.regions?.ownLog.begin(writes)
   }
 
-  /** Resolves when the chosen server's history has its new number, or after a poll's time-out. All callers share one wait. */
+  /** Resolves when the chosen server's timeline has its new number, or after a poll's time-out. All callers share one wait. */
   #renumbered(): Promise<unknown> {
     const { cluster, clock, pollTimeoutMs } = this.#context
     let stop: Unsubscribe | undefined

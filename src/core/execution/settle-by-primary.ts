@@ -3,10 +3,10 @@
  * new device. Tidemark asks the primary for its position, which includes all these writes, and gives it to the
  * session.
  *
- * **Why that is safe.** Every write that was acknowledged before the question is in the primary's log when the
+ * **Why that is safe.** Every write that was acknowledged before the query is in the primary's log when the
  * primary answers. A replica that has reached the answered position shows the write. So a replica may serve the read.
  *
- * **What it costs.** One question for all sessions that come together. A session that comes while a question is under
+ * **What it costs.** One position query for all sessions that come together. A session that comes while a query is under
  * way shares the next one (see `Monitor.ask`). If the primary does not answer, the session stays uncertain, and only
  * the primary may serve it.
  */

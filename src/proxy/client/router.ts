@@ -108,7 +108,7 @@ export class Router {
 
   #chooseServer(request: Request, primary: ServerConnection, isQuiet: boolean, canMove: boolean, onPrimary: OnPrimary): Routed {
     const client = this.#client
-    // An array means no obstacle: it names the settings that the request reads. The catalog may yet clear two obstacles.
+    // An array means no obstacle: it names the settings that the request reads. PENDING and COMPUTED_NAME may be temporary.
     const obstacle = canMove ? obstacleTo(request, client) : IN_TRANSACTION
     if (!Array.isArray(obstacle) && obstacle !== PENDING && obstacle !== COMPUTED_NAME) return onPrimary(obstacle)
     if (isQuiet) return this.#toReplica(request, primary, obstacle, onPrimary)
@@ -169,7 +169,7 @@ export class Router {
     this.#client.output.write(Buffer.concat([...messages, wire.readyForQuery(this.#client.status)]))
   }
 
-  /** Fails a request that was sent to no server. The client sees the same messages as after a server's error. */
+  /** Fails a request that no server is running. The client sees the same messages as after a server's error. */
   #refuse(request: Request, error: Buffer): undefined {
     const { output, servers, transaction } = this.#client
     transaction.fail(servers.primary?.status)
