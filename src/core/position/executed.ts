@@ -1,14 +1,13 @@
 /**
- * Describes servers that number their commits instead of placing them in one log: MySQL and MariaDB, with their GTIDs.
+ * Turns the GTID sets of MySQL and MariaDB into positions.
  *
- * Each commit has an *origin* and a number. A server has a vector: for each origin, how far it has got. There is no
- * number of a history, and no record of promotions.
+ * A GTID has a source UUID (`origin` in released names) and a number. A server's GTID set says how far it has got with each
+ * source UUID. There are no timelines, and no record of promotions.
  *
- * **The danger.** A server that has lost its last commits gives their numbers to new ones. So an origin and a number do
- * not name one write.
+ * **The danger.** A server that has lost its last commits gives their GTIDs to new ones. So a GTID does not name one write.
  *
- * **The rule.** A server loses commits only when it restarts. So a lineage is an origin *as one life of a primary has
- * it*. The same number in a later life is another position, and `gtid/term.ts` decides whether it is the same write.
+ * **The rule.** A server loses commits only when it restarts. So a `lineage` is a source UUID *in one incarnation of a
+ * primary*. The same GTID in a later incarnation is another position, and `gtid/term.ts` decides whether it is the same write.
  */
 import { createHash } from 'node:crypto'
 import { RecentMap } from '../support/recent-map.js'
@@ -28,12 +27,12 @@ function hashOf(text: string, characters: number): string {
   return hash.slice(0, characters)
 }
 
-/** The name under which positions carry the numbers of `origin`, as the primary in the life `incarnation` has them. */
+/** The name under which positions carry the GTIDs of the source UUID `origin`, in this incarnation of the primary. */
 export function lineageIn(origin: string, incarnation: string): string {
   return `${hashOf(origin, ORIGIN_CHARACTERS)}.${hashOf(incarnation, LIFE_CHARACTERS)}`
 }
 
-/** The part of a lineage's name that stands for the origin. */
+/** The part of a lineage's name that stands for the source UUID. */
 export function originPart(lineage: string): string {
   return lineage.slice(0, ORIGIN_CHARACTERS)
 }
