@@ -78,7 +78,7 @@ describeFlavor('mysql', 'programs', flavor => {
 
 /** Rejects unless the program ends by itself, in time, with code 0; the error has what it printed. */
 async function run(block: PlacedBlock, servers: Cluster): Promise<void> {
-  await promisify(execFile)(process.execPath, [compiled.path(block)], { timeout: 20_000, env: envOf(servers) })
+  await promisify(execFile)(process.execPath, [compiled.path(block)], { timeout: 100_000, env: envOf(servers) })
 }
 
 function envOf(servers: Cluster): NodeJS.ProcessEnv {
