@@ -119,11 +119,10 @@ async function proxyWithTokens(urls) {
   const tokens = new Map()
   const serve = (user, page, writes) =>
     onClient(pool, async client => {
-      await client.query(`SET tidemark.token = ${client.escapeLiteral(tokens.get(user) ?? 'none')}`)
-      if (writes) await client.query('SET tidemark.guarantee = latest')
+      const needs = `${writes ? 'latest,' : ''}${tokens.get(user) ?? 'none'}`
+      await client.query(`SET tidemark.token = ${client.escapeLiteral(needs)}`)
       const result = await page({ read: (text, values) => client.query(text, values), write: work => work(client) })
       const token = (await client.query('SHOW tidemark.token')).rows[0]['tidemark.token']
-      if (writes) await client.query('RESET tidemark.guarantee')
       if (token !== 'none') tokens.set(user, token)
       return result
     })
