@@ -31,14 +31,14 @@ The decision is stored on that server. Running processes follow it within second
 Processes with the option 'authority' ignore it: change the primary at the authority.
 
 Options:
-      --older-releases  Also store the decision as a large object, for processes of older releases, which read nothing else.
+      --older-releases  Also store the decision as a large object, for builds before 0.1.0, which read nothing else.
                         This happens by itself if a server has such an object
       --json            Print one JSON object
   -h, --help            Show this
 
 Exit codes: 0 the decision is stored, 1 it is not.`
 
-const OLDER_RELEASES = 'If processes of an older release of Tidemark still run, repeat this command with --older-releases.'
+const OLDER_RELEASES = 'If processes of a build before Tidemark 0.1.0 still run, repeat this command with --older-releases.'
 const TIMEOUT_MS = 5_000
 /**
  * Each decision about the primary has a number, and the greatest number counts. A server that does not answer may
