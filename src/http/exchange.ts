@@ -7,7 +7,7 @@
  * **Read in this order:** this file, `request-facts.ts`, `carrier.ts`, `late-writes.ts`, then an adapter such as `express.ts`.
  *
  * - **A missing token proves nothing.** One pure function says what a request needs
- *   (`core/session/request-needs.ts`): there a POST becomes `latest`.
+ *   (`core/session/request-needs.ts`).
  * - **A response with a token is `private`.** `Vary: Cookie` would let all first visits share one copy.
  *   `no-store` would disable the browser's cache.
  * - **A changed login is saved before the headers go out** (`http/save-login.ts`).

@@ -11,7 +11,8 @@
  * - `no-token`: a client with credentials may have written, and may keep no cookies. Its session is uncertain until the
  *   primary has told its position. The response brings that position as a token.
  *
- * `http/request-facts.ts` takes the facts from HTTP. `read/precautions.ts` keeps a precaution from failing a read.
+ * `http/request-facts.ts` takes the facts from HTTP. The getter `tokenless` in `session-guarantee.ts` turns a precaution
+ * into `latest`. `read/precautions.ts` keeps a precaution from failing a read.
  */
 import type { Precaution } from '../events/primary-reason.js'
 import { type Guarantee, isTokenless } from '../token/history.js'
