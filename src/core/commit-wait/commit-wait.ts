@@ -17,6 +17,9 @@
  * Otherwise the bound has passed since the commit. So the reader's query was sent after the commit, and its position
  * includes the commit. Each process measures only durations, on its own monotonic clock.
  *
+ * Each process shows an *entry* on the primary, which names the replicas that its writes wait for. A *lease* lets a reader
+ * trust those entries for two seconds.
+ *
  * **A write skips a dead replica** in `#hold` below, which waits only for the replicas in `inSync.requiredWait`.
  * `replica-health.ts` finds the replica dead, and `replica-choice.ts` takes it out of this process's entry on the primary.
  * `wait-list.ts` drops it about two seconds later, when no reader's lease can name it. Until then, each write waits for the
