@@ -22,10 +22,14 @@ const PATHS = {
 /** `ratios`: for each path and number in flight, a result of `ratios()` in measure.mjs. */
 export function overhead({ ratios }) {
   const inFlight = Object.keys(Object.values(ratios)[0])
-  const cellsOf = ({ cpu, ...throughput }) => [withRange(ratio, cpu.ratio, cpu), withRange(ratio, throughput.median, throughput)]
+  const cellsOf = ({ cpu, ...throughput }) => [
+    withRange(ratio, cpu.ratio, cpu),
+    Math.round(cpu.ownUs - cpu.baselineUs).toString(),
+    withRange(ratio, throughput.median, throughput),
+  ]
   const tableOf = count =>
     table(
-      [`Relative to the driver's pool, ${count} in flight`, 'CPU in Node', 'Throughput'],
+      [`Relative to the driver's pool, ${count} in flight`, 'CPU in Node', 'Added CPU, µs', 'Throughput'],
       Object.entries(ratios).map(([path, results]) => [PATHS[path] ?? path, ...cellsOf(results[count])]),
     )
   return inFlight.map(tableOf).join('\n\n')
