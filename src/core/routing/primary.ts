@@ -97,7 +97,8 @@ export function hasRoomOnPrimary(situation: Situation, maxInFlight: number): boo
  * The primary, if this read may use it. If the fence names a later log history than this router knows, a newer
  * primary exists. Then the known one is outdated and must not serve.
  */
-export function usablePrimary({ cluster, excluded, fence, isLastResort }: Situation): Node | undefined {
+export function usablePrimary(situation: Situation): Node | undefined {
+  const { cluster, excluded, fence, isLastResort } = situation
   const node = cluster.primary
   if (node === undefined || node.role !== 'primary' || excluded?.has(node)) return undefined
   if (!node.usable) {
