@@ -12,6 +12,7 @@ beforeAll(async () => {
   await cluster.query(
     'primary',
     `CREATE TABLE notes AS SELECT 1 AS id; CREATE TABLE log (id int);
+     CREATE FUNCTION lengthy() RETURNS int STABLE LANGUAGE sql AS 'SELECT 1 ${PADDING}';
      CREATE FUNCTION logged() RETURNS int LANGUAGE sql AS 'INSERT INTO log VALUES (1) RETURNING id'`,
   )
   await cluster.caughtUp()
@@ -26,9 +27,9 @@ const PADDING = ' '.repeat(70_000)
 const UNPARSED = [WHERE + ' '.repeat(9_000), WHERE + PADDING, `${WHERE} WHERE '' <> '${'x'.repeat(1_100_000)}'`]
 const rowsOf = (node: string) => [{ port: Number(new URL(cluster.url(node)).port) }]
 
-async function open(way: string) {
+async function open(way: string, told = /too long|session state/) {
   const lines: string[] = []
-  const logger = { warn: (line: string) => /too long|session state/.test(line) && lines.push(line) }
+  const logger = { warn: (line: string) => told.test(line) && lines.push(line) }
   if (way === 'library') {
     const db = await openWaiting(cluster, { logger })
     onTestFinished(() => db.close())
@@ -49,6 +50,32 @@ test.each(['library', 'proxy'])('%s: a replica serves long lists; other long rea
   for (const text of UNPARSED) expect((await query({ text })).rows).toEqual(rowsOf('primary'))
   expect(db.stats().reads.onPrimary['not-understood']).toBe(before + 3)
   expect([db.stats().writes.certain, lines.length]).toEqual([0, 1])
+})
+
+const LONG_CODE = { text: `${WHERE} WHERE id = lengthy()` }
+const SETTINGS = { text: `${WHERE} WHERE coalesce(${numbers(101).map(n => `current_setting('app.s${n}', true)`)}) IS NULL` }
+
+test.each([
+  ['library', /public.lengthy runs code that is too long/, LONG_CODE],
+  ['proxy', /public.lengthy runs code that is too long/, LONG_CODE],
+  ['library', /more than 100 settings/, SETTINGS],
+  ['proxy', /more than 100 settings/, SETTINGS],
+  ['proxy', /before a Sync/, { text: `${WHERE} WHERE '' <> $1`, values: ['x'.repeat(1_100_000)] }],
+])('%s: past a size, the primary serves, and one line says %s', async (way, told, read) => {
+  const { lines, query } = await open(way, told)
+  await until(
+    async () => (await query({ text: WHERE })).rows[0].port === rowsOf('replica-1')[0]!.port,
+    'a replica serves',
+    30_000,
+  )
+  expect(lines).toEqual([])
+  const linesAfterRead = async () => {
+    expect((await query(read)).rows).toEqual(rowsOf('primary'))
+    return lines.length
+  }
+  // Until the read's names have been looked up, the primary serves it for that reason.
+  await until(async () => (await linesAfterRead()) > 0, 'the line', 30_000)
+  expect(await linesAfterRead()).toBe(1)
 })
 
 async function afterFirstRead(level: string) {

@@ -1,5 +1,6 @@
 /** Notes what a request does that is about to run on the primary: to the session, to its transaction, and to the counters. */
 import { countPrimaryRead } from '../../core/read/read-on-primary.js'
+import { UNKNOWN_SETTINGS_WARNING } from '../../engines/postgres/statement/session-use.js'
 import { pinsTransaction } from '../../engines/postgres/transaction-rule.js'
 import { tellOfLongRead } from '../../engines/sql/skim.js'
 import type { WireStep } from '../backend/step.js'
@@ -8,9 +9,9 @@ import { type Shape, UNKNOWN } from '../sql/shape.js'
 import { FRONT } from '../wire/index.js'
 import type { Client } from './client.js'
 import { tokensOf } from './local-answer.js'
-import { leavesPortal, type Obstacle, readsNoTable } from './obstacle.js'
+import { COMPUTED_NAME, leavesPortal, type Obstacle, readsNoTable } from './obstacle.js'
 import { askedGuarantee } from './read-scope.js'
-import type { Request } from './request-reader.js'
+import { CUT_BY_SIZE_WARNING, isCutBySize, type Request } from './request-reader.js'
 
 /** Why the primary runs a request, and what is known of it from a try on the replicas. */
 export interface Fallback extends Obstacle {
@@ -31,6 +32,7 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
   let isCounted = why.isCounted === true
   let pins = why.writes === true || leavesPortal(request)
   let showsData = false
+  const isCut = why.reason === 'not-understood' && isCutBySize(request)
   if (why.writes) state.leave('anything')
   for (const step of request) {
     const { type, shape = UNKNOWN } = step
@@ -56,6 +58,9 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
       showsData ||= takesSnapshot && !onlyChangesSession && !readsNoTable(classified)
       if ((kind !== 'read' && !declaresCursor) || !takesSnapshot || (sets.length > 0 && relations.length === 0)) continue
       if (classified.statement.isSkimmed) tellOfLongRead(context.database.executor)
+      if (isCut && classified.standby) context.serverSettings.warnOnce(CUT_BY_SIZE_WARNING)
+      if (why === COMPUTED_NAME && classified.readsSettings === 'any' && !classified.wasPlain)
+        context.serverSettings.warnOnce(UNKNOWN_SETTINGS_WARNING)
       if (isCounted) onPrimary.add(text.trim(), why.reason)
       else countPrimaryRead(context.database.cluster, primary.node, why.reason, text.trim(), onPrimary, guarantee)
       isCounted = false

@@ -11,6 +11,16 @@ export type Request = readonly WireStep[]
 const MAX_REQUEST_BYTES = 1024 * 1024
 const MAX_STEPS = 1_024
 
+const isFull = (bytes: number, steps: number): boolean => bytes > MAX_REQUEST_BYTES || steps >= MAX_STEPS
+
+/** Whether the request is a part that has ended by its size. */
+export function isCutBySize(request: Request): boolean {
+  const bytes = request.reduce((sum, step) => sum + step.bytes.length, 0)
+  return !request.at(-1)!.isFinal && isFull(bytes, request.length)
+}
+
+export const CUT_BY_SIZE_WARNING = `the primary serves a read, with the reason not-understood, because its client sends over 1 MB or ${MAX_STEPS} messages before a Sync. Send less at once`
+
 export class RequestReader {
   readonly #messages: MessageReader
   readonly #parameters: ReadonlyMap<string, string>
@@ -43,10 +53,10 @@ export class RequestReader {
       if (step.bytes !== message) this.#chunk = undefined
       this.#steps.push(step)
       this.#bytes += message.length
-      const isFull = this.#bytes > MAX_REQUEST_BYTES || this.#steps.length >= MAX_STEPS
+      const isCut = isFull(this.#bytes, this.#steps.length)
       // The data of COPY passes unexamined, so nothing else may travel with it.
       const endsCopy = step.isCopy && this.#messages.nextType !== FRONT.copyData
-      if (step.isFinal || step.type === FRONT.flush || step.type === FRONT.terminate || endsCopy || isFull) return this.#take()
+      if (step.isFinal || step.type === FRONT.flush || step.type === FRONT.terminate || endsCopy || isCut) return this.#take()
     }
     // A server runs a statement without waiting for Sync, and sends an error at once. The client may be waiting for that.
     const isDue = this.#messages.buffered === 0 && this.#steps.some(({ type }) => type === FRONT.execute)

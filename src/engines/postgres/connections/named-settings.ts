@@ -7,6 +7,7 @@ import type { Cluster } from '../../../core/cluster/cluster.js'
 import type { Node } from '../../../core/node/node.js'
 import { isSameValue } from '../server/settings-sample.js'
 import type { SettingsCheck, SettingsObstacle } from '../statement/catalog-classifier.js'
+import { UNKNOWN_SETTINGS_WARNING } from '../statement/session-use.js'
 import type { SettingsWatch } from './settings-watch.js'
 
 /** A read that names a setting beyond these runs on the primary. */
@@ -34,7 +35,10 @@ export class NamedSettings implements SettingsCheck {
   }
 
   obstacleTo(names: readonly string[] | 'any'): SettingsObstacle | undefined {
-    if (names === 'any') return COMPUTED
+    if (names === 'any') {
+      this.#warnOnce(UNKNOWN_SETTINGS_WARNING)
+      return COMPUTED
+    }
     if (this.ready(names) !== undefined) return NOT_COMPARED
     const { cluster, nodes } = this.#context
     const ofPrimary = nodes().find(({ node }) => node === cluster.primary)?.settings.samples.application?.named
@@ -67,8 +71,12 @@ export class NamedSettings implements SettingsCheck {
   }
 
   #tell(reason: string, advice: string): SettingsObstacle {
-    if (!this.#told.has(reason)) this.#context.warn(`reads that use a setting run on the primary: ${reason}. ${advice}`)
-    this.#told.add(reason)
+    this.#warnOnce(`reads that use a setting run on the primary: ${reason}. ${advice}`)
     return { reason }
+  }
+
+  #warnOnce(line: string): void {
+    if (!this.#told.has(line)) this.#context.warn(line)
+    this.#told.add(line)
   }
 }

@@ -3,6 +3,7 @@ import { keepAliveFor } from '../../../core/support/keep-alive.js'
 import { settleWithin } from '../../../core/support/settle-within.js'
 import { CatalogWatch, type CatalogWatchOptions } from './catalog-watch.js'
 import type { Classified } from './classified.js'
+import { UNREAD } from './effects.js'
 import {
   type ClassifiedStatement,
   emptyCatalog,
@@ -60,6 +61,7 @@ export class CatalogClassifier {
   /** Verdicts that hold for every search path and all settings. A migration ends them, since it brings new judgements. */
   readonly #kept = new WeakMap<Judgement, Classified>()
   #warnedOfCrashAt = Number.NEGATIVE_INFINITY
+  #hasToldOfLongCode = false
   /** What the parser found out about each recent SQL text. `undefined` until the parser has been loaded. */
   #cache: StatementCache | undefined
 
@@ -108,6 +110,7 @@ export class CatalogClassifier {
     const isRefused = statement.kind === 'read' && !anywhere.verdict.allowed
     const isDoubtful = expected !== null && (anywhere.state === 'any' || isRefused)
     const { verdict, state } = isDoubtful ? known.judgedBy(catalog.onPath(expected)) : anywhere
+    if (isRefused && verdict.reason?.endsWith(UNREAD)) this.#tellOfLongCode(verdict.reason)
     const standby = verdict.allowed && !anywhere.isRefused
     const onPath = isDoubtful || statement.hasBackslash ? expected : undefined
     const judged = { statement, standby, reason: verdict.reason, onlyReads, reachesCode, state, scopes, path: onPath, ...use }
@@ -219,6 +222,11 @@ export class CatalogClassifier {
     if (names === 'any' || names.length === 0 || !onlyReads || !forAll(known)) return undefined
     const asked = settings.ready(names)?.then(() => {})
     return asked && keepAliveFor(clock, asked)
+  }
+
+  #tellOfLongCode(reason: string): void {
+    if (!this.#hasToldOfLongCode) this.#options.warn(`the primary serves a read, because ${reason}. Split source of over 64 kB`)
+    this.#hasToldOfLongCode = true
   }
 
   #warnOfCrash(text: string): void {

@@ -18,7 +18,7 @@ import { type SourceUse, sourceUse } from './source-use.js'
 import { nameOf } from './token-names.js'
 
 const ACTS = 'is volatile, whatever its label says'
-const UNREAD = 'runs code that is too long to scan, or cannot be scanned'
+export const UNREAD = 'runs code that is too long to scan, or cannot be scanned'
 /** The worst one first. */
 const OBSTACLES = [REMOTE, ACTS, UNREAD, READS_UNLOGGED]
 

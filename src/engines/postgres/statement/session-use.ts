@@ -48,6 +48,9 @@ export const leavesMore = (one: SessionUse, other: SessionUse): boolean =>
 /** More names count as `any`. So one text cannot take much time, or fill the lists of settings that servers are asked for. */
 const MAX_NAMES = 100
 
+/** For the log, when a read stays on the primary because of `any`. */
+export const UNKNOWN_SETTINGS_WARNING = `the primary serves a read that may use a setting whose name is not known, or more than ${MAX_NAMES} settings. Give current_setting() constant names`
+
 export function joined(one: SessionUse, other: SessionUse): SessionUse {
   if (one === NO_USE || one === other) return other
   if (other === NO_USE) return one
