@@ -103,9 +103,15 @@ describe("a replica has the settings of the primary's session", () => {
     await cluster.caughtUp()
     await expectOnReplica(moved, DOCS, 'a')
     // A session cannot lose a setting again, so this read stays on the primary.
-    expect(await added.read(DOCS)).toBe('a,b from the primary')
+    // While a check of the catalog is late, the replica is not even tried, and nothing is logged.
+    const answers = new Set<string>()
+    const logAfterRead = async () => {
+      answers.add(await added.read(DOCS))
+      return log.join()
+    }
+    await expect.poll(logAfterRead).toContain("cannot get the primary's app.tenant")
+    expect([...answers]).toEqual(['a,b from the primary'])
     await expectOnReplica(added, READ, '3')
-    expect(log.join()).toContain("cannot get the primary's app.tenant")
   })
 
   test('those of a function that SET LOCAL search_path has found', async () => {
