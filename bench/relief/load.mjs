@@ -37,11 +37,19 @@ export class Pages {
     return pages
   }
 
-  /** Each user comes once. Then the store knows all users, clients have tokens, and V8 has compiled the code. */
+  /**
+   * Each user makes a GET. Then the store knows all users, tokens have positions, and V8 has compiled the code.
+   * After a POST alone, the user's first GET would still need the primary's position.
+   */
   async warmUp(quick) {
     let user = 0
     const client = async () => {
-      while (user < (quick ? USERS / 10 : USERS)) await this.next(++user)
+      while (user < (quick ? USERS / 10 : USERS)) {
+        const own = ++user
+        let page
+        do page = await this.next(own)
+        while (page.writeMs !== undefined)
+      }
     }
     await Promise.all(Array.from({ length: WARM_UP_CLIENTS }, client))
   }
