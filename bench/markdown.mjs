@@ -10,7 +10,7 @@ export function table(titles, rows, labels = 1) {
 }
 
 export const percent = (share, digits = 0) => `${(share * 100).toFixed(digits)} %`
-export const ratio = value => value.toFixed(2)
+export const ratio = value => (Math.round(value * 100) / 100).toFixed(2)
 export const count = value => Math.round(value).toLocaleString('en-US')
 /** `null` stands for a time that saturation.mjs has withheld. */
 export const milliseconds = (ms, unit = '') => (ms === null ? 'saturated' : `${ms < 100 ? ms.toFixed(1) : count(ms)}${unit}`)
