@@ -11,7 +11,10 @@ import { saveLoginFirst } from './save-login.js'
  * option `user`, put it after authentication. An error from `user` goes to the error handlers.
  *
  * ```ts
+ * import { readYourWrites } from 'tidemark/express'
+ *
  * app.use(readYourWrites(db, { user: req => req.user?.id }))
+ * app.use('/orders', readYourWrites(db, { guarantee: 'latest' })) // these routes see every commit
  * ```
  */
 export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, options: NodeOptions<Request> = {}): RequestHandler {

@@ -21,6 +21,8 @@ export interface FastifyOptions extends NodeOptions<FastifyRequest> {
  * `NotReadyError` is answered with status 503 and `Retry-After`.
  *
  * ```ts
+ * import { readYourWrites } from 'tidemark/fastify'
+ *
  * app.register(readYourWrites(db, { user: request => request.user?.id }))
  * ```
  */

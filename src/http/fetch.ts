@@ -35,6 +35,14 @@ type Fetch = typeof globalThis.fetch
  * Returns a `fetch` that carries tokens in a header. A request sees every write whose response arrived before
  * the request was sent, in whatever order the responses arrived. Requests to other origins pass unchanged.
  *
+ * ```ts
+ * import { withConsistency } from 'tidemark/fetch'
+ *
+ * const api = withConsistency(fetch, { origins: ['https://api.example.com'] })
+ * await api('https://api.example.com/photos', { method: 'POST', body: 'low tide' })
+ * await api('https://api.example.com/photos') // has the new photo
+ * ```
+ *
  * **Redirects.** `fetch` follows a redirect by itself and hides its headers. So a write must not answer with a
  * redirect unless it also sets a cookie. Tidemark's middleware does so by itself. When a redirect leads to
  * another origin, `fetch` sends the token header there, too, like all headers that a caller has set.

@@ -10,7 +10,10 @@ import { retryLater } from './retry-later.js'
  * option `user`, put it after authentication. A `NotReadyError` is answered with status 503 and `Retry-After`.
  *
  * ```ts
- * app.use(readYourWrites(db, { user: ctx => ctx.state.user?.id }))
+ * import Koa from 'koa'
+ * import { readYourWrites } from 'tidemark/koa'
+ *
+ * const app = new Koa().use(readYourWrites(db, { user: ctx => ctx.state.user?.id }))
  * ```
  */
 export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, options: NodeOptions<Context> = {}): Middleware {

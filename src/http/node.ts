@@ -11,7 +11,14 @@ export type { NodeOptions } from './node-exchange.js'
  * session, which is `db.currentSession` in the listener and in the request's events.
  *
  * ```ts
- * createServer(readYourWrites(db)(async (req, res) => { … }))
+ * import { createServer } from 'node:http'
+ * import { readYourWrites } from 'tidemark/node'
+ *
+ * const withSession = readYourWrites(db)
+ * createServer(withSession(async (_req, res) => {
+ *   const { rows } = await db.pool.query('SELECT * FROM photos')
+ *   res.end(JSON.stringify(rows))
+ * }))
  * ```
  *
  * If `user` or the listener throws, the wrapped listener rejects, like any async listener.

@@ -36,7 +36,11 @@ export interface Services {
    * request, and returns the client's answer.
    *
    * ```ts
-   * await services.call('POST', url, headers => axios.post(url, photo, { headers }))
+   * import { betweenServices } from 'tidemark/http'
+   *
+   * const url = 'http://photos:8080'
+   * const services = betweenServices(db, { origins: [url] })
+   * await services.call('POST', url, headers => axios.post(url, { caption: 'low tide' }, { headers }))
    * ```
    */
   call<A extends ServiceAnswer>(

@@ -26,6 +26,14 @@ const exported = new Exported<Registry>('registry')
  * their names differ; otherwise this rejects with `ConfigurationError`. Needs the optional peer `prom-client`;
  * rejects with `MissingPeerError` without it. Only the histogram of the time that reads wait for replication costs
  * something for each read. All other metrics are computed when Prometheus scrapes them.
+ *
+ * ```ts
+ * import { register } from 'prom-client'
+ * import { prometheus } from 'tidemark/observe'
+ *
+ * await prometheus(db)
+ * app.get('/metrics', async (_req, res) => res.type(register.contentType).send(await register.metrics()))
+ * ```
  */
 export async function prometheus(db: Observed, options: PrometheusOptions = {}): Promise<Exporter> {
   checkOptions('prometheus()', options, { register: having('a registry of prom-client', 'registerMetric') })

@@ -34,6 +34,8 @@ export interface PrismaExtension {
  * Throws {@link ConfigurationError} when `db` is not a database of Tidemark.
  *
  * ```ts
+ * import { readYourWrites } from 'tidemark/prisma'
+ *
  * const prisma = new PrismaClient({ adapter: new PrismaPg(db.pool) }).$extends(readYourWrites(db))
  * ```
  *

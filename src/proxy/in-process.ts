@@ -67,6 +67,9 @@ const OPTIONS: Kinds<ProxyConfig> = {
  * to the primary. Rejects with `ConfigurationError` for options that cannot work, and when no server answers.
  *
  * ```ts
+ * import postgres from 'postgres'
+ * import { startProxy } from 'tidemark/proxy'
+ *
  * const proxy = await startProxy({ primary, replicas, guarantee: 'commit-wait' })
  * const sql = postgres(proxy.url)
  * ```

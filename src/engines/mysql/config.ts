@@ -42,7 +42,8 @@ export interface TidemarkConfig extends Omit<SqlConfig<NodeAddress>, 'scopes' | 
   readonly monitor?: MonitorOptions
   /**
    * The token store: it remembers the position of each user, so that the user sees the same writes on all devices.
-   * Default: none. Then a session with a `user` but without a token reads from the primary first.
+   * Without a store, a session with a `user` but without a token first asks the primary for its position. To add a
+   * store to a running application, follow docs/operation/deployments.md#add-a-token-store. Default: none.
    */
   readonly store?: TokenStore | MysqlTokenStoreFactory
   /** Options of mysql2's `createPool()` for all nodes, such as `connectionLimit` or `ssl`. Default: mysql2's own. */

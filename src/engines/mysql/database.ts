@@ -45,6 +45,16 @@ interface Types extends MysqlSessionTypes {
 /**
  * Connects to a MySQL or MariaDB primary and its replicas.
  *
+ * ```ts
+ * import { tidemark } from 'tidemark/mysql'
+ *
+ * const db = await tidemark({
+ *   primary: 'mysql://app@db-1/app',
+ *   replicas: ['mysql://app@db-2/app'],
+ *   secret: process.env.TIDEMARK_SECRET,
+ * })
+ * ```
+ *
  * Resolves when every node has been asked once. Logs a warning for a node that cannot be used, and takes it in when it
  * answers. Rejects with `ConfigurationError` when the configuration cannot work, or when no node can be used.
  */
@@ -52,11 +62,22 @@ export async function tidemark(config: TidemarkConfig): Promise<Tidemark> {
   return whenStarted(new Tidemark(config, await loadDriver()))
 }
 
+/** A primary and its replicas, used as one database. {@link tidemark} returns it. */
 export class Tidemark extends SqlDatabase<Types> {
   /**
    * As {@link tidemark}, but returns at once, like mysql2's `createPool()`. Statements wait until every node has been
    * asked; with a `primary` and no other node they do not. Servers that cannot be reached yet are taken in when they
    * answer. Throws `ConfigurationError` when the configuration cannot work.
+   *
+   * ```ts
+   * import { Tidemark } from 'tidemark/mysql'
+   *
+   * export const db = Tidemark.open({
+   *   primary: 'mysql://app@db-1/app',
+   *   replicas: ['mysql://app@db-2/app'],
+   *   secret: process.env.TIDEMARK_SECRET,
+   * })
+   * ```
    */
   static open(config: TidemarkConfig): Tidemark {
     // An authority may name another server than the configured primary.

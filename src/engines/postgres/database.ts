@@ -75,6 +75,16 @@ interface Types extends PostgresSessionTypes {
 /**
  * Connects to a PostgreSQL primary and its streaming replicas.
  *
+ * ```ts
+ * import { tidemark } from 'tidemark/postgres'
+ *
+ * const db = await tidemark({
+ *   primary: 'postgres://app@db-1/app',
+ *   replicas: ['postgres://app@db-2/app'],
+ *   secret: process.env.TIDEMARK_SECRET,
+ * })
+ * ```
+ *
  * Resolves when every node has been asked once. Logs a warning for a node that cannot be used, and takes it in when
  * it answers. Rejects with {@link ConfigurationError} when the configuration cannot work, or when no node can be
  * used. If all nodes are silent, it asks them five times before that, each for `pollTimeoutMs`.
@@ -83,9 +93,20 @@ export async function tidemark(config: TidemarkConfig): Promise<Tidemark> {
   return whenStarted(new Tidemark(config, await loadDriver()))
 }
 
+/** A primary and its replicas, used as one database. {@link tidemark} returns it. */
 export class Tidemark extends SqlDatabase<Types> {
   /**
    * As {@link tidemark}, but returns at once. For code that cannot wait, such as a module that exports `db.pool`.
+   *
+   * ```ts
+   * import { Tidemark } from 'tidemark/postgres'
+   *
+   * export const db = Tidemark.open({
+   *   primary: 'postgres://app@db-1/app',
+   *   replicas: ['postgres://app@db-2/app'],
+   *   secret: process.env.TIDEMARK_SECRET,
+   * })
+   * ```
    *
    * Statements wait until every node has been asked. Servers that cannot be reached yet are taken in when they answer,
    * as with a plain pool, and a warning is logged.

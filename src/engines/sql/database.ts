@@ -49,12 +49,31 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
    * Takes the place of the driver's pool. Its statements belong to the current session, which `session.run` or the HTTP
    * middleware sets. Without a current session they go to the primary, unless the option `guarantee` is `latest`
    * or `commit-wait`.
+   *
+   * ```ts
+   * const result = await db.pool.query('SELECT * FROM photos')
+   * ```
    */
   readonly pool: T['pool']
+  /** The option `name`. */
   readonly name: string
-  /** For reads that may be stale: any healthy replica serves them. */
+  /**
+   * For reads that may be stale: any healthy replica serves them.
+   *
+   * ```ts
+   * const result = await db.eventual.query('SELECT count(*) FROM photos')
+   * ```
+   */
   readonly eventual: T['eventual']
-  /** For jobs and other work that is meant to have no session. */
+  /**
+   * For jobs, logins and other work that is meant to have no session. `run` takes a function, and `pool` is for a
+   * library. The primary serves its reads, unless the option `guarantee` is `latest` or `commit-wait`.
+   *
+   * ```ts
+   * await db.background.run(() => db.pool.query('SELECT * FROM api_keys'))
+   * await db.background.pool.query('DELETE FROM expired_logins')
+   * ```
+   */
   readonly background: SqlBackground<T['pool']>
   readonly #config: SqlConfig<unknown>
   readonly #dialect: SqlDialect<T>
@@ -119,6 +138,12 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   /**
    * Opens a session that continues from the user's tokens: one token, several, or none. An invalid token counts as no
    * token, and causes no error.
+   *
+   * ```ts
+   * const session = db.session(token, { user: userId })
+   * await session.query("INSERT INTO photos (caption) VALUES ('low tide')")
+   * const nextToken = session.token() // for this user's next session
+   * ```
    */
   session(tokens?: Tokens, options: SessionOptions = {}): T['session'] {
     const session = new this.#dialect.Session(this.#context, tokens, options)
@@ -131,7 +156,13 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     return this.#opening.ready
   }
 
-  /** The current session, which `session.run` or the HTTP middleware has set. Statements of `db.pool` belong to it. */
+  /**
+   * The current session, which `session.run` or the HTTP middleware has set. Statements of `db.pool` belong to it.
+   *
+   * ```ts
+   * console.log(db.currentSession?.lastOutcome?.node) // the server of this request's last read
+   * ```
+   */
   get currentSession(): T['session'] | undefined {
     const session = this.#scope.getStore()
     return session === 'background' || session?.isSuspended?.() ? undefined : session
@@ -185,6 +216,10 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
    * Then it reads the row back through the ladder, from the primary, and from each usable replica. Each result is
    * published as `tidemark:canary`.
    *
+   * ```ts
+   * db.canary({ everyMs: 30_000 })
+   * ```
+   *
    * The canary never makes a query fail. It ends with `stop()`, or with the database. Throws
    * {@link ConfigurationError} when an option cannot work.
    */
@@ -213,6 +248,11 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   /**
    * The last known state of each node. Asks no server. In an idle process the state may be old (`ageMs`): call `await
    * db.wake()` first.
+   *
+   * ```ts
+   * await db.wake()
+   * console.table(db.status(), ['node', 'role', 'usable', 'problem'])
+   * ```
    */
   status(): T['status'][] {
     this.#opening.hurry()
@@ -233,7 +273,14 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     return this.#database.authority
   }
 
-  /** Counts since this database was opened: reads, writes, failovers and more. Databases of the same `name` count together. */
+  /**
+   * This process's counts since the database was opened: see {@link Stats}. Databases of the same `name` count together.
+   *
+   * ```ts
+   * const { total, onPrimary } = db.stats().reads
+   * const gain = (onPrimary['replicas-off'] ?? 0) / total // in a dry run: the replicas' future share
+   * ```
+   */
   stats(): Stats {
     return this.#database.stats()
   }
@@ -241,6 +288,10 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   /**
    * The 50 most frequent reads that the primary has served since this database was opened, the most frequent first. Each
    * has its text without values, its count, and the reason why no replica served it.
+   *
+   * ```ts
+   * console.table(db.reasons())
+   * ```
    */
   reasons(): PrimaryStatement[] {
     return this.#statements.reasons.top()
@@ -259,6 +310,10 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   /**
    * Closes all connections and pools that Tidemark opened. Waiting reads try the remaining rungs of their ladders.
    * Idempotent.
+   *
+   * ```ts
+   * process.once('SIGTERM', () => server.close(() => db.close()))
+   * ```
    */
   close(): Promise<void> {
     this.#closed ??= this.shutDown()

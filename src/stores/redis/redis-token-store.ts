@@ -44,6 +44,15 @@ const BATCH = 1_000
  * because an old position may still be needed. If Redis evicts a user, the user counts as unknown, which is
  * safe: the next read asks the primary.
  *
+ * ```ts
+ * import { createClient } from 'redis'
+ * import { tidemark } from 'tidemark/postgres'
+ * import { redisTokenStore } from 'tidemark/redis-stores'
+ *
+ * const client = await createClient({ url: 'redis://cache' }).on('error', console.error).connect()
+ * const db = await tidemark({ primary, replicas, secret, store: redisTokenStore({ client }) })
+ * ```
+ *
  * **After a restart or failover of Redis** the last acknowledged writes may be missing. An older position would
  * then pass for the newest. So a user's position counts as unknown unless this server has written it, and has
  * neither restarted nor been a replica since. The scripts ask `INFO` for that. If the user may not run `INFO`, they

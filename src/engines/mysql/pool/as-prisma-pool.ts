@@ -36,7 +36,12 @@ const TYPES: Readonly<Record<number, string>> = Object.fromEntries([
  * Returns a pool for Prisma's `PrismaMariaDb`, which serves MySQL, too. Its statements go by `pool`.
  *
  * ```ts
- * const prisma = new PrismaClient({ adapter: new PrismaMariaDb(asPrismaPool(db.pool)) })
+ * import { asPrismaPool, tidemark } from 'tidemark/mysql'
+ * import { readYourWrites } from 'tidemark/prisma'
+ *
+ * const db = await tidemark({ primary, replicas, secret })
+ * const adapter = new PrismaMariaDb(asPrismaPool(db.pool))
+ * const prisma = new PrismaClient({ adapter }).$extends(readYourWrites(db))
  * ```
  *
  * It has only what that adapter uses. Ending it leaves the database open. Throws {@link ConfigurationError} for another

@@ -40,8 +40,14 @@ const IS_ABANDONED = `reported < ${NOW} - INTERVAL 1 MINUTE`
 
 /**
  * A token store in a table of the database itself, for all processes of the application. It creates its table at first
- * use, which takes the right CREATE. A row has a hash of the user id, one of the user's positions, and a time. Each change
+ * use, which takes the privilege CREATE. A row has a hash of the user id, one of the user's positions, and a time. Each change
  * is a commit that the replicas apply, too.
+ *
+ * ```ts
+ * import { mysqlTokenStore, tidemark } from 'tidemark/mysql'
+ *
+ * const db = await tidemark({ primary, replicas, secret, store: mysqlTokenStore() })
+ * ```
  *
  * Throws `ConfigurationError` when an option cannot work. The methods reject with `ConfigurationError` and the SQL to
  * run when the user may not create or use the table.

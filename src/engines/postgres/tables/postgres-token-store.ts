@@ -40,8 +40,14 @@ const CREATED_BY_ANOTHER = new Set([
 
 /**
  * A token store in a table of the database itself, for all processes of the application. It creates its table at
- * first use, and again if the table is gone, which takes the right to create tables. A row has a hash of the user id,
+ * first use, and again if the table is gone, which takes the privilege to create tables. A row has a hash of the user id,
  * the user's positions, and a time.
+ *
+ * ```ts
+ * import { postgresTokenStore, tidemark } from 'tidemark/postgres'
+ *
+ * const db = await tidemark({ primary, replicas, secret, store: postgresTokenStore() })
+ * ```
  *
  * Throws `ConfigurationError` when an option cannot work. The methods reject with `ConfigurationError` and the SQL to
  * run when the role may not create or use the table. Otherwise they reject with the error of `query`.
