@@ -7,10 +7,12 @@ export {
   fencedCache,
 } from './core/cache/fenced-cache.js'
 export type { CanaryResult, Events, RerouteReason } from './core/events/events.js'
+export type { HistogramSnapshot } from './core/events/histogram.js'
 export type { Logger } from './core/events/operator-log.js'
 export type { Outcome } from './core/events/outcome.js'
 export type { PrimaryReason } from './core/events/primary-reason.js'
 export type { PrimaryStatement } from './core/events/primary-statements.js'
+export type { CanaryStats, Counts, Stats } from './core/events/stats.js'
 export { LostWriteError, type LostWrites, NotArrivedError } from './core/execution/errors.js'
 export type { Verdict } from './core/position/failover-verdict.js'
 export { type Ordering, Position, type PositionEntry } from './core/position/position.js'

@@ -75,15 +75,15 @@ export interface DatabaseConfig {
   /**
    * A read with the guarantee `latest` waits only for commits to the tables that it reads. So a replica that lags still
    * serves reads of quiet tables. Tidemark learns the tables of each commit from the primary's log. On PostgreSQL that
-   * needs version 15, and the right that `npx tidemark grants --tables` prints. Default false.
+   * needs version 15, and the privilege that `npx tidemark grants --tables` prints. Default false.
    */
   readonly latestByTable?: boolean
   /** How long a read waits for the token store at most. Milliseconds, default 100. */
   readonly storeTimeoutMs?: number
-  /** The pause between two questions for a server's position, while no read waits. Milliseconds, default 500. */
+  /** The pause between two polls of a server's position, while no read waits. Milliseconds, default 500. */
   readonly pollIntervalMs?: number
   /**
-   * How long a server may take to answer a poll (the question for its position). A server that takes longer is not used
+   * How long a server may take to answer a poll (the query for its position). A server that takes longer is not used
    * until it answers again. The same limit holds for an `authority`. Milliseconds, default 1 000. Servers of other
    * `regions` have at least 4 000.
    */

@@ -25,7 +25,7 @@ export interface NodeStatus {
   /** With commit wait: why this replica is out of sync. */
   readonly outOfSync?: OutOfSync | undefined
   readonly inFlight: number
-  /** How long the node takes to answer the question for its position: a moving average. */
+  /** How long the node takes to answer a poll: a moving average. */
   readonly latencyMs: number | undefined
   /** The age of this status in milliseconds: 0 while requests run. An idle process asks no server until the next request. */
   readonly ageMs: number

@@ -12,7 +12,7 @@ import type { Outcome } from './outcome.js'
 export const MAX_NAMES = 50
 export const OTHER = 'other'
 
-/** A count for each name. */
+/** A count for each name. A name that has not occurred is absent. */
 export type Counts = Readonly<Record<string, number>>
 
 /**
@@ -25,18 +25,22 @@ export interface CanaryStats {
   readonly failures: number
 }
 
-/** What a Tidemark database object has done since it was opened. */
+/** The result of `db.stats()`: what this process has done since it opened the database. */
 export interface Stats {
   readonly reads: {
+    /** All reads that were served, by any server or cache. */
     readonly total: number
+    /** Reads by the way in which they were served, such as `replica` or `primary`. */
     readonly byRung: Counts
+    /** Reads by the guarantee that they got. */
     readonly byGuarantee: Counts
     /** Reads by rung and guarantee together. The keys are `<rung> <guarantee>`. */
     readonly byRungAndGuarantee: Counts
     /** Reads that fell back to the primary or to a weaker rung, by reason. See `Outcome.fallback`. */
     readonly fallbacks: Counts
-    /** All reads that the primary served, by reason. See `Outcome.reason`. */
+    /** All reads that the primary served, by {@link PrimaryReason}. In a dry run, `replicas-off` is the gain. */
     readonly onPrimary: Counts
+    /** Reads that reported that a failover may have lost a write of their session. */
     readonly possiblyLost: number
     /** Reads that failed, by the code of the error. */
     readonly refused: Counts
@@ -45,6 +49,7 @@ export interface Stats {
   }
   /** How long reads waited for replication, in milliseconds. The first bucket, 0, holds the reads that did not wait. */
   readonly addedLatency: HistogramSnapshot
+  /** Waits for a replica to catch up, by their result. */
   readonly waits: { readonly succeeded: number; readonly 'timed-out': number; readonly skipped: number }
   readonly writes: {
     /** Committed writes whose position is known. */
@@ -59,6 +64,7 @@ export interface Stats {
     /** Writes that commit wait has acknowledged without waiting for a replica that was out of sync. Absent while there is none. */
     readonly skippedReplica?: number
   }
+  /** Tokens that sessions have made and received. `rejected` counts by reason. */
   readonly tokens: { readonly issued: number; readonly accepted: number; readonly merged: number; readonly rejected: Counts }
   /** The events `tidemark:request-problem`, by problem. Absent while there is none. */
   readonly requestProblems?: Counts
@@ -68,8 +74,11 @@ export interface Stats {
   readonly cache: { readonly fenced: Counts; readonly session: Counts }
   /** How often a session was told that its write may be lost, by the reason (see `Verdict`). */
   readonly lostWrites: Counts
+  /** How often another server became the primary. */
   readonly failovers: number
+  /** The results of `db.canary()`, for each way in which it reads. */
   readonly canary: Readonly<Record<string, CanaryStats>>
+  /** The number of events `tidemark:warning`. */
   readonly warnings: number
 }
 

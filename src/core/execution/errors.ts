@@ -77,7 +77,8 @@ export class NotArrivedError extends TidemarkError {
  * or the COMMIT of a transaction, may have been done on the old server. The new primary may have it or not. A
  * transaction whose COMMIT was not sent yet has written nothing.
  *
- * The session is uncertain now. Its next read goes to the primary, and shows whether the write is there.
+ * A read that lacks the write does not prove that it has failed: the COMMIT may still be running. Repeat the write
+ * only if that is harmless, as with a unique key.
  */
 export class OutcomeUnknownError extends TidemarkError {
   declare readonly code: 'TIDEMARK_OUTCOME_UNKNOWN'
@@ -89,7 +90,7 @@ export class OutcomeUnknownError extends TidemarkError {
     const change = node === successor ? `another server took over ${node}` : `${successor} took over from ${node} as the primary`
     super(
       'TIDEMARK_OUTCOME_UNKNOWN',
-      `${change} before this was answered: whether it was done is not known. Read what it should have changed before you do it again.`,
+      `${change} before this was answered: whether it was done is not known. Repeat it only if doing it twice is harmless, as with a unique key.`,
     )
     this.node = node
     this.successor = successor

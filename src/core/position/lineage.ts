@@ -7,7 +7,7 @@
 
 export type Role = 'primary' | 'replica'
 
-/** One node's answer to the question for its role, history and position. */
+/** One node's answer to a position query: its role, timeline and position. */
 export interface Observation {
   /**
    * When the node was asked for its position, on this process's monotonic clock. The answer describes the node at this
@@ -49,7 +49,7 @@ export interface Observation {
   /** In the history `epoch` of `system`: the offset up to which readers of this node see all writes. `undefined`: not known. */
   readonly applied: bigint | undefined
   /**
-   * The server's reason, if it refuses the questions for its position for good. Then `applied` is never known. Such a
+   * The server's reason, if it refuses position queries for good. Then `applied` is never known. Such a
    * primary serves everything, and such a replica nothing. Default: it answers them.
    */
   readonly refusal?: string | undefined

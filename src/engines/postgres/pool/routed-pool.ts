@@ -13,7 +13,8 @@ import { RoutedClient } from './routed-client.js'
 type ConnectCallback = (error: Error | undefined, client: unknown, release: Release) => void
 
 /**
- * Behaves as a `pg.Pool` in every respect: `instanceof`, promises and callbacks, events and counts. It has no
+ * Takes the place of a `pg.Pool`, with `instanceof`, promises and callbacks, events and counts. For the differences,
+ * such as the reset of a connection at its release, see docs/limits.md#the-pool. It has no
  * connections of its own: each node has a pool behind it. Its counts and events are those of these pools together,
  * and its `options` are those of the primary's pool.
  *
