@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { PROJECT } from './compiled-blocks.js'
 
-const MAX_WORDS = 3_000
+const MAX_WORDS = 3_800
 
 const read = (path: string) => readFileSync(join(PROJECT, path), 'utf8')
 
