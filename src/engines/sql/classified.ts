@@ -1,5 +1,6 @@
 /** The facts about an SQL statement that decide where it runs. Each engine finds them in its own way, and may add more. */
 import type { StatementFacts } from '../../core/transaction/transaction-steps.js'
+import type { TransactionModes } from './transaction-modes.js'
 
 /** The facts that depend on the text alone. */
 export interface SqlStatement extends StatementFacts {
@@ -17,6 +18,8 @@ export interface SqlStatement extends StatementFacts {
   readonly changesCatalog: boolean
   /** Whether the text tells of the statement before it, and so must run on the same server. Default false. */
   readonly looksBack?: boolean
+  /** What a BEGIN, or a SET TRANSACTION inside the transaction, declares. Only PostgreSQL has the latter, and sets this. */
+  readonly modes?: TransactionModes | undefined
   /** The server that a comment in the text asks for: `tidemark: primary` or `tidemark: replica`. With both, `primary`. */
   readonly hint: 'primary' | 'replica' | undefined
 }

@@ -373,3 +373,33 @@ describe('the tables that a text writes', () => {
     'call p()',
   ])('nothing that can be told: %s', text => expect(analyse(text).targets).toEqual([]))
 })
+
+test.each([
+  ['begin', {}],
+  ['start transaction isolation level repeatable read, read only', { isolation: 'repeatable read', readOnly: true }],
+  ['SET TRANSACTION READ ONLY;', { readOnly: true }],
+  ['set transaction read write, read only', { readOnly: false }],
+  ['set transaction isolation level serializable, isolation level read committed', { isolation: 'serializable' }],
+  ["set transaction snapshot '1'", undefined],
+  ['set session characteristics as transaction read only', undefined],
+  ['set transaction read only; select 1', undefined],
+])('the modes of %s', (text, modes) => {
+  expect(analyse(text).modes).toEqual(modes)
+})
+
+test.each([
+  ['set datestyle to iso, dmy', ['datestyle', 'iso, dmy']],
+  ['set a = 0; set b = -1; set c = 1.5; reset d', ['a', '0', 'b', '-1', 'c', '1.5', 'd', null]],
+  ["set time zone interval '+02:30' hour to minute", ['timezone', "INTERVAL '+02:30'"]],
+  ["select set_config($1, $2::text, false), set_config('a', '', false)", [1, 2, 'a', '']],
+  ["set time zone interval '+02:30' hour", undefined],
+  ['set local a = 1', undefined],
+  ['set a from current', undefined],
+  ['set a = 1; select', undefined],
+  ["select set_config('a', 'b', true)", undefined],
+  ["select set_config('a', 'b', $1)", undefined],
+  ["select set_config('a', 'b', false) where false", undefined],
+  ["select set_config('a', now()::text, false)", undefined],
+])('the constant settings of %s', (text, settings) => {
+  expect(analyse(text).constantSettings?.flat()).toEqual(settings)
+})

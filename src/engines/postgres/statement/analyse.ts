@@ -1,18 +1,20 @@
 /** Analyses an SQL text without asking a server: is it a read or a write, and which tables and functions does it name? */
+import { joinModes, suitsStandby, type TransactionModes } from '../../sql/transaction-modes.js'
+import { constantSettings } from './constant-settings.js'
 import { hintOf } from './hint.js'
 import { NameCollector } from './names.js'
 import { type Fields, parse } from './parser.js'
 import { ANY_USE, joined, LEAVES_ANYTHING, NO_USE } from './session-use.js'
 import type { Statement } from './statement.js'
 import { onlyChangesSession, onlySetsLocally } from './text-settings.js'
-import { isFields, list } from './tree.js'
+import { constant, isFields, list, nodeOf } from './tree.js'
 
 /** One statement of a text that may hold several. */
 interface Part {
   readonly kind: 'read' | 'write' | 'begin' | 'end' | 'session'
   readonly leavesState?: boolean
   readonly transactionAfter?: 'open' | 'closed'
-  readonly readOnly?: boolean
+  readonly modes?: TransactionModes
   readonly commits?: boolean
   readonly copyTo?: boolean
 }
@@ -77,7 +79,9 @@ export function analyse(text: string): Statement {
     hasBackslash: text.includes('\\'),
     isMulti: parts.length > 1,
     transactionAfter: last?.transactionAfter ?? 'unchanged',
-    readOnly: kind === 'begin' && parts[0]?.readOnly === true,
+    readOnly: kind === 'begin' && suitsStandby(parts[0]!.modes!),
+    modes: parts.length === 1 ? parts[0]!.modes : undefined,
+    constantSettings: names.settings.sets.length > 0 ? constantSettings(parsed.statements) : undefined,
     commits: kind === 'end' && parts[0]?.commits === true,
     changesCatalog,
     copyTo: parts.some(part => part.copyTo),
@@ -198,6 +202,7 @@ function partOf(statement: Fields): Part {
         ? { kind: 'write' }
         : { kind: 'read', copyTo: true }
     case 'VariableSetStmt':
+      if (isSetTransaction(fields) && fields.name === 'TRANSACTION') return { kind: 'session', modes: modesOf(fields.args) }
       return fields.is_local || isSetTransaction(fields) ? SESSION : STATEFUL_SESSION
     case 'DeclareCursorStmt':
       return Number(fields.options) & CURSOR_WITH_HOLD ? STATEFUL_SESSION : SESSION
@@ -220,7 +225,7 @@ function transactionPart(fields: Fields): Part {
   switch (fields.kind) {
     case 'TRANS_STMT_BEGIN':
     case 'TRANS_STMT_START':
-      return { kind: 'begin', transactionAfter: 'open', readOnly: isReadOnly(list(fields.options)) }
+      return { kind: 'begin', transactionAfter: 'open', modes: modesOf(fields.options) }
     case 'TRANS_STMT_COMMIT':
     case 'TRANS_STMT_ROLLBACK':
     case 'TRANS_STMT_PREPARE': {
@@ -237,20 +242,12 @@ function transactionPart(fields: Fields): Part {
   }
 }
 
-/**
- * Whether the options of a BEGIN ask for READ ONLY, and none asks for READ WRITE. False with the isolation level
- * SERIALIZABLE, which standbys do not offer.
- */
-function isReadOnly(options: readonly unknown[]): boolean {
-  let readOnly = false
-  for (const each of options) {
-    const option = isFields(each) && isFields(each.DefElem) ? each.DefElem : {}
-    const value = isFields(option.arg) && isFields(option.arg.A_Const) ? option.arg.A_Const : {}
-    if (option.defname === 'transaction_read_only') {
-      readOnly = isFields(value.ival) && value.ival.ival === 1
-      if (!readOnly) return false
-    }
-    if (option.defname === 'transaction_isolation' && isFields(value.sval) && value.sval.sval === 'serializable') return false
-  }
-  return readOnly
+function modesOf(options: unknown): TransactionModes {
+  return list(options).map(modeOf).reduce(joinModes, {})
+}
+
+function modeOf(option: unknown): TransactionModes {
+  const { defname, arg } = nodeOf(option, 'DefElem') ?? {}
+  if (defname === 'transaction_isolation') return { isolation: String(constant(arg, 'sval')) }
+  return defname === 'transaction_read_only' ? { readOnly: nodeOf(nodeOf(arg, 'A_Const'), 'ival')?.ival === 1 } : {}
 }

@@ -1,3 +1,5 @@
+import type { TransactionModes } from '../../sql/transaction-modes.js'
+import type { ConstantSetting } from './constant-settings.js'
 import type { SessionUse } from './session-use.js'
 
 /** A name as it is written in SQL. Without a schema, the server looks it up by the `SearchPath`. */
@@ -95,6 +97,10 @@ export interface Statement {
    * level SERIALIZABLE.
    */
   readonly readOnly: boolean
+  /** Set if the whole text is one BEGIN (the kind `begin`), or one SET TRANSACTION with modes (the kind `session`). */
+  readonly modes?: TransactionModes | undefined
+  /** Set if the text does nothing but make settings for its session, of constants and parameters. */
+  readonly constantSettings?: readonly ConstantSetting[] | undefined
   /** For an `end`: true for COMMIT, END and PREPARE TRANSACTION, false for ROLLBACK and ABORT. */
   readonly commits: boolean
   /** Whether the text may change PostgreSQL's catalog (DDL, DO). Then Tidemark checks the catalog at once. */
