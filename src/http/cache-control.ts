@@ -7,7 +7,7 @@
  * - `Vary: Cookie` does not either: two clients without cookies have the same cache key.
  * - `private` does. Browsers may still cache the response as long as it allows.
  */
-import type { HeaderWriter } from './headers.js'
+import type { HeaderReader, HeaderWriter } from './headers.js'
 
 /** Headers that some caches obey instead of `Cache-Control` (RFC 9213), each with the value that forbids caching. */
 const TARGETED = Object.entries({
@@ -18,6 +18,20 @@ const TARGETED = Object.entries({
   'Surrogate-Control': 'no-store',
   'X-Accel-Expires': '0',
 })
+
+/** Whether the application has invited shared caches to store the response. `max-age` alone may be meant for browsers. */
+export function isForSharedCaches(response: HeaderReader): boolean {
+  const allows = (name: string, invitation: RegExp) => {
+    const directives = response.get(name)?.match(DIRECTIVE) ?? []
+    return directives.some(each => invitation.test(each)) && !directives.some(each => FORBIDS.test(each))
+  }
+  return allows('Cache-Control', INVITES) || TARGETED.some(([name]) => allows(name, INVITES_TARGET))
+}
+
+const FORBIDS = /^(private|no-store)$/i
+const INVITES = /^(public$|s-maxage\W+0*[1-9])/i
+/** `X-Accel-Expires` has only a number. */
+const INVITES_TARGET = /^(public$|(s-maxage|max-age)?\W*0*[1-9])/i
 
 /** Changes the response's headers so that no shared cache stores it. */
 export function keepFromSharedCaches(response: HeaderWriter): void {
@@ -39,6 +53,6 @@ const FOR_SHARED_CACHES = /^(public|s-maxage|proxy-revalidate|private)\b/i
 /** The application's `Cache-Control` value, changed so that only the client's own cache may store the response. */
 export function withoutSharedCaches(value: string | null): string {
   const directives = value?.match(DIRECTIVE) ?? []
-  if (value !== null && directives.some(directive => /^(private|no-store)$/i.test(directive))) return value
+  if (value !== null && directives.some(directive => FORBIDS.test(directive))) return value
   return ['private', ...directives.filter(directive => !FOR_SHARED_CACHES.test(directive))].join(', ')
 }

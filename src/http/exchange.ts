@@ -9,7 +9,7 @@
  * - **A missing token proves nothing.** One pure function says what a request needs
  *   (`core/session/request-needs.ts`).
  * - **A response with a token is `private`.** `Vary: Cookie` would let all first visits share one copy.
- *   `no-store` would disable the browser's cache.
+ *   `no-store` would disable the browser's cache. So a response for shared caches gets a token only if it must.
  * - **A changed login is saved before the headers go out** (`http/save-login.ts`).
  * - **Give a function a name before you assign it to a request's property.** V8 creates
  *   `res.writeHead = () => …` in the old generation, where it keeps the whole request alive.
@@ -21,15 +21,16 @@ import { describeValue } from '../core/support/describe-value.js'
 import { ConfigurationError } from '../core/support/errors.js'
 import { ANYTHING, FLAG, GUARANTEE, HEADER, LADDER, number, oneOf, TEXT } from '../core/support/kinds.js'
 import { checkOptions, type Kind, type Kinds } from '../core/support/options.js'
-import { EMPTY_HISTORY, sameHistory } from '../core/token/history.js'
-import { keepFromSharedCaches } from './cache-control.js'
+import { allWrites, EMPTY_HISTORY, sameHistory } from '../core/token/history.js'
+import { isForSharedCaches, keepFromSharedCaches } from './cache-control.js'
 import { TOKEN_HEADER } from './carrier.js'
 import { type CookieOptions, cookieParts, type SetCookie, TokenCookies } from './cookies.js'
+import { credentialFinder } from './credentials.js'
 import { afterBody, isStreamed, withMutableHeaders } from './fetch-response.js'
 import type { HeaderReader, HeaderWriter } from './headers.js'
 import { LateWrites } from './late-writes.js'
 import { combinedToken } from './replaced-tokens.js'
-import { CREDENTIALS, HttpRequestFacts, isEventStream, mayWrite } from './request-facts.js'
+import { HttpRequestFacts, isEventStream, mayWrite } from './request-facts.js'
 import { requestProblemsOf } from './request-problems.js'
 import { carriersOf, type Line, linesFor, logoutLines, type Reply, readTokens } from './token-headers.js'
 
@@ -54,7 +55,8 @@ export interface ExchangeOptions extends Pick<SessionOptions, 'ladder'> {
   readonly guarantee?: SessionOptions['guarantee']
   /**
    * The headers that carry credentials. A request with one of them and without a token asks the primary for its position.
-   * Default: `Authorization`, `X-API-Key`, `API-Key`, `ApiKey`, `X-Auth-Token` and `X-Access-Token`.
+   * Default: every header and query parameter whose name looks like a login's, such as `Authorization`, `PRIVATE-TOKEN` or
+   * `api_key`. With a list, the query does not count.
    */
   readonly credentials?: readonly string[]
   /**
@@ -92,7 +94,7 @@ export interface Client {
   readonly address?: SessionOptions['address']
   /** The request's method. All but GET, HEAD and OPTIONS may write, and so read `latest`. Default: one that may write. */
   readonly method?: string | undefined
-  /** The request's URL or path, for lines in the log. Default: none. */
+  /** The request's URL, or its path and query: for credentials, and for lines in the log. Default: none. */
   readonly url?: string | undefined
   /** @internal The response's headers, as far as the handler has set them. */
   readonly response?: HeaderReader
@@ -187,16 +189,17 @@ export function tokenExchange<S extends HttpSession>(
   own: Readonly<Record<string, Kind>> = {},
 ): (request: HeaderReader, client?: Client) => Exchange<S> {
   checkOptions<ExchangeOptions>('the middleware', options, { ...OPTIONS, ...own })
-  const { carrier = 'auto', header = TOKEN_HEADER, guarantee, ladder, credentials = CREDENTIALS } = options
+  const { carrier = 'auto', header = TOKEN_HEADER, guarantee, ladder } = options
   const { lateWritesMs = DEFAULTS.lateWritesMs, socketWritesMs = DEFAULTS.socketWritesMs } = options
   const cookies = new TokenCookies(options.cookie)
   const carriers = [`cookie ${options.cookie?.name ?? 'tidemark'}`, header.toLowerCase()]
+  const credentialsOf = credentialFinder(options.credentials, header)
   const problems = requestProblemsOf(db)
 
   return (request, client = {}) => {
     checkOptions('the client of a request', client, CLIENT)
     const received = readTokens(request, header, cookies)
-    const facts = new HttpRequestFacts(request, client.method, credentials, client.response)
+    const facts = new HttpRequestFacts(request, client.method, credentialsOf(request, client.url), client.response)
     const { address } = client
     const session = db.session(received.tokens, { user: userOf(client.user), address, guarantee, ladder, request: facts })
     // Some of the client's tokens were not read, so the session may have a write that is not known. It becomes
@@ -204,7 +207,7 @@ export function tokenExchange<S extends HttpSession>(
     // by sending garbage.
     const lacksTokens = received.incomplete && !sameHistory(session.history, EMPTY_HISTORY)
     if (lacksTokens) session.doubt()
-    const { doubts } = session
+    const { doubts, history: brought } = session
     const reply: Reply = { session, received, lacksTokens, header, cookies, overTls: client.overTls ?? false }
     const late = new LateWrites(session, client)
     const outer = client.isFromNetwork ? undefined : db.currentSession
@@ -214,16 +217,23 @@ export function tokenExchange<S extends HttpSession>(
     const watched = outer ? undefined : { session, headers: request, facts, client, number: problems.begin(session) }
     let isCounted = false
 
-    function tokenLines(status: number): readonly Line[] {
+    /** Without a new token, the client could miss a write, or be told of a lost one again. Other tokens can wait. */
+    function owesToken(): boolean {
+      const isInDoubt = session.history.uncertain && session.doubts !== doubts
+      return late.mayHaveWritten || isInDoubt || !allWrites(session.history).includes(allWrites(brought))
+    }
+
+    function tokenLines(response: HeaderReader, status: number): readonly Line[] {
       // A new reason to be uncertain, such as a write of unknown position, needs a new token even if the session was
       // uncertain before. A concurrent request may make the session certain without knowing of that write.
       const changed = session.changed || session.doubts !== doubts
+      if ((changed || received.tokens.length > 1) && !owesToken() && isForSharedCaches(response)) return []
       const token = changed ? session.token() : combinedToken(session, received.tokens)
       return token === undefined ? [] : linesFor(token, carriersOf(carrier, received, status), reply)
     }
 
     function draft(response: HeaderWriter, status: number): void {
-      const lines = session.ended ? logoutLines(reply) : tokenLines(status)
+      const lines = session.ended ? logoutLines(reply) : tokenLines(response, status)
       if (lines.length > 0) keepFromSharedCaches(response)
       for (const [name, value] of lines) response.append(name, value)
     }

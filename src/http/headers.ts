@@ -1,6 +1,8 @@
-/** The Fetch API's `Headers`, or any object with the same method. */
+/** The Fetch API's `Headers`, or any object with the same methods. */
 export interface HeaderReader {
   get(name: string): string | null
+  /** The names of all headers. Without it, only `Authorization` and the most usual API keys are known as credentials. */
+  keys?(): Iterable<string>
 }
 export interface HeaderWriter extends HeaderReader {
   set(name: string, value: string): void

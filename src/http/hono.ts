@@ -37,14 +37,14 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
     const user = await options.user?.(c)
     const known = findExchange(db, c)
     if (known !== undefined) return mountAgain(known, options, user).run(next)
-    const request = { get: (name: string) => c.req.header(name) ?? null }
-    const { method, path: url } = c.req
-    const exchange = open(request, {
+    const { method, path, raw } = c.req
+    const { protocol, search } = new URL(c.req.url)
+    const exchange = open(raw.headers, {
       user,
-      overTls: new URL(c.req.url).protocol === 'https:',
+      overTls: protocol === 'https:',
       address: () => address(c),
       method,
-      url,
+      url: path + search,
     })
     keepSession(db, c, exchange)
     const isEndReported = onEnd(c, exchange.finish)

@@ -25,6 +25,7 @@ export class LateWrites {
   readonly #session: Session
   readonly #request: RequestLine
   #hasWritten = false
+  #mayHaveWritten = false
   #hasWarned = false
   /** The client's token covers writes up to this `performance.now()`. `undefined`: the token is still to be sent. */
   #coveredUntil: number | undefined
@@ -41,9 +42,15 @@ export class LateWrites {
     return this.#hasWritten
   }
 
+  /** Also counts a statement that has failed or is not known to be a read, and late writes that are expected. */
+  get mayHaveWritten(): boolean {
+    return this.#mayHaveWritten
+  }
+
   /** Makes the session's token cover the writes of the next `ms` milliseconds. `option` is the setting that `ms` comes from. */
   expect(ms: number, option: string): void {
     if (this.#session.reliesOnToken) this.#session.expectLateWrites(ms)
+    this.#mayHaveWritten = true
     this.#coveredUntil = performance.now() + ms
     this.#problem = `more than ${ms} ms ${TOO_LATE}`
     this.#advice = `Raise the middleware's option ${option}, or configure a token store`
@@ -80,6 +87,7 @@ export class LateWrites {
   }
 
   #wrote(isWrite: boolean): void {
+    this.#mayHaveWritten = true
     if (!isWrite) return
     this.#hasWritten = true
     if (this.#coveredUntil !== undefined && performance.now() > this.#coveredUntil) this.#warn()

@@ -4,7 +4,7 @@ import { Socket } from 'node:net'
 import { CALLBACK } from '../core/support/kinds.js'
 import type { Kind } from '../core/support/options.js'
 import { type ExchangeOptions, type HttpDatabase, type HttpSession, tokenExchange, type UserId } from './exchange.js'
-import { applyBeforeHeaders, applyWhenHeadersLeave, headersOf, lowerCase, textOf } from './node-headers.js'
+import { applyBeforeHeaders, applyWhenHeadersLeave, headersOf, requestHeadersOf } from './node-headers.js'
 import { mayWrite } from './request-facts.js'
 import { findExchange, keepSession, mountAgain, type UserOf } from './request-session.js'
 
@@ -38,18 +38,15 @@ export function nodeExchange<S extends HttpSession, R>(
   const begin = (req: IncomingMessage, res: ServerResponse, request: R, user: UserId, overTls: boolean) => {
     const known = findExchange(db, req)
     if (known !== undefined) return mountAgain(known, options, user)
-    const exchange = open(
-      { get: name => textOf(req.headers[lowerCase(name)]) },
-      {
-        user,
-        overTls,
-        address: () => addressOf(request, req),
-        method: req.method,
-        url: (req as { readonly originalUrl?: string }).originalUrl ?? req.url,
-        response: headersOf(res),
-        isFromNetwork: req.socket instanceof Socket,
-      },
-    )
+    const exchange = open(requestHeadersOf(req), {
+      user,
+      overTls,
+      address: () => addressOf(request, req),
+      method: req.method,
+      url: (req as { readonly originalUrl?: string }).originalUrl ?? req.url,
+      response: headersOf(res),
+      isFromNetwork: req.socket instanceof Socket,
+    })
     const { session } = exchange
     keepSession(db, req, exchange)
     emitInSession(session, req)

@@ -1,9 +1,9 @@
 /** Adds the token to a response of Node's HTTP servers, at the last moment, and finds out whether the handler goes on. */
-import type { ServerResponse } from 'node:http'
+import type { IncomingMessage, ServerResponse } from 'node:http'
 import onHeaders from 'on-headers'
 import { keepFromSharedCaches } from './cache-control.js'
 import type { Exchange } from './exchange.js'
-import type { HeaderWriter } from './headers.js'
+import type { HeaderReader, HeaderWriter } from './headers.js'
 
 /** What Node's HTTP/1 server keeps between `writeHead` and the first byte. Not documented, so it is checked before use. */
 interface UnsentHead {
@@ -44,7 +44,7 @@ export function applyWhenHeadersLeave(exchange: Exchange, res: ServerResponse): 
   const leave = (goesOn: boolean) => {
     streams = goesOn && !(ENDS in res)
     if (draft === undefined || typeof head._header !== 'string' || head._headerSent !== false) return
-    head._header = corrected(head._header, draft, own => exchange.apply(own, res.statusCode, { streams }))
+    head._header = corrected(head._header, headersOf(res), draft, own => exchange.apply(own, res.statusCode, { streams }))
   }
   for (const name of ['write', 'flushHeaders', 'end'] as const) {
     const original = res[name] as (...args: unknown[]) => never
@@ -79,8 +79,13 @@ function recorded(headers: HeaderWriter, apply: (headers: HeaderWriter) => void)
 }
 
 /** The text of a response's head, with the lines that `apply` appends in place of those of the draft. */
-function corrected(head: string, draft: readonly string[], apply: (headers: HeaderWriter) => void): string {
-  const final = recorded({ get: () => null, set() {}, append() {} }, apply)
+function corrected(
+  head: string,
+  { get }: HeaderReader,
+  draft: readonly string[],
+  apply: (headers: HeaderWriter) => void,
+): string {
+  const final = recorded({ get, set() {}, append() {} }, apply)
   if (final.length === draft.length && final.every((line, i) => line === draft[i])) return head
   const drafted = draft.map(line => line.toLowerCase())
   let lines = head.split('\r\n').filter(line => line !== '' && !drafted.includes(line.toLowerCase()))
@@ -96,6 +101,11 @@ function corrected(head: string, draft: readonly string[], apply: (headers: Head
   return [...lines, ...final, '', ''].join('\r\n')
 }
 
+/** Access to the headers of a request. */
+export function requestHeadersOf(req: IncomingMessage): HeaderReader {
+  return { get: name => textOf(req.headers[lowerCase(name)]), keys: () => Object.keys(req.headers) }
+}
+
 /** Access to the headers of a response that has not been sent yet. */
 export function headersOf(res: ServerResponse): HeaderWriter {
   return {
@@ -108,11 +118,16 @@ export function headersOf(res: ServerResponse): HeaderWriter {
 /** The few headers that Tidemark reads. V8 finds a property much faster by a string that it has used before. */
 const lowerCaseNames = new Map<string, string>()
 
-export function lowerCase(name: string): string {
-  return lowerCaseNames.get(name) ?? lowerCaseNames.set(name, name.toLowerCase()).get(name)!
+function lowerCase(name: string): string {
+  const known = lowerCaseNames.get(name)
+  if (known !== undefined) return known
+  const lower = name.toLowerCase()
+  // Names that a client has chosen are in lower case already, so they cannot fill the map.
+  if (lower !== name) lowerCaseNames.set(name, lower)
+  return lower
 }
 
-export function textOf(value: number | string | readonly string[] | undefined): string | null {
+function textOf(value: number | string | readonly string[] | undefined): string | null {
   return value === undefined ? null : String(value)
 }
 

@@ -3,16 +3,6 @@ import type { Precaution } from '../core/events/primary-reason.js'
 import type { RequestFacts } from '../core/session/request-needs.js'
 import type { HeaderReader } from './headers.js'
 
-/** The headers that carry credentials, unless the option `credentials` names others. */
-export const CREDENTIALS: readonly string[] = Object.freeze([
-  'Authorization',
-  'X-API-Key',
-  'API-Key',
-  'ApiKey',
-  'X-Auth-Token',
-  'X-Access-Token',
-])
-
 /** The request, as a log line names it. */
 export interface RequestLine {
   readonly method?: string | undefined
@@ -37,15 +27,15 @@ export function isEventStream(mediaTypes: string | null | undefined): boolean {
 }
 
 export class HttpRequestFacts implements RequestFacts {
-  /** The value of the first header with credentials. */
+  /** The value of one credential: see `credentials.ts`. */
   readonly credentials: string | undefined
   mayWrite: boolean
   #isOver: boolean
   #response: HeaderReader | undefined
 
   /** `response`: the headers that the handler has set so far. An event stream may read before they leave. */
-  constructor(headers: HeaderReader, method: string | undefined, credentials: readonly string[], response?: HeaderReader) {
-    for (const name of credentials) this.credentials ??= headers.get(name) || undefined
+  constructor(headers: HeaderReader, method: string | undefined, credentials: string | undefined, response?: HeaderReader) {
+    this.credentials = credentials
     this.mayWrite = mayWrite(method)
     this.#isOver = isEventStream(headers.get('Accept')) || headers.get('Upgrade')?.toLowerCase() === 'websocket'
     this.#response = response

@@ -16,6 +16,7 @@ import {
   tokenExchange,
   type UserId,
 } from './exchange.js'
+import { requestHeadersOf } from './node-headers.js'
 
 export interface WebSocketOptions extends ExchangeOptions {
   /**
@@ -86,10 +87,10 @@ function handshakes(db: HttpDatabase, options: WebSocketOptions): HandshakeOf {
   const known = new WeakMap<IncomingMessage, Handshake | undefined>()
 
   function begin(request: IncomingMessage): Exchange | undefined {
-    const { headers, socket, method, url } = request
+    const { socket, method, url } = request
     try {
       const client = { user: options.user?.(request), overTls: 'encrypted' in socket, address: socket.remoteAddress, method, url }
-      return open({ get: name => headers[name.toLowerCase()]?.toString() ?? null }, { ...client, isFromNetwork: true })
+      return open(requestHeadersOf(request), { ...client, isFromNetwork: true })
     } catch (error) {
       // Nobody catches an error in a server's listener. One client's handshake would end the process.
       db.session().warn(`a WebSocket was closed, because the option user failed for its handshake: ${error}`)

@@ -3,6 +3,7 @@ import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import express from 'express'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { Position } from '../../src/core/position/position.js'
 import { withoutSharedCaches } from '../../src/http/cache-control.js'
 import { readYourWrites } from '../../src/http/express.js'
 import { type HaProxy, haproxyMissing, startHttpCache } from '../support/haproxy.js'
@@ -15,11 +16,16 @@ let origin: string
 beforeAll(async () => {
   const app = express().use(readYourWrites(db, { user: req => req.get('x-user') }))
   let served = 0
-  app.get('/:page/:what', async (req, res) => {
+  app.all('/:page/:what', async (req, res) => {
     const { says } = req.query
     if (typeof says === 'string') res.set(JSON.parse(says))
     if (req.params.what === 'write') await db.write()
-    res.send(`answer ${++served}`)
+    if (req.params.what === 'ask') db.readPrimary()
+    if (req.params.what === 'doubt') db.current.doubt()
+    if (req.params.what === 'maybe') await db.current.wrote(Position.at('7/1', 1n), undefined, false)
+    if (req.params.what === 'lose') db.current.settle(Position.at('7/2', 1n), db.current.doubts, db.current.history.writes)
+    if (req.method === 'POST') res.writeHead(200).end()
+    else res.send(`answer ${++served}`)
   })
   server = createServer(app)
   await new Promise<void>(resolve => server.listen(0, '127.0.0.1', resolve))
@@ -88,6 +94,48 @@ test('headers that only a CDN obeys say no, too', async () => {
   const said = (answer: Answer | undefined) => Object.keys(says).flatMap(name => answer!.all(name))
   expect(said(written)).toEqual(['no-store', 'no-store'])
   expect(said(read)).toEqual(['max-age=60', 'max-age=60'])
+})
+
+describe('a client with an API key and without a token', () => {
+  const PUBLIC = { 'Cache-Control': 'public, max-age=60' }
+  const ask = (what: string, says: object, method = 'GET', headers = {}) =>
+    send(origin, method, `/api/${what}?says=${encodeURIComponent(JSON.stringify(says))}`, { 'x-shop-key': 'k', ...headers })
+
+  test.each<Record<string, string>>([
+    PUBLIC,
+    { 'Cache-Control': 's-maxage=60' },
+    { 'Cache-Control': 'no-store', 'CDN-Cache-Control': 'max-age=60' },
+    { 'X-Accel-Expires': '60' },
+  ])('leaves a response with %j to shared caches', async says => {
+    for (const method of ['GET', 'POST']) {
+      const answer = await ask('ask', says, method)
+      expect(answer.tokenCookies, method).toEqual([])
+      expect(Object.keys(says).flatMap(answer.all)).toEqual(Object.values(says))
+    }
+  })
+
+  test.each([
+    {},
+    { 'Cache-Control': 'max-age=60, s-maxage=0' },
+    { 'Cache-Control': 'private, s-maxage=60' },
+    { 'X-Accel-Expires': '0' },
+  ])('gets a token with %j', async says => {
+    expect((await ask('ask', says)).tokenCookies).toHaveLength(1)
+  })
+
+  test.each(['write', 'doubt', 'maybe'])('gets a token on a public page that may have written: %s', async what => {
+    const answer = await ask(what, PUBLIC)
+    expect(answer.tokenCookies).toHaveLength(1)
+    expect(answer.all('cache-control')).toEqual(['private, max-age=60'])
+  })
+
+  test('keeps its two tokens on a public page, unless that page has told of their loss', async () => {
+    const jar = new Jar()
+    for (const answer of [await ask('write', {}), await ask('write', {})]) jar.take(answer)
+    expect((await ask('read', PUBLIC, 'GET', jar.headers)).tokenCookies).toEqual([])
+    jar.take(await ask('lose', PUBLIC, 'GET', jar.headers))
+    expect(db.session(jar.tokens).history.writes).toEqual(Position.at('7/2', 1n))
+  })
 })
 
 test('many users in one browser: no request is too large, and a user who comes back is treated as uncertain', async () => {

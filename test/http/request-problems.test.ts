@@ -29,7 +29,7 @@ async function dryRun(options = {}, config = {}) {
   const server = await listening(createServer(routes))
   const app = running(server, () => closing(server))
   onTestFinished(() => app.close().then(() => db.close()))
-  const call = (method, headers = {}, path = '/notes?key=secret') => send(app.origin, method, path, headers)
+  const call = (method, headers = {}, path = '/notes?q=secret') => send(app.origin, method, path, headers)
   const browser = () => {
     const jar = new Jar()
     return Object.assign(async method => jar.take(await call(method, jar.headers)), { jar })

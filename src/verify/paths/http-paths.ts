@@ -48,10 +48,10 @@ export class HttpApplication {
   }
 }
 
-/** `GET /?key=K` reads, `POST /?key=K&value=V` writes. */
+/** `GET /?row=K` reads, `POST /?row=K&value=V` writes. A parameter named `key` would count as a credential. */
 async function answer(req: IncomingMessage, res: ServerResponse, client: Client): Promise<void> {
   const { searchParams } = new URL(req.url ?? '/', 'http://application')
-  const key = searchParams.get('key') ?? ''
+  const key = searchParams.get('row') ?? ''
   try {
     const result = req.method === 'POST' ? await client.write(key, searchParams.get('value') ?? '') : await client.read(key)
     res.writeHead(200, { 'content-type': 'application/json' }).end(JSON.stringify(result))
@@ -70,7 +70,7 @@ function httpClient(origin: string, send: Fetch): Client {
     return (await response.json()) as Answer
   }
   return {
-    write: (key, value) => request<Written>('POST', { key, value }),
-    read: key => request<Seen>('GET', { key }),
+    write: (key, value) => request<Written>('POST', { row: key, value }),
+    read: key => request<Seen>('GET', { row: key }),
   }
 }
