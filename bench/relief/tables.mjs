@@ -1,19 +1,20 @@
 // Formats a result of `relief`.
-import { count, distinct, milliseconds, percent, ratio, table, withRange } from '../markdown.mjs'
+import { count, distinct, milliseconds, percent, table, withRange } from '../markdown.mjs'
 
 /** The ways that are not Tidemark's, and those of the library. */
 export const OTHERS = ['always the primary', 'a replica, unchecked', 'primary for 2 s after a write', 'remote_apply']
 const LIBRARY = ['sessions', 'commit wait', 'latest']
 export const PICTURED = [...OTHERS, ...LIBRARY]
 
-/** The ways that the README recommends, each with its label there. */
-const RECOMMENDED = {
-  sessions: '**Tidemark, middleware**',
-  'sessions, no token': '… for clients without cookies',
-  'sessions, Redis store': '… with a store in Redis',
-  'sessions, PostgreSQL store': '… with a store in PostgreSQL',
-  'proxy, commit wait': '**Tidemark, proxy**',
-}
+/** Tidemark's ways in the README. */
+const RECOMMENDED = [
+  'sessions',
+  'sessions, API key',
+  'sessions, API key, Redis store',
+  'sessions, API key, PostgreSQL store',
+  'commit wait',
+  'proxy, commit wait',
+]
 
 export const labelOf = option => (OTHERS.includes(option) ? option : `Tidemark, ${option}`)
 export const lagOf = ms => (ms === 0 ? 'no added lag' : `${ms < 1_000 ? `${ms} ms` : `${ms / 1_000} s`} lag`)
@@ -26,7 +27,7 @@ export function tables({ rows }) {
   const titles = ["Primary's CPU", 'Reads on the replica', 'Page, ms', 'Write, ms', 'Stale pages']
   const lineOf = row => [
     row.option,
-    withRange(ratio, row.primaryToPlain, row.primaryToPlainRange),
+    withRange(percent, row.primaryToPlain, row.primaryToPlainRange),
     percent(row.replicaShare),
     ...times(row),
     missed(row),
@@ -39,11 +40,11 @@ export function tables({ rows }) {
 export function headline({ rows }) {
   const lags = distinct(rows, 'lagMs').slice(-2)
   const measured = distinct(rows, 'option')
-  const options = [...OTHERS, ...Object.keys(RECOMMENDED)].filter(option => measured.includes(option))
+  const options = [...OTHERS, ...RECOMMENDED].filter(option => measured.includes(option))
   const lines = options.map(option => {
     const [short, long] = lags.map(lagMs => rows.find(row => row.option === option && row.lagMs === lagMs))
     const atShortLag = [percent(short.primaryToPlain), milliseconds(short.writeMs), missed(short)]
-    return [RECOMMENDED[option] ?? option, ...atShortLag, percent(long.primaryToPlain), missed(long)]
+    return [OTHERS.includes(option) ? option : `**${option}**`, ...atShortLag, percent(long.primaryToPlain), missed(long)]
   })
   const [short, long] = lags.map(lagOf)
   return table([`With ${short}`, "Primary's CPU", 'Write, ms', 'Stale pages', `CPU at ${long}`, `Stale at ${long}`], lines)

@@ -13,7 +13,7 @@ import { userOf } from './site.mjs'
 export const PLAIN = 'always the primary'
 export const TIMER = 'primary for 2 s after a write'
 export const REMOTE_APPLY = 'remote_apply'
-export const REDIS = 'sessions, Redis store'
+export const REDIS = 'sessions, API key, Redis store'
 export const PIN_MS = 2_000
 const POOL = { max: 10, idleTimeoutMillis: 0, query_timeout: 10_000 }
 const SECRET = randomBytes(32).toString('base64url')
@@ -32,9 +32,9 @@ export const WAYS = {
   [TIMER]: urls => plain(urls, wroteAt => performance.now() - wroteAt < PIN_MS),
   [REMOTE_APPLY]: remoteApply,
   sessions: urls => sessions(urls),
-  'sessions, no token': urls => withoutTokens(urls),
+  'sessions, API key': urls => withoutTokens(urls),
   [REDIS]: withRedis,
-  'sessions, PostgreSQL store': urls => withoutTokens(urls, { store: postgresTokenStore() }),
+  'sessions, API key, PostgreSQL store': urls => withoutTokens(urls, { store: postgresTokenStore() }),
   'commit wait': urls => library(urls, { guarantee: 'commit-wait' }),
   latest: urls => library(urls, { guarantee: 'latest' }),
   'proxy, commit wait': urls => proxy(urls, ['--guarantee', 'commit-wait']),
