@@ -95,8 +95,10 @@ export interface EngineNode<L extends Lease = Lease> {
    * Waits for a connection. A new connection is checked first: see {@link Lease}. Rejects within the engine's own time
    * limit, or with the signal's reason when the signal aborts. `caller`: the user or the address that wants to write.
    * While all connections are in use, callers should take turns. `quick` is deprecated, and never given.
+   *
+   * An aborted request must leave the pool's queue. `leftMs`: the rest of the user's time limit, if the read has waited before.
    */
-  acquired(quick?: QuickKind, signal?: AbortSignal, caller?: Caller): Promise<L>
+  acquired(quick?: QuickKind, signal?: AbortSignal, caller?: Caller, leftMs?: number): Promise<L>
   /**
    * Asks the server for its role and position, on a connection that only serves position queries. Settles within
    * `timeoutMs`. If it rejects, the server counts as unreachable.

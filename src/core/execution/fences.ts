@@ -103,7 +103,7 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
     const { position, verdict } = fence
     const { doubts } = session
     signal?.throwIfAborted()
-    const settled = await this.#primaryPosition().catch(() => undefined)
+    const settled = await this.#primaryPosition(signal).catch(() => undefined)
     signal?.throwIfAborted()
     if (settled === undefined) session.letGo(position)
     else session.settle(settled, doubts, position)
@@ -115,9 +115,9 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** Asks the primary for its position. `undefined`: the server gives none, or is not the primary any more. */
-  async #primaryPosition(): Promise<Position | undefined> {
+  async #primaryPosition(signal: AbortSignal | undefined): Promise<Position | undefined> {
     const { nodes } = this.#context
-    const { lease, node } = await this.#primary.acquire()
+    const { lease, node } = await this.#primary.acquire(signal)
     return positionOfWriter(lease, nodes.get(node)!, this.#context)
   }
 

@@ -106,10 +106,14 @@ test('a wait for a connection to the primary ends when another server replaces i
   const connecting = new Promise<Lease>(resolve => {
     connect = resolve
   })
-  const arrival = inFlight.arrival(cluster.node('p'), connecting)
+  let wait: AbortSignal | undefined
+  const arrival = inFlight.arrival(cluster.node('p'), signal => {
+    wait = signal
+    return connecting
+  })
   promote('r1', 10)
   fallSilent(cluster, 'p')
-  expect(await arrival).toBeUndefined()
+  expect([await arrival, wait?.aborted]).toEqual([undefined, true])
   // The connection comes too late, and is released.
   connect({ ...leaseTo('r1', T2), release: () => void released.push('late') })
   await connecting

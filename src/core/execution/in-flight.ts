@@ -7,6 +7,7 @@ import { OutcomeUnknownError } from './errors.js'
 
 /** Stands for the successor of a deposed primary, until that one takes writes. */
 const NOT_YET_KNOWN = 'another server'
+const TURNED_AWAY = new Error('the request looks for another server')
 
 /** One use of a connection: by one statement until its answer, or by a caller that keeps it for several statements. */
 export interface Use<L extends Lease> {
@@ -99,19 +100,39 @@ export class InFlight<L extends Lease> {
    *
    * - `node` was the primary, and another server has taken over.
    * - `node` was not the primary, and cannot be reached any more.
+   *
+   * Then, and when `signal` aborts, the signal that `acquire` has got aborts. So the request leaves the pool's queue.
+   * `wait` lets the caller end the wait, too.
    */
-  arrival(node: Node, acquiring: Promise<L>): Promise<L | undefined> {
+  arrival(
+    node: Node,
+    acquire: Promise<L> | ((signal: AbortSignal) => Promise<L>),
+    signal?: AbortSignal,
+    wait = new AbortController(),
+  ): Promise<L | undefined> {
     return new Promise((resolve, reject) => {
-      const giveUp = () => resolve(undefined)
+      signal?.throwIfAborted()
+      const abort = () => wait.abort(signal?.reason)
+      const giveUp = () => {
+        resolve(undefined)
+        wait.abort(TURNED_AWAY)
+      }
+      const end = () => {
+        signal?.removeEventListener('abort', abort)
+        return this.#arriving.delete(giveUp)
+      }
+      signal?.addEventListener('abort', abort)
+      const acquiring = acquire instanceof Promise ? acquire : acquire(wait.signal)
       this.#arriving.set(giveUp, { node, toPrimary: node === this.#cluster.primary })
       acquiring.then(
         lease => {
-          // Too late: the caller has looked for another connection.
-          if (this.#arriving.delete(giveUp)) resolve(lease)
-          else lease.release()
+          if (end() && !wait.signal.aborted) return resolve(lease)
+          // Too late: the caller has stopped waiting.
+          lease.release()
+          reject(wait.signal.reason)
         },
         error => {
-          this.#arriving.delete(giveUp)
+          end()
           reject(error)
         },
       )

@@ -66,7 +66,8 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
         continue
       }
       if (node === undefined) break
-      const lease = await this.#inFlight.arrival(node, nodes.get(node)!.acquired(undefined, signal, caller)).catch(error => {
+      const acquire = (wait: AbortSignal) => nodes.get(node)!.acquired(undefined, wait, caller)
+      const lease = await this.#inFlight.arrival(node, acquire, signal).catch(error => {
         if (!signal?.aborted) noteError(error, node, true, this.#context)
         throw error
       })

@@ -5,36 +5,44 @@ import { PoolTurns } from './pool-turns.js'
 /** A pool without a free connection, whose requests the test answers. */
 function fullPool() {
   const clock = new VirtualClock()
-  const asked: ((error: unknown, lease: { release(): void }) => void)[] = []
-  const pool = { timeoutMs: 100, timedOut: () => new Error('late'), hasFree: () => false }
-  const turns = new PoolTurns(clock, { ...pool, acquire: callback => void asked.push(callback) })
-  let released = 0
-  const answer = () => asked.shift()!(undefined, { release: () => released++ })
-  return { clock, turns, asked, answer, released: () => released }
+  const asked = new Set<(error: unknown, lease: string) => void>()
+  const turns = new PoolTurns<string>(clock, {
+    timeoutMs: 100,
+    timedOut: () => new Error('late'),
+    hasFree: () => false,
+    acquire(callback) {
+      asked.add(callback)
+      return () => asked.delete(callback)
+    },
+  })
+  const answer = () => {
+    const [first] = asked
+    asked.delete(first!)
+    first!(undefined, 'a connection')
+  }
+  return { clock, turns, asked, answer }
 }
 
-test('a caller cannot fill the pool with aborted requests, and a connection that comes too late goes back', async () => {
-  const { clock, turns, asked, answer, released } = fullPool()
-  for (let i = 0; i < 5; i++) {
-    const gone = new AbortController()
-    const request = turns.acquire(gone.signal, 'eve')
-    gone.abort('gone')
-    await expect(request).rejects.toBe('gone')
-  }
-  expect([asked.length, turns.waitingCount]).toEqual([1, 0])
+test("aborted requests leave the line and the pool, and the caller's next request moves up", async () => {
+  const { clock, turns, asked, answer } = fullPool()
+  const gone = new AbortController()
+  const aborted = ['eve', 'eve', undefined].map(caller => turns.acquire(gone.signal, caller).catch(reason => reason))
+  const next = turns.acquire(undefined, 'eve')
+  gone.abort('gone')
+  expect(await Promise.all(aborted)).toEqual(['gone', 'gone', 'gone'])
+  expect([asked.size, turns.waitingCount]).toEqual([1, 0])
   answer()
-  expect([asked.length, released(), clock.pendingTimers]).toEqual([0, 1, 0])
+  expect([await next, asked.size, clock.pendingTimers]).toEqual(['a connection', 0, 0])
 })
 
-test('one deadline counts for the wait in the line and the wait in the pool', async () => {
-  const { clock, turns, asked, answer, released } = fullPool()
+test.each([undefined, 80])('one deadline counts for the wait in the line and the wait in the pool (left: %s)', async leftMs => {
+  const { clock, turns, asked, answer } = fullPool()
   void turns.acquire(undefined, 'eve')
   let failure: unknown
-  turns.acquire(undefined, 'eve').catch(error => (failure = error.message))
+  turns.acquire(undefined, 'eve', leftMs).catch(error => (failure = error.message))
   await clock.advance(60)
   answer()
-  await clock.advance(40)
-  expect([failure, asked.length]).toEqual(['late', 1])
-  answer()
-  expect(released()).toBe(1)
+  expect([failure, asked.size]).toEqual([undefined, 1])
+  await clock.advance((leftMs ?? 100) - 60)
+  expect([failure, asked.size]).toEqual(['late', 0])
 })

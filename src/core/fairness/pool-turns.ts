@@ -6,9 +6,14 @@
  *
  * This changes only the order. A caller may still use every connection that is free. So it cannot cause a deadlock
  * when a transaction waits for another statement of the same caller, as a limit for each caller could.
+ *
+ * A request that stops waiting leaves both queues at once, so a long queue costs only time.
  */
 import type { Clock, Timer } from '../support/clock.js'
 import { type Caller, FairQueue, type HasRoom, type Leave } from './fair-queue.js'
+
+/** Takes a request out of its queue, so that it is never answered. Does nothing after the answer. */
+export type Withdraw = () => void
 
 /** An engine's pool of connections to one server. */
 export interface PoolInTurns<L> {
@@ -21,10 +26,10 @@ export interface PoolInTurns<L> {
   /** Whether one more request would get a connection, also a new one, without waiting for another caller's. */
   hasFree(): boolean
   /** Calls back once, with a connection or with an error, within the pool's own deadline. Never throws. */
-  acquire(callback: (error: unknown, lease: L | undefined) => void): void
+  acquire(callback: (error: unknown, lease: L | undefined) => void): Withdraw | undefined
 }
 
-export class PoolTurns<L extends { release(): void }> {
+export class PoolTurns<L> {
   readonly #clock: Clock
   readonly #pool: PoolInTurns<L>
   readonly #queue: FairQueue
@@ -48,38 +53,47 @@ export class PoolTurns<L extends { release(): void }> {
 
   /**
    * Resolves to a connection. Rejects with the pool's error, at the deadline, or with the signal's reason. Without a
-   * `caller`, the request goes straight to the pool.
+   * `caller`, the request goes straight to the pool. `leftMs`: an earlier deadline, for a request that has waited elsewhere.
    */
-  acquire(signal?: AbortSignal, caller?: Caller): Promise<L> {
+  acquire(signal?: AbortSignal, caller?: Caller, leftMs?: number): Promise<L> {
     if (signal?.aborted) return Promise.reject(signal.reason)
     return new Promise((resolve, reject) => {
-      let isOver = false
       let timer: Timer | undefined
-      let withdraw: (() => void) | undefined
+      let leaveLine: Withdraw | undefined
+      let leavePool: Withdraw | undefined
+      let leavePlace: Leave | undefined
+      let isOver = false
       const end = (error: unknown, lease?: L) => {
-        if (isOver) return lease?.release()
         isOver = true
         timer?.cancel()
-        withdraw?.()
         signal?.removeEventListener('abort', abort)
         if (lease === undefined) reject(error)
         else resolve(lease)
+        leavePlace?.()
       }
-      const abort = () => end(signal?.reason)
+      const giveUp = (error: unknown) => {
+        leaveLine?.()
+        leavePool?.()
+        end(error)
+      }
+      const abort = () => giveUp(signal?.reason)
+      const onLate = () => giveUp(this.#pool.timedOut())
+      const ask = (leave?: Leave) => {
+        leaveLine = undefined
+        leavePlace = leave
+        // The pool calls the application's listeners. One of them may abort the request before it can be withdrawn.
+        signal?.removeEventListener('abort', abort)
+        leavePool = this.#pool.acquire(end)
+        if (isOver) return
+        if (signal?.aborted) abort()
+        else signal?.addEventListener('abort', abort)
+      }
+      if (leftMs !== undefined) timer = this.#clock.setTimer(onLate, leftMs, { keepAlive: true })
+      if (caller === undefined) return ask()
+      leaveLine = this.#queue.join(caller, this.#hasRoom, ask)
+      if (leaveLine === undefined) return
       signal?.addEventListener('abort', abort)
-      if (caller === undefined) return this.#pool.acquire(end)
-      // The place is kept until the pool answers. Otherwise a caller could fill the pool's queue with aborted requests.
-      const ask = (leave: Leave) => {
-        withdraw = undefined
-        this.#pool.acquire((error, lease) => {
-          end(error, lease)
-          leave()
-        })
-      }
-      withdraw = this.#queue.join(caller, this.#hasRoom, ask)
-      if (withdraw === undefined) return
-      const onLate = () => end(this.#pool.timedOut())
-      timer = this.#pool.deadline?.(onLate) ?? this.#clock.setTimer(onLate, this.#pool.timeoutMs, { keepAlive: true })
+      timer ??= this.#pool.deadline?.(onLate) ?? this.#clock.setTimer(onLate, this.#pool.timeoutMs, { keepAlive: true })
     })
   }
 }

@@ -120,6 +120,8 @@ export class Node {
 
   /** The number of statements that this process has sent to the node, and that are not answered yet. */
   inFlight = 0
+  /** @internal The user's limit for a request's whole wait for a connection. An engine may set it. */
+  waitLimitMs: number | undefined
   /** @deprecated Has no effect: each read has a connection to itself. */
   gathers: QuickKind | undefined
   /**

@@ -60,30 +60,31 @@ function ask<L extends Lease>(
   return new Promise((resolve, reject) => {
     const rest = [...candidates]
     const answers: Answered<L>[] = []
-    let over = false
+    const over = new AbortController()
+    signal?.throwIfAborted()
     let lastError: unknown
     let timer: Timer | undefined
     const fail = (error: unknown) => {
-      if (over) return
+      if (over.signal.aborted) return
       end()
       for (const { lease } of answers) lease.release()
       reject(error)
     }
     const abort = () => fail(signal?.reason)
     const end = () => {
-      over = true
+      over.abort('the quorum has ended')
       timer?.cancel()
       signal?.removeEventListener('abort', abort)
     }
     const askNext = (): void => {
-      if (over) return
+      if (over.signal.aborted) return
       const node = rest.shift()
       // No node is left to ask, so too few can answer.
       if (node === undefined) fail(new Reroute('unreachable', lastError))
-      else askOne(node, timeoutMs, context, signal).then(onAnswer, onError)
+      else askOne(node, timeoutMs, context, over.signal).then(onAnswer, onError)
     }
     const onAnswer = (answer: Answered<L>) => {
-      if (over) return answer.lease.release()
+      if (over.signal.aborted) return answer.lease.release()
       answers.push(answer)
       if (answers.length < size) return
       end()

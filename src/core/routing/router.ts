@@ -176,10 +176,19 @@ export class Router {
     const leftMs = walk.deadlineOf(rung, step.kind, startedAt + step.budgetMs) - startedAt
     const woken = await (step.kind === 'wait'
       ? this.#waitForReplica(walk.request, leftMs, walk.request.signal, step.target)
-      : this.#turnOrReplica(walk, step, leftMs))
+      : this.#turnOrReplica(walk, step, Math.min(leftMs, this.#slotLimitMs(rung) - walk.slotWaitMs)))
+    if (step.kind === 'turn') walk.slotWaitMs += this.#clock.now() - startedAt
     walk.waitedMs += this.#clock.now() - startedAt
     this.#moveAfterWait(walk, rung, step, woken)
     return this.next(walk)
+  }
+
+  /**
+   * The user's time limit for a connection also covers the wait for a slot. Slots are fewer than connections, so a read could
+   * use up that time where a plain pool has room. Half of it is therefore kept for the last resort (`primary.ts`).
+   */
+  #slotLimitMs({ hasDefaultLimits }: Rung): number {
+    return (this.cluster.primary?.waitLimitMs ?? Number.POSITIVE_INFINITY) / (hasDefaultLimits ? 2 : 1)
   }
 
   /** Sets the rung at which the read goes on after a wait. */

@@ -47,6 +47,8 @@ export class Walk {
    */
   wakes = 0
   waitedMs = 0
+  /** How long the read has waited for a slot on the primary. */
+  slotWaitMs = 0
   /** When each rung's budget for waiting ends, by the kind of wait. */
   #deadlines: Readonly<Record<'wait' | 'turn', Map<Rung, number>>> | undefined
   /** Gives back the read's place on the primary. `undefined` while the read has none. */

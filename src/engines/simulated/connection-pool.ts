@@ -8,7 +8,7 @@
 
 import type { Cluster } from '../../core/cluster/cluster.js'
 import type { Lease } from '../../core/execution/engine.js'
-import { PoolTurns } from '../../core/fairness/pool-turns.js'
+import { PoolTurns, type Withdraw } from '../../core/fairness/pool-turns.js'
 import type { Node } from '../../core/node/node.js'
 import { writesOf } from '../../core/position/executed.js'
 import type { Observation, Role } from '../../core/position/lineage.js'
@@ -96,18 +96,24 @@ export class ConnectionPool {
    * Calls back with a connection whose server is known: a free one, a new one, or the next one that another caller gives
    * back. Fails after `connectTimeoutMs`.
    */
-  #acquire(callback: Waiting['callback']): void {
+  #acquire(callback: Waiting['callback']): Withdraw | undefined {
     if (this.#closed) {
       callback(new ConnectionLostError('the pool is closed'), undefined)
-      return
+      return undefined
+    }
+    const withdraw = () => {
+      waiting.timer.cancel()
+      const at = this.#waiting.indexOf(waiting)
+      if (at >= 0) this.#waiting.splice(at, 1)
     }
     const giveUp = () => {
-      this.#waiting.splice(this.#waiting.indexOf(waiting), 1)
+      withdraw()
       callback(this.#timedOut(), undefined)
     }
     const waiting = { callback, timer: this.#options.clock.setTimer(giveUp, this.#options.connectTimeoutMs) }
     this.#waiting.push(waiting)
     this.#serve()
+    return withdraw
   }
 
   #timedOut(): Error {

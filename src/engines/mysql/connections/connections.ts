@@ -6,6 +6,7 @@
 import type { EventEmitter } from 'node:events'
 import type { PoolOptions } from 'mysql2'
 import type { ConnectDeadlines } from '../../../core/cluster/connect-deadlines.js'
+import type { Withdraw } from '../../../core/fairness/pool-turns.js'
 import type { Clock, Timer } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { settleWithin } from '../../../core/support/settle-within.js'
@@ -96,21 +97,25 @@ export class Connections implements LeaseHome {
     return undefined
   }
 
-  /** Calls back once, with a connection or with an error. */
-  acquire(callback: Waiter): void {
+  /** Calls back once, with a connection or with an error, unless the request is withdrawn. */
+  acquire(callback: Waiter): Withdraw | undefined {
     const lease = this.take()
-    if (lease !== undefined) callback(undefined, lease)
-    else if (this.#closed !== undefined) callback(new Error('Pool is closed.'), undefined)
-    else {
-      const waiter: Waiter = (error, given) => {
-        timer.cancel()
-        this.#waiters.delete(waiter)
-        callback(error, given)
-      }
-      const timer = this.#context.clock.setTimer(() => waiter(timedOut(), undefined), this.#context.waitMs(), { keepAlive: true })
-      this.#waiters.add(waiter)
-      this.#open()
+    if (lease !== undefined) return void callback(undefined, lease)
+    if (this.#closed !== undefined) return void callback(new Error('Pool is closed.'), undefined)
+    const withdraw = () => {
+      timer.cancel()
+      this.#waiters.delete(waiter)
     }
+    const waiter: Waiter = (error, given) => {
+      // A listener of `acquire` may have aborted the request.
+      if (!this.#waiters.has(waiter)) return given?.release()
+      withdraw()
+      callback(error, given)
+    }
+    const timer = this.#context.clock.setTimer(() => waiter(timedOut(), undefined), this.#context.waitMs(), { keepAlive: true })
+    this.#waiters.add(waiter)
+    this.#open()
+    return withdraw
   }
 
   giveBack(lease: PooledLease, discard: boolean): void {
@@ -176,7 +181,7 @@ export class Connections implements LeaseHome {
       if (this.#waiters.size <= this.#coming.size) return
       const waiter = this.#waiters.values().next().value!
       const fail = () => {
-        if (this.#waiters.has(waiter)) waiter(error, undefined)
+        waiter(error, undefined)
         this.#open()
       }
       // Tidemark's own connections count towards the server's limits. So a request waits for a release, or for their end.

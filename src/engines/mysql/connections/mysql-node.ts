@@ -12,6 +12,7 @@ import type { Observation } from '../../../core/position/lineage.js'
 import { batched } from '../../../core/support/batched.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { MAX_TIMER_MS } from '../../../core/support/kinds.js'
+import { untilAborted } from '../../../core/support/until-aborted.js'
 import type { MysqlNodeSpec } from '../config.js'
 import type { Driver } from '../driver/driver.js'
 import { isServerError, PoolError } from '../driver/driver-errors.js'
@@ -73,6 +74,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
       acquire: callback => connections.acquire(callback),
     })
     connections.onGivenBack = this.#turns.onGivenBack
+    node.waitLimitMs = context.waitMs
     node.connectionsFor = () => (Number.isFinite(connections.limit) ? connections.limit : undefined)
   }
 
@@ -107,9 +109,9 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   }
 
   /** A read-only primary may have been replaced since the last poll. Its reads would then miss the successor's writes. */
-  acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller): Promise<Lease> {
-    const acquire = () => this.#acquired(signal, caller)
-    return this.#observer.isResting ? this.#askForRole(undefined).then(acquire) : acquire()
+  acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller, leftMs?: number): Promise<Lease> {
+    const acquire = () => this.#acquired(signal, caller, leftMs)
+    return this.#observer.isResting ? untilAborted(this.#askForRole(undefined), signal).then(acquire) : acquire()
   }
 
   readonly #askForRole = batched<undefined, void>(() =>
@@ -121,7 +123,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
       ),
   )
 
-  #acquired(signal: AbortSignal | undefined, caller: Caller | undefined): Promise<Lease> {
+  #acquired(signal: AbortSignal | undefined, caller: Caller | undefined, leftMs: number | undefined): Promise<Lease> {
     if (!this.#connections.hasFree) {
       const { waitForConnections = true, queueLimit } = this.options
       if (!waitForConnections) return Promise.reject(new PoolError('POOL_CONNLIMIT', 'No connections available.'))
@@ -130,7 +132,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
       }
       this.events.emit('enqueue')
     }
-    return this.#turns.acquire(signal, caller)
+    return this.#turns.acquire(signal, caller, leftMs)
   }
 
   /** A connection for the token store. So a lock on the store's table takes no connection from the application. */
@@ -154,7 +156,8 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
       return lease.checked.seen.sentAt > sentAt ? Promise.resolve(lease.checked.seen) : this.#ask(lease)
     }
     try {
-      const seen = await onLease(clock, this.own.acquired('monitor'), this.idleCount > 0 ? limitMs / 2 : limitMs, limitMs, ask)
+      const acquire = (signal: AbortSignal) => this.own.acquired('monitor', signal)
+      const seen = await onLease(clock, acquire, this.idleCount > 0 ? limitMs / 2 : limitMs, limitMs, ask)
       node.limitation = undefined
       return seen
     } catch (error) {
@@ -168,7 +171,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
         if (!isLate) node.limitation = `${TURNED_AWAY} Reason: ${(error as Error)?.message}`
         return seen
       }
-      return onLease(clock, this.#turns.acquire(), leftMs, leftMs, ask).then(noted, () => {
+      return onLease(clock, signal => this.#turns.acquire(signal), leftMs, leftMs, ask).then(noted, () => {
         // A server that turns the monitor away is running. With busy connections to it, it has not restarted either.
         if (!isTurnedAway || node !== cluster.primary || this.totalCount === 0 || this.idleCount > 0) throw error
         const known = { role: 'primary', system: SYSTEM, incarnation: node.incarnation!, refusal: node.refusal } as const

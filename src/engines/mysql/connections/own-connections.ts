@@ -28,7 +28,7 @@ export class OwnConnections {
     this.#create = create
   }
 
-  async acquired(purpose: Purpose): Promise<Lease> {
+  async acquired(purpose: Purpose, signal?: AbortSignal): Promise<Lease> {
     if (this.#isClosed) throw new Error('Pool is closed.')
     const { pool, options } = this.#pools.get(purpose) ?? this.#add(purpose)
     const { monitor } = this.#spec
@@ -36,12 +36,20 @@ export class OwnConnections {
       const { user, password = '' } = monitor
       Object.assign(options, { user, password: typeof password === 'function' ? await password() : password })
     }
-    return new Promise((resolve, reject) => pool.acquire((error, lease) => (lease ? resolve(lease) : reject(error))))
+    signal?.throwIfAborted()
+    return new Promise((resolve, reject) => {
+      const withdraw = pool.acquire((error, lease) => (lease ? resolve(lease) : reject(error)))
+      if (withdraw === undefined) return
+      signal?.addEventListener('abort', () => {
+        withdraw()
+        reject(signal.reason)
+      })
+    })
   }
 
   /** Runs `work` on a connection for this purpose. Rejects after `timeoutMs`. */
   run<T>(purpose: Purpose, timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
-    return onLease(this.#clock, this.acquired(purpose), timeoutMs, timeoutMs, work)
+    return onLease(this.#clock, signal => this.acquired(purpose, signal), timeoutMs, timeoutMs, work)
   }
 
   /** Runs `work` on a connection to this life of the server. Elsewhere, ids and numbers mean other things. */
@@ -76,14 +84,17 @@ export class OwnConnections {
 /** Waits `connectMs` for the lease, and `timeoutMs` in all. Gives the lease back, also one that comes too late. */
 export async function onLease<T>(
   clock: Clock,
-  coming: Promise<Lease>,
+  acquire: (signal: AbortSignal) => Promise<Lease>,
   connectMs: number,
   timeoutMs: number,
   work: (lease: Lease) => Promise<T>,
 ): Promise<T> {
   const until = clock.now() + timeoutMs
+  const wait = new AbortController()
+  const coming = acquire(wait.signal)
   const got = await settleWithin(clock, connectMs, () => coming, { skipsStandstill: true })
   if ('cause' in got) {
+    wait.abort(got.cause)
     coming.then(late => late.release()).catch(() => {})
     throw got.cause
   }

@@ -20,6 +20,7 @@ import type pg from 'pg'
 import type { Cluster } from '../../../core/cluster/cluster.js'
 import { ConnectDeadlines, type ConnectLimit } from '../../../core/cluster/connect-deadlines.js'
 import { StaggeredStart } from '../../../core/cluster/staggered-start.js'
+import type { Withdraw } from '../../../core/fairness/pool-turns.js'
 import type { Node } from '../../../core/node/node.js'
 import { lineageOf, type Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
@@ -28,6 +29,7 @@ import type { PostgresNodeSpec } from '../config.js'
 import { type Connection, type Driver, destroy } from '../driver/driver.js'
 import { connectTimedOut } from '../driver/driver-errors.js'
 import { limitLogins } from '../driver/limit-logins.js'
+import { requestClient } from '../driver/request-client.js'
 import type { ServerIdentity } from '../server/position-query.js'
 import { ConnectionCheck } from './connection-check.js'
 import type { Identify } from './identifier.js'
@@ -44,6 +46,14 @@ import { SetUps } from './set-up.js'
 const MAX_HELD_MS = 1_000
 /** `close()` waits this long for running statements, and then cuts their connections. */
 const CLOSE_GRACE_MS = 5_000
+
+/** One request for a connection. It may wait for a reset, for a pause, in the pool, and for a check. */
+interface Request {
+  readonly callback: LeaseCallback<PooledLease>
+  isWithdrawn: boolean
+  /** Ends the present wait. */
+  leave: Withdraw | undefined
+}
 
 export class Connections {
   readonly pool: pg.Pool
@@ -181,15 +191,30 @@ export class Connections {
   }
 
   /** Calls back with a checked connection, or with the driver's error when there is none within the deadline. */
-  acquire(callback: LeaseCallback<PooledLease>): void {
+  acquire(callback: LeaseCallback<PooledLease>): Withdraw {
+    const request: Request = {
+      callback: (error, lease) => (request.isWithdrawn ? lease?.release() : callback(error, lease)),
+      isWithdrawn: false,
+      leave: undefined,
+    }
+    this.#acquireAfterReset(request)
+    return () => {
+      request.isWithdrawn = true
+      request.leave?.()
+    }
+  }
+
+  #acquireAfterReset(request: Request): void {
     // An earlier caller goes first. Otherwise this one could take the last place in the pool.
     this.#resets.endWait()
     const waitsForReset = this.#resets.size > 0 && this.#recent.size === 0 && this.#wouldOpenNew && !this.#closing
-    if (waitsForReset) this.#resets.wait(() => this.#acquire(callback))
-    else this.#acquire(callback)
+    if (waitsForReset) this.#resets.wait(() => this.#acquire(request))
+    else this.#acquire(request)
   }
 
-  #acquire(callback: LeaseCallback<PooledLease>): void {
+  #acquire(request: Request): void {
+    if (request.isWithdrawn) return
+    const { callback } = request
     const kept = this.take()
     if (kept !== undefined) {
       callback(undefined, kept)
@@ -197,20 +222,21 @@ export class Connections {
     }
     const pauseMs = this.#wouldOpenNew ? this.#staggered.pauseMs : 0
     if (pauseMs > 0) {
-      this.#clock.setTimer(() => this.#acquire(callback), pauseMs, { keepAlive: true })
+      const pause = this.#clock.setTimer(() => this.#acquire(request), pauseMs, { keepAlive: true })
+      request.leave = () => pause.cancel()
       return
     }
-    this.#connect((error, connection) => {
+    request.leave = this.#connect((error, connection) => {
       if (connection === undefined) return callback(error, undefined)
       const tag = this.#check.tagOf(connection)
       if (tag !== undefined && this.#isCurrent(tag)) return callback(undefined, this.#lease(connection, tag))
       if (tag !== undefined && (this.#leadsToEarlierPrimary(tag) || this.#isExpired(tag))) {
         connection.release(true)
-        return this.#acquire(callback)
+        return this.#acquire(request)
       }
       if (tag !== undefined && this.#needsReset(tag)) {
         this.giveBack(this.#lease(connection, tag), false)
-        return this.acquire(callback)
+        return this.#acquireAfterReset(request)
       }
       this.check(connection).then(
         checked => callback(undefined, this.#lease(connection, checked)),
@@ -307,22 +333,24 @@ export class Connections {
     if (tag !== undefined) tag.ending = ending
   }
 
-  #connect(callback: (error: unknown, connection: Connection | undefined) => void): void {
-    let expired = false
+  #connect(callback: (error: unknown, connection: Connection | undefined) => void): Withdraw {
     const onLate = () => {
-      expired = true
+      withdraw()
       callback(connectTimedOut(), undefined)
     }
     const hasDeadline = this.pool.options.connectionTimeoutMillis || (this.#owned && this.#wouldOpenNew)
     const timer = hasDeadline ? undefined : this.deadlines.forQueue(onLate)
     // A new socket would keep this caller's context for all its later users.
-    inBackground(() =>
-      this.pool.connect((error, connection) => {
+    const withdraw = inBackground(() =>
+      requestClient(this.pool, (error, connection) => {
         timer?.cancel()
-        if (expired) connection?.release()
-        else callback(error, connection as Connection | undefined)
+        callback(error, connection)
       }),
     )
+    return () => {
+      timer?.cancel()
+      withdraw()
+    }
   }
 
   /** Asks which server answers on a connection, and for its position. Rejects when there is no answer in time. */

@@ -9,6 +9,7 @@
  */
 
 import type { LatestAnswer } from '../../../core/execution/engine.js'
+import type { Withdraw } from '../../../core/fairness/pool-turns.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { within } from '../../../core/support/settle-within.js'
 import { destroy, OWN_TYPES, sendAndWait } from '../driver/driver.js'
@@ -27,17 +28,16 @@ interface LatestRow extends PositionRow {
  * Then `work` is not begun any more, or its connection is closed.
  */
 export function onLease<T>(
-  acquire: (callback: LeaseCallback) => void,
+  acquire: (callback: LeaseCallback) => Withdraw | undefined,
   clock: Clock,
   timeoutMs: number,
   work: (lease: Lease) => Promise<T>,
 ): Promise<T> {
   let inUse: Lease | undefined
-  let isOver = false
+  let withdraw: Withdraw | undefined
   const answer = () =>
-    new Promise<T>((resolve, reject) =>
-      acquire((error, lease) => {
-        if (isOver) return lease?.release()
+    new Promise<T>((resolve, reject) => {
+      withdraw = acquire((error, lease) => {
         if (lease === undefined) return reject(error)
         inUse = lease
         const release = (hasFailed: boolean) => {
@@ -50,10 +50,10 @@ export function onLease<T>(
           () => release(false),
           () => release(true),
         )
-      }),
-    )
+      })
+    })
   return within(clock, timeoutMs, answer, { skipsStandstill: true }).catch(error => {
-    isOver = true
+    withdraw?.()
     if (inUse !== undefined) destroy(inUse.connection)
     throw error
   })

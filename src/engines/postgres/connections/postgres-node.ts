@@ -5,7 +5,7 @@ import type { Cluster, Decision } from '../../../core/cluster/cluster.js'
 import type { ConnectLimit } from '../../../core/cluster/connect-deadlines.js'
 import type { EngineNode, LatestAnswer } from '../../../core/execution/engine.js'
 import type { Caller } from '../../../core/fairness/fair-queue.js'
-import { PoolTurns } from '../../../core/fairness/pool-turns.js'
+import { PoolTurns, type Withdraw } from '../../../core/fairness/pool-turns.js'
 import type { Node } from '../../../core/node/node.js'
 import type { Observation } from '../../../core/position/lineage.js'
 import type { Clock, Timer } from '../../../core/support/clock.js'
@@ -90,6 +90,7 @@ export class PostgresNode implements EngineNode<Lease> {
     this.#monitor = new MonitorConnection(spec, driver, context)
     this.#prober = new Prober({ ...context, monitor: this.#monitor, hasMonitorUser, settings })
     this.#lookUps = new SharedConnection(driver, spec.clientConfig, clock)
+    if (limit.isStrict || this.pool.options.connectionTimeoutMillis) node.waitLimitMs = this.connectTimeoutMs
     this.node.connectionsFor = () => this.pool.options.max
   }
 
@@ -147,8 +148,8 @@ export class PostgresNode implements EngineNode<Lease> {
   }
 
   /** Resolves to a checked connection. Rejects with the driver's error, also at the deadline, or with the signal's reason. */
-  acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller): Promise<Lease> {
-    return this.#turns.acquire(signal, caller)
+  acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller, leftMs?: number): Promise<Lease> {
+    return this.#turns.acquire(signal, caller, leftMs)
   }
 
   /**
@@ -186,11 +187,11 @@ export class PostgresNode implements EngineNode<Lease> {
     )
   }
 
-  #acquireFor(purpose: 'store' | 'latest', max: number, config: pg.PoolConfig, callback: LeaseCallback): void {
-    if (this.#closed === undefined && !this.#own.has(purpose))
+  #acquireFor(purpose: 'store' | 'latest', max: number, config: pg.PoolConfig, callback: LeaseCallback): Withdraw | undefined {
+    if (this.#closed !== undefined) return void callback(new Error('closed'), undefined)
+    if (!this.#own.has(purpose))
       this.#own.set(purpose, this.#ownPool(max, purpose === 'latest' ? { ...config, ...LASTING } : config))
-    if (this.#closed === undefined) this.#own.get(purpose)!.acquire(callback)
-    else callback(new Error('closed'), undefined)
+    return this.#own.get(purpose)!.acquire(callback)
   }
 
   #ownPool(max: number, config: pg.PoolConfig): Connections {

@@ -14,8 +14,12 @@ export function limitLogins(pool: pg.Pool, deadline: (onLate: () => void) => Tim
     construct(Client, [config]) {
       const client = new Client(config)
       const timer = deadline(() => destroy(client, new Error('Connection terminated due to connection timeout')))
+      // When a `password` function rejects, the driver fails the login, but leaves the socket open and emits no `end`.
+      const close = () => destroy(client)
+      client.connection?.on('error', close)
       const stop = () => {
         timer.cancel()
+        client.connection?.off('error', close)
         client.off('connect', stop).off('end', stop)
       }
       return client.on('connect', stop).on('end', stop)
