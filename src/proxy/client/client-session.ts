@@ -60,6 +60,8 @@ export class ClientSession implements Client, Receiver {
   readonly parameters = new Map<string, string>()
   /** Of the first connection to the primary. */
   processId = 0
+  /** Of that connection's login. The client logs in once, so it gets none from a replica or a later primary. */
+  notices: readonly Buffer[] = []
   readonly #database: string
   readonly #router = new Router(this)
   readonly #requests: RequestReader
@@ -99,6 +101,7 @@ export class ClientSession implements Client, Receiver {
       for (const [name, value] of primary.server.parameters) this.parameters.set(name, value)
       if (this.context.hasSecret) this.parameters.set(TOKEN, '')
       this.processId = primary.server.processId
+      this.notices = primary.server.notices
     } catch (error) {
       throw error instanceof Refusal ? error : LOST_IN_USE
     }

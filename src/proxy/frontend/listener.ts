@@ -42,6 +42,7 @@ const NO_TLS = new Refusal({
 export interface Served {
   readonly parameters: ReadonlyMap<string, string>
   readonly processId: number
+  readonly notices: readonly Buffer[]
   start(socket: Socket): void
   /** Settles when the answer that waits for replicas has left. `undefined`: there is none. */
   readonly held?: Promise<unknown> | undefined
@@ -195,7 +196,7 @@ export class Listener {
     const key = randomBytes(4 + secretBytes)
     key.writeInt32BE(served.processId)
     const statuses = [...served.parameters].map(([name, value]) => wire.parameterStatus(name, value))
-    talk.send(...statuses, wire.backendKey(key), wire.readyForQuery(wire.STATUS.idle))
+    talk.send(...statuses, wire.backendKey(key), Buffer.concat(served.notices), wire.readyForQuery(wire.STATUS.idle))
     this.#serve(key.toString('hex'), served, talk.release())
   }
 

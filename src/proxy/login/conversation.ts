@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net'
 import { MessageReader } from '../wire/index.js'
 
-/** PostgreSQL's own limit for a startup message. No message of a login needs more. */
+/** PostgreSQL's own limit for a startup message. No message of a client's login needs more. */
 const MAX_BYTES = 10_000
 
 /**
@@ -9,13 +9,14 @@ const MAX_BYTES = 10_000
  * cannot fill our memory.
  */
 export class Conversation {
-  readonly #reader = new MessageReader(MAX_BYTES)
+  readonly #reader: MessageReader
   readonly #signal: AbortSignal
   #socket: Socket
   #failure: Error | undefined
 
   /** Every wait rejects when `signal` aborts or the socket closes. The socket keeps one listener for errors for good. */
-  constructor(socket: Socket, signal: AbortSignal) {
+  constructor(socket: Socket, signal: AbortSignal, maxBytes = MAX_BYTES) {
+    this.#reader = new MessageReader(maxBytes)
     this.#signal = signal
     this.#socket = this.#adopt(socket)
   }

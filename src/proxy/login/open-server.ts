@@ -10,6 +10,8 @@ import * as scram from './scram.js'
 
 const CANCEL_TIMEOUT_MS = 5_000
 const KEEP_ALIVE_MS = 60_000
+/** For one message of a server's login, and for all its notices together. Further notices are left out. */
+const MAX_BYTES = 1024 * 1024
 const NO_PASSWORD = 'it has no password for it. Put one in the URL, in PGPASSWORD or in --users; .pgpass is not read'
 
 /** What the proxy can show a server for one user. */
@@ -39,6 +41,8 @@ export interface ServerSocket {
   /** What ParameterStatus has said. */
   readonly parameters: Map<string, string>
   readonly processId: number
+  /** The NoticeResponses of the login, such as a login trigger's warning. */
+  readonly notices: readonly Buffer[]
   /** Cancels what the connection is running. Resolves when the server has taken the request, or cannot. Never rejects. */
   cancel(): Promise<void>
 }
@@ -53,25 +57,36 @@ export async function openServer(url: string, login: Login, signal: AbortSignal,
   try {
     talk.send(wire.startupMessage([...login.parameters, ['user', login.user + suffix], ['database', login.database]]))
     await authenticate(talk, login, destination)
-    const parameters = new Map<string, string>()
-    let key = Buffer.alloc(8)
-    for (let message = await answer(talk); message[0] !== BACK.readyForQuery; message = await answer(talk)) {
-      if (message[0] === BACK.parameterStatus) parameters.set(...wire.readParameterStatus(message))
-      else if (message[0] === BACK.backendKey) key = Buffer.from(message.subarray(wire.HEADER_BYTES))
-    }
+    const { parameters, notices, key } = await greeting(talk)
     // A name may have several addresses, and only this one knows the key.
     const { remoteAddress: host, remotePort: port } = talk.socket
     const same = host === undefined || port === undefined ? destination : { ...destination, address: { host, port } }
-    return { socket: talk.release(), parameters, processId: key.readInt32BE(0), cancel: () => cancel(same, key) }
+    return { socket: talk.release(), parameters, notices, processId: key.readInt32BE(0), cancel: () => cancel(same, key) }
   } catch (error) {
     talk.socket.destroy()
     throw error
   }
 }
 
+/** Reads what a server says between the authentication and the first ReadyForQuery. A refusal includes the notices before it. */
+async function greeting(talk: Conversation): Promise<Pick<ServerSocket, 'parameters' | 'notices'> & { readonly key: Buffer }> {
+  const parameters = new Map<string, string>()
+  const notices: Buffer[] = []
+  let key = Buffer.alloc(8)
+  let bytes = 0
+  for (let message = await talk.next(); message[0] !== BACK.readyForQuery; message = await talk.next()) {
+    bytes += message.length
+    if (message[0] === BACK.error) throw new Refusal(wire.readError(message), Buffer.concat([...notices, message]))
+    if (message[0] === BACK.parameterStatus) parameters.set(...wire.readParameterStatus(message))
+    else if (message[0] === BACK.backendKey) key = Buffer.from(message.subarray(wire.HEADER_BYTES))
+    else if (message[0] === BACK.notice && bytes <= MAX_BYTES) notices.push(wire.ownCopy(message))
+  }
+  return { parameters, notices, key }
+}
+
 async function reach({ address, tls, isTlsDirect }: Destination, signal: AbortSignal): Promise<Conversation> {
   const opened = tls === undefined ? connectPlain(address) : connect(address)
-  const talk = new Conversation(opened.setNoDelay(true).setKeepAlive(true, KEEP_ALIVE_MS), signal)
+  const talk = new Conversation(opened.setNoDelay(true).setKeepAlive(true, KEEP_ALIVE_MS), signal, MAX_BYTES)
   try {
     await talk.event('connect')
     if (tls === undefined) return talk
