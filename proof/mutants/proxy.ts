@@ -9,12 +9,21 @@ const faults = testIn('faults.long')
 const sameAnswers = testIn('same-answers.long')
 const absent = testIn('absent-client.long')
 const shortWay = testIn('short-way.long')
+const pooled = (what: string) => testIn('pooler.long')(`behind the proxy, a pooler ${what}`)
 const conversation = (name: string) => routing(`the answers are those of the primary: ${name}`)
 const onPrimary = (what: string) => rules(`the primary serves a read that ${what}`)
 const pinned = (what: string) => routing(`a transaction ${what} stays on the primary`)
 const held = (what: string) => commitWait(`commit wait holds the answer to ${what}`)
 
 export const PROXY_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/proxy/client/preparation.ts', [
+    [
+      'pooled-request-is-split',
+      'servers.primary!.isPooled',
+      'false',
+      pooled('does not swap the statements of two clients of app'),
+    ],
+  ]),
   ...mutantsOf('src/proxy/client/router.ts', [
     ['pinned-transaction-moves', 'canMove ? obstacleTo', 'true ? obstacleTo', pinned('with a locking clause')],
     [

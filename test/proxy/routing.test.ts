@@ -215,6 +215,16 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
     ...simple('begin', READ, 'set transaction isolation level serializable', 'rollback'),
     ...simple('begin', 'show timezone', 'set transaction isolation level serializable', 'rollback', READ),
   ],
+  'SET TRANSACTION right after BEGIN': [
+    'replica',
+    ...simple('set transaction read only', 'begin', 'set transaction "read" only', 'rollback'),
+    ...simple('begin', 'set transaction read only', READ, 'insert into three values (4)', 'rollback'),
+    ...simple('begin', 'set transaction read only', READ, 'set transaction read write', 'rollback'),
+    ...simple('begin read only -- so far', 'set transaction read write', READ, 'insert into three values (4)', 'rollback'),
+    ...simple('START TRANSACTION', 'SET TRANSACTION ISOLATION LEVEL READ COMMITTED'),
+    [[parse('s', 'SET TRANSACTION READ ONLY'), ...run('s'), SYNC]],
+    ...simple(READ),
+  ],
   'questions about the server': [
     'replica',
     ...simple('select pg_catalog.pg_is_in_recovery()', 'SHOW transaction_read_only', "select current_setting('in_hot_standby')"),
@@ -355,6 +365,19 @@ describe('the guarantee', () => {
     expect(await (await connect()).query("set tidemark.guarantee to 'soon'")).toEqual(['E ERROR 22023', 'Z I'])
     await expect(connect({ 'tidemark.guarantee': 'soon' })).rejects.toMatchObject({ code: '22023' })
   })
+})
+
+test("a client gets the notices of the primary's login, and not a replica's", async () => {
+  // A login warns of a setting of its role that the server cannot apply.
+  await cluster.query('primary', `alter role app set default_text_search_config = '${'x'.repeat(20_000)}'`)
+  onTestFinished(async () => void (await cluster.query('primary', 'alter role app reset all')))
+  await cluster.caughtUp()
+  const direct = await RawClient.open(Object.assign(new URL(cluster.url('primary')), { username: 'app', password: 'app' }).href)
+  const client = await connectAsApp()
+  expect(client.server.notices.map(wire.readError)).toContainEqual(expect.objectContaining({ severity: 'WARNING' }))
+  expect(client.server.notices).toEqual(direct.server.notices)
+  expect((await client.query(READ)).map(line => line[0])).toEqual(['T', 'D', 'C', 'Z'])
+  expect(await client.last()).toBe('replica')
 })
 
 describe('a transaction', () => {

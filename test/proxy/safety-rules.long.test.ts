@@ -116,6 +116,13 @@ test('with eventual, a transaction that may write reads no old state', async () 
   await cluster.query('primary', add(3))
   await client.value('begin')
   expect(await client.read(look(3))).toBe('1 from the primary')
+  for (const text of ['rollback', 'begin read only', 'set transaction read write']) await client.value(text)
+  expect(await client.read(look(3))).toBe('1 from the primary')
+  const readOnly = async () => {
+    for (const text of ['rollback', 'begin', 'set transaction read only']) await client.value(text)
+    return client.read(look(3))
+  }
+  await expect.poll(readOnly).toBe('0 from the replica')
 })
 
 test('with eventual, a transaction stays on its replica', async () => {

@@ -52,7 +52,7 @@ export class ServerConnection implements SocketLease {
   /** Set by the check (`connector.ts`). */
   incarnation = ''
   writes: string | undefined
-  /** Whether a pooler stands before the server. */
+  /** Whether a pooler stands before the server. `client/router.ts` has the rule for that. */
   isPooled = false
   status: number = STATUS.idle
   /** Without one, everything but the answers to {@link ask} is dropped. */
@@ -103,9 +103,9 @@ export class ServerConnection implements SocketLease {
     this.outbox.send(steps)
   }
 
-  /** Sends a Sync, if the server is idle. The connection stays quiet, so no request waits or is routed otherwise for it. */
+  /** Sends a Sync, if the server is idle and not pooled. The connection stays quiet, so that changes no request's way. */
   ping(): void {
-    if (!this.isQuiet || this.expected.isOpen || !this.server.socket.writable) return
+    if (this.isPooled || !this.isQuiet || this.expected.isOpen || !this.server.socket.writable) return
     this.#pings++
     this.server.socket.write(wire.SYNC)
   }

@@ -11,6 +11,7 @@ import { untilAborted } from '../../core/support/until-aborted.js'
 import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
 import { isSameStart, startOf } from '../../engines/postgres/server/position-query.js'
 import type { Login } from '../login/open-server.js'
+import { COMMIT_WAIT } from '../sql/own-settings.js'
 import { Refusal } from '../wire/index.js'
 import { Starts } from './addresses.js'
 import { incarnationOf, type ProxyNode, type SocketLease } from './engine.js'
@@ -19,6 +20,7 @@ import type { ServerConnection } from './server-connection.js'
 /** Every user may ask this, unless an administrator has revoked a function. */
 const CHECK = `select extract(epoch from pg_catalog.pg_postmaster_start_time()), pg_catalog.pg_is_in_recovery(),
   pg_catalog.pg_backend_pid(), session_user`
+const POOLED_PRIMARY = `the primary serves every read, and ${COMMIT_WAIT} = off has no effect`
 /** With more different warnings, further ones are left out. */
 const MAX_WARNINGS = 100
 
@@ -53,8 +55,12 @@ export class SocketCheck {
       else if (isRecovering === 't') target.balanced.add(connection, Number(startedAt))
       else throw new Error(`${node.id} has led to a server that takes writes`)
       connection.isPooled = Number(processId) !== connection.server.processId
-      if (connection.isPooled)
-        this.#warnOnce(`${node.id} is a pooler, so reads may lose their replicas. Put the pooler in front of the proxy`)
+    }
+    if (connection.isPooled) {
+      const cost = node.role === 'primary' ? POOLED_PRIMARY : 'it serves no read'
+      this.#warnOnce(
+        `${node.id} is a pooler, so ${cost}. List the server's own address, and put the pooler in front of the proxy`,
+      )
     }
     connection.incarnation = incarnationOf(node)
     connection.writes = node.role === 'primary' && !node.balanced ? node.lineage : undefined
@@ -82,9 +88,14 @@ export class SocketCheck {
   }
 
   /** Without the check, the server's own report and the monitor's list of processes tell where the connection leads. */
-  async #findOnPrimary({ server }: ServerConnection, target: ProxyNode): Promise<void> {
-    const text = `select from pg_catalog.pg_stat_get_activity(${server.processId})`
+  async #findOnPrimary(connection: ServerConnection, target: ProxyNode): Promise<void> {
+    const { server } = connection
+    const told = await connection.ask('select pg_catalog.pg_backend_pid()').catch(() => undefined)
+    const processId = Number(told?.[0]?.[0] ?? server.processId)
+    const text = `select from pg_catalog.pg_stat_get_activity(${processId})`
     const processes = await target.own.askBehindMonitor(text).catch(() => undefined)
+    // If nothing confirms the process id of the login, it may be a pooler's.
+    connection.isPooled = processId !== server.processId || (told ?? processes) === undefined
     if (server.parameters.get('in_hot_standby') !== 'on' && processes?.length !== 0) return
     target.renewProbe()
     throw new Error(`the monitor does not see the server behind ${target.node.id}`)

@@ -38,7 +38,8 @@ export function leadingStatement(request: Request): { shape: Shape; length: numb
 /** Runs the statement of `step`, if the proxy can do that alone. `last`: the value of `tidemark.last`. */
 export function runLocally(step: WireStep, client: Client, last: () => string): Result | Promise<Result> | undefined {
   const { context, transaction, servers, status } = client
-  const { tag = '', text, shows, token } = step.shape!
+  const { tag = '', text, shows, token, modes, isOwn } = step.shape!
+  if (servers.primary!.isPooled && !isOwn) return undefined
   if (tag === 'COMMIT' || tag === 'ROLLBACK') {
     if (status === STATUS.idle || servers.primary!.status !== STATUS.idle) return undefined
     transaction.leave()
@@ -52,8 +53,9 @@ export function runLocally(step: WireStep, client: Client, last: () => string): 
     return { tag, rows: client.onPrimary.top().map(({ count, reason, text }) => [String(count), reason, text]) }
   if (shows === TOTALS) return { tag, rows: totalsOf(context.database.stats().reads) }
   if (tag === 'SHOW') return { tag, rows: [[last()]] }
+  if (tag === 'SET') return transaction.addModes(modes!) ? { tag } : undefined
   if (!context.deferBegin || status !== STATUS.idle || hasTimeLimit(client)) return undefined
-  transaction.begin(text!)
+  transaction.begin(text!, modes!)
   return { tag }
 }
 

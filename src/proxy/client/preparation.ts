@@ -15,7 +15,8 @@ export const onlyPrepares = (request: Request): boolean =>
  * How many leading steps only prepare, and can be a request of their own. A driver that names a statement and runs it in
  * one request keeps it for long, so the primary prepares it. If the rest will run there anyway, it goes along.
  */
-export function preparingSteps(request: Request, { state, statements, status }: Client, canMove: boolean): number {
+export function preparingSteps(request: Request, { servers, state, statements, status }: Client, canMove: boolean): number {
+  if (servers.primary!.isPooled && !request.every(step => isEnd(step) || step.shape?.isOwn)) return 0
   // The description of an EXECUTE is that of the statement which it names.
   if (status === STATUS.failed || (statements.usesSql && statements.isAhead)) return 0
   if (onlyPrepares(request)) return request.length

@@ -127,7 +127,7 @@ export class PreparedStatements {
         if (!step.isChange || (type === FRONT.parse && name !== '')) this.#copy(steps, connection, name, !step.isChange)
       }
       steps.push(step)
-      if (type !== FRONT.parse) continue
+      if (type !== FRONT.parse || connection.isPooled) continue
       const next = request[at + 1]
       const needsNoTypes = next?.name === name && (next!.type === FRONT.describe || (name === '' && next!.type === FRONT.bind))
       if (!needsNoTypes) steps.push(WireStep.hidden(wire.describe('S', name!), name, step.prepared))
@@ -164,7 +164,7 @@ export class PreparedStatements {
     this.#away.clear()
     const named = [...this.#known].filter(([name]) => name !== '')
     if (named.length === 0) return true
-    if (!named.every(([, prepared]) => meansTheSame(prepared, dialect))) return false
+    if (primary.isPooled || !named.every(([, prepared]) => meansTheSame(prepared, dialect))) return false
     const copies = named.map(([, { bytes, shape }]): Prepared => ({ bytes, shape }))
     const steps = named.flatMap(([name, prepared], at) => [
       WireStep.hidden(prepared.bytes, name, prepared),
@@ -175,9 +175,11 @@ export class PreparedStatements {
   }
 
   /** Makes the server's statement of this name the client's. */
-  #copy(steps: WireStep[], { expected, writes }: ServerConnection, name: string, isUsed = false): void {
+  #copy(steps: WireStep[], { expected, writes, isPooled }: ServerConnection, name: string, isUsed = false): void {
     const prepared = this.#known.get(name)
     const changing = expected.changing.size === 0 ? undefined : expected.changing.get(name)
+    // The proxy splits the requests of its own statements, so a pooler may have prepared this one in another session.
+    if (isPooled && prepared?.shape.isOwn) expected.disown(name)
     // A hidden step that is under way may be skipped after an error. Then it must come again.
     if (changing === undefined ? expected.prepared.get(name) === prepared : !changing.isHidden) return
     steps.push(...copyOf(name, prepared, prepared && writes !== undefined ? this.#readBy.get(prepared) : undefined))

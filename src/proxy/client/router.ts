@@ -5,6 +5,11 @@
  * primary at once, in its order, and exactly once. Without a living session on the primary, nothing is served: an
  * operator locks a user out there.
  *
+ * **A pooled server gets each request as it came, and nothing else.** At each Sync outside a transaction, a pooler may give
+ * the connection another session. After a Sync of ours between Parse and Bind, the client would run another client's unnamed
+ * statement. A setting that we read there may be another client's, and one that we make stays for the next. So the proxy
+ * defers, splits, asks and restores nothing there. It only answers the statements about its own settings.
+ *
  * A *request* is a series of protocol messages (*steps*). It is *open* while the primary waits for its rest. The primary is
  * *quiet* when it has answered every step. A transaction that cannot move is *pinned* to the primary. Begin at `route`.
  */
@@ -84,8 +89,8 @@ export class Router {
   #answerLocally(request: Request, primary: ServerConnection, isQuiet: boolean): Routed {
     const client = this.#client
     const leading = leadingStatement(request)
-    // Only the proxy can answer these two kinds of statements, and its answer must not overtake the primary's.
-    if (!isQuiet && (leading?.shape.shows ?? leading?.shape.token) !== undefined) return request
+    // Only the proxy can answer the statements about its own settings, and its answer must not overtake the primary's.
+    if (!isQuiet && leading?.shape.isOwn) return request
     if (!isQuiet && leading?.shape.deallocates.some(name => client.statements.get(name) && !primary.expected.prepared.has(name)))
       return request
     const result = leading && isQuiet ? runLocally(request[leading.length - 1]!, client, this.#describeLast) : undefined

@@ -65,6 +65,8 @@ export class SessionState {
   #retryAt = 0
   #reloads = 0
   #codeChanges: number
+  /** Whether a pooler stands before the primary. No session there is the client's own, so none is asked or restored. */
+  #isPooled = false
   #hasWritten = false
   #changesCatalog = false
 
@@ -193,7 +195,8 @@ export class SessionState {
    */
   async ask(primary: ServerConnection, isLogin = false): Promise<void> {
     const { database, serverSettings } = this.#context
-    if (database.clock.now() < this.#retryAt) return
+    this.#isPooled = primary.isPooled
+    if (primary.isPooled || database.clock.now() < this.#retryAt) return
     const isLocal = primary.status !== STATUS.idle
     const ask = (text: string) => primary.ask(isLocal ? `savepoint tidemark;${text};release tidemark` : text)
     try {
@@ -218,7 +221,7 @@ export class SessionState {
   /** Whether another primary can be given all of this state, as far as is known now. */
   get isPortable(): boolean {
     this.#review()
-    return !this.#isChanged && this.#unlisted === 'nothing' && this.#session?.hasTemporary === false
+    return !this.#isChanged && this.#unlisted === 'nothing' && (this.#isPooled || this.#session?.hasTemporary === false)
   }
 
   /**
@@ -230,6 +233,7 @@ export class SessionState {
   async restore(primary: ServerConnection): Promise<boolean> {
     for (const text of this.#suspects) await this.catalog.classifier.ready(text, () => true)
     if (!this.isPortable || this.#suspects.size > 0) return false
+    if (this.#isPooled) return this.ask(primary, true).then(() => true)
     const [lost, defaults] = [this.#session!.values, this.#loginDefaults]
     this.#session = undefined
     this.earlier.clear()

@@ -17,6 +17,7 @@ import type { Request } from './request-reader.js'
 const FAIL = "select 'a statement of this transaction has failed before it reached the primary'::pg_catalog.int4"
 /** A reload may have changed the default since the reads. After a snapshot, the server refuses another isolation level. */
 const AFTER_READS = ';set transaction isolation level read committed;select'
+const MAX_MODE_CHARACTERS = 200
 
 /**
  * - `primary`: the primary's status is the truth. There is no transaction, or it is pinned there.
@@ -32,6 +33,8 @@ export class Transaction {
   bookmark: Bookmark | undefined
   #hasRead = false
   #begin = ''
+  /** Those of the BEGIN, and then those of each SET TRANSACTION that belongs to it. The last of a kind holds. */
+  #modes = ''
   /** The Bind of a read with a row limit that a replica has served. Its portal has no more rows, but the client may ask. */
   #portal: WireStep | undefined
 
@@ -42,7 +45,7 @@ export class Transaction {
 
   /** Whether it may write later, by what it reads now. */
   get mayWrite(): boolean {
-    return this.canMove && !/\bonly\b/i.test(this.#begin)
+    return this.canMove && !/only(?!.*write)/.test(this.#modes)
   }
 
   /** Whether {@link handOver} must come before a statement on the primary. */
@@ -55,11 +58,23 @@ export class Transaction {
     return this.phase === 'deferred' ? STATUS.inTransaction : this.phase === 'failed' ? STATUS.failed : primary
   }
 
-  begin(text: string): void {
+  begin(text: string, modes: string): void {
     this.#begin = text
+    this.#modes = modes
     this.bookmark = new Bookmark()
     this.#hasRead = false
     this.phase = 'deferred'
+  }
+
+  /**
+   * Makes a SET TRANSACTION a part of the deferred BEGIN. Returns false if the primary must run it: after a read, PostgreSQL
+   * refuses some modes.
+   */
+  addModes(modes: string): boolean {
+    if (this.phase !== 'deferred' || this.#hasRead || this.#modes.length > MAX_MODE_CHARACTERS) return false
+    this.#begin += `;set transaction${modes}`
+    this.#modes += modes
+    return true
   }
 
   /** A replica has served `request`. */

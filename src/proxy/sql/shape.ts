@@ -49,6 +49,13 @@ export class Shape {
   misuses: Misuse | undefined
   /** For a read that is too long to parse: how it is listed among the reads on the primary. */
   longRead: string | undefined
+  /** For a BEGIN or SET TRANSACTION that has a {@link tag}: its modes in lower case, each behind a space. */
+  modes: string | undefined
+
+  /** Whether the text only shows or makes a setting that the proxy keeps, and no server. */
+  get isOwn(): boolean {
+    return this.tag !== undefined && (this.shows ?? this.token) !== undefined
+  }
 }
 
 export const UNKNOWN: Shape = Object.assign(new Shape(), { pins: true, writes: true, commits: true, hasRows: true })
@@ -96,7 +103,9 @@ const COMMENT = /"[^"]*"|\/\*.*?\*\//g
 const LEXEME = /([ \t-\r]*)((?:"[^"]*")+|'[^']*'|[\w$\P{ASCII}]+|[^ \t-\r])/guy
 const OF_SERVER = /^(pg_is_in_recovery|pg_postmaster_start_time|pg_last_(wal|xact)_(receive|replay)_\w+)$/
 const MODE = '( ,)? (isolation level read (un)?committed|read (only|write)|(not )?deferrable)'
-const BEGIN = new RegExp(`^(begin( work| transaction)?|start transaction)(?! ,)(${MODE})*$`)
+const WITH_MODES = new RegExp(
+  `^(begin( work| transaction)?|start transaction|set( local| session)? transaction(?= ))(?! ,)(?<modes>(${MODE})*)$`,
+)
 /** These run no code of the application and take no lock. */
 const MOVABLE = /^(savepoint|release|deallocate|(rollback( work| transaction)? to))\b/
 /** These leave nothing in the session. */
@@ -130,7 +139,10 @@ function read(text: string): Shape {
   const shown = /^show (\S+)$/.exec(sentence ?? '')?.[1]
   shape.shows = isOwnShow(shown) ? shown : undefined
   // With a hint, BEGIN keeps its whole transaction on the primary.
-  if (!/tidemark ?: ?primary/i.test(text) || shape.token !== undefined) shape.tag = tagOf(sentence, shape)
+  if (/tidemark ?: ?primary/i.test(text) && shape.token === undefined) return shape
+  // The sentence of a SET has lost its quotes, and a word in quotes is no keyword.
+  if (statements[0]?.every(({ raw }) => raw[0] !== '"')) shape.modes = WITH_MODES.exec(sentence!)?.groups?.modes
+  shape.tag = tagOf(sentence, shape)
   return shape
 }
 
@@ -140,9 +152,10 @@ function sentenceOf(lexemes: readonly Lexeme[]): string {
   return /^(set|reset|show) /.test(sentence) ? sentence.replace(/ \. |"/g, sign => (sign === '"' ? '' : '.')) : sentence
 }
 
-function tagOf(sentence: string | undefined, { shows, token, resets, misuses }: Shape): Shape['tag'] {
+function tagOf(sentence: string | undefined, { shows, token, resets, misuses, modes }: Shape): Shape['tag'] {
   if (sentence === undefined) return 'EMPTY'
-  if (BEGIN.test(sentence)) return sentence.startsWith('begin') ? 'BEGIN' : 'START TRANSACTION'
+  if (modes !== undefined)
+    return sentence.startsWith('begin') ? 'BEGIN' : sentence.startsWith('set') ? 'SET' : 'START TRANSACTION'
   if (/^(commit|end)( work| transaction)?$/.test(sentence)) return 'COMMIT'
   if (/^(rollback|abort)( work| transaction)?$/.test(sentence)) return 'ROLLBACK'
   if (/^deallocate (prepare )?(?!all$)([a-z_]\w*|"[^"]+")$/.test(sentence)) return 'DEALLOCATE'
