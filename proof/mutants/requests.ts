@@ -5,7 +5,7 @@ const rule = (name: string) => ['test/http/request-rules.long.test.ts', name] as
 const through = (adapter: string, name: string) => rule(`with a store: false ${adapter} ${name}`)
 const told = (name: string) => ['test/http/request-problems.test.ts', name] as const
 const INNER = rule('an inner request of Fetch has the outer writes, and gives its own back')
-const NO_PRIMARY = rule('without a primary, replicas serve and say so; a POST cannot write what it has read there')
+const NO_PRIMARY = rule('without a primary, only a GET that lacks its token reads from a replica')
 
 export const REQUEST_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/session/request-needs.ts', [
@@ -33,7 +33,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
   ]),
   ...mutantsOf('src/core/read/precautions.ts', [
     ['ladder-lacks-primary', '[...rungs, PRIMARY]', 'rungs', rule('a ladder without the primary fails no request')],
-    ['writes-after-old-read', 'session.noteOldRead(error)', '', NO_PRIMARY],
+    ['all-fall-back', '!session.fallsBack', 'false', NO_PRIMARY],
   ]),
   ...mutantsOf('src/http/node-headers.ts', [
     ['whole-body-streams', '!isWholeBody(res, args)', 'true', told('a whole body with its length announces no late writes')],

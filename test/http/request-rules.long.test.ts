@@ -20,6 +20,7 @@ import { type Stage, testRequestRules } from './request-rules.js'
 
 const TABLE = 'create table rule_notes (id int)'
 const BEARER = { authorization: 'Bearer ann' }
+const STREAM = { accept: 'text/event-stream' }
 let cluster: Cluster
 let notes = 1_000_000
 
@@ -188,18 +189,43 @@ test.skipIf(chromiumMissing)('a page on another origin sees its writes with a be
   expect(log).toContainEqual(expect.stringMatching(/GET \/: .*Chrome.* may miss its own writes.*withConsistency/))
 })
 
-test('without a primary, replicas serve and say so; a POST cannot write what it has read there', async () => {
+test("a POST's reads run on the primary beside a current replica, unless they ask for replicas", async () => {
+  const { db } = await lagging()
+  await cluster.resume('replica-1')
+  const READ = 'select id from rule_notes where id = 0'
+  const { session } = tokenExchange(db)(new Headers(BEARER), { method: 'POST' })
+  const outcomeOf = reading => reading.then(() => session.lastOutcome)
+  const ON_PRIMARY = { node: 'primary', reason: 'may-write', guarantee: 'latest', fallback: undefined }
+  expect(await outcomeOf(session.query(READ))).toMatchObject(ON_PRIMARY)
+  expect(session.history.writes.isZero, 'no position was asked for').toBe(true)
+  for (const args of [[`/* tidemark: replica */ ${READ}`], [READ, [], { on: 'replica' }], [READ, [], { guarantee: 'latest' }]]) {
+    await expect.poll(() => outcomeOf(session.query(...args))).toMatchObject({ node: 'replica-1', guarantee: 'latest' })
+    expect(await outcomeOf(session.query(READ))).toMatchObject(ON_PRIMARY)
+  }
+  for (const readOnly of [true, false])
+    expect(await outcomeOf(session.transaction(tx => tx.query(READ), { readOnly }))).toMatchObject(ON_PRIMARY)
+  await expect(session.query('select 1 / 0')).rejects.toMatchObject({ code: '22012' })
+})
+
+test('a full pool sends no request to an old replica', async () => {
+  const { db, read } = await lagging({ pool: { max: 1, connectionTimeoutMillis: 2_000 } })
+  await db.session().transaction(async () => {
+    const reads = [read('POST'), read('GET', BEARER), read('GET', STREAM)]
+    await Promise.all(reads.map(each => expect(each).rejects.toThrow('timeout exceeded when trying to connect')))
+  })
+})
+
+test('without a primary, only a GET that lacks its token reads from a replica', async () => {
   const { db, id, log, read } = await lagging()
   await cluster.stop('primary')
-  expect(await read('POST')).toMatchObject({ found: false, rung: 'replica', guarantee: 'eventual' })
+  await expect(read('GET', STREAM)).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
+  await expect(read('POST', BEARER, { guarantee: 'read-your-writes' })).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
   expect(await read('GET', BEARER)).toMatchObject({ found: false, rung: 'replica', guarantee: 'eventual' })
   expect(log).toContainEqual(expect.stringContaining('Its reads may be old'))
-  await expect(read('POST', {}, { guarantee: 'latest' })).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
 
   const { session } = tokenExchange(db)(new Headers(), { method: 'POST' })
-  await session.query(`select id from rule_notes where id = ${id}`)
+  await expect(session.query(`select id from rule_notes where id = ${id}`)).rejects.toThrow(/connect|ECONN/i)
   await cluster.start('primary')
   await expect.poll(() => read('POST')).toMatchObject({ found: true })
-  await expect(session.query('delete from rule_notes')).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
-  await expect(session.transaction(async () => {})).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
+  expect((await session.query(`delete from rule_notes where id = ${id}`)).rowCount).toBe(1)
 })

@@ -34,7 +34,7 @@ import type { ScopeId } from '../token/scope.js'
 import { Transaction } from '../transaction/transaction.js'
 import type { TransactionLink } from '../transaction/transaction-steps.js'
 import { Commits, type SentCommit } from '../write/commits.js'
-import { type SendWrite, type WriteOptions, Writes } from '../write/writes.js'
+import { asWrite, type SendWrite, type WriteOptions, Writes } from '../write/writes.js'
 
 export interface BeginOptions extends RouteOptions {
   /** The transaction only reads, so any node that has the session's writes may run it. Default false. */
@@ -137,8 +137,12 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     if (!hasWaited && !this.#isReady(session, true)) {
       return this.#whenReady(session, options.signal, () => this.read(scope, options, send, true))
     }
+    if (readsAsWrite(session, options)) {
+      const { signal, onServed, bookmark, isStream } = options
+      return this.write(scope, { isRead: true, signal, onServed, bookmark, isStream }, asWrite(send))
+    }
     if (!session?.exceedsAsked || options.guarantee !== undefined) return this.#readNow(scope, options, send)
-    return readWithPrecaution(session, options, this.ladder, own => this.#readNow(scope, own, send))
+    return readWithPrecaution(session, options, this, own => this.#readNow(scope, own, send))
   }
 
   #readNow<R>(scope: ReadScope, options: ReadOptions<R>, send: SendRead<L, R>): Promise<R> {
@@ -168,7 +172,6 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     const session = typeof scope === 'object' ? scope : undefined
     if (session !== undefined && !this.#admission.admitsAtOnce(session))
       return this.#admission.admit(session, options.signal, () => this.write(scope, options, send))
-    if (session?.writeError !== undefined && options.isRead !== true) return Promise.reject(session.writeError)
     if (this.#isReady(session)) return this.#writes.write(scope, options, send)
     return this.#whenReady(session, options.signal, () => this.#writes.write(scope, options, send), options.isRead !== true)
   }
@@ -182,6 +185,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     if (!options.readOnly || scope === 'primary') {
       return new Transaction(this, link, await this.acquirePrimary(options.signal, session))
     }
+    if (readsAsWrite(session, options)) return new Transaction(this, link, await this.#primaryToRead(session!, options.signal))
     const { result, outcome } = await this.#route(scope, options, true, async (lease, node, fence) => {
       // With several servers behind one address, the server's position would have to be checked inside the transaction.
       // That is too late: the snapshot has been taken by then.
@@ -196,6 +200,14 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     result.needsLatest = isTokenless(outcome.guarantee) && !result.onPrimary
     result.isRecentEnough = outcome.guarantee === 'commit-wait'
     return result
+  }
+
+  /** A connection for a read-only transaction. The primary needs no fence, but computing it reports a lost write. */
+  #primaryToRead(session: Session, signal: AbortSignal | undefined): Promise<NodeLease<L>> {
+    return this.#whenReady(session, signal, async () => {
+      await untilAborted(Promise.resolve(this.#fences.of(session, undefined, signal, true)), signal)
+      return checkArrived(session, await this.#primary.acquire(signal, session))
+    })
   }
 
   /** Runs a read-only transaction. Chooses the node; `attempt` sends the reads, and must release the connection. */
@@ -215,9 +227,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
         tokenless: tokenlessOf(scope, own),
       })
     return this.#whenReady(session, options.signal, () =>
-      session?.exceedsAsked && options.guarantee === undefined
-        ? readWithPrecaution(session, options, this.ladder, read)
-        : read(options),
+      session?.exceedsAsked && options.guarantee === undefined ? readWithPrecaution(session, options, this, read) : read(options),
     )
   }
 
@@ -226,7 +236,6 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    * `LostWriteError` or `NotArrivedError`.
    */
   acquirePrimary(signal?: AbortSignal, session?: Session): Promise<NodeLease<L>> {
-    if (session?.writeError !== undefined) return Promise.reject(session.writeError)
     return this.#whenReady(session, signal, async () => checkArrived(session, await this.#primary.acquire(signal, session)), true)
   }
 
@@ -352,4 +361,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
       return work().catch(again)
     })
   }
+}
+
+function readsAsWrite(session: Session | undefined, { guarantee, ladder, on }: RouteOptions): boolean {
+  return session?.precaution === 'may-write' && guarantee === undefined && ladder === undefined && on !== 'replica'
 }

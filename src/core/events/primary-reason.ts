@@ -5,7 +5,7 @@ export const PRIMARY_REASONS = Object.freeze({
   behind: 'no replica was known to have every commit that it must see',
   'no-replica': 'no replica is usable',
   'replica-failed': 'a replica failed, or answered with an error',
-  'may-write': 'its request may write, so it must see every commit',
+  'may-write': 'its request may write back what it reads',
   'no-token': 'its client has credentials or a user, and has brought no token',
   'outlives-request': 'it runs in a WebSocket, in an event stream or after the response, so it must see every commit',
   transaction: 'its transaction may write, or is pinned to the primary',

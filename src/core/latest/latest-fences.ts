@@ -15,7 +15,7 @@
  * 2. `position-queries.ts`: how reads share a position query, and which answers count.
  * 3. `table-marks.ts`, then `log-follower.ts`: with `latestByTable`, a read needs only the commits to its own tables.
  *
- * A POST becomes `latest` in `session/request-needs.ts`. A read with commit wait gets the same fence whenever a recent position
+ * A WebSocket becomes `latest` in `session/request-needs.ts`. A read with commit wait gets the same fence whenever a recent position
  * does not serve (`commit-wait/recent-fences.ts`).
  */
 

@@ -34,10 +34,13 @@ export interface PrimaryRead {
 
 /**
  * Whether the primary must be asked for its position after a read. It must if the position of an earlier write is not
- * known, if a write may be lost, or for monotonic reads.
+ * known, if a write may be lost, or for monotonic reads. A request that may write stays on the primary, so it needs no
+ * position of an earlier write.
  */
-export function needsPosition({ guarantee }: Session, fence: Fence): boolean {
-  return (fence.kind !== 'none' && fence.kind !== 'at') || guarantee === 'monotonic-reads'
+export function needsPosition({ guarantee, precaution }: Session, fence: Fence): boolean {
+  return (
+    fence.kind === 'possibly-lost' || (fence.kind === 'primary' && precaution !== 'may-write') || guarantee === 'monotonic-reads'
+  )
 }
 
 /**
@@ -54,7 +57,8 @@ export function noteRead(read: PrimaryRead, position: Position | undefined, clus
     node: node.id,
     rung: 'primary',
     fallback: fence.lacksAbroad ? 'other-region' : fallback,
-    reason: read.reason ?? primaryReasonFor(fallback),
+    // No other reason's remedy would move such a read to a replica.
+    reason: session?.precaution === 'may-write' ? 'may-write' : (read.reason ?? primaryReasonFor(fallback)),
     wait: undefined,
     waitedMs: 0,
     guarantee: possiblyLost || fence.lacksAbroad ? 'eventual' : asked,

@@ -37,6 +37,8 @@ export interface RouteOptions {
   readonly bookmark?: Bookmark | undefined
   /** @internal The session's precaution cannot be met: see `precautions.ts`. */
   readonly skipsPrecaution?: boolean
+  /** @internal Where a hint, or the option `on`, has sent the read. */
+  readonly on?: 'primary' | 'replica' | undefined
   /** @internal Rows reach the caller before the answer is whole. */
   readonly isStream?: boolean | undefined
   /** @internal For a caller with sockets of its own: the server that its socket to a balanced address leads to. */

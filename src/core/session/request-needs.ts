@@ -5,7 +5,7 @@
  * kinds of request get a precaution:
  *
  * - `may-write`: Bob's POST reads a row, changes it and writes it back. His token does not cover Ann's earlier change, so
- *   an old read would erase that change for good. His reads are `latest`.
+ *   an old read would erase that change for good. His reads go the way of a write.
  * - `outlives-request`: a WebSocket, an event stream or a worker keeps the tokens of its first moment. The user's later
  *   writes are in other requests. Its reads are `latest`.
  * - `no-token`: a client with credentials may have written, and may keep no cookies. Its session is uncertain until the

@@ -32,13 +32,13 @@ export abstract class SessionGuarantee extends ServedReads {
   protected needsTokens = false
   readonly #context: Context
   /** Forks share it. */
-  readonly #request: { readonly facts: RequestFacts; writeError?: Error } | undefined
+  readonly #request: RequestFacts | undefined
 
   /** @internal */
   constructor(context: Context, { guarantee, quiet, request }: SessionOptions, origin: SessionGuarantee | undefined) {
     super()
     this.#context = context
-    this.#request = origin === undefined ? request && { facts: request } : origin.#request
+    this.#request = origin === undefined ? request : origin.#request
     this.chosen = origin === undefined ? guarantee && 'in-request' : origin.chosen
     // Tidemark's own sessions read back their own writes, and need no more.
     const inherited = quiet && isTokenless(context.guarantee) ? undefined : context.guarantee
@@ -55,7 +55,7 @@ export abstract class SessionGuarantee extends ServedReads {
    */
   setGuarantee(guarantee: Guarantee): void {
     checkOptions('setGuarantee()', { guarantee }, { guarantee: GUARANTEE }, 'guarantee')
-    this.choose(guarantee, this.#request?.facts.isOver ? 'after-request' : 'in-request')
+    this.choose(guarantee, this.#request?.isOver ? 'after-request' : 'in-request')
   }
 
   /** @internal */
@@ -68,7 +68,7 @@ export abstract class SessionGuarantee extends ServedReads {
 
   /** @internal Why a read that begins now must see more than the session's tokens. */
   get precaution(): Precaution | undefined {
-    return this.#request && precautionFor(this.#request.facts, this)
+    return this.#request && precautionFor(this.#request, this)
   }
 
   /** @internal The guarantee of a read that begins now, if it holds for the writes of all users. */
@@ -87,18 +87,13 @@ export abstract class SessionGuarantee extends ServedReads {
 
   /** @internal Whether only the request's credentials suggest that the client has written. */
   get onlyLacksToken(): boolean {
-    const isUnknown = this.#request !== undefined && !this.hasUser && lacksToken(this.#request.facts, this)
+    const isUnknown = this.#request !== undefined && !this.hasUser && lacksToken(this.#request, this)
     return isUnknown && this.doubts === 0 && this.history.writes.isZero
   }
 
-  /** @internal A read was served without its precaution, which had failed with `error`. */
-  noteOldRead(error: Error): void {
-    if (this.precaution === 'may-write') this.#request!.writeError = error
-  }
-
-  /** @internal Why the request must not write any more: see `read/precautions.ts`. */
-  get writeError(): Error | undefined {
-    return this.#request?.writeError && !this.#request.facts.isOver ? this.#request.writeError : undefined
+  /** @internal Whether a replica may serve while there is no primary: only a GET that lacks its token. */
+  get fallsBack(): boolean {
+    return this.precaution === 'no-token' && !this.#request!.mayWrite && this.onlyLacksToken
   }
 
   #check(guarantee: Guarantee, quiet = false): void {

@@ -38,6 +38,7 @@ import { isLater } from '../position/lineage.js'
 import { Position } from '../position/position.js'
 import { keepWritten, type OwnValue } from '../read/own-values.js'
 import { needsPosition, noteRead } from '../read/read-on-primary.js'
+import type { SendRead } from '../read/reads.js'
 import { type Fence, NO_FENCE } from '../routing/fence.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import { type Bookmark, sourceOf } from '../session/bookmark.js'
@@ -101,6 +102,15 @@ export interface WritePlan {
 
 /** Sends a statement to the primary, and never repeats it. The connection stays in use until `Sent.release`. */
 export type SendWrite<L extends Lease, R> = (lease: L, node: Node, plan: WritePlan) => Promise<Sent<R>>
+
+/** Lets a read go the way of a write. `send` releases the connection itself. */
+export function asWrite<L extends Lease, R>(send: SendRead<L, R>): SendWrite<L, R> {
+  return (lease, node, { capture }) =>
+    send(lease, node, capture ? 'settling' : 'plain').then(
+      ({ result, captured }) => ({ result, captured, release: () => undefined }),
+      error => ({ error, captured: undefined, release: () => error }),
+    )
+}
 
 export class Writes<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>

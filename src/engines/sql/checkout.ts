@@ -191,7 +191,11 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     if (this.tied === undefined) {
       const running = this.runUntied(statement)
       if (running !== undefined) return { result: await running }
-      await this.tie(scope, { ...options, readOnly: isReadOnlyBegin(classified, options) })
+      await this.tie(scope, {
+        ...options,
+        on: options.on ?? classified.statement.hint,
+        readOnly: isReadOnlyBegin(classified, options),
+      })
     } else if (this.#movable !== undefined) statement = await this.#stayOrMove(statement, this.tied.effectOf(statement))
     this.queue.throwIfAborted()
     const tied = this.tied!
@@ -287,7 +291,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
 
   async #tieForStream(scope: Scope, classify: () => T['classified']): Promise<void> {
     const classified = classify()
-    if (runsAnywhere(classified) && classified.standby) await this.tie(scope, { readOnly: true })
+    if (runsAnywhere(classified) && classified.standby) await this.tie(scope, { readOnly: true, on: classified.statement.hint })
     // On this connection a name may mean another object than expected.
     if (this.tied?.takes(classify()) === true) return
     this.untie()

@@ -226,6 +226,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
     const read = {
       guarantee: options.guarantee,
       ladder: options.ladder,
+      on: options.on ?? classified.statement.hint,
       bookmark: (options as CallersOptions).bookmark,
       isStream: isStream(statement.input),
       signal: options.signal,
