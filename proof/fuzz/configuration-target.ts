@@ -218,7 +218,7 @@ function used(codec: TokenCodec): void {
 function answered(options: Options): void {
   const open = tokenExchange(new FuzzDatabase(), options)
   const exchange = open({ get: () => null }, { user: 'ann' })
-  exchange.session.doubt()
+  exchange.session.causal.doubt()
   const response = new ServerResponse({ method: 'GET' } as IncomingMessage)
   exchange.apply(headersOf(response))
 }

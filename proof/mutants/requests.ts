@@ -16,6 +16,12 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       through('Express', 'a POST sees the write of another, and is no fallback'),
     ],
     ['credentials-prove-nothing', 'request.hasCredentials ||', '', rule('the option credentials replaces the usual headers')],
+    [
+      'post-asks-for-position',
+      'isAsWrite ?',
+      'false ?',
+      rule("a POST's reads run on the primary beside a current replica, unless they ask for replicas"),
+    ],
     ['stream-keeps-its-token', 'request.isOver &&', 'false &&', through('Express', 'an event stream sees a later write')],
   ]),
   ...mutantsOf('src/http/exchange.ts', [
@@ -31,10 +37,10 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       rule("a second mount's guarantee counts, in both directions"),
     ],
   ]),
-  ...mutantsOf('src/core/read/precautions.ts', [
-    ['ladder-lacks-primary', '[...rungs, PRIMARY]', 'rungs', rule('a ladder without the primary fails no request')],
-    ['all-fall-back', '!session.fallsBack', 'false', NO_PRIMARY],
+  ...mutantsOf('src/core/read/reading.ts', [
+    ['ladder-lacks-primary', "needs.primary === 'by-ladder'", 'true', rule('a ladder without the primary fails no request')],
   ]),
+  ...mutantsOf('src/core/read/reads.ts', [['all-fall-back', 'needs.fallsBack', 'true', NO_PRIMARY]]),
   ...mutantsOf('src/http/node-headers.ts', [
     ['whole-body-streams', '!isWholeBody(res, args)', 'true', told('a whole body with its length announces no late writes')],
   ]),

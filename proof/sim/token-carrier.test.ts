@@ -35,11 +35,11 @@ test('an answer that settles a doubt does not remove the position of another wri
 
   const writing = open(carrier.request())
   const doubting = open(carrier.request())
-  doubting.session.doubt(LOG, true)
+  doubting.session.causal.doubt(LOG, true)
   answer(doubting)
   expect(held()).toEqual({ ...UNCERTAIN_HISTORY, writes: at(MAX_OFFSET) })
   const reading = open(carrier.request())
-  const { doubts } = reading.session
+  const { doubts } = reading.session.causal
   void writing.session.wrote(at(9n))
   answer(writing)
   reading.session.settle(at(5n), doubts)

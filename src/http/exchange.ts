@@ -206,27 +206,27 @@ export function tokenExchange<S extends HttpSession>(
     // uncertain, but only if at least one token was valid. Otherwise anybody could direct reads to the primary
     // by sending garbage.
     const lacksTokens = received.incomplete && !sameHistory(session.history, EMPTY_HISTORY)
-    if (lacksTokens) session.doubt()
-    const { doubts, history: brought } = session
+    if (lacksTokens) session.causal.doubt()
+    const { doubts, history: brought } = session.causal
     const reply: Reply = { session, received, lacksTokens, header, cookies, overTls: client.overTls ?? false }
     const late = new LateWrites(session, client)
     const outer = client.isFromNetwork ? undefined : db.currentSession
     if (outer !== undefined) session.nestIn(outer)
-    facts.inherit(outer?.precaution)
+    facts.inherit(outer?.needsOf().reason)
     // An inner request needs no token: the outer response carries its writes.
     const watched = outer ? undefined : { session, headers: request, facts, client, number: problems.begin(session) }
     let isCounted = false
 
     /** Without a new token, the client could miss a write, or be told of a lost one again. Other tokens can wait. */
     function owesToken(): boolean {
-      const isInDoubt = session.history.uncertain && session.doubts !== doubts
+      const isInDoubt = session.history.uncertain && session.causal.doubts !== doubts
       return late.mayHaveWritten || isInDoubt || !allWrites(session.history).includes(allWrites(brought))
     }
 
     function tokenLines(response: HeaderReader, status: number): readonly Line[] {
       // A new reason to be uncertain, such as a write of unknown position, needs a new token even if the session was
       // uncertain before. A concurrent request may make the session certain without knowing of that write.
-      const changed = session.changed || session.doubts !== doubts
+      const changed = session.changed || session.causal.doubts !== doubts
       if ((changed || received.tokens.length > 1) && !owesToken() && isForSharedCaches(response)) return []
       const token = changed ? session.token() : combinedToken(session, received.tokens)
       return token === undefined ? [] : linesFor(token, carriersOf(carrier, received, status), reply)

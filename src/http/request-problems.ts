@@ -9,10 +9,12 @@
  * one address, with the same browser, look the same. But those visitors return their tokens, and each returned token takes
  * back several points.
  */
+
 import { createHash } from 'node:crypto'
 import { type Events, publish } from '../core/events/events.js'
 import type { Session, SessionOptions } from '../core/session/session.js'
 import { RecentMap } from '../core/support/recent-map.js'
+import { isTokenless } from '../core/token/history.js'
 import { tokenName } from './carrier.js'
 import type { HeaderReader } from './headers.js'
 import { describeRequest, type HttpRequestFacts, type RequestLine } from './request-facts.js'
@@ -91,14 +93,15 @@ export class RequestProblems {
   /** The request has not written. It counts only if a read has relied on its tokens. */
   read(request: WatchedRequest): void {
     const { session, number } = request
-    if (this.#writers.size === 0 || session.lastOutcome === undefined || session.tokenless || !session.reliesOnToken) return
+    if (this.#writers.size === 0 || session.lastOutcome === undefined || !session.reliesOnToken) return
+    const { guarantee, reason } = session.needsOf()
+    if (isTokenless(guarantee)) return
     const writer = this.#writers.peek(fingerprintOf(request))
     if (writer?.owesToken !== true || number <= writer.lastRequest) return
     writer.owesToken = false
     writer.lastRequest = this.#requests
     writer.points = Math.min(POINTS_TO_TELL, writer.points + 1)
-    if (writer.points === POINTS_TO_TELL)
-      this.#tell(session.precaution === 'no-token' ? 'no-token' : 'token-not-returned', request)
+    if (writer.points === POINTS_TO_TELL) this.#tell(reason === 'no-token' ? 'no-token' : 'token-not-returned', request)
   }
 
   /** The request has passed a middleware with the option `user`. After an error, the credentials may have been wrong. */

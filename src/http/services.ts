@@ -111,7 +111,7 @@ function acceptAnswer(session: Session, answer: unknown, header: string, isWrite
   const tokens = listItems(headerValue(headers, header))
   const isLost = headers === undefined || ANSWER_LOST.includes(Number(status ?? statusCode))
   if (tokens.length > 0) session.merge(...tokens)
-  else if (isWrite && isLost) session.doubt()
+  else if (isWrite && isLost) session.causal.doubt()
   if (tokens.length > 0 || (isWrite && isLost)) session.onWrite?.(isWrite)
 }
 

@@ -135,7 +135,7 @@ describe('several tokens', () => {
     const { answer, db } = begin()
     const received = db.codec.encode(UNCERTAIN_HISTORY)
     expect(names(answer({ cookie: cookieOf(received) }, nothing))).toEqual([])
-    const [set, ...removed] = names(answer({ cookie: cookieOf(received) }, session => session.doubt()))
+    const [set, ...removed] = names(answer({ cookie: cookieOf(received) }, session => session.causal.doubt()))
     expect(set).not.toBe(cookieOf(received))
     expect(db.codec.decode(set!.split('=')[1]!).uncertain).toBe(true)
     expect(removed).toEqual([removal(received)])
@@ -218,7 +218,7 @@ describe('several tokens', () => {
     const { db, open } = begin()
     const doubt = db.codec.encode(UNCERTAIN_HISTORY, { boundTo: 'ann' })
     const { session, apply } = open({ cookie: cookieOf(doubt) })
-    session.settle(at(7), session.doubts)
+    session.settle(at(7), session.causal.doubts)
     const response = new Headers()
     apply(response)
     expect(names(response)).toEqual([cookieOf(session.token())])
@@ -235,7 +235,7 @@ describe('more tokens than are read', () => {
     for (let request = 0; held.length > 1 && request < 5; request++) {
       const { session, apply } = open({ cookie: held.map(cookieOf).join('; ') })
       expect(session.history.uncertain).toBe(held.length > MAX_TOKENS)
-      session.settle(at(1_000), session.doubts)
+      session.settle(at(1_000), session.causal.doubts)
       const response = new Headers()
       apply(response)
       for (const pair of names(response)) {
@@ -352,8 +352,8 @@ describe('any interleaving of requests and answers', () => {
           const { lineage, offset } = log[step.lineage]!.entries[0]!
           told = log[step.lineage] = Position.at(lineage, offset + 1n)
           if (step.work === 'write') void session.wrote(told)
-          else session.doubt()
-        } else if (step.work === 'read-primary') session.settle(log[0]!.join(log[1]!), session.doubts)
+          else session.causal.doubt()
+        } else if (step.work === 'read-primary') session.settle(log[0]!.join(log[1]!), session.causal.doubts)
         const response = new Headers()
         apply(response)
         pending.push({ response, user, told })

@@ -36,7 +36,7 @@ async function begin() {
     seen.push(req.headers['tidemark-token']?.toString())
     const [, action, id] = (req.url ?? '').split('/')
     if (action === 'write') await db.write()
-    if (action === 'doubt') db.current.doubt()
+    if (action === 'doubt') db.current.causal.doubt()
     if (action === 'primary') db.readPrimary()
     if (id !== undefined) {
       db.gateOf(id).written.open()

@@ -81,7 +81,7 @@ export class TestDatabase implements HttpDatabase<TestSession> {
   /** A read of the session in scope, served by the primary: it settles a doubt. */
   readPrimary(): void {
     const { current } = this
-    current.settle(Position.at(LINEAGE, this.#offset), current.doubts)
+    current.settle(Position.at(LINEAGE, this.#offset), current.causal.doubts)
   }
 
   /** What a handler tells of the session in scope. */

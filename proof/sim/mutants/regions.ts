@@ -59,7 +59,11 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     name: 'write-on-older-rows-not-told',
     breaks: "a write that did not wait long enough for its user's other writes tells nobody",
     edits: [
-      { file: 'src/core/execution/fences.js', find: 'session.lacksEarlier = session.lacksAbroad || !hasAll;', replace: '' },
+      {
+        file: 'src/core/execution/fences.js',
+        find: 'session.causal.lacksEarlier = session.causal.lacksAbroad || !hasAll;',
+        replace: '',
+      },
     ],
     focus,
   },

@@ -8,7 +8,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/write/commits.js',
-        find: 'session.doubt(lineage, acknowledged);',
+        find: 'session.causal.doubt(lineage, acknowledged);',
         replace: '',
       },
     ],
@@ -72,7 +72,9 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'store-failure-is-no-writes',
     breaks: 'if the token store fails or does not know a user, the user counts as one without writes',
-    edits: [{ file: 'src/core/session/session.js', find: 'this.#unknown = true;\n            this.doubt();', replace: '' }],
+    edits: [
+      { file: 'src/core/session/session.js', find: 'this.#unknown = true;\n            this.causal.doubt();', replace: '' },
+    ],
     focus: { store: true, faults: ['store-fails'] },
   },
   {

@@ -25,7 +25,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'transaction-read-not-bounded',
     breaks: 'a session with monotonic reads forgets what a transaction has shown',
-    edits: [{ file: TRANSACTION, find: 'session.saw(position);', replace: ';' }],
+    edits: [{ file: TRANSACTION, find: 'session.causal.saw(position);', replace: ';' }],
     focus: { monotonic: true },
   },
   {

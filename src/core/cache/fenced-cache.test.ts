@@ -35,7 +35,7 @@ function bench(keptOf?: SessionContext['keptOf']) {
   const cache = fencedCache(store, { clock })
   const fillLate = async (value: string, staleMs: number, ...applied: readonly string[]) => {
     const load = async (session: TestSession) => {
-      session.readFrom(at(...applied), staleMs)
+      session.served.readFrom(at(...applied), staleMs)
       return value
     }
     await cache.get(new TestSession(context), 'k', load)

@@ -40,7 +40,7 @@ import { type Clock, systemClock } from '../support/clock.js'
 import { CLOCK, number, SCOPE, TIMEOUT } from '../support/kinds.js'
 import { checkOptions, type Kinds, withDefaults } from '../support/options.js'
 import { settleWithin } from '../support/settle-within.js'
-import { allWrites, neededBy } from '../token/history.js'
+import { allWrites, isTokenless, neededBy } from '../token/history.js'
 import { scopeIds } from '../token/scope.js'
 import type { CacheStore } from './cache-store.js'
 
@@ -181,8 +181,10 @@ class StoredCache implements FencedCache {
       return load(session)
     }
     // Commit wait waits for replicas, not for caches. So a recent position would not do here.
-    const isLatest = session.tokenless !== undefined
-    const needed = isLatest ? await session.latestPosition() : neededBy(session.here, session.guarantee, scopeIds(options.scope))
+    const isLatest = isTokenless(session.needsOf().guarantee)
+    const needed = isLatest
+      ? await session.latestPosition()
+      : neededBy(session.causal.here, session.guarantee, scopeIds(options.scope))
     if (needed === undefined) {
       publishResult('bypassed')
       return load(session)
@@ -199,10 +201,10 @@ class StoredCache implements FencedCache {
       try {
         const value = await load(reader)
         if (found !== undefined) await this.#fill(key, value, reader)
-        return { value, gaveLess: reader.gaveLess }
+        return { value, gaveLess: reader.served.gaveLess }
       } finally {
         // Also after an error: if the fork was told of a lost write, this session counts as told.
-        session.reconcile(reader, before)
+        session.causal.reconcile(reader, before)
       }
     }
     // A running load began before this call. So it may lack a commit that `latest` must show.
@@ -250,8 +252,8 @@ class StoredCache implements FencedCache {
   }
 
   async invalidate(session: Session, key: string): Promise<boolean> {
-    const { uncertain } = session.here
-    const position = uncertain ? undefined : allWrites(session.here)
+    const { uncertain } = session.causal.here
+    const position = uncertain ? undefined : allWrites(session.causal.here)
     const next = async (present: Entry | undefined) => {
       if (position === undefined) return { at: null }
       if (present === undefined) return { at: entriesOf(position) }

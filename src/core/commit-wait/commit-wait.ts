@@ -95,7 +95,7 @@ export class CommitWait {
     if (this.#isAlone && this.#inSync.isProven(commit)) return undefined
     const hold = this.#hold(commit, position).finally(() => {
       this.#holds.delete(hold)
-      if (position === undefined) for (const author of authors) author.doubt()
+      if (position === undefined) for (const author of authors) author.causal.doubt()
     })
     this.#holds.add(hold)
     return hold

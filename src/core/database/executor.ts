@@ -6,7 +6,7 @@ import { CommitWait } from '../commit-wait/commit-wait.js'
 import type { RerouteReason } from '../events/events.js'
 import type { Served } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
-import { type ExecutionContext, type NodeLease, type ReadScope, type Scope, tokenlessOf } from '../execution/execution-context.js'
+import { type ExecutionContext, type NodeLease, needsOf, type ReadScope, type Scope } from '../execution/execution-context.js'
 import { Fences } from '../execution/fences.js'
 import { InFlight } from '../execution/in-flight.js'
 import { LogFlusher } from '../execution/log-flusher.js'
@@ -17,15 +17,15 @@ import { LatestFences } from '../latest/latest-fences.js'
 import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
 import { keepWritten } from '../read/own-values.js'
-import { readWithPrecaution } from '../read/precautions.js'
 import type { ReadOptions, RouteOptions } from '../read/read-options.js'
 import type { Reading } from '../read/reading.js'
-import { type ReadAttempt, Reads, type SendRead } from '../read/reads.js'
+import { type Read, type ReadAttempt, Reads, type SendRead } from '../read/reads.js'
 import type { OtherRegion } from '../regions/regions.js'
 import type { Ladder } from '../routing/ladder.js'
 import { Reroute } from '../routing/reroute.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import type { LastWrite } from '../session/last-write.js'
+import type { ReadFacts } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
 import { untilAborted } from '../support/until-aborted.js'
@@ -109,6 +109,12 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     return this.context.regions?.elsewhere(session)
   }
 
+  /** @internal The other regions that should be asked for this read. `undefined`: none. */
+  regionsFor(scope: Scope, read: ReadFacts): readonly OtherRegion[] | undefined {
+    const others = typeof scope === 'object' ? this.elsewhere(scope) : undefined
+    return others?.length && needsOf(scope, read).mayLeaveRegion ? others : undefined
+  }
+
   /** See `Engine.rerouteReasonOf`. */
   rerouteReasonOf(error: unknown, onReplica: boolean): RerouteReason | undefined {
     return this.context.engine.rerouteReasonOf(error, onReplica)
@@ -121,7 +127,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
 
   /** Keeps rows in the session cache, until a replica has applied all that the session has written so far. */
   keepWritten(session: Session, key: string, rows: readonly Record<string, unknown>[]): void {
-    const { author, here } = session
+    const { author } = session
+    const { here } = session.causal
     keepWritten({ author, key }, rows, here.uncertain ? undefined : allWrites(here), this.context)
   }
 
@@ -137,27 +144,16 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     if (!hasWaited && !this.#isReady(session, true)) {
       return this.#whenReady(session, options.signal, () => this.read(scope, options, send, true))
     }
-    if (readsAsWrite(session, options)) {
-      const { signal, onServed, bookmark, isStream } = options
-      return this.write(scope, { isRead: true, signal, onServed, bookmark, isStream }, asWrite(send))
-    }
-    if (!session?.exceedsAsked || options.guarantee !== undefined) return this.#readNow(scope, options, send)
-    return readWithPrecaution(session, options, this, own => this.#readNow(scope, own, send))
-  }
-
-  #readNow<R>(scope: ReadScope, options: ReadOptions<R>, send: SendRead<L, R>): Promise<R> {
-    const session = typeof scope === 'object' ? scope : undefined
-    // No value in the session cache is known to show the commits of others.
-    const tokenless = tokenlessOf(scope, options)
-    if (tokenless !== undefined) return this.#reads.read({ session, options, send, tokenless })
-    if (session === undefined || options.own === undefined) return this.#reads.read({ session, options, send })
-    return this.#reads.readOwn(session, options.own, options, send)
+    const needs = needsOf(scope, options)
+    if (needs.primary !== 'only') return this.#reads.run({ session, needs, options, send })
+    const { signal, onServed, bookmark, isStream } = options
+    return this.write(scope, { isRead: true, needs, signal, onServed, bookmark, isStream }, asWrite(send))
   }
 
   /** @internal As {@link read}, for an engine that calls the two halves itself. Returns a promise only if the read must wait. */
   startRead(scope: ReadScope, options: RouteOptions): Reading<L, N> | Promise<Reading<L, N>> {
     const session = typeof scope === 'object' ? scope : undefined
-    const read = { session, options, tokenless: tokenlessOf(scope, options) }
+    const read = { session, options, needs: needsOf(scope, options) }
     const isAdmitted = session === undefined || this.#admission.admitsAtOnce(session)
     if (isAdmitted && this.#isReady(session, true)) return this.#reads.start(read)
     return this.#whenReady(session, options.signal, async () => this.#reads.start(read))
@@ -185,8 +181,9 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     if (!options.readOnly || scope === 'primary') {
       return new Transaction(this, link, await this.acquirePrimary(options.signal, session))
     }
-    if (readsAsWrite(session, options)) return new Transaction(this, link, await this.#primaryToRead(session!, options.signal))
-    const { result, outcome } = await this.#route(scope, options, true, async (lease, node, fence) => {
+    const needs = needsOf(scope, options)
+    if (needs.primary === 'only') return new Transaction(this, link, await this.#primaryToRead(session!, options.signal))
+    const attempt: ReadAttempt<L, Transaction<L, K>> = async (lease, node, fence) => {
       // With several servers behind one address, the server's position would have to be checked inside the transaction.
       // That is too late: the snapshot has been taken by then.
       if (node.balanced && (fence.kind === 'at' || session?.guarantee === 'monotonic-reads')) {
@@ -194,7 +191,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
         throw new Reroute('not-caught-up')
       }
       return new Transaction(this, link, { lease, node })
-    })
+    }
+    const { result, outcome } = await this.#route(scope, { needs, options, attempt, isUncounted: true })
     result.reads.routed(outcome)
     result.bookmark = options.bookmark ?? session?.bookmark
     result.needsLatest = isTokenless(outcome.guarantee) && !result.onPrimary
@@ -212,23 +210,13 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
 
   /** Runs a read-only transaction. Chooses the node; `attempt` sends the reads, and must release the connection. */
   route<R>(scope: ReadScope, options: RouteOptions, attempt: ReadAttempt<L, R>): Promise<Served<R>> {
-    return this.#route(scope, options, false, attempt)
+    return this.#route(scope, { needs: needsOf(scope, options), options, attempt })
   }
 
-  #route<R>(scope: ReadScope, options: RouteOptions, isUncounted: boolean, attempt: ReadAttempt<L, R>): Promise<Served<R>> {
-    const session = typeof scope === 'object' ? scope : undefined
-    const read = (own: RouteOptions) =>
-      this.#reads.readServed({
-        session,
-        options: own,
-        attempt,
-        isTransaction: true,
-        isUncounted,
-        tokenless: tokenlessOf(scope, own),
-      })
-    return this.#whenReady(session, options.signal, () =>
-      session?.exceedsAsked && options.guarantee === undefined ? readWithPrecaution(session, options, this, read) : read(options),
-    )
+  async #route<R>(scope: ReadScope, wanted: Omit<Read<L, R>, 'session'>): Promise<Served<R>> {
+    const read = { ...wanted, session: typeof scope === 'object' ? scope : undefined, isTransaction: true }
+    const result = await this.#whenReady(read.session, read.options.signal, () => this.#reads.run(read))
+    return { result, outcome: read.outcome! }
   }
 
   /**
@@ -348,7 +336,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     const waiting = this.context.watched()
     if (waiting !== undefined) return untilAborted(waiting, signal).then(anew)
     const arriving = session && regions?.before(session)
-    if (session !== undefined && mayWrite) session.lacksEarlier = session.lacksAbroad
+    if (session !== undefined && mayWrite) session.causal.lacksEarlier = session.causal.lacksAbroad
     // Only with several regions.
     const again = (error: unknown) => {
       if (error instanceof PrimaryReplaced) return anew()
@@ -361,8 +349,4 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
       return work().catch(again)
     })
   }
-}
-
-function readsAsWrite(session: Session | undefined, { guarantee, ladder, on }: RouteOptions): boolean {
-  return session?.precaution === 'may-write' && guarantee === undefined && ladder === undefined && on !== 'replica'
 }

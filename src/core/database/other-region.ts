@@ -39,7 +39,7 @@ export function otherRegion<L extends Lease, S extends NodeSpec, N extends Engin
     },
     async locate(written, isUnsure) {
       const own = session(undefined, { quiet: true })
-      own.join({ ...EMPTY_HISTORY, writes: written, uncertain: isUnsure })
+      own.causal.join({ ...EMPTY_HISTORY, writes: written, uncertain: isUnsure })
       const isCertain = await executor.isCertain(own)
       if (own.history.uncertain || !cluster.writable) return undefined
       const all = allWrites(own.history)

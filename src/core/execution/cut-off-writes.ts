@@ -23,7 +23,7 @@ export function findCutOffWrites(session: Session, context: SettlingContext): Pr
   const { cluster, clock } = context
   const { primary, lineage, numbering, log } = cluster
   if (primary === undefined || lineage === undefined || log.newest === undefined || numbering !== undefined) return undefined
-  const { history, grewAt } = session
+  const { history, grewAt } = session.causal
   const met = allWrites(history).join(history.reads).offsetIn(lineage) ?? 0n
   if (met === MAX_OFFSET || !isBeyond(met, log.newest)) return undefined
   // A token store keeps no times. There, a replica that has the position spares the poll.

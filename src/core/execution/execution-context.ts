@@ -11,6 +11,7 @@ import type { Ladder } from '../routing/ladder.js'
 import type { Router } from '../routing/router.js'
 import type { SessionCaches } from '../routing/session-cache.js'
 import { COMMITTED, type WritePolicy } from '../routing/write-policy.js'
+import type { ReadFacts, ReadNeeds } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import type { TokenlessGuarantee } from '../token/history.js'
 import type { Engine, EngineNode, Lease, NodeSpec } from './engine.js'
@@ -31,19 +32,10 @@ export type Scope = ReadScope | 'primary'
 /** A {@link Scope} in which a replica may serve. */
 export type ReadScope = Session | 'eventual' | TokenlessGuarantee
 
-/** The guarantee of a read in this scope, with these options, if it holds for the writes of all users. */
-export function tokenlessOf(
-  scope: Scope,
-  options?: { readonly guarantee?: 'latest' | undefined; readonly skipsPrecaution?: boolean },
-): TokenlessGuarantee | undefined {
-  if (options?.guarantee === 'latest') return 'latest'
-  if (typeof scope === 'object') return options?.skipsPrecaution ? undefined : scope.tokenless
-  return scope === 'primary' || scope === 'eventual' ? undefined : scope
-}
-
-/** Whether another region may serve the session's read. It may lack the latest commits of this region. */
-export function allowsOtherRegion(session: Session, options?: { readonly guarantee?: 'latest' | undefined }): boolean {
-  return options?.guarantee === undefined && (session.tokenless === undefined || session.exceedsAsked)
+/** What a read needs that begins now. */
+export function needsOf(scope: Scope, read?: ReadFacts): ReadNeeds {
+  if (typeof scope === 'object') return scope.needsOf(read)
+  return { guarantee: read?.guarantee ?? (scope === 'primary' ? 'eventual' : scope), primary: 'by-ladder' }
 }
 
 export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> extends AdmissionOptions {

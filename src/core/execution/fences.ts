@@ -54,7 +54,7 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
    */
   async tellBeforeWrite(session: Session, hasAll: boolean, signal: AbortSignal | undefined): Promise<void> {
     // A write that a failover in another region may have cut off can still arrive, and meet this one.
-    session.lacksEarlier = session.lacksAbroad || !hasAll
+    session.causal.lacksEarlier = session.causal.lacksAbroad || !hasAll
     if (hasAll || this.#context.lostWrites !== 'error') return
     await this.of(session, undefined, signal)
     throw new NotArrivedError()
@@ -67,8 +67,8 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
   async isCertain(session: Session): Promise<boolean> {
     const { cluster, judge } = this.#context
     await judge.prepare(session)
-    const fence = fenceOf(session.here, session.guarantee, cluster)
-    return !session.lacksAbroad && (fence.kind === 'none' || fence.kind === 'at')
+    const fence = fenceOf(session.causal.here, session.guarantee, cluster)
+    return !session.causal.lacksAbroad && (fence.kind === 'none' || fence.kind === 'at')
   }
 
   /**
@@ -83,8 +83,8 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
 
   #fenceNow(session: Session, scopes: readonly ScopeId[] | undefined, signal: AbortSignal | undefined): Fence | Promise<Fence> {
     const { cluster, lostWrites } = this.#context
-    const fence = fenceOf(session.here, session.guarantee, cluster, scopes)
-    if (fence.kind !== 'possibly-lost') return session.lacksAbroad ? { ...fence, lacksAbroad: true } : fence
+    const fence = fenceOf(session.causal.here, session.guarantee, cluster, scopes)
+    if (fence.kind !== 'possibly-lost') return session.causal.lacksAbroad ? { ...fence, lacksAbroad: true } : fence
     this.#tellLoss(session, fence)
     return lostWrites === 'reissue' ? fence : this.#failLost(session, fence, signal)
   }
@@ -101,11 +101,11 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
   ): Promise<never> {
     const { cluster } = this.#context
     const { position, verdict } = fence
-    const { doubts } = session
+    const { doubts } = session.causal
     signal?.throwIfAborted()
     const settled = await this.#primaryPosition(signal).catch(() => undefined)
     signal?.throwIfAborted()
-    if (settled === undefined) session.letGo(position)
+    if (settled === undefined) session.causal.letGo(position)
     else session.settle(settled, doubts, position)
     const { lineage, offset } = position.entries[0] ?? {}
     const known = lineage === undefined || offset === undefined ? undefined : cluster.ancestor(lineage)

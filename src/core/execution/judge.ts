@@ -77,7 +77,7 @@ export class Judge {
    */
   prepare(session: Session): Promise<void> | undefined {
     const prepared = this.prepareOnPrimary(session)
-    if (!session.here.uncertain) return prepared
+    if (!session.causal.here.uncertain) return prepared
     const context = this.#context
     return prepared === undefined ? settleByPrimary(session, context) : prepared.then(() => settleByPrimary(session, context))
   }
@@ -87,10 +87,10 @@ export class Judge {
    * itself brings that position along.
    */
   prepareOnPrimary(session: Session): Promise<void> | undefined {
-    const preparing = this.#prepareHistory(session.here)
+    const preparing = this.#prepareHistory(session.causal.here)
     if (preparing === undefined) return findCutOffWrites(session, this.#context)
     return preparing.then(() => {
-      session.migrate(this.#cluster)
+      session.causal.migrate(this.#cluster)
       return findCutOffWrites(session, this.#context)
     })
   }

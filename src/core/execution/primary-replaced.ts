@@ -12,7 +12,7 @@ export class PrimaryReplaced extends Error {}
 /** Releases the connection and throws {@link PrimaryReplaced}, if the session must wait for other regions again. */
 export function checkArrived<L extends Lease>(session: Session | undefined, leased: NodeLease<L>): NodeLease<L> {
   const { lease } = leased
-  if (session === undefined || session.hasArrivedIn(lease.writes)) return leased
+  if (session === undefined || session.causal.hasArrivedIn(lease.writes)) return leased
   lease.release()
   throw new PrimaryReplaced()
 }

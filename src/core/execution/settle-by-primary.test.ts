@@ -19,7 +19,7 @@ function open(says: number | undefined = 12) {
     clock,
   )
   const session = new Session({ codec: new TokenCodec({ secret: SECRET, clock }), clock }, undefined, {})
-  session.doubt()
+  session.causal.doubt()
   return {
     cluster,
     session,
@@ -39,7 +39,7 @@ test('an uncertain session is settled by the position of the primary, asked for 
 test('it is not settled if another doubt came up meanwhile', async () => {
   const { session, settle, fence, monitor } = open()
   const settling = settle()
-  session.doubt()
+  session.causal.doubt()
   await settling
   expect(fence().kind).toBe('primary')
   await settle()

@@ -28,7 +28,7 @@ export interface SettlingContext {
  * Ends within the monitor's time-out; never rejects.
  */
 export function settleByPrimary(session: Session, context: SettlingContext): Promise<void> | undefined {
-  const { doubts } = session
+  const { doubts } = session.causal
   return askPrimary(context, position => void session.settle(position, doubts))
 }
 

@@ -144,7 +144,7 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
    */
   #recentWith(own: Fence, session: Session): Fence | undefined {
     const { cluster, regions } = this.#context
-    const isInDoubt = own.kind === 'primary' && (session.doubts > 0 || regions !== undefined)
+    const isInDoubt = own.kind === 'primary' && (session.causal.doubts > 0 || regions !== undefined)
     const recent = isInDoubt || own.kind === 'possibly-lost' ? undefined : this.#recentFence()
     const position = positionOf(own)
     if (recent === undefined || (position === undefined && !own.lacksAbroad)) return recent

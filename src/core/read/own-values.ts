@@ -59,11 +59,11 @@ export async function readOwn<R>(
   const { caches, cluster } = context
   const { author } = session
   // Without an upper bound for the read, a cached value can never be proven fresh enough.
-  if (session.here.uncertain) {
+  if (session.causal.here.uncertain) {
     publishCacheUse(session, context, 'bypassed')
     return (await read(undefined)).result
   }
-  const needed = neededBy(session.here, session.guarantee, scopes)
+  const needed = neededBy(session.causal.here, session.guarantee, scopes)
   const monotonic = session.guarantee === 'monotonic-reads'
   let loaded = false
   const load = () => {
@@ -79,7 +79,7 @@ export async function readOwn<R>(
   // Each read publishes one event, also one that has waited for another read's load.
   if (!loaded && !session.quiet) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
   session.lastOutcome = outcome
-  session.readFrom(undefined)
+  session.served.readFrom(undefined)
   return own.withRows(copied(own.rowsOf(result)), result)
 }
 
@@ -96,7 +96,7 @@ async function loadOwn<R>(
   const { key } = own
   const monotonic = session.guarantee === 'monotonic-reads'
   const entry = caches.get(author, key)
-  const hasRead = !monotonic || (entry?.bound !== undefined && entry.floor?.includes(session.here.reads) === true)
+  const hasRead = !monotonic || (entry?.bound !== undefined && entry.floor?.includes(session.causal.here.reads) === true)
   const serves = entry !== undefined && shows(entry, needed) && hasRead
   const served = await read(serves ? entry : undefined)
   const isHit = served.outcome.rung === 'sessionCache'
@@ -104,7 +104,7 @@ async function loadOwn<R>(
   if (isHit) {
     // Another session of the same user may have cached this value, and the replicas may still lack its write. So this
     // session's later reads must see the value's position, too.
-    if (monotonic && entry?.bound !== undefined) session.saw(entry.bound)
+    if (monotonic && entry?.bound !== undefined) session.causal.saw(entry.bound)
     return served
   }
   // If a replica has served, it has the write, and the cached value is not needed any more. While only the primary

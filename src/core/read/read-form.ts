@@ -87,11 +87,11 @@ export function enterRead<R>(session: Session, { form, fence, doubts, lineage }:
     const { captured } = answer
     if (captured === undefined) return
     session.settle(captured, doubts, fence.kind === 'possibly-lost' ? fence.position : undefined)
-    if (monotonic) session.saw(captured)
+    if (monotonic) session.causal.saw(captured)
   } else if (monotonic) {
     // The read's rows have no known upper bound. So only the primary is certain not to show an older state next time.
-    if (answer.bound === undefined) session.sawUnbounded(lineage)
-    else session.saw(answer.bound)
+    if (answer.bound === undefined) session.causal.sawUnbounded(lineage)
+    else session.causal.saw(answer.bound)
   }
 }
 

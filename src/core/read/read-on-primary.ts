@@ -8,10 +8,12 @@ import { publish } from '../events/events.js'
 import type { FallbackReason, Outcome } from '../events/outcome.js'
 import type { PrimaryReason } from '../events/primary-reason.js'
 import type { PrimaryStatements } from '../events/primary-statements.js'
+import { needsOf } from '../execution/execution-context.js'
 import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
 import { type Fence, isLeftMeanwhile, NO_FENCE } from '../routing/fence.js'
 import { primaryReasonFor, withPrecaution } from '../routing/outcome-of.js'
+import type { ReadNeeds } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import type { TokenlessGuarantee } from '../token/history.js'
 
@@ -28,8 +30,7 @@ export interface PrimaryRead {
   readonly reason?: PrimaryReason | undefined
   /** See `WriteOptions.reroutes`. */
   readonly reroutes?: number | undefined
-  /** The guarantee that the read has asked for, if it needs no token. Default: the session's. */
-  readonly guarantee?: TokenlessGuarantee | 'eventual' | undefined
+  readonly needs: ReadNeeds
 }
 
 /**
@@ -37,9 +38,11 @@ export interface PrimaryRead {
  * known, if a write may be lost, or for monotonic reads. A request that may write stays on the primary, so it needs no
  * position of an earlier write.
  */
-export function needsPosition({ guarantee, precaution }: Session, fence: Fence): boolean {
+export function needsPosition({ guarantee }: Session, fence: Fence, needs?: ReadNeeds): boolean {
   return (
-    fence.kind === 'possibly-lost' || (fence.kind === 'primary' && precaution !== 'may-write') || guarantee === 'monotonic-reads'
+    fence.kind === 'possibly-lost' ||
+    (fence.kind === 'primary' && needs?.reason !== 'may-write') ||
+    guarantee === 'monotonic-reads'
   )
 }
 
@@ -48,26 +51,25 @@ export function needsPosition({ guarantee, precaution }: Session, fence: Fence):
  * takes over the primary's `position`, which includes them.
  */
 export function noteRead(read: PrimaryRead, position: Position | undefined, cluster: Cluster): Outcome {
-  const { session, node, fence, doubts, reroutes, fallback = reroutes ? 'needs-primary' : undefined } = read
+  const { session, needs, node, fence, doubts, reroutes, fallback = reroutes ? 'needs-primary' : undefined } = read
   const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
   if ((possiblyLost || fence.kind === 'primary') && position !== undefined)
     session?.settle(position, doubts, fence.kind === 'possibly-lost' ? fence.position : undefined)
-  const asked = read.guarantee ?? session?.guarantee ?? 'eventual'
   const plain: Outcome = {
     node: node.id,
     rung: 'primary',
     fallback: fence.lacksAbroad ? 'other-region' : fallback,
     // No other reason's remedy would move such a read to a replica.
-    reason: session?.precaution === 'may-write' ? 'may-write' : (read.reason ?? primaryReasonFor(fallback)),
+    reason: needs.reason === 'may-write' ? 'may-write' : (read.reason ?? primaryReasonFor(fallback)),
     wait: undefined,
     waitedMs: 0,
-    guarantee: possiblyLost || fence.lacksAbroad ? 'eventual' : asked,
+    guarantee: possiblyLost || fence.lacksAbroad ? 'eventual' : needs.guarantee,
     possiblyLost,
     stalenessMs: 0,
     tooOld: false,
     reroutes: reroutes ?? (fallback === undefined ? 0 : 1),
   }
-  const outcome = withPrecaution(plain, session?.precaution)
+  const outcome = withPrecaution(plain, needs.reason)
   if (session !== undefined) session.lastOutcome = outcome
   if (session?.quiet !== true) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
   return outcome
@@ -85,7 +87,8 @@ export function countPrimaryRead(
   statements: PrimaryStatements,
   guarantee: TokenlessGuarantee = 'latest',
 ): void {
-  noteRead({ session: undefined, node, fence: NO_FENCE, doubts: 0, fallback: undefined, reason, guarantee }, undefined, cluster)
+  const needs = needsOf(guarantee)
+  noteRead({ session: undefined, node, fence: NO_FENCE, doubts: 0, fallback: undefined, reason, needs }, undefined, cluster)
   statements.add(text, reason)
 }
 
@@ -100,5 +103,6 @@ export function countFurtherRead(cluster: Cluster, outcome: Outcome): void {
  */
 export function noteLackingRead(session: Session, node: Node, cluster: Cluster): void {
   const fence: Fence = { kind: 'none', lacksAbroad: true }
-  noteRead({ session, node, fence, doubts: session.doubts, fallback: undefined, reason: 'transaction' }, undefined, cluster)
+  const needs = session.needsOf()
+  noteRead({ session, needs, node, fence, doubts: 0, fallback: undefined, reason: 'transaction' }, undefined, cluster)
 }

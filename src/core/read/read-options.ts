@@ -35,8 +35,6 @@ export interface RouteOptions {
    * wait.
    */
   readonly bookmark?: Bookmark | undefined
-  /** @internal The session's precaution cannot be met: see `precautions.ts`. */
-  readonly skipsPrecaution?: boolean
   /** @internal Where a hint, or the option `on`, has sent the read. */
   readonly on?: 'primary' | 'replica' | undefined
   /** @internal Rows reach the caller before the answer is whole. */

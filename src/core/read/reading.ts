@@ -29,7 +29,7 @@
  *
  * 1. This file, then `reads.ts`, which calls both halves.
  * 2. `still-serves.ts` (step 4), and `read-form.ts`: which position queries travel with the read.
- * 3. The special cases: `gather.ts` (quorums), `own-values.ts` (the session cache), `precautions.ts`, `read-on-primary.ts`.
+ * 3. The special cases: `gather.ts` (quorums), `own-values.ts` (the session cache), `read-on-primary.ts`.
  */
 
 import type { CallerRead } from '../commit-wait/callers.js'
@@ -44,18 +44,21 @@ import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
 import { type Fence, isOvertaken, isReplaced, NO_FENCE } from '../routing/fence.js'
 import type { Cached, CacheEntry, Gather, Ladder } from '../routing/ladder.js'
+import { primary } from '../routing/primary.js'
 import { reasonWithoutReplicas } from '../routing/replicas-off.js'
 import { Reroute } from '../routing/reroute.js'
 import type { Stop } from '../routing/router.js'
 import { type ReadRequest, Walk } from '../routing/walk.js'
 import { type Bookmark, type Source, sourceOf } from '../session/bookmark.js'
+import type { ReadNeeds } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import { untilAborted } from '../support/until-aborted.js'
-import type { TokenlessGuarantee } from '../token/history.js'
 import { gatherFreshest } from './gather.js'
 import { covers, enterRead, formOf, isOfUnknownTimeline, type ReadAnswer, readFloor, type SentRead } from './read-form.js'
 import type { RouteOptions } from './read-options.js'
 import { stillServes } from './still-serves.js'
+
+const PRIMARY = primary()
 
 export interface ReadingParts<L extends Lease, N extends EngineNode<L>> {
   readonly context: ExecutionContext<L, N>
@@ -65,9 +68,8 @@ export interface ReadingParts<L extends Lease, N extends EngineNode<L>> {
 }
 
 export interface WantedRead {
-  /** `undefined`: a read for no session. It has no fence, unless it has a `tokenless` guarantee. */
   readonly session: Session | undefined
-  readonly tokenless?: TokenlessGuarantee | undefined
+  readonly needs: ReadNeeds
   readonly options: RouteOptions
   /** The read only chooses the connection of a transaction, which judges its own reads. */
   readonly isTransaction?: boolean
@@ -102,9 +104,9 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   #awaited: string | undefined
 
   constructor(parts: ReadingParts<L, N>, read: WantedRead, cached?: CacheEntry) {
-    const { session, options, tokenless } = read
+    const { session, options, needs } = read
     const bookmark = options.bookmark ?? session?.bookmark
-    const isBound = tokenless === 'commit-wait' || (tokenless === undefined && options.bookmark !== undefined)
+    const isBound = needs.guarantee === 'commit-wait' || (needs.guarantee !== 'latest' && options.bookmark !== undefined)
     this.#parts = parts
     this.#read = read
     this.#cached = cached
@@ -167,26 +169,27 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   }
 
   #fenceOf(read: WantedRead): Fence | Promise<Fence> {
-    const { session, options } = read
+    const { session, options, needs } = read
     const { latest, fences } = this.#parts
-    if (read.tokenless === 'commit-wait') return latest.recent(session, options, this.#ladderOf(read))
-    if (read.tokenless === 'latest') return latest.of(session, options, this.#ladderOf(read))
-    if (options.skipsPrecaution && session?.onlyLacksToken) return NO_FENCE
-    return session === undefined ? NO_FENCE : fences.of(session, options.scopes, options.signal)
+    if (needs.guarantee === 'commit-wait') return latest.recent(session, options, this.#ladderOf(read))
+    if (needs.guarantee === 'latest') return latest.of(session, options, this.#ladderOf(read))
+    return needs.guarantee === 'eventual' ? NO_FENCE : fences.of(session!, options.scopes, options.signal)
   }
 
-  #ladderOf({ session, options }: WantedRead): Ladder {
+  #ladderOf({ session, options, needs }: WantedRead): Ladder {
     const { useReplicas, ladder } = this.#parts.context
-    return useReplicas === false ? ladder : (options.ladder ?? session?.ladder ?? ladder)
+    if (useReplicas === false) return ladder
+    const own = options.ladder ?? session?.ladder ?? ladder
+    return needs.primary === 'by-ladder' ? own : [...own.filter(({ name }) => name !== 'notReady'), PRIMARY]
   }
 
   #requestOf(read: WantedRead, fence: Fence): ReadRequest {
-    const { session, options } = read
+    const { session, options, needs } = read
     return {
       fence,
       ladder: this.#ladderOf(read),
-      guarantee: options.skipsPrecaution ? undefined : (read.tokenless ?? session?.guarantee),
-      precaution: session?.precaution,
+      guarantee: needs.guarantee === 'eventual' ? undefined : needs.guarantee,
+      precaution: needs.reason,
       signal: options.signal,
       by: session,
       prefers: this.#callerRead?.bookmark,
@@ -265,7 +268,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       bookmark: callerRead?.bookmark,
       form: formOf(fence, session, node.balanced, node === cluster.primary),
       lineage: node.lineage,
-      doubts: session?.doubts ?? 0,
+      doubts: session?.causal.doubts ?? 0,
       floor: session && readFloor(node, cluster),
       staleMs: session && cluster.stalenessMs(node, clock.now()),
       use: isTransaction ? undefined : this.#parts.inFlight.enter(node, lease, true),
@@ -310,7 +313,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     if (bookmark !== undefined) this.#parts.latest.callers.saw(bookmark, pass.source)
     if (session === undefined) return
     enterRead(session, pass, answer)
-    session.readFrom(pass.floor, pass.staleMs)
+    session.served.readFrom(pass.floor, pass.staleMs)
   }
 
   #moveOn(error: unknown): void {

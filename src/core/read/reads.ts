@@ -1,16 +1,22 @@
 /** Runs reads for engines that send with promises. `reading.ts` has the order of a read. */
 
-import type { Served } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
+import { needsOf } from '../execution/execution-context.js'
 import type { Node } from '../node/node.js'
 import type { Fence } from '../routing/fence.js'
 import type { CacheEntry } from '../routing/ladder.js'
+import { NotServedError } from '../routing/not-served-error.js'
 import { isQuorum } from '../routing/quorum.js'
 import type { Session } from '../session/session.js'
+import { isTokenless } from '../token/history.js'
 import { type OwnValue, ownResult, readOwn } from './own-values.js'
 import type { ReadAnswer, ReadForm } from './read-form.js'
 import type { ReadOptions } from './read-options.js'
 import { Reading, type ReadingParts, type WantedRead } from './reading.js'
+
+const WITHOUT_PRIMARY =
+  'the primary is not available, so a replica has served a GET that has credentials and no token. Its reads may be old, and ' +
+  "their outcomes say 'eventual'. Where such a read should fail instead, give the middleware guarantee: 'latest'"
 
 /** Runs several reads on one connection, and releases it. Throws a `Reroute` when another node should serve them. */
 export type ReadAttempt<L extends Lease, R> = (lease: L, node: Node, fence: Fence) => Promise<R>
@@ -23,7 +29,7 @@ export type ReadAttempt<L extends Lease, R> = (lease: L, node: Node, fence: Fenc
 export type SendRead<L extends Lease, R> = (lease: L, node: Node, form: ReadForm, fence?: Fence) => Promise<ReadAnswer<R>>
 
 /** Either a single statement (`send`), or several statements on one connection (`attempt`). */
-interface Read<L extends Lease, R> extends WantedRead {
+export interface Read<L extends Lease, R> extends WantedRead {
   readonly options: ReadOptions<R>
   readonly send?: SendRead<L, R>
   readonly attempt?: ReadAttempt<L, R>
@@ -71,17 +77,27 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     }
   }
 
-  /** As {@link read}, and tells how the read was served. */
-  async readServed<R>(read: Read<L, R>, cached?: CacheEntry): Promise<Served<R>> {
-    const result = await this.read(read, cached)
-    return { result, outcome: read.outcome! }
+  /** Runs a read by its needs: from the session cache, or from any replica while there is no primary, where they allow it. */
+  run<R>(read: Read<L, R>): Promise<R> {
+    const { session, options, needs } = read
+    // No value in the session cache is known to show the commits of others.
+    const isOwn = session !== undefined && options.own !== undefined && !isTokenless(needs.guarantee)
+    const reading = isOwn ? this.#readOwn(session, options.own!, read) : this.read(read)
+    return needs.fallsBack ? reading.catch(error => this.#fallBack(read, error)) : reading
   }
 
-  /** Runs one read that the session cache may serve with the user's own recent value. */
-  readOwn<R>(session: Session, own: OwnValue<R>, options: ReadOptions<R>, send: SendRead<L, R>): Promise<R> {
-    const { signal, scopes, ladder = session.ladder ?? this.#parts.context.ladder } = options
+  #readOwn<R>(session: Session, own: OwnValue<R>, read: Read<L, R>): Promise<R> {
+    const { signal, scopes, ladder = session.ladder ?? this.#parts.context.ladder } = read.options
     const isAlone = signal !== undefined || ladder.some(isQuorum)
-    const read = (cached?: CacheEntry) => this.readServed({ session, options, send }, cached)
-    return readOwn(session, own, scopes, this.#parts.context, read, signal, isAlone)
+    const load = async (cached?: CacheEntry) => ({ result: await this.read(read, cached), outcome: read.outcome! })
+    return readOwn(session, own, scopes, this.#parts.context, load, signal, isAlone)
+  }
+
+  /** A full pool is no reason: the primary is well, and a plain pool would show no old rows. */
+  async #fallBack<R>(read: Read<L, R>, error: unknown): Promise<R> {
+    if (!(error instanceof NotServedError) || this.#parts.context.cluster.writable) throw error
+    const result = await this.read(Object.assign(read, { needs: needsOf('eventual') }))
+    read.session!.warn(WITHOUT_PRIMARY)
+    return result
   }
 }

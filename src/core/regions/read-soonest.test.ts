@@ -28,7 +28,7 @@ async function readWith(
     },
   }
   const origin = new Session(context, undefined, {})
-  origin.join({ ...EMPTY_HISTORY, writes: written })
+  origin.causal.join({ ...EMPTY_HISTORY, writes: written })
   const session = Object.assign(origin, { fork: () => new Session(context, undefined, {}, origin) })
   const reading = readSoonest({
     session,
@@ -37,7 +37,7 @@ async function readWith(
     elsewhere: [other],
     here: async own => {
       // It finds the session's write lost.
-      own.letGo(written)
+      own.causal.letGo(written)
       await new Promise<void>(resolve => clock.setTimer(resolve, 50))
       return 'from here'
     },

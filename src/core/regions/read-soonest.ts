@@ -46,18 +46,18 @@ export async function readSoonest<R>({ session, signal: ended, clock, elsewhere,
     }
   }
   // Only this region has its latest commits. So a POST asks the others only if its user's write does not arrive.
-  const prefersHere = session.tokenless !== undefined
+  const prefersHere = session.needsOf().guarantee === 'latest'
   const answers = prefersHere ? [] : elsewhere.map(readIn)
   const fork = session.fork()
   const before = fork.history
   const atHome = here(fork, signal).then(async result => {
     // This region lacks something, and another one may still show it.
-    if (fork.lacksAbroad) {
+    if (fork.causal.lacksAbroad) {
       const other = await settleWithin(clock, ELSEWHERE_MS, () => Promise.any(prefersHere ? elsewhere.map(readIn) : answers))
       if ('value' in other) return other.value
     }
     return () => {
-      session.reconcile(fork, before)
+      session.causal.reconcile(fork, before)
       session.lastOutcome = fork.lastOutcome
       return result
     }
@@ -71,7 +71,7 @@ export async function readSoonest<R>({ session, signal: ended, clock, elsewhere,
       }
       atHome.then(accept, error => {
         // The error may tell of a lost write, which is told once.
-        if (!isAnswered.signal.aborted) session.reconcile(fork, before)
+        if (!isAnswered.signal.aborted) session.causal.reconcile(fork, before)
         reject(error)
       })
       // If another region cannot answer, the answer from here counts.

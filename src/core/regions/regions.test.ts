@@ -38,11 +38,11 @@ test('of two concurrent requests with monotonic reads, the slower one does not t
     clock,
     warn: () => {},
   })
-  session.saw(Position.at('us/1', 800n))
+  session.causal.saw(Position.at('us/1', 800n))
   const [faster, slower] = [regions.before(session)!, regions.before(session)!]
   await clock.advance(50)
   ;(await faster)()
-  session.saw(Position.at(T1, 700n))
+  session.causal.saw(Position.at(T1, 700n))
   await clock.advance(100)
   ;(await slower)()
   expect(session.history.reads.offsetIn(T1)).toBe(700n)
@@ -74,7 +74,7 @@ test('writes of a removed region are lost only if they had not arrived', async (
     const goOn = regions.before(session)!
     await clock.advance(10_000)
     ;(await goOn)()
-    return session.here.writes.offsetIn('removed/1')
+    return session.causal.here.writes.offsetIn('removed/1')
   }
   expect(await neededAfter(400n)).toBeUndefined()
   expect(await neededAfter(600n)).toBe(600n)

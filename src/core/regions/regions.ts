@@ -162,16 +162,17 @@ export class Regions {
   #missing(session: Session): Missing | undefined {
     const { cluster, others } = this.#options
     // Most users never travel. For them, no position needs to be parsed.
-    if (!session.isUnsureAbroad && !someLineage(session.history, each => each !== cluster.lineage)) return undefined
+    if (!session.causal.isUnsureAbroad && !someLineage(session.history, each => each !== cluster.lineage)) return undefined
     const abroad = abroadIn(session.history, cluster.system)
-    const isUnsure = session.isUnsureAbroad || (session.guarantee === 'monotonic-reads' && hasReadAbroad(session, cluster.system))
+    const isUnsure =
+      session.causal.isUnsureAbroad || (session.guarantee === 'monotonic-reads' && hasReadAbroad(session, cluster.system))
     if (abroad.isZero && !isUnsure) return undefined
     const here = this.#arrivals.find(abroad, cluster.lineage)
     // An earlier request of the session has asked already. A region still cannot be reached, so the answer would be the same.
-    const isAsked = session.isUnsureAbroad && session.lacksAbroad && others.some(other => !other.isReachable)
+    const isAsked = session.causal.isUnsureAbroad && session.causal.lacksAbroad && others.some(other => !other.isReachable)
     if (here !== undefined && isAsked) return undefined
     if (here === undefined || isUnsure) return { abroad, isUnsure }
-    session.arrived(abroad, here, true)
+    session.causal.arrived(abroad, here, true)
     return undefined
   }
 
@@ -196,9 +197,10 @@ export class Regions {
       if (canArrive()) this.#warnOfDelay(needed)
     }
     return () => {
-      session.heardAbroad(told)
+      session.causal.heardAbroad(told)
       const isKnown = !isUnsure || isAll
-      if (here !== undefined && isKnown && session.guarantee === 'monotonic-reads') session.sawAllUpTo(abroad.join(needed), here)
+      if (here !== undefined && isKnown && session.guarantee === 'monotonic-reads')
+        session.causal.sawAllUpTo(abroad.join(needed), here)
       return this.#enter(session, here && needed, here ?? this.#arrivals.latest(present()), lost, isKnown)
     }
   }
@@ -216,8 +218,8 @@ export class Regions {
     const { system } = this.#options.cluster
     // Meanwhile, another request of the session may have brought more.
     const abroad = abroadIn(session.history, system).without(lost)
-    session.arrived(abroad.join(SOMEWHERE), here, isKnown && !session.isUnsureAbroad && arrived.includes(abroad))
-    return arrived.includes(abroadIn({ ...EMPTY_HISTORY, writes: session.knownWrites }, system))
+    session.causal.arrived(abroad.join(SOMEWHERE), here, isKnown && !session.causal.isUnsureAbroad && arrived.includes(abroad))
+    return arrived.includes(abroadIn({ ...EMPTY_HISTORY, writes: session.causal.knownWrites }, system))
   }
 
   /** Whether all regions where these writes were made can be reached now. */

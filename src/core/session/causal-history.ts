@@ -7,10 +7,12 @@ import type { Cluster } from '../cluster/cluster.js'
 import { lifePart } from '../position/executed.js'
 import { MAX_OFFSET, Position, type PositionEntry } from '../position/position.js'
 import { translate } from '../routing/fence.js'
+import type { Clock } from '../support/clock.js'
 import {
   allWrites,
   EMPTY_HISTORY,
   type History,
+  includesHistory,
   isHidden,
   joinHistories,
   mapHistory,
@@ -40,49 +42,52 @@ export interface HeardAbroad {
 }
 
 export class CausalHistory {
-  #history: History = EMPTY_HISTORY
+  history: History = EMPTY_HISTORY
+  /** When the furthest position was reached, by some host's wall clock. `undefined`: not known. */
+  grewAt: number | undefined
   #doubts = 0
-  /** @internal The user may have written in another region, at a position that the session does not know. */
+  /** The user may have written in another region, at a position that the session does not know. */
   isUnsureAbroad = false
   /**
-   * @internal The region of this process may lack data that the session has written or read in another region. The
+   * The region of this process may lack data that the session has written or read in another region. The
    * outcomes of the session's reads say so.
    */
   lacksAbroad = false
-  /** @internal The session's last write went ahead although earlier writes may not have arrived from other regions. */
+  /** The session's last write went ahead although earlier writes may not have arrived from other regions. */
   lacksEarlier = false
-  /** @internal How many transactions of the session are open on the primary, and may write. */
+  /** How many transactions of the session are open on the primary, and may write. */
   openTransactions = 0
   /** A server of this region at the position `here` has the other regions' writes up to their position `abroad`. */
   #arrived: { readonly abroad: Position; readonly here: Position } | undefined
   #here: { readonly of: History; readonly history: History } | undefined
+  readonly #clock: Clock
 
-  get history(): History {
-    return this.#history
+  constructor(clock: Clock) {
+    this.#clock = clock
   }
 
-  /** @internal What a token must say. The commit of an open transaction has no position yet, so it counts as unknown. */
+  /** What a token must say. The commit of an open transaction has no position yet, so it counts as unknown. */
   get forToken(): History {
-    return this.openTransactions === 0 ? this.#history : joinHistories(this.#history, UNCERTAIN_HISTORY)
+    return this.openTransactions === 0 ? this.history : joinHistories(this.history, UNCERTAIN_HISTORY)
   }
 
   /**
-   * @internal The positions of the session's writes and reads, expressed for the servers of this region. One position
+   * The positions of the session's writes and reads, expressed for the servers of this region. One position
    * of this region replaces all positions in other regions. It includes the other regions' writes that have arrived
    * here. With one region, all positions stay unchanged.
    */
   get here(): History {
-    if (this.#arrived === undefined) return this.#history
-    if (this.#here?.of !== this.#history) {
+    if (this.#arrived === undefined) return this.history
+    if (this.#here?.of !== this.history) {
       const { abroad, here } = this.#arrived
-      const own = mapHistory(this.#history, position => position.without(abroad))
-      this.#here = { of: this.#history, history: joinHistories(own, { ...EMPTY_HISTORY, writes: here }) }
+      const own = mapHistory(this.history, position => position.without(abroad))
+      this.#here = { of: this.history, history: joinHistories(own, { ...EMPTY_HISTORY, writes: here }) }
     }
     return this.#here.history
   }
 
   /**
-   * @internal Other regions' writes up to `abroad` have arrived in this region: its position `here` includes them.
+   * Other regions' writes up to `abroad` have arrived in this region: its position `here` includes them.
    * From now on, the session's reads need `here` instead of `abroad`. `isAll: false`: some of the writes may still be
    * missing, but the session waits for them no longer.
    */
@@ -93,7 +98,7 @@ export class CausalHistory {
   }
 
   /**
-   * @internal Whether what {@link arrived} has said holds for a server that writes the history `lineage`. After a failover
+   * Whether what {@link arrived} has said holds for a server that writes the history `lineage`. After a failover
    * in this region, the new primary may lack rows of other regions for a moment.
    */
   hasArrivedIn(lineage: string | undefined): boolean {
@@ -102,21 +107,16 @@ export class CausalHistory {
   }
 
   /**
-   * @internal For monotonic reads. The session has read data of other regions, up to `abroad`. This region has the
+   * For monotonic reads. The session has read data of other regions, up to `abroad`. This region has the
    * same data at `position`, so the session's next reads need only `position`.
    */
   sawAllUpTo(abroad: Position, position: Position): void {
-    const { reads } = this.#history
-    if (!reads.isZero) this.#history = { ...this.#history, reads: reads.without(abroad).join(position) }
-  }
-
-  /** @internal */
-  protected replaceHistory(history: History): void {
-    this.#history = history
+    const { reads } = this.history
+    if (!reads.isZero) this.history = { ...this.history, reads: reads.without(abroad).join(position) }
   }
 
   /**
-   * @internal Counts the changes of the session's positions that need a newer answer from the primary. These are writes
+   * Counts the changes of the session's positions that need a newer answer from the primary. These are writes
    * of unknown position, positions in a log that is new to the session, and hidden positions (see {@link isHidden}).
    *
    * A read notes the counter when it begins, and passes it to {@link settle} when it ends. If the counter has grown
@@ -127,25 +127,29 @@ export class CausalHistory {
     return this.#doubts
   }
 
-  /** @internal */
   join(history: History): void {
-    const joined = joinHistories(this.#history, history)
-    const isNew = lineageCount(joined) > lineageCount(this.#history)
+    this.joinAsOf(this.#clock.wallNow(), history)
+  }
+
+  joinAsOf(at: number | undefined, history: History): void {
+    if (!includesHistory(this.history, history)) this.grewAt = at
+    const joined = joinHistories(this.history, history)
+    const isNew = lineageCount(joined) > lineageCount(this.history)
     if (history.uncertain || isNew || isHidden(history, joined)) this.#doubts++
-    this.#history = joined
+    this.history = joined
   }
 
   /**
-   * @internal Adds the other regions' answers to the session's positions. Everything that the user may have written in
+   * Adds the other regions' answers to the session's positions. Everything that the user may have written in
    * those regions counts as written. Such possible writes are also recorded as reads, so that {@link knownWrites} can
    * leave them out.
    */
   heardAbroad({ moved, movedTo, upTo, isAll }: HeardAbroad): void {
     const move = (position: Position) => (position.without(moved) === position ? position : position.without(moved).join(movedTo))
-    this.#history = mapHistory(this.#history, move)
+    this.history = mapHistory(this.history, move)
     const isStillUnsure = this.isUnsureAbroad && !isAll
     // The placeholder may come from another region, which could not ask this one. So this primary must answer, too.
-    if (!isStillUnsure && this.#history.writes.includes(SOMEWHERE)) this.letGo(SOMEWHERE)
+    if (!isStillUnsure && this.history.writes.includes(SOMEWHERE)) this.letGo(SOMEWHERE)
     if (this.isUnsureAbroad) {
       const known = this.knownWrites
       const reads = Position.of(upTo.entries.filter(({ lineage }) => known.offsetIn(lineage) === undefined))
@@ -154,13 +158,13 @@ export class CausalHistory {
     this.isUnsureAbroad = isStillUnsure
   }
 
-  /** @internal The positions of the writes that the session has certainly made. */
+  /** The positions of the writes that the session has certainly made. */
   get knownWrites(): Position {
-    return allWrites(this.#history).without(this.#history.reads)
+    return allWrites(this.history).without(this.history.reads)
   }
 
   /**
-   * @internal Records a write of the session. `position` includes the write. `scopes` are the keys, objects or tables
+   * Records a write of the session. `position` includes the write. `scopes` are the keys, objects or tables
    * that it touches. Default: it may touch everything.
    */
   wrote(position: Position, scopes?: readonly ScopeId[]): void {
@@ -169,13 +173,13 @@ export class CausalHistory {
     else this.join({ writes: zero, reads: zero, uncertain: false, marks: new Map(scopes.map(scope => [scope, position])) })
   }
 
-  /** @internal Records a read of the session. `position` includes everything that the read has shown. */
+  /** Records a read of the session. `position` includes everything that the read has shown. */
   saw(position: Position): void {
     this.join({ ...EMPTY_HISTORY, reads: position })
   }
 
   /**
-   * @internal Records a read that may have shown data newer than every known position. So only the primary is certain
+   * Records a read that may have shown data newer than every known position. So only the primary is certain
    * not to show an older state next time. `lineage` names the log of the server that was read. A failover may end
    * that log before the session has asked the primary. Then the shown data may be lost, and the user must be told.
    */
@@ -185,7 +189,7 @@ export class CausalHistory {
   }
 
   /**
-   * @internal Makes the session uncertain: a write may have happened, and its position is not known. The next read
+   * Makes the session uncertain: a write may have happened, and its position is not known. The next read
    * then asks the primary for its position. `lineage` names the log of the server that got the write, if that is
    * known.
    *
@@ -201,7 +205,7 @@ export class CausalHistory {
   }
 
   /**
-   * @internal Makes an uncertain session certain again. The primary has answered, and its `position` includes every
+   * Makes an uncertain session certain again. The primary has answered, and its `position` includes every
    * write that is not lost. `doubts` is the value that {@link doubts} had before the primary was asked. Two kinds of
    * positions are removed from the session, and returned:
    *
@@ -221,24 +225,24 @@ export class CausalHistory {
       const isOfOther = position.offsetIn(lineage) === undefined
       return isOfOther ? offset <= (told.offsetIn(lineage) ?? -1n) : offset === MAX_OFFSET
     }
-    const before = this.#history
+    const before = this.history
     const kept = mapHistory(before, old => Position.of(old.entries.filter(entry => !isSettled(entry))))
-    this.#history = joinHistories({ ...kept, uncertain: before.uncertain && !current }, { ...EMPTY_HISTORY, writes: position })
+    this.history = joinHistories({ ...kept, uncertain: before.uncertain && !current }, { ...EMPTY_HISTORY, writes: position })
     return Position.of(allWrites(before).entries.filter(isSettled))
   }
 
   /**
-   * @internal After a failover: replaces positions in the old primary's log by positions in the new primary's log,
+   * After a failover: replaces positions in the old primary's log by positions in the new primary's log,
    * for all writes that the failover kept. The positions of all other writes stay.
    */
   migrate(cluster: Cluster): void {
     const { lineage } = cluster
-    if (lineage === undefined || !someLineage(this.#history, each => each !== lineage)) return
-    this.#history = mapHistory(this.#history, position => translate(position, cluster))
+    if (lineage === undefined || !someLineage(this.history, each => each !== lineage)) return
+    this.history = mapHistory(this.history, position => translate(position, cluster))
   }
 
   /**
-   * @internal Drops the writes up to `lost`, after the caller was told that they may be lost. The session becomes
+   * Drops the writes up to `lost`, after the caller was told that they may be lost. The session becomes
    * uncertain, so its next read goes to the primary.
    */
   letGo(lost: Position): void {
@@ -247,19 +251,19 @@ export class CausalHistory {
   }
 
   /**
-   * @internal Takes over the changes of `fork`, a copy of this session that has worked on its own: the positions that
+   * Takes over the changes of `fork`, a copy of this session that has worked on its own: the positions that
    * it has added and removed. `before` has the positions that the copy began with.
    */
-  reconcile(fork: CausalHistory, before: History): void {
+  reconcile(fork: { readonly history: History }, before: History): void {
     this.#drop(removedFrom(allWrites(before), allWrites(fork.history)))
     // Otherwise the loss of something that the session has only read would be reported again.
     const unread = removedFrom(before.reads, fork.history.reads)
-    if (!unread.isZero) this.#history = { ...this.#history, reads: beyond(this.#history.reads, unread) }
+    if (!unread.isZero) this.history = { ...this.history, reads: beyond(this.history.reads, unread) }
     this.join(fork.history)
   }
 
   #drop(lost: Position): void {
-    if (!lost.isZero) this.#history = mapHistory(this.#history, position => beyond(position, lost))
+    if (!lost.isZero) this.history = mapHistory(this.history, position => beyond(position, lost))
   }
 }
 

@@ -1,34 +1,76 @@
+import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { precautionFor } from './request-needs.js'
+import { readNeeds } from './request-needs.js'
 
-const VISITOR = {
-  mayWrite: false,
-  hasCredentials: false,
-  isOver: false,
-  guarantee: 'read-your-writes',
-  chosen: undefined,
-  hasUser: false,
-  hasToken: false,
-  isStored: false,
-} as const
+const BOTH = [false, true]
+const FACTS = {
+  mayWrite: BOTH,
+  hasCredentials: BOTH,
+  isOver: BOTH,
+  guarantee: ['read-your-writes', 'monotonic-reads', 'latest', 'commit-wait'],
+  chosen: [undefined, 'in-request', 'after-request'],
+  hasUser: BOTH,
+  hasToken: BOTH,
+  isStored: BOTH,
+  hasWritten: BOTH,
+  hasLateWrites: BOTH,
+  read: ['plain', 'hint', 'ladder', 'latest'],
+}
+const READS = { plain: {}, hint: { on: 'replica' }, ladder: { ladder: [] }, latest: { guarantee: 'latest' } }
+const ALL = Object.entries(FACTS).reduce(
+  (all, [name, values]) => all.flatMap(facts => values.map(value => ({ ...facts, [name]: value }))),
+  [{}],
+)
 
-test.each([
-  [{}, undefined],
-  [{ mayWrite: true }, 'may-write'],
-  [{ mayWrite: true, hasToken: true, hasUser: true, isStored: true }, 'may-write'],
-  [{ mayWrite: true, guarantee: 'monotonic-reads' }, 'may-write'],
-  [{ mayWrite: true, chosen: 'in-request' }, undefined],
-  [{ mayWrite: true, chosen: 'in-request', hasCredentials: true }, 'no-token'],
-  [{ hasCredentials: true }, 'no-token'],
-  [{ hasCredentials: true, hasToken: true }, undefined],
-  [{ hasCredentials: true, hasUser: true, isStored: true }, undefined],
-  [{ hasUser: true }, 'no-token'],
-  [{ isOver: true, hasToken: true, hasUser: true, isStored: true }, 'outlives-request'],
-  [{ isOver: true, chosen: 'in-request' }, 'outlives-request'],
-  [{ isOver: true, mayWrite: true, chosen: 'after-request' }, undefined],
-  [{ isOver: true, mayWrite: true, hasCredentials: true, guarantee: 'commit-wait' }, undefined],
-  [{ isOver: true, mayWrite: true, hasCredentials: true, guarantee: 'latest' }, undefined],
-] as const)('%j needs the precaution %s', (given, expected) => {
-  const facts = { ...VISITOR, ...given }
-  expect(precautionFor(facts, facts)).toBe(expected)
+const OVER = { isOver: true, chosen: [undefined, 'in-request'] }
+const POST = { mayWrite: true, chosen: undefined }
+const OWN = "the session's"
+
+/** "What a request sees" in docs/recipes/http.md, with its exceptions. The first row that fits counts. */
+const TABLE = [
+  // facts, guarantee, reason, primary, falls back, may leave the region
+  [{ guarantee: ['latest', 'commit-wait'] }, OWN, undefined, 'by-ladder', false, false],
+  [OVER, 'latest', 'outlives-request', 'last-rung', false, true],
+  [{ ...POST, read: 'plain' }, 'latest', 'may-write', 'only', false, true],
+  [POST, 'latest', 'may-write', 'last-rung', false, true],
+  [{ isStored: true }, OWN, undefined, 'by-ladder', false, true],
+  [{ hasToken: true }, OWN, undefined, 'by-ladder', false, true],
+  [{ hasUser: true }, OWN, 'no-token', 'by-ladder', false, true],
+  [{ hasCredentials: true, mayWrite: false, hasWritten: false }, OWN, 'no-token', 'last-rung', true, true],
+  [{ hasCredentials: true }, OWN, 'no-token', 'last-rung', false, true],
+  [{}, OWN, undefined, 'by-ladder', false, true],
+]
+
+const rowOf = facts => TABLE.find(([when]) => Object.entries(when).every(([name, fits]) => [fits].flat().includes(facts[name])))
+
+function expected(facts) {
+  const [, guarantee, reason, primary, fallsBack, mayLeaveRegion] = rowOf(facts)
+  // Both ask for `latest` in so many words, so they get no help beyond the ladder.
+  if (facts.read === 'latest' || facts.hasLateWrites)
+    return {
+      guarantee: 'latest',
+      reason,
+      primary: primary === 'only' ? primary : 'by-ladder',
+      fallsBack: false,
+      mayLeaveRegion: false,
+    }
+  return { guarantee: guarantee === OWN ? facts.guarantee : guarantee, reason, primary, fallsBack, mayLeaveRegion }
+}
+
+test('each combination of facts gets the needs of its row', () => {
+  for (const facts of ALL) expect(readNeeds(facts, facts, READS[facts.read]), JSON.stringify(facts)).toEqual(expected(facts))
+  expect(new Set(ALL.map(rowOf)).size).toBe(TABLE.length)
+})
+
+test("a session without a request has only the application's guarantee", () => {
+  for (const facts of ALL.filter(({ read, hasLateWrites }) => read === 'plain' && !hasLateWrites))
+    expect(readNeeds(undefined, facts)).toMatchObject({ guarantee: facts.guarantee, reason: undefined, primary: 'by-ladder' })
+})
+
+test("the manual's table has the same reasons in the same order", () => {
+  const manual = readFileSync(new URL('../../../docs/recipes/http.md', import.meta.url), 'utf8')
+  const section = manual.split('\n## ').find(each => each.startsWith('What a request sees'))
+  const reasons = [...section.matchAll(/\| `([a-z-]+)` \|$/gm)].map(([, reason]) => reason)
+  expect(new Set(reasons).size).toBe(4)
+  expect([...new Set(reasons)]).toEqual([...new Set(TABLE.slice(1).map(([, , reason = 'behind']) => reason))])
 })

@@ -1,5 +1,5 @@
 /**
- * Says what the reads of a request must see, beyond the tokens that it has brought. Every adapter and engine uses it.
+ * Says what a read needs. Routing, regions, caches and outcomes go by the one result of {@link readNeeds}.
  *
  * **A missing token proves nothing.** A lagging replica may serve a session only where old data do no lasting harm. Three
  * kinds of request get a precaution:
@@ -11,11 +11,10 @@
  * - `no-token`: a client with credentials may have written, and may keep no cookies. Its session is uncertain until the
  *   primary has told its position. The response brings that position as a token.
  *
- * `http/request-facts.ts` takes the facts from HTTP. The getter `tokenless` in `session-guarantee.ts` turns a precaution
- * into `latest`. `read/precautions.ts` keeps a precaution from failing a read.
+ * `http/request-facts.ts` takes the facts from HTTP.
  */
 import type { Precaution } from '../events/primary-reason.js'
-import { type Guarantee, isTokenless } from '../token/history.js'
+import { type Guarantee, isTokenless, type TokenlessGuarantee } from '../token/history.js'
 
 /** What an adapter knows of a request. */
 export interface RequestFacts {
@@ -26,7 +25,7 @@ export interface RequestFacts {
   readonly isOver: boolean
 }
 
-/** What a request's session knows. */
+/** What a session knows. */
 export interface SessionFacts {
   readonly guarantee: Guarantee
   /** When the application has named the guarantee. `undefined`: it is the database's. */
@@ -36,18 +35,53 @@ export interface SessionFacts {
   readonly hasToken: boolean
   /** The token store tells the user's position. */
   readonly isStored: boolean
+  /** The session knows of a write, or of one that may have happened. */
+  readonly hasWritten: boolean
+  /** A response of this client may still be writing: see `History.lateUntil`. */
+  readonly hasLateWrites: boolean
 }
 
-/** The precaution for a read that begins now. `undefined`: the session's guarantee is enough. */
-export function precautionFor(request: RequestFacts, session: SessionFacts): Precaution | undefined {
+/** What the application has said about one read. */
+export interface ReadFacts {
+  readonly guarantee?: TokenlessGuarantee | undefined
+  readonly ladder?: unknown
+  readonly on?: 'primary' | 'replica' | undefined
+}
+
+export interface ReadNeeds {
+  /** What the read must see. */
+  readonly guarantee: Guarantee | 'eventual'
+  /** Why that is more than the session's tokens. */
+  readonly reason?: Precaution | undefined
+  /** `only`: the read goes the way of a write. `last-rung`: the primary serves even if the ladder omits it. */
+  readonly primary: 'only' | 'last-rung' | 'by-ladder'
+  /** Any replica may serve while there is no primary. */
+  readonly fallsBack?: boolean
+  /** Another region may serve, if the session's write has not arrived here. */
+  readonly mayLeaveRegion?: boolean
+}
+
+/** The needs of a read that begins now. `request` is `undefined` for a session that the application has opened itself. */
+export function readNeeds(request: RequestFacts | undefined, session: SessionFacts, read: ReadFacts = {}): ReadNeeds {
+  const reason = request && precautionFor(request, session)
+  const asked = read.guarantee ?? (session.hasLateWrites ? 'latest' : session.guarantee)
+  const isByToken = !isTokenless(asked)
+  // The application has not asked for a precaution, so its ladder must not fail the read. By `user`, it has asked.
+  const isUnasked = isByToken && reason !== undefined && !(reason === 'no-token' && session.hasUser)
+  const isAsWrite = reason === 'may-write' && read.guarantee === undefined && read.ladder === undefined && read.on !== 'replica'
+  return {
+    guarantee: reason === 'may-write' || reason === 'outlives-request' ? 'latest' : asked,
+    reason,
+    primary: isAsWrite ? 'only' : isUnasked ? 'last-rung' : 'by-ladder',
+    fallsBack: isUnasked && reason === 'no-token' && !request!.mayWrite && !session.hasWritten,
+    mayLeaveRegion: isByToken,
+  }
+}
+
+function precautionFor(request: RequestFacts, session: SessionFacts): Precaution | undefined {
   if (isTokenless(session.guarantee)) return undefined
   // A guarantee for the request does not end this rule. Without it, a GraphQL route's subscriptions would miss own writes.
   if (request.isOver && session.chosen !== 'after-request') return 'outlives-request'
   if (request.mayWrite && session.chosen === undefined) return 'may-write'
-  return lacksToken(request, session) ? 'no-token' : undefined
-}
-
-/** Whether the client may have made writes of which neither a token nor the token store tells. */
-export function lacksToken(request: RequestFacts, session: SessionFacts): boolean {
-  return (request.hasCredentials || session.hasUser) && !session.hasToken && !session.isStored
+  return (request.hasCredentials || session.hasUser) && !session.hasToken && !session.isStored ? 'no-token' : undefined
 }

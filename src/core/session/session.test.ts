@@ -116,12 +116,12 @@ describe('a session whose user becomes known later', () => {
   test('is certain if the primary has served it meanwhile', () => {
     const { session, codec } = bench()
     const late = session(codec.encode(UNCERTAIN_HISTORY, { boundTo: 'ann' }))
-    late.settle(at(20), late.doubts)
+    late.settle(at(20), late.causal.doubts)
     expect(identified(late).history).toEqual({ ...EMPTY_HISTORY, writes: at(20) })
     // A later doubt of its own stays.
     const doubting = session()
-    doubting.settle(at(20), doubting.doubts)
-    doubting.doubt()
+    doubting.settle(at(20), doubting.causal.doubts)
+    doubting.causal.doubt()
     expect(identified(doubting).history.uncertain).toBe(true)
   })
 
@@ -154,7 +154,7 @@ describe('the token of a session', () => {
     const { session } = bench()
     const first = session(undefined, { user: 'ann' })
     first.wrote(at(8))
-    first.saw(at(11))
+    first.causal.saw(at(11))
     expect(sameHistory(session(first.token(), { user: 'ann' }).history, first.history)).toBe(true)
     expect(session(first.token(), { user: 'bob' }).history).toEqual(UNCERTAIN_HISTORY)
     // The token may be Ann's.
@@ -176,15 +176,15 @@ describe('the token of a session', () => {
     const { session, token } = bench()
     const one = session(token(5))
     one.wrote(at(5))
-    one.saw(Position.zero)
+    one.causal.saw(Position.zero)
     expect(one.changed).toBe(false)
     one.wrote(at(6))
     expect(one.changed).toBe(true)
     const two = session(token(5))
-    two.doubt()
+    two.causal.doubt()
     expect(two.changed).toBe(true)
     const three = session(token(5))
-    three.saw(at(1))
+    three.causal.saw(at(1))
     expect(three.changed).toBe(true)
   })
 })
@@ -192,29 +192,29 @@ describe('the token of a session', () => {
 describe('doubts', () => {
   test('are settled by the primary if they were there when the read began', () => {
     const session = bench().session()
-    session.doubt()
-    session.settle(at(20), session.doubts)
+    session.causal.doubt()
+    session.settle(at(20), session.causal.doubts)
     expect(session.history).toEqual({ writes: at(20), reads: Position.zero, uncertain: false })
   })
 
   test('are not settled by an older read, but the position of that read counts', () => {
     const session = bench().session()
-    session.doubt()
-    const began = session.doubts
-    session.doubt()
+    session.causal.doubt()
+    const began = session.causal.doubts
+    session.causal.doubt()
     session.settle(at(20), began)
     expect([session.history.uncertain, written(session)]).toEqual([true, `${T1}@20`])
-    session.settle(at(21), session.doubts)
+    session.settle(at(21), session.causal.doubts)
     expect(session.history.uncertain).toBe(false)
   })
 
   test('of another session that is joined count as later ones', () => {
     const { session } = bench()
     const one = session()
-    one.doubt()
-    const began = one.doubts
+    one.causal.doubt()
+    const began = one.causal.doubts
     const other = session()
-    other.doubt()
+    other.causal.doubt()
     one.merge(other)
     one.settle(at(20), began)
     expect(one.history.uncertain).toBe(true)
@@ -223,43 +223,43 @@ describe('doubts', () => {
   test('that came with the token are settled by the first read of the primary', () => {
     const { session, codec } = bench()
     const one = session(codec.encode(UNCERTAIN_HISTORY))
-    one.settle(at(20), one.doubts)
+    one.settle(at(20), one.causal.doubts)
     expect([one.history.uncertain, one.changed]).toEqual([false, true])
   })
 
   test('are settled without going back within a history', () => {
     const session = bench().session()
     session.wrote(at(30))
-    session.doubt()
-    session.settle(at(20), session.doubts)
+    session.causal.doubt()
+    session.settle(at(20), session.causal.doubts)
     expect(written(session)).toBe(`${T1}@30`)
   })
 
   test('when settled, remove reported writes of other histories', () => {
     const session = bench().session()
     session.wrote(at(30))
-    session.saw(at(31))
-    session.settle(at(5, T2), session.doubts, at(31))
+    session.causal.saw(at(31))
+    session.settle(at(5, T2), session.causal.doubts, at(31))
     expect(session.history).toEqual({ writes: at(5, T2), reads: Position.zero, uncertain: false })
   })
 
   test('when settled, keep a write that was entered during the read, as when an old primary answers late', () => {
     const session = bench().session()
-    session.doubt()
-    const began = session.doubts
+    session.causal.doubt()
+    const began = session.causal.doubts
     session.wrote(at(5, T2))
     session.settle(at(30), began, at(5, T2))
     expect(session.history.writes.offsetIn(T2)).toBe(5n)
     // The next read of the primary settles it.
-    session.settle(at(6, T2), session.doubts, at(30))
+    session.settle(at(6, T2), session.causal.doubts, at(30))
     expect([written(session), session.history.uncertain]).toEqual([`${T2}@6`, false])
   })
 
   test('are settled also if a write in the same history came meanwhile', () => {
     const session = bench().session()
     session.wrote(at(1))
-    session.doubt()
-    const began = session.doubts
+    session.causal.doubt()
+    const began = session.causal.doubts
     session.wrote(at(5))
     session.settle(at(6), began)
     expect([written(session), session.history.uncertain]).toEqual([`${T1}@6`, false])
@@ -270,24 +270,24 @@ describe('doubts', () => {
     ['a scope', [7]],
   ])('a write of %s meanwhile does, when the doubt is "somewhere in this history", which includes the write', (_, scopes) => {
     const one = bench().session()
-    one.doubt(T1, true)
-    const began = one.doubts
+    one.causal.doubt(T1, true)
+    const began = one.causal.doubts
     one.wrote(at(9), scopes)
     // The primary served the read before the write.
     one.settle(at(5), began)
     expect([one.history.uncertain, one.history.writes.includes(at(9))]).toEqual([true, true])
-    one.settle(at(10), one.doubts)
+    one.settle(at(10), one.causal.doubts)
     expect(one.history).toEqual({ writes: at(10), reads: Position.zero, uncertain: false })
   })
 
   test('are not settled if something was read meanwhile, and an earlier read of that history has no bound', () => {
     const session = bench().session(undefined, { guarantee: 'monotonic-reads' })
-    session.sawUnbounded(T1)
-    const began = session.doubts
-    session.saw(at(9))
+    session.causal.sawUnbounded(T1)
+    const began = session.causal.doubts
+    session.causal.saw(at(9))
     session.settle(at(5), began)
     expect([session.history.uncertain, session.history.reads.includes(at(9))]).toEqual([true, true])
-    session.settle(at(10), session.doubts)
+    session.settle(at(10), session.causal.doubts)
     expect(session.history).toEqual({ writes: at(10), reads: Position.zero, uncertain: false })
   })
 
@@ -295,7 +295,7 @@ describe('doubts', () => {
     const { session, codec } = bench()
     const token = codec.encode({ ...UNCERTAIN_HISTORY, writes: Position.at(T1, MAX_OFFSET) })
     const [reading, writing] = [session(token), session(token)]
-    const began = reading.doubts
+    const began = reading.causal.doubts
     writing.wrote(at(9))
     reading.settle(at(5), began)
     expect([reading.changed, writing.changed]).toEqual([true, true])
@@ -311,7 +311,7 @@ describe('forks', () => {
     const forks = [session(origin.token()), session(origin.token())]
     forks[0]!.wrote(at(12))
     forks[1]!.wrote(at(15))
-    forks[1]!.saw(at(14))
+    forks[1]!.causal.saw(at(14))
     expect(written(origin)).toBe(`${T1}@10`)
     for (const order of [forks, forks.toReversed(), [...forks, ...forks]]) {
       const merged = session(origin.token()).merge(...order)
@@ -323,7 +323,7 @@ describe('forks', () => {
 describe('settling', () => {
   test('drops only writes that the caller was told of; the next read judges the others', () => {
     const session = bench().session()
-    session.join({
+    session.causal.join({
       ...EMPTY_HISTORY,
       uncertain: true,
       marks: new Map([
@@ -331,40 +331,40 @@ describe('settling', () => {
         [2, at(200)],
       ]),
     })
-    session.settle(Position.at(T2, 300n), session.doubts)
+    session.settle(Position.at(T2, 300n), session.causal.doubts)
     expect(session.history.marks?.get(2)?.offsetIn(T1)).toBe(200n)
     // The caller was told of the first write, and not of the second, which is later in the same history.
-    session.settle(Position.at(T2, 310n), session.doubts, at(100))
+    session.settle(Position.at(T2, 310n), session.causal.doubts, at(100))
     expect(session.history.marks?.get(1)).toBeUndefined()
     expect(session.history.marks?.get(2)?.offsetIn(T1)).toBe(200n)
-    session.settle(Position.at(T2, 320n), session.doubts, at(200))
+    session.settle(Position.at(T2, 320n), session.causal.doubts, at(200))
     expect(session.history).toEqual({ ...EMPTY_HISTORY, writes: Position.at(T2, 320n) })
   })
 
   test('an acknowledged write without a position: an answer of the same history bounds it, and a later history may have lost it', () => {
     const { session } = bench()
     const stays = session()
-    stays.doubt(T1, true)
+    stays.causal.doubt(T1, true)
     expect(stays.history.uncertain).toBe(true)
-    stays.settle(at(50), stays.doubts)
+    stays.settle(at(50), stays.causal.doubts)
     expect(stays.history).toEqual({ ...EMPTY_HISTORY, writes: at(50) })
     const left = session()
-    left.doubt(T1, true)
+    left.causal.doubt(T1, true)
     // The caller has not been told yet, so an answer of the new history does not drop it.
-    left.settle(Position.at(T2, 60n), left.doubts)
+    left.settle(Position.at(T2, 60n), left.causal.doubts)
     expect(left.history.writes.offsetIn(T1)).toBeDefined()
   })
 
   test('an unacknowledged write: only its history is remembered, and a later history reports no loss', () => {
     const { session } = bench()
     const doubting = session()
-    doubting.doubt(T1)
+    doubting.causal.doubt(T1)
     expect(doubting.history).toEqual({ ...UNCERTAIN_HISTORY, writes: at(0) })
-    doubting.settle(at(50), doubting.doubts)
+    doubting.settle(at(50), doubting.causal.doubts)
     expect(doubting.history).toEqual({ ...EMPTY_HISTORY, writes: at(50) })
     const knowing = session()
     knowing.wrote(at(20))
-    knowing.doubt(T1)
+    knowing.causal.doubt(T1)
     expect(knowing.history).toEqual({ ...UNCERTAIN_HISTORY, writes: at(20) })
   })
 
@@ -373,10 +373,10 @@ describe('settling', () => {
     const parent = session()
     parent.wrote(at(100))
     const fork = session()
-    fork.join(parent.history)
+    fork.causal.join(parent.history)
     const before = fork.history
-    fork.settle(Position.at(T2, 300n), fork.doubts, at(100))
-    parent.reconcile(fork, before)
+    fork.settle(Position.at(T2, 300n), fork.causal.doubts, at(100))
+    parent.causal.reconcile(fork, before)
     expect(parent.history.writes.toString()).toBe(`${T2}@300`)
   })
 
@@ -386,12 +386,12 @@ describe('settling', () => {
   ])('taking over from a fork %s', (_, readMeanwhile, kept) => {
     const { session } = bench()
     const [parent, fork] = [session(), session()]
-    parent.saw(at(100))
-    fork.join(parent.history)
+    parent.causal.saw(at(100))
+    fork.causal.join(parent.history)
     const before = fork.history
-    fork.settle(at(300, T2), fork.doubts, at(100))
-    parent.saw(at(readMeanwhile))
-    parent.reconcile(fork, before)
+    fork.settle(at(300, T2), fork.causal.doubts, at(100))
+    parent.causal.saw(at(readMeanwhile))
+    parent.causal.reconcile(fork, before)
     expect(parent.history.reads.offsetIn(T1)).toBe(kept)
   })
 })
@@ -436,7 +436,7 @@ describe('with a token store', () => {
     const { session } = bench(store)
     const one = session(undefined, { user: 'ann' })
     await one.arriving
-    one.settle(at(9), one.doubts)
+    one.settle(at(9), one.causal.doubts)
     expect((await store.get('ann'))?.toString()).toBe(`${T1}@9`)
     const other = session(undefined, { user: 'ann' })
     await other.arriving
@@ -482,8 +482,8 @@ describe('with a token store', () => {
     const [one, other] = [session(undefined, { user: 'ann' }), session(undefined, { user: 'ann' })]
     await one.arriving
     await other.arriving
-    one.doubt(T1, true)
-    const began = one.doubts
+    one.causal.doubt(T1, true)
+    const began = one.causal.doubts
     // The primary has answered at 20, and before that is heard of the other device writes.
     await other.wrote(at(30))
     one.settle(at(20), began)
@@ -561,7 +561,7 @@ describe('with a token store', () => {
   test('a late answer of the store may bring a new doubt, which an earlier read does not settle', async () => {
     const { session, clock } = bench(storeOf({ get: never }))
     const one = session(undefined, { user: 'ann' })
-    const began = one.doubts
+    const began = one.causal.doubts
     await clock.advance(50)
     one.settle(at(20), began)
     expect(one.history.uncertain).toBe(true)
@@ -583,7 +583,7 @@ describe('writes of other devices', () => {
     const { session } = bench(store)
     const first = session(undefined, { user: 'ann' })
     await first.arriving
-    first.settle(at(3, T2), first.doubts, at(5))
+    first.settle(at(3, T2), first.causal.doubts, at(5))
     expect(written(first)).toBe(`${T2}@3`)
     expect((await store.get('ann'))?.toString()).toBe(`${T2}@3`)
   })
@@ -592,19 +592,19 @@ describe('writes of other devices', () => {
     const { session } = bench()
     const uncertain = session(undefined, { user: 'ann' })
     expect(uncertain.changed).toBe(false)
-    uncertain.doubt()
+    uncertain.causal.doubt()
     expect(uncertain.changed).toBe(true)
   })
 })
 
 test('a read without a bound leaves the session uncertain, until the history that it has shown is settled', () => {
   const session = bench().session(undefined, { guarantee: 'monotonic-reads' })
-  const read = { form: 'bounded', fence: { kind: 'none' }, doubts: session.doubts, lineage: T1 } as const
+  const read = { form: 'bounded', fence: { kind: 'none' }, doubts: session.causal.doubts, lineage: T1 } as const
   enterRead(session, read, { result: undefined, bound: undefined })
   expect(session.history).toMatchObject({ uncertain: true, reads: Position.at(T1, MAX_OFFSET) })
   // Another history does not settle it, unless the caller was told of the loss.
-  session.settle(at(20, T2), session.doubts)
+  session.settle(at(20, T2), session.causal.doubts)
   expect(session.history).toMatchObject({ uncertain: false, reads: Position.at(T1, MAX_OFFSET) })
-  session.settle(at(9), session.doubts)
+  session.settle(at(9), session.causal.doubts)
   expect(session.history).toMatchObject({ uncertain: false, reads: Position.zero })
 })

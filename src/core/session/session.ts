@@ -4,22 +4,24 @@
  * **Example.** Ann's request brings a token with LSN 80, and writes at 90. Its later reads need 90, and its response
  * brings a new token.
  *
- * **Read in this order:** `causal-history.ts`, `request-needs.ts`, `session-guarantee.ts`, this file, `token-store.ts`.
+ * **Read in this order:** `causal-history.ts`, `request-needs.ts`, this file, `token-store.ts`.
  */
 
 import { DEFAULT_NAME, publish } from '../events/events.js'
+import type { Outcome } from '../events/outcome.js'
 import type { Caller } from '../fairness/fair-queue.js'
 import { Position } from '../position/position.js'
 import type { Ladder } from '../routing/ladder.js'
 import type { Author } from '../routing/session-cache.js'
 import type { WritePolicy } from '../routing/write-policy.js'
+import { GUARANTEE } from '../support/kinds.js'
 import { checkOptions } from '../support/options.js'
 import type { ConsistencyToken, TokenCodec } from '../token/codec.js'
 import {
   allWrites,
   EMPTY_HISTORY,
+  type Guarantee,
   type History,
-  includesHistory,
   isTokenless,
   joinHistories,
   mapHistory,
@@ -30,9 +32,11 @@ import {
 import type { ScopeId } from '../token/scope.js'
 import { type AcceptedTokens, acceptTokens, openToken } from './accept-tokens.js'
 import { Bookmark } from './bookmark.js'
-import { SOMEWHERE } from './causal-history.js'
+import { CausalHistory, SOMEWHERE } from './causal-history.js'
 import type { LastWrite } from './last-write.js'
-import { SessionGuarantee } from './session-guarantee.js'
+import { type ReadFacts, type ReadNeeds, readNeeds, type SessionFacts } from './request-needs.js'
+import { ServedReads } from './served-reads.js'
+import { SessionNeeds } from './session-needs.js'
 import { SESSION_OPTIONS, type SessionOptions } from './session-options.js'
 import type { SharedBySessions } from './shared-by-sessions.js'
 import type { StoredPositions } from './stored-positions.js'
@@ -52,7 +56,13 @@ export type Tokens = ConsistencyToken | readonly ConsistencyToken[] | undefined
  *
  * Concurrent work may share a session. Each read must see what the session had written when the read began.
  */
-export class Session extends SessionGuarantee {
+export class Session {
+  /** @internal */
+  readonly causal: CausalHistory
+  /** @internal */
+  readonly needs: SessionNeeds
+  /** @internal */
+  readonly served = new ServedReads()
   readonly ladder: Ladder | undefined
   /** See {@link SessionOptions}. */
   readonly writePolicy: WritePolicy | undefined
@@ -68,8 +78,6 @@ export class Session extends SessionGuarantee {
   isSuspended: (() => boolean) | undefined
   /** @internal Where the session and its forks have read. No token carries it. */
   readonly bookmark: Bookmark
-  /** @internal When the furthest position was reached, by some host's wall clock. `undefined`: not known. */
-  grewAt: number | undefined
   readonly #context: SessionContext
   #user: string | undefined
   #author: Author
@@ -94,7 +102,9 @@ export class Session extends SessionGuarantee {
   #token: { readonly of: History; readonly text: ConsistencyToken } | undefined
 
   constructor(context: SessionContext, tokens: Tokens, options: SessionOptions, origin?: Session) {
-    super(context, checked(options), origin)
+    checkOptions('session()', options, SESSION_OPTIONS)
+    this.causal = new CausalHistory(context.clock)
+    this.needs = new SessionNeeds(context, options, origin?.needs)
     this.#context = context
     this.bookmark = origin?.bookmark ?? new Bookmark()
     this.#user = origin === undefined ? options.user : origin.user
@@ -108,26 +118,25 @@ export class Session extends SessionGuarantee {
         context.ignoredTokens?.note(token, reason, options, this.guarantee),
       )
       this.#brought = brought
-      this.grewAt = brought.issuedAt
+      this.causal.grewAt = brought.issuedAt
       const { length } = brought.accepted
       if (length > 0) publish('tidemark:token', () => ({ db: this.db, issued: 0, accepted: length, merged: length - 1 }))
-      const isUnproven = this.onlyLacksToken && !isTokenless(this.guarantee)
-      this.#received = isUnproven ? UNCERTAIN_HISTORY : this.#withDoubt(brought.history, brought.ofUser)
+      this.#received = this.#hasOnlyCredentials ? UNCERTAIN_HISTORY : this.#withDoubt(brought.history, brought.ofUser)
     } else {
       this.admitted = true
       this.onWrite = isWrite => origin.onWrite?.(isWrite)
       this.#brought = origin.#brought
       this.#received = origin.history
-      this.grewAt = origin.grewAt
+      this.causal.grewAt = origin.causal.grewAt
       // The origin may still wait for the token store. Its answer is for the fork as well.
       this.#arriving = origin.arriving?.then(() => {
-        this.#joinAsOf(origin.grewAt, origin.history)
+        this.causal.joinAsOf(origin.causal.grewAt, origin.history)
         this.#arriving = undefined
       })
     }
-    if (origin !== undefined) this.isUnsureAbroad = origin.isUnsureAbroad
+    if (origin !== undefined) this.causal.isUnsureAbroad = origin.causal.isUnsureAbroad
     else this.#noteUnsure(this.#received, this.#isOnNewDevice)
-    this.replaceHistory(this.#received)
+    this.causal.history = this.#received
   }
 
   /** The user or tenant of this session, if that is known. */
@@ -135,14 +144,73 @@ export class Session extends SessionGuarantee {
     return this.#user
   }
 
-  /** @internal */
-  get hasUser(): boolean {
-    return this.#user !== undefined
+  /** The positions of the session's writes and reads. */
+  get history(): History {
+    return this.causal.history
   }
 
-  /** @internal See `SessionFacts`. */
-  get hasToken(): boolean {
-    return this.hasUser ? this.#brought.ofUser : this.accepted.length > 0
+  /** What the application has asked for. The middleware may give a read more: the read's outcome tells. */
+  get guarantee(): Guarantee {
+    return this.needs.guarantee
+  }
+
+  /**
+   * Sets the guarantee of the reads that begin from now on. `read-your-writes` keeps a POST that only reads on replicas.
+   * `latest` protects a GET that writes. A session that outlives its request reads `latest`, unless this is called after
+   * the request has ended.
+   *
+   * Throws `ConfigurationError` for an unknown guarantee, and for `commit-wait` if the database's writes do not wait.
+   */
+  setGuarantee(guarantee: Guarantee): void {
+    checkOptions('setGuarantee()', { guarantee }, { guarantee: GUARANTEE }, 'guarantee')
+    this.choose(guarantee, this.needs.request?.isOver ? 'after-request' : 'in-request')
+  }
+
+  /** @internal */
+  choose(guarantee: Guarantee, chosen: SessionFacts['chosen']): void {
+    this.needs.choose(guarantee, chosen)
+    if (this.#hasOnlyCredentials && !this.history.uncertain) this.causal.doubt()
+  }
+
+  /** @internal What a read needs that begins now. */
+  needsOf(read?: ReadFacts): ReadNeeds {
+    const { request, guarantee, chosen } = this.needs
+    const hasUser = this.#user !== undefined
+    const hasToken = hasUser ? this.#brought.ofUser : this.accepted.length > 0
+    const hasLateWrites = this.history.lateUntil !== undefined
+    const facts = { guarantee, chosen, hasUser, hasToken, isStored: this.isStored, hasWritten: this.#hasWritten, hasLateWrites }
+    return readNeeds(request, facts, read)
+  }
+
+  get #hasWritten(): boolean {
+    return this.causal.doubts > 0 || !this.history.writes.isZero
+  }
+
+  /** Whether nothing but the request's credentials suggests that the client has written. */
+  get #hasOnlyCredentials(): boolean {
+    const isUnknown = this.#user === undefined && this.accepted.length === 0 && !this.#hasWritten
+    return isUnknown && !isTokenless(this.guarantee) && this.needs.request?.hasCredentials === true
+  }
+
+  /** How the last read of this session was served. Of concurrent reads, the one that ended last counts. */
+  get lastOutcome(): Outcome | undefined {
+    return this.served.last
+  }
+
+  /** @internal */
+  set lastOutcome(outcome: Outcome | undefined) {
+    this.served.last = outcome
+    this.served.gaveLess ||= outcome?.guarantee === 'eventual'
+  }
+
+  /** Every read of this session has seen at least this position. `undefined`: there was no read, or that is not known. */
+  get readAt(): Position | undefined {
+    return this.served.at ?? undefined
+  }
+
+  /** The greatest lag of the nodes that served this session's reads, in milliseconds. Infinity: not known. */
+  get readStaleMs(): number {
+    return this.served.staleMs
   }
 
   /** @internal Whose cached values this session may use: its user's. Without a user, its own and those of its copies. */
@@ -193,7 +261,7 @@ export class Session extends SessionGuarantee {
     this.#author = authorOf(user)
     const left = acceptTokens(this.accepted, user, this.#context.codec, this.db)
     this.#brought = left
-    this.replaceHistory(this.#withDoubt(isAsBegun ? left.history : this.history, left.ofUser || this.#settled))
+    this.causal.history = this.#withDoubt(isAsBegun ? left.history : this.history, left.ofUser || this.#settled)
     if (isAsBegun) this.#received = this.history
     this.#noteUnsure(left.history, this.#isOnNewDevice)
   }
@@ -203,19 +271,19 @@ export class Session extends SessionGuarantee {
     this.#outer = outer
     this.merge(outer)
     // The token store has not answered yet. The primary's position includes that answer.
-    if (outer.arriving !== undefined && outer.user !== this.user) this.doubt()
-    if (outer.guarantee === 'latest' && this.chosen === undefined) this.choose('latest', undefined)
+    if (outer.arriving !== undefined && outer.user !== this.user) this.causal.doubt()
+    if (outer.guarantee === 'latest' && this.needs.chosen === undefined) this.choose('latest', undefined)
     this.onWrite = isWrite => outer.merge(this).onWrite?.(isWrite)
   }
 
   /** @internal Makes this session's tokens cover what it writes in the next `ms` milliseconds: see `History.lateUntil`. */
   expectLateWrites(ms: number): void {
-    this.join({ ...EMPTY_HISTORY, lateUntil: Math.ceil(this.#context.clock.wallNow() + ms + CLOCKS_MAY_DIFFER_MS) })
+    this.causal.join({ ...EMPTY_HISTORY, lateUntil: Math.ceil(this.#context.clock.wallNow() + ms + CLOCKS_MAY_DIFFER_MS) })
   }
 
   /** @internal Whether the user's next request can learn of this session's writes only by a token. */
   get reliesOnToken(): boolean {
-    return this.needsTokens && !this.#ended && !this.isStored
+    return this.needs.usesTokens && !this.#ended && !this.isStored
   }
 
   /** @internal */
@@ -242,10 +310,10 @@ export class Session extends SessionGuarantee {
   /** Whether the client needs a new token: what the session's reads must see has changed since the session began. */
   get changed(): boolean {
     // No other process could read the token, and none needs it.
-    if (this.#context.missSecret !== undefined && !this.needsTokens) return false
+    if (this.#context.missSecret !== undefined && !this.needs.usesTokens) return false
     // If the session began uncertain, one more write of unknown position changes nothing visible. It still needs a new
     // token: another response, which knows nothing of this write, may replace the old token by a certain one.
-    return !sameHistory(this.history, this.#received) || (this.history.uncertain && this.doubts > 0)
+    return !sameHistory(this.history, this.#received) || (this.history.uncertain && this.causal.doubts > 0)
   }
 
   /**
@@ -253,7 +321,7 @@ export class Session extends SessionGuarantee {
    * token that is taken inside a transaction covers that transaction, for sessions that first read after its commit.
    */
   token(): ConsistencyToken {
-    const history = this.forToken
+    const history = this.causal.forToken
     if (this.#token?.of !== history) {
       this.#token = { of: history, text: this.#context.codec.encode(history, { boundTo: this.user }) }
       publish('tidemark:token', () => ({ db: this.db, issued: 1, accepted: 0, merged: 0 }))
@@ -277,22 +345,12 @@ export class Session extends SessionGuarantee {
       if (typeof other === 'object') this.bookmark.include(other.bookmark)
       const { history = UNCERTAIN_HISTORY, issuedAt } =
         typeof other === 'object'
-          ? { history: other.history, issuedAt: other.grewAt }
+          ? { history: other.history, issuedAt: other.causal.grewAt }
           : (openToken(other, { forAnybody: true }, codec, this.db) ?? {})
-      this.#joinAsOf(issuedAt, history)
+      this.causal.joinAsOf(issuedAt, history)
       this.#noteUnsure(history)
     }
     return this
-  }
-
-  /** @internal */
-  override join(history: History): void {
-    this.#joinAsOf(this.#context.clock.wallNow(), history)
-  }
-
-  #joinAsOf(at: number | undefined, history: History): void {
-    if (!includesHistory(this.history, history)) this.grewAt = at
-    super.join(history)
   }
 
   /**
@@ -301,8 +359,8 @@ export class Session extends SessionGuarantee {
    */
   move(change: (position: Position) => Position): Promise<void> | undefined {
     const before = allWrites(this.history)
-    this.replaceHistory(mapHistory(this.history, change))
-    this.doubt()
+    this.causal.history = mapHistory(this.history, change)
+    this.causal.doubt()
     const after = change(before)
     return after === before ? undefined : this.#store(after.without(before), before.without(after))
   }
@@ -322,8 +380,8 @@ export class Session extends SessionGuarantee {
    * wait for it before it acknowledges the write. Only then can the user's other devices know of the write. The promise
    * never rejects. `isWrite: false`: nothing says that the statement has written. It is a read, or has failed.
    */
-  override wrote(position: Position, scopes?: readonly ScopeId[], isWrite = true): Promise<void> | undefined {
-    super.wrote(position, scopes)
+  wrote(position: Position, scopes?: readonly ScopeId[], isWrite = true): Promise<void> | undefined {
+    this.causal.wrote(position, scopes)
     this.onWrite?.(isWrite)
     return this.#storeWrite(position)
   }
@@ -339,9 +397,9 @@ export class Session extends SessionGuarantee {
    * @internal Makes an uncertain session certain again: see `CausalHistory.settle`. Also removes lost writes from
    * the token store, after the user was told of the loss.
    */
-  override settle(position: Position, doubts: number, told = Position.zero): Position {
+  settle(position: Position, doubts: number, told = Position.zero): Position {
     this.#settled ||= !position.isZero
-    const settled = super.settle(position, doubts, told)
+    const settled = this.causal.settle(position, doubts, told)
     // The token store keeps all positions in the history that the primary writes now. None of them is a placeholder.
     // They may come from other devices, and be later than `position`.
     const left = Position.of(settled.entries.filter(({ lineage }) => position.offsetIn(lineage) === undefined))
@@ -388,7 +446,7 @@ export class Session extends SessionGuarantee {
   /** Notes whether the user may have written in other regions, at positions that the first argument lacks. */
   #noteUnsure({ uncertain, writes }: History, isOnNewDevice = false): void {
     const isUnsure = uncertain || isOnNewDevice || writes.includes(SOMEWHERE)
-    this.isUnsureAbroad ||= this.#context.hasRegions === true && isUnsure
+    this.causal.isUnsureAbroad ||= this.#context.hasRegions === true && isUnsure
   }
 
   #store(position: Position, settled?: Position): Promise<void> | undefined {
@@ -415,20 +473,15 @@ export class Session extends SessionGuarantee {
 
   async #lookUp(stored: StoredPositions, user: string): Promise<void> {
     const position = await stored.get(user)
-    if (position !== undefined) this.#joinAsOf(undefined, { ...EMPTY_HISTORY, writes: position })
+    if (position !== undefined) this.causal.joinAsOf(undefined, { ...EMPTY_HISTORY, writes: position })
     // The store failed, or does not know the user any more. So the user may have written anywhere. A token of the
     // client does not help: it may be older than what another device wrote.
     else {
       this.#unknown = true
-      this.doubt()
+      this.causal.doubt()
     }
     this.#arriving = undefined
   }
-}
-
-function checked(options: SessionOptions): SessionOptions {
-  checkOptions('session()', options, SESSION_OPTIONS)
-  return options
 }
 
 function authorOf(user: string | undefined): Author {

@@ -41,7 +41,7 @@ function inHistory(epoch: number): Cluster {
 /** The kinds of the fences of two reads. The primary serves the first, and tells its position. */
 function twoReads(session: Session, cluster: Cluster): readonly string[] {
   const first = fenceOf(session.history, session.guarantee, cluster)
-  session.settle(cluster.reached, session.doubts, first.kind === 'possibly-lost' ? first.position : undefined)
+  session.settle(cluster.reached, session.causal.doubts, first.kind === 'possibly-lost' ? first.position : undefined)
   expect(session.history).toEqual({ ...EMPTY_HISTORY, writes: cluster.reached })
   return [first.kind, fenceOf(session.history, session.guarantee, cluster).kind]
 }

@@ -4,7 +4,7 @@ import { publish } from '../events/events.js'
 import type { FallbackReason, Outcome } from '../events/outcome.js'
 import type { PrimaryReason } from '../events/primary-reason.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
-import type { ExecutionContext } from '../execution/execution-context.js'
+import { type ExecutionContext, needsOf } from '../execution/execution-context.js'
 import type { Node } from '../node/node.js'
 import { noteRead } from '../read/read-on-primary.js'
 import { type Fence, fenceOf, NO_FENCE, opens } from '../routing/fence.js'
@@ -39,8 +39,8 @@ export class TransactionReads<L extends Lease> {
     const routed = this.#routed?.guarantee
     if (session === undefined || routed === 'eventual') return false
     // The session may have become `latest` since the transaction began.
-    if (session.tokenless !== undefined) return routed !== undefined && !isTokenless(routed)
-    return !opens(fenceOf(session.here, 'read-your-writes', this.#context.cluster), this.#node)
+    if (isTokenless(session.needsOf().guarantee)) return routed !== undefined && !isTokenless(routed)
+    return !opens(fenceOf(session.causal.here, 'read-your-writes', this.#context.cluster), this.#node)
   }
 
   /** To be called when a statement has succeeded. Returns the outcome of a read of the application. */
@@ -50,7 +50,8 @@ export class TransactionReads<L extends Lease> {
     if (statement.kind !== 'read' || isOwn) return undefined
     const routed = this.#routed
     // The session may have learned of a write in another region since the transaction began.
-    const isOutdated = routed?.reason !== undefined && routed.guarantee !== 'eventual' && step.session?.lacksAbroad === true
+    const isOutdated =
+      routed?.reason !== undefined && routed.guarantee !== 'eventual' && step.session?.causal.lacksAbroad === true
     return routed === undefined || isOutdated ? this.#countOnPrimary(step) : this.#countRouted(step, routed)
   }
 
@@ -78,10 +79,10 @@ export class TransactionReads<L extends Lease> {
    */
   #countOnPrimary({ session, guarantee, reason = this.#reason ?? 'transaction' }: Step): Outcome {
     const { cluster } = this.#context
-    const own = session && fenceOf(session.here, session.guarantee, cluster)
-    const plain: Fence = session?.lacksAbroad ? { kind: 'none', lacksAbroad: true } : NO_FENCE
+    const own = session && fenceOf(session.causal.here, session.guarantee, cluster)
+    const plain: Fence = session?.causal.lacksAbroad ? { kind: 'none', lacksAbroad: true } : NO_FENCE
     const fence = own?.kind === 'possibly-lost' ? own : plain
     const read = { session, node: this.#node, fence, doubts: 0, fallback: FALLBACK_OF[reason], reroutes: 0, reason }
-    return noteRead({ ...read, guarantee }, undefined, cluster)
+    return noteRead({ ...read, needs: needsOf(session ?? 'primary', { guarantee }) }, undefined, cluster)
   }
 }

@@ -58,7 +58,7 @@ export class TransactionRecord<L extends Lease> {
     if (kind === 'begin') this.#isReadOnly = readOnly
     if (this.#isReadOnly && !this.mayHaveWritten) return
     for (const session of this.sessions) {
-      if (!this.#held.has(session)) session.openTransactions++
+      if (!this.#held.has(session)) session.causal.openTransactions++
       this.#held.add(session)
     }
   }
@@ -73,7 +73,7 @@ export class TransactionRecord<L extends Lease> {
 
   /** Tells the sessions that a COMMIT may have happened at an unknown position. So their next read goes to the primary. */
   doubt({ writes }: Lease): void {
-    for (const session of this.sessions) session.doubt(writes)
+    for (const session of this.sessions) session.causal.doubt(writes)
   }
 
   /** Keeps rows until the transaction ends. */
@@ -98,7 +98,7 @@ export class TransactionRecord<L extends Lease> {
 
   /** Lets the sessions know that the transaction is not open any more. */
   letGo(): void {
-    for (const session of this.#held) session.openTransactions--
+    for (const session of this.#held) session.causal.openTransactions--
     this.#held.clear()
     this.#isReadOnly = false
   }

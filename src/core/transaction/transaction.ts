@@ -168,7 +168,9 @@ export class Transaction<L extends Lease, K extends L = L> {
     if (session === undefined || !(statement.kind === 'begin' || showsData(statement))) return undefined
     const mayWrite = statement.kind === 'begin' ? !statement.readOnly : !standby
     // A transaction holds locks. After one wait in vain it waits again only where a write would be refused.
-    const hasGivenUp = mayWrite ? session.lacksEarlier && this.#host.context.lostWrites !== 'error' : session.lacksAbroad
+    const hasGivenUp = mayWrite
+      ? session.causal.lacksEarlier && this.#host.context.lostWrites !== 'error'
+      : session.causal.lacksAbroad
     return hasGivenUp && this.isOpen ? undefined : this.#host.waitForOtherRegions(session, mayWrite, signal)
   }
 
@@ -281,8 +283,8 @@ export class Transaction<L extends Lease, K extends L = L> {
     if (this.onPrimary && (isOpen || statement.transactionAfter === 'open')) this.#record.holdOpen(statement)
     if (session !== undefined && showsData(statement)) {
       // The age of a transaction's snapshot is not known.
-      session.readFrom(undefined)
-      if (this.onPrimary && session.lacksAbroad && statement.kind !== 'read') noteLackingRead(session, this.node, cluster)
+      session.served.readFrom(undefined)
+      if (this.onPrimary && session.causal.lacksAbroad && statement.kind !== 'read') noteLackingRead(session, this.node, cluster)
     }
     const expectsEnd = isOpen ? statement.transactionAfter === 'closed' : statement.transactionAfter !== 'open'
     const bookmark = session?.bookmark ?? this.bookmark
@@ -318,9 +320,9 @@ export class Transaction<L extends Lease, K extends L = L> {
     // one's snapshot.
     if (isOpen && mayHaveCommitted(statement, isUndone) && record.mayHaveWritten) record.doubt(this.lease)
     // An error tells of rows, too: a duplicate key, for example. The caller may look for them before it rolls back.
-    if (isOpen && !isLost && answer.isRefused && this.onPrimary && record.mayHaveWritten) session?.sawUnbounded(undefined)
-    if (bounds && position !== undefined) session!.saw(position)
-    else if (bounds) session!.sawUnbounded(this.node.lineage)
+    if (isOpen && !isLost && answer.isRefused && this.onPrimary && record.mayHaveWritten) session?.causal.sawUnbounded(undefined)
+    if (bounds && position !== undefined) session!.causal.saw(position)
+    else if (bounds) session!.causal.sawUnbounded(this.node.lineage)
     const served = sentStep.served ?? (error === undefined ? this.reads.count(step) : undefined)
     if (!isOpen) this.#clear()
     if (held !== undefined && error !== undefined) await held

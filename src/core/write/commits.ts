@@ -68,7 +68,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     if (session === undefined) return undefined
     caches.wrote(session.author, position)
     if (position !== undefined) return session.wrote(position, scopes, acknowledged && !isPending)
-    session.doubt(lineage, acknowledged)
+    session.causal.doubt(lineage, acknowledged)
     session.onWrite?.(!isPending)
     if (node.refusal !== undefined) return undefined
     return acknowledged && lineage !== undefined && session.isStored ? this.#askAgain(session, node, lineage) : undefined
@@ -137,7 +137,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     held?: Promise<LastWrite>,
   ): Promise<void> | undefined {
     const note = (write: LastWrite) => {
-      for (const session of sessions) session.lastWrite = session.lacksEarlier ? { ...write, lacksEarlier: true } : write
+      for (const session of sessions) session.lastWrite = session.causal.lacksEarlier ? { ...write, lacksEarlier: true } : write
     }
     if (held !== undefined) return held.then(policy ? () => this.acknowledged(sessions, position, policy, signal) : note)
     if (policy !== undefined) {

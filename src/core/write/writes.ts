@@ -27,7 +27,7 @@ import type { FallbackReason, Outcome } from '../events/outcome.js'
 import type { PrimaryReason } from '../events/primary-reason.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import { NoPrimaryError, OutcomeUnknownError } from '../execution/errors.js'
-import { type ExecutionContext, type NodeLease, policyOf, type Scope, tokenlessOf } from '../execution/execution-context.js'
+import { type ExecutionContext, type NodeLease, needsOf, policyOf, type Scope } from '../execution/execution-context.js'
 import type { Fences } from '../execution/fences.js'
 import type { InFlight } from '../execution/in-flight.js'
 import { noteError } from '../execution/node-errors.js'
@@ -42,6 +42,7 @@ import type { SendRead } from '../read/reads.js'
 import { type Fence, NO_FENCE } from '../routing/fence.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import { type Bookmark, sourceOf } from '../session/bookmark.js'
+import type { ReadNeeds } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import { untilAborted } from '../support/until-aborted.js'
 import type { ScopeId } from '../token/scope.js'
@@ -67,6 +68,8 @@ export interface WriteOptions<R, L extends Lease = Lease> {
   readonly isRead?: boolean
   /** The guarantee that such a read has asked for. Default: as its scope says. */
   readonly guarantee?: 'latest' | undefined
+  /** @internal The needs of such a read, if the caller has them already. */
+  readonly needs?: ReadNeeds
   /** The statement may write, so the caller's answer waits for the write policy. Default: true, unless `isRead` is set. */
   readonly mayWrite?: boolean
   /** The statement looks like a read, and may write only because the engine has not judged it yet. Default false. */
@@ -144,6 +147,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     signal?.throwIfAborted()
     const { caches, clock, cluster } = this.#context
     const session = typeof scope === 'object' ? scope : undefined
+    const needs = isRead ? (options.needs ?? needsOf(scope, { guarantee: options.guarantee })) : undefined
     const judged = this.#fenceOf(session, isRead, signal)
     const fence = judged instanceof Promise ? await untilAborted(judged, signal) : judged
     const ownPolicy = options.writePolicy ?? session?.writePolicy
@@ -156,11 +160,12 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
       lease.release()
       throw this.#refused(new NoPrimaryError(cluster), session)
     }
-    const doubts = session?.doubts ?? 0
+    const doubts = session?.causal.doubts ?? 0
     const keepsOwn = own !== undefined && session !== undefined && !isRead
     const cacheWrite = keepsOwn ? caches.begin(session.author, own.key, cluster.reached) : undefined
     const sentAt = clock.now()
-    const capture = (policy ?? commitWait) !== undefined || (session !== undefined && (mayWrite || needsPosition(session, fence)))
+    const capture =
+      (policy ?? commitWait) !== undefined || (session !== undefined && (mayWrite || needsPosition(session, fence, needs)))
     const bookmark = options.bookmark ?? session?.bookmark
     const seen = bookmark?.seen
     const source = sourceOf(node, lease)
@@ -173,13 +178,13 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     if (bookmark !== undefined) this.#callers.sawPrimary(bookmark, source, captured, seen)
     const held = commitWait?.hold(captured, session && [session])
     if (error !== undefined) noteError(error, node, false, this.#context)
-    else if (isRead) {
+    else if (needs !== undefined) {
       const { fallback, reason, reroutes } = options
-      const read = { session, node, fence, doubts, fallback, reason, reroutes, guarantee: tokenlessOf(scope, options) }
+      const read = { session, node, fence, doubts, fallback, reason, reroutes, needs }
       const outcome = noteRead(read, captured, cluster)
       options.onServed?.(outcome)
     }
-    session?.readFrom(Position.zero, 0)
+    session?.served.readFrom(Position.zero, 0)
     // Check for other writes of this user first: once recorded, this commit would count as one of them.
     const isAlone = cacheWrite === undefined || caches.isAlone(cacheWrite)
     const commit = {

@@ -62,7 +62,7 @@ export function regionTable(
     async arrived() {
       const session = openSession()
       // The primary tells an uncertain session where it is, after the read. So that position includes what was read.
-      session.doubt()
+      session.causal.doubt()
       const found = await database.executor.write(session, { isRead: true }, (lease, node, plan) =>
         sendScan({ lease, target: database.executor.targetOf(node), signal: undefined }, `${TABLE} `, plan),
       )

@@ -80,7 +80,7 @@ test.each(['an uncertain token', 'a token that cannot be read'])(
     const { eu, us, read, write, pass } = await twoRegions()
     await pass(3_000)
     const job = us.session()
-    job.doubt()
+    job.causal.doubt()
     const token = kind === 'an uncertain token' ? job.token() : 'unreadable'
     const here = eu.session()
     await write(here, 'x', '1')

@@ -2,7 +2,7 @@
 
 import type { Executor } from '../../core/database/executor.js'
 import type { Outcome } from '../../core/events/outcome.js'
-import { allowsOtherRegion, type ReadScope } from '../../core/execution/execution-context.js'
+import type { ReadScope } from '../../core/execution/execution-context.js'
 import type { OwnValue } from '../../core/read/own-values.js'
 import { readSoonest } from '../../core/regions/read-soonest.js'
 import type { Ladder } from '../../core/routing/ladder.js'
@@ -62,8 +62,8 @@ export class SimulatedSession extends Session {
   /** Reads the keys in one snapshot. */
   read(keys: readonly string[], options: ReadOptions = {}): Promise<readonly Row[]> {
     const { executor } = this.#context
-    const elsewhere = allowsOtherRegion(this, options) ? executor.elsewhere(this) : undefined
-    if (elsewhere === undefined || elsewhere.length === 0) return readKeys(executor, this, keys, options)
+    const elsewhere = executor.regionsFor(this, options)
+    if (elsewhere === undefined) return readKeys(executor, this, keys, options)
     return readSoonest({
       session: this,
       signal: options.signal,

@@ -6,7 +6,7 @@ import type { Outcome } from '../../core/events/outcome.js'
 import type { PrimaryReason } from '../../core/events/primary-reason.js'
 import { PrimaryStatements } from '../../core/events/primary-statements.js'
 import { NoPrimaryError } from '../../core/execution/errors.js'
-import { allowsOtherRegion, type NodeLease, type ReadScope, type Scope } from '../../core/execution/execution-context.js'
+import type { NodeLease, ReadScope, Scope } from '../../core/execution/execution-context.js'
 import type { Node } from '../../core/node/node.js'
 import type { OwnValue } from '../../core/read/own-values.js'
 import type { SendRead } from '../../core/read/reads.js'
@@ -187,9 +187,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
     const isRead = classified.standby && on === undefined && scope !== 'primary' && !this.opening.isPending
     if (!isRead) return this.#onPrimary(scope, statement)
     // It might write after all, and would do so in each region.
-    const mayLeave = typeof scope === 'object' && classified.forced !== true && allowsOtherRegion(scope, options)
-    const elsewhere = mayLeave ? this.executor.elsewhere(scope) : undefined
-    if (elsewhere === undefined || elsewhere.length === 0) return this.#read(scope, statement)
+    const elsewhere = classified.forced ? undefined : this.executor.regionsFor(scope, options)
+    if (elsewhere === undefined) return this.#read(scope, statement)
     const there = (own: Session, signal: AbortSignal) => (own as Querying).query(input, values, { ...options, signal })
     const here = (own: Session, signal: AbortSignal) => this.#read(own, { ...statement, options: { ...options, signal } })
     const { clock } = this.executor

@@ -6,7 +6,7 @@
  * - A connection to a replica: until its read-only transaction or its stream has ended.
  */
 import type { PrimaryReason } from '../../core/events/primary-reason.js'
-import { type Scope, tokenlessOf } from '../../core/execution/execution-context.js'
+import type { Scope } from '../../core/execution/execution-context.js'
 import type { Session } from '../../core/session/session.js'
 import type { Transaction } from '../../core/transaction/transaction.js'
 import type { Step, StepAnswer, StepOutcome, StepPlan } from '../../core/transaction/transaction-steps.js'
@@ -204,7 +204,7 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
     const scopes = standby ? undefined : this.#statements.scopesOf(classified, options)
     const reason = sent.reason ?? (this.onPrimary && !this.inTransaction ? primaryReasonOf(sent, true, text) : undefined)
     const { writePolicy, cache } = options
-    const guarantee = tokenlessOf(scope, options)
+    const guarantee = options.guarantee ?? (scope === 'latest' || scope === 'commit-wait' ? scope : undefined)
     const step = { statement, standby, session: sessionOf(scope), scopes, writePolicy, cache, reason, guarantee, isOwn, canMove }
     const waits = text !== undefined && this.#statements.executor.commitWait !== undefined
     return waits

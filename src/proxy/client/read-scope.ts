@@ -16,7 +16,7 @@ export function scopeOf(client: Client): ReadScope {
   const { context, transaction } = client
   const asked = askedGuarantee(client)
   if (!transaction.mayWrite) return asked
-  if (typeof asked === 'object' && asked.tokenless === 'latest') return asked
+  if (typeof asked === 'object' && asked.needsOf().guarantee === 'latest') return asked
   // A transaction must not write by what it has read from an old state. A token's writes may not have waited.
   return asked === 'eventual' ? context.guarantee : typeof asked === 'object' ? 'latest' : asked
 }

@@ -49,7 +49,7 @@ export class Tokens {
     this.session = tokens.length === 0 ? undefined : new Session(shared, real.slice(0, MAX_TOKENS), { request })
     // The doubt must show in the token: a pooler, or a second SET, carries nothing else on.
     const lacksTokens = this.session?.accepted.length ? hasMark(DROPPED) : request.hasCredentials
-    if (lacksTokens || real.length > MAX_TOKENS || hasMark(UNKNOWN)) this.session!.doubt()
+    if (lacksTokens || real.length > MAX_TOKENS || hasMark(UNKNOWN)) this.session!.causal.doubt()
   }
 
   /**
@@ -72,12 +72,12 @@ export class Tokens {
     const position = await executor.latestPosition()
     const isSame = cluster.primary === node && node.incarnation === incarnation && position?.offsetIn(writes!) !== undefined
     if (isSame) await session.wrote(position!)
-    else session.doubt(writes, true)
+    else session.causal.doubt(writes, true)
   }
 
   /** A ParameterStatus, if the token has changed. By that, a pooler in front keeps each token with its client. */
   report(): Buffer | undefined {
-    const start = this.session?.precaution === 'may-write' ? `${LATEST},` : ''
+    const start = this.session?.needs.mayWrite ? `${LATEST},` : ''
     const value = this.session === undefined ? '' : start + textOf(this.session)
     if (value === this.#reported) return undefined
     this.#reported = value

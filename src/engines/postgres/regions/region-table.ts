@@ -69,7 +69,7 @@ export function regionTable(query: PrimaryQuery, openSession: () => PostgresSess
     async arrived() {
       const session = openSession()
       // The primary tells an uncertain session where it is, after the read. So that position includes what was read.
-      session.doubt()
+      session.causal.doubt()
       const { rows } = await session.query<{ lineage: string; position: string }>(ARRIVED, [], {
         on: 'primary',
         signal: AbortSignal.timeout(ANSWER_MS),

@@ -1,12 +1,12 @@
 /** Decides whether a statement waits until its names have been looked up. Normally the primary serves it meanwhile. */
 
 import type { Executor } from '../../../core/database/executor.js'
-import { allowsOtherRegion, type Scope } from '../../../core/execution/execution-context.js'
+import type { Scope } from '../../../core/execution/execution-context.js'
 import { COMMITTED } from '../../../core/routing/write-policy.js'
 import type { QueryOptions } from '../../sql/query-options.js'
 import type { Statement } from '../statement/index.js'
 
-type Context = Pick<Executor, 'cluster' | 'ladder' | 'writePolicy' | 'commitWait' | 'elsewhere'>
+type Context = Pick<Executor, 'cluster' | 'ladder' | 'writePolicy' | 'commitWait' | 'regionsFor'>
 
 /** Enough for a look-up on a server that is well. */
 const LOOK_UP_MS = 1_000
@@ -19,7 +19,7 @@ export function needsCatalog(scope: Scope, options: QueryOptions, context: Conte
 
 /** This region's primary may lack a traveller's write. Another region gets only a statement that is known to be a read. */
 export function mayLeaveRegion(scope: Scope, options: QueryOptions, context: Context): boolean {
-  return typeof scope === 'object' && allowsOtherRegion(scope, options) && (context.elsewhere(scope)?.length ?? 0) > 0
+  return context.regionsFor(scope, options) !== undefined
 }
 
 /** Whether this is a read that the primary cannot or must not serve in the meantime. */

@@ -29,7 +29,7 @@ export class PreparedTransactions {
     if (prepared === undefined) return
     if (kind === 'end') this.#authors.set(prepared, [...sessions])
     else {
-      for (const author of this.#authors.peek(prepared) ?? []) author.doubt()
+      for (const author of this.#authors.peek(prepared) ?? []) author.causal.doubt()
       this.#authors.delete(prepared)
     }
   }

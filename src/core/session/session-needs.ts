@@ -1,0 +1,46 @@
+/** Keeps what the application and the request ask of a session. `request-needs.ts` says what follows for a read. */
+import { ConfigurationError } from '../support/errors.js'
+import { type Guarantee, isTokenless } from '../token/history.js'
+import type { RequestFacts, SessionFacts } from './request-needs.js'
+import type { SessionOptions } from './session-options.js'
+import type { SharedBySessions } from './shared-by-sessions.js'
+
+const NO_COMMIT_WAIT =
+  "session(): the guarantee 'commit-wait' holds only if writes wait. Give the database the option commitWaitMs, in every process"
+
+type Context = Pick<SharedBySessions<never>, 'guarantee' | 'hasCommitWait' | 'hasRegions' | 'missSecret'>
+
+export class SessionNeeds {
+  /** Forks share it. */
+  readonly request: RequestFacts | undefined
+  guarantee: Guarantee = 'read-your-writes'
+  chosen: SessionFacts['chosen']
+  /**
+   * Whether the client's reads rely on tokens. With `latest` and commit wait, only writes in other regions do. It stays
+   * true if this request turns to `latest`: the client's next request may not.
+   */
+  usesTokens = false
+  readonly #context: Context
+
+  constructor(context: Context, { guarantee, quiet, request }: SessionOptions, origin: SessionNeeds | undefined) {
+    this.#context = context
+    this.request = origin === undefined ? request : origin.request
+    // Tidemark's own sessions read back their own writes, and need no more.
+    const inherited = quiet && isTokenless(context.guarantee) ? undefined : context.guarantee
+    this.choose(guarantee ?? inherited ?? this.guarantee, origin === undefined ? guarantee && 'in-request' : origin.chosen, quiet)
+  }
+
+  /** Whether the request's method may write, whatever guarantee its route names. */
+  get mayWrite(): boolean {
+    return this.request?.mayWrite === true
+  }
+
+  choose(guarantee: Guarantee, chosen: SessionFacts['chosen'], quiet = false): void {
+    const { hasCommitWait, hasRegions, missSecret } = this.#context
+    if (guarantee === 'commit-wait' && hasCommitWait !== true) throw new ConfigurationError(NO_COMMIT_WAIT)
+    this.usesTokens ||= !isTokenless(guarantee) || hasRegions === true
+    if (this.usesTokens && !quiet) missSecret?.()
+    this.guarantee = guarantee
+    this.chosen = chosen
+  }
+}
