@@ -18,7 +18,7 @@ const PAGES = {
   },
   mysql: { title: 'MySQL and MariaDB', subpaths: ['mysql'], first: ['tidemark', 'Tidemark', 'MysqlSession'] },
   proxy: { title: 'The proxy within a Node process', subpaths: ['proxy'], first: ['startProxy'] },
-  strategies: { title: 'Rungs, write policies, caches, stores and errors', subpaths: ['.'] },
+  strategies: { title: 'Sessions, statistics, strategies, caches and errors', subpaths: ['.'], first: ['Session'] },
   http: { title: 'HTTP', subpaths: ['express', 'fastify', 'hono', 'koa', 'next', 'node', 'fetch', 'websocket', 'http'] },
   'redis-stores': { title: 'Stores in Redis', subpaths: ['redis-stores'] },
   observe: { title: 'Metrics, alerts and the dashboard', subpaths: ['observe', 'dashboard'] },
@@ -33,6 +33,7 @@ project.addSourceFilesAtPaths(Object.values(PAGES).flatMap(({ subpaths }) => sub
 project.resolveSourceFileDependencies()
 const program = project.getProgram().compilerObject
 const checker = program.getTypeChecker()
+const printer = ts.createPrinter({ removeComments: true })
 const problems = new Set()
 
 /** Where each exported name is described: the page and the heading. The first page that exports a name has it. */
@@ -67,7 +68,10 @@ if (problems.size > 0) {
 
 function contents() {
   const rows = Object.entries(PAGES).map(([page, { title, subpaths }]) => {
-    const names = [...new Set(subpaths.flatMap(exportsOf))].filter(isCallable).map(({ name }) => `\`${name}\``)
+    const names = subpaths
+      .flatMap(exportsOf)
+      .filter(isCallable)
+      .map(({ name, symbol }) => linkTo(symbol, name))
     return `| [${title}](${page}.md) | ${subpaths.map(importOf).join(', ')} | ${[...new Set(names)].join(', ')} |`
   })
   return `${[
@@ -77,6 +81,7 @@ function contents() {
     Object.entries(WRITTEN)
       .map(([file, title]) => `- [${title}](${file})`)
       .join('\n'),
+    '[Errors](../errors.md) has every error code. [How it works](../advanced/how-it-works.md#the-eight-words) explains the words *position*, *fence*, *rung* and *ladder*.',
     'Times are in milliseconds. The [guides](../../README.md#pages) say when to use which.',
   ].join('\n\n')}\n`
 }
@@ -100,12 +105,20 @@ function pageOf(page, { title, subpaths, first = [] }) {
     return [
       `## ${importOf(subpath)}`,
       ...sections,
-      ...(errors.length > 0 ? ['### Errors', errors.map(each => errorLine(each, page)).join('\n')] : []),
+      ...(errors.length > 0
+        ? [
+            '### Errors',
+            '[Errors](../errors.md) says what to do about each.',
+            errors.map(each => errorLine(each, page)).join('\n'),
+          ]
+        : []),
       ...(constants.length > 0 ? ['### Constants', constants.join('\n')] : []),
       ...others,
     ]
   })
-  return `${[`# ${title}`, '[All pages](README.md). Made from the types by `npm run docs:reference`.', ...sections].join('\n\n')}\n`
+  const parts = subpaths.map(importOf).map(name => `[${name}](#${name.replaceAll(/[`/]/g, '')})`)
+  const index = parts.length > 1 ? [`On this page: ${parts.join(', ')}.`] : []
+  return `${[`# ${title}`, '[All pages](README.md). Made from the types by `npm run docs:reference`.', ...index, ...sections].join('\n\n')}\n`
 }
 
 function exportsOf(subpath) {
@@ -164,13 +177,13 @@ function classSection({ name, symbol }, place) {
   return [`### ${name}`, ...proseOf(symbol, place.page), lines.join('\n'), ...optionTables(parameters, place)]
 }
 
-/** The members that a class has from base classes which the package does not export. */
+/** The members that a class has from its base classes, unless it overrides them. */
 function inheritedMembers(symbol) {
   const [base] = checker.getBaseTypes(checker.getDeclaredTypeOfSymbol(symbol))
-  const declaration =
-    base && !places.has(base.symbol) && isOurs(base.symbol) && base.symbol.declarations.find(ts.isClassDeclaration)
+  const declaration = base && isOurs(base.symbol) && base.symbol.declarations.find(ts.isClassDeclaration)
   if (!declaration) return []
-  return [...publicMembers(declaration).filter(member => !ts.isConstructorDeclaration(member)), ...inheritedMembers(base.symbol)]
+  const isInherited = member => !ts.isConstructorDeclaration(member) && !symbol.members.has(member.symbol.escapedName)
+  return [...publicMembers(declaration), ...inheritedMembers(base.symbol)].filter(isInherited)
 }
 
 /** The base classes of SQL engines take their types as one parameter. Puts the engine's type in the place of `T['name']`. */
@@ -200,7 +213,13 @@ function memberLine(member, page) {
   const owner = isStatic ? `${member.parent.name.text}.` : ''
   const symbol = checker.getSymbolAtLocation(member.name)
   const called = member.parameters && !ts.isGetAccessor(member) ? signatureOf(member) : typeSuffix(member, symbol)
-  return `- ${[`\`${owner}${member.name.getText()}${called}\``, inline(commentOf(symbol), page)].filter(Boolean).join(': ')}`
+  return listItem(`${owner}${member.name.getText()}${called}`, symbol, page)
+}
+
+/** Keeps the comment's paragraphs, lists and examples. */
+function listItem(code, symbol, page) {
+  const text = [`\`${code}\``, ...proseOf(symbol, page)].join(': ')
+  return `- ${text.replaceAll(/\n(?=.)/g, '\n  ')}`
 }
 
 function errorLine({ name, symbol }, page) {
@@ -232,13 +251,21 @@ function typeSection({ name, symbol }, page) {
     if (isOptions) return [...heading, tableOf(properties, page)]
     return [...heading, properties.map(property => propertyLine(property, page)).join('\n')]
   }
-  return [...heading, ts.isTypeAliasDeclaration(declaration) ? codeOf(declaration.type.getText()) : '']
+  return [...heading, ts.isTypeAliasDeclaration(declaration) ? codeOf(textOf(declaration.type)) : '']
 }
 
-function propertyLine(property, page) {
+/** An object within an object gets a line for each of its properties, if they have comments. */
+function propertyLine(property, page, owner = '') {
   const declaration = property.valueDeclaration ?? property.declarations[0]
-  const called = ts.isMethodSignature(declaration) ? signatureOf(declaration) : typeSuffix(declaration, property)
-  return `- ${[`\`${property.name}${called}\``, inline(commentOf(property), page)].filter(Boolean).join(': ')}`
+  const name = `${owner}${declaration.name.getText()}${declaration.questionToken ? '?' : ''}`
+  if (ts.isMethodSignature(declaration) || ts.isMethodDeclaration(declaration)) {
+    return listItem(name + signatureOf(declaration), property, page)
+  }
+  const inner =
+    declaration.type && ts.isTypeLiteralNode(declaration.type) ? declaration.type.members.map(each => each.symbol) : []
+  if (!inner.some(commentOf)) return listItem(name + typeSuffix(declaration, property), property, page)
+  const own = commentOf(property) === '' ? [] : [listItem(name, property, page)]
+  return [...own, ...inner.filter(each => !isInternal(each)).map(each => propertyLine(each, page, `${name}.`))].join('\n')
 }
 
 /** The tables of all options that these parameters take, also of options within options. Each stands once on a page. */
@@ -287,7 +314,7 @@ function tableOf(properties, page) {
     const text = commentOf(property)
     const declaration = property.valueDeclaration ?? property.declarations[0]
     const isOptional = (property.flags & ts.SymbolFlags.Optional) !== 0
-    const [, byDefault] = /(?:^|\s)(?:By )?[Dd]efault:? ([\s\S]+?)\.(?=\s|$)/.exec(text) ?? []
+    const [sentence, byDefault] = /(?:^|\s)(?:By\s)?[Dd]efault:?\s+([\s\S]+?)\.(?=\s|$)/.exec(text) ?? []
     const source = declaration.getSourceFile()
     const line = source.getLineAndCharacterOfPosition(declaration.getStart()).line + 1
     const where = `${source.fileName.replace(ROOT, '')}:${line}: ${property.name}`
@@ -295,15 +322,16 @@ function tableOf(properties, page) {
     else if (isOptional && byDefault === undefined && isNumberOrFlag(property)) {
       problems.add(`${where} names no default`)
     }
-    // The default has a column of its own; a longer one stays in its sentence.
+    // A short default has a column of its own. Its sentence goes only if it is the last: a later one may refer to it.
     const isShort = byDefault !== undefined && byDefault.length <= 24
-    const about = isShort ? text.replace(/(?:^|\s)Default:? [\s\S]+?\.(?=\s|$)/, '').trim() : text
-    const shownDefault = !isOptional ? '**required**' : isShort ? byDefault : byDefault === undefined ? 'none' : 'see text'
-    const fullType = declaration.type?.getText() ?? checker.typeToString(checker.getTypeOfSymbol(property))
+    const isRepeated = isShort && /^\sDefault/.test(sentence) && text.endsWith(sentence)
+    const about = isRepeated ? text.slice(0, -sentence.length).trim() : text
+    const shownDefault = !isOptional ? '**required**' : isShort ? byDefault : byDefault === undefined ? 'not set' : 'see text'
+    const fullType = declaration.type ? textOf(declaration.type) : checker.typeToString(checker.getTypeOfSymbol(property))
     const type = codeOf(fullType.replace(/ \| undefined$/, '').replaceAll('readonly ', ''))
     return `| \`${property.name}\` | ${inline(shownDefault, page)} | ${[cell(inline(about, page)), cell(type)].filter(Boolean).join(' ')} |`
   })
-  return ['| option | default | |', '|---|---|---|', ...rows].join('\n')
+  return ['| option | default | meaning and type |', '|---|---|---|', ...rows].join('\n')
 }
 
 function isNumberOrFlag(property) {
@@ -317,25 +345,32 @@ function cell(text) {
 
 /** The type of a function as its source has it, on one line. */
 function signatureOf(declaration) {
-  return `${parametersOf(declaration)}${declaration.type ? `: ${oneLine(declaration.type.getText())}` : ''}`
+  return `${parametersOf(declaration)}${declaration.type ? `: ${textOf(declaration.type)}` : ''}`
 }
 
 function parametersOf({ parameters }) {
   const texts = parameters.map(({ name, questionToken, initializer, type, dotDotDotToken }) => {
     const optional = questionToken || initializer ? '?' : ''
     const called = ts.isIdentifier(name) ? name.text : 'options'
-    return `${dotDotDotToken ? '...' : ''}${called}${optional}${type ? `: ${oneLine(type.getText())}` : ''}`
+    return `${dotDotDotToken ? '...' : ''}${called}${optional}${type ? `: ${textOf(type)}` : ''}`
   })
   return `(${texts.join(', ')})`
 }
 
 function typeSuffix(declaration, symbol) {
-  const type = declaration.type?.getText() ?? checker.typeToString(checker.getTypeOfSymbolAtLocation(symbol, declaration))
+  const type = declaration.type
+    ? textOf(declaration.type)
+    : checker.typeToString(checker.getTypeOfSymbolAtLocation(symbol, declaration))
   return `: ${oneLine(type)}`
 }
 
+/** The printer puts semicolons where the source has only line breaks. */
+function textOf(type) {
+  return oneLine(printer.printNode(ts.EmitHint.Unspecified, type, type.getSourceFile())).replaceAll('; }', ' }')
+}
+
 function oneLine(text) {
-  return text.replaceAll(/\/\*[\s\S]*?\*\//g, '').replaceAll(/\s+/g, ' ')
+  return text.replaceAll(/\s+/g, ' ')
 }
 
 function codeOf(text) {
@@ -360,13 +395,17 @@ function inline(text, page) {
     .replaceAll(/\s*\n\s*/g, ' ')
 }
 
-/** `{@link X}` leads to where X is described. */
+/** `{@link X}` leads to where X is described, and `docs/x.md` to that page of the manual. */
 function linked(text, page) {
-  return text.replaceAll(/\{@link[\s*]+([\w.]+)\s*\}/g, (_, name) => {
+  const withPages = text.replaceAll(/(?<=\s)docs\/([\w/-]+\.md)(#[\w-]+)?/g, '[$1](../$1$2)')
+  return withPages.replaceAll(/\{@link[\s*]+([\w.]+)\s*\}/g, (_, name) => {
     const symbols = [...places.keys()].filter(each => each.name === name.split('.')[0])
     // Each framework has its own `readYourWrites`.
-    if (symbols.length !== 1) return `\`${name}\``
-    const place = places.get(symbols[0])
-    return `[\`${name}\`](${place.page === page ? '' : `${place.page}.md`}#${place.anchor})`
+    return symbols.length === 1 ? linkTo(symbols[0], name, page) : `\`${name}\``
   })
+}
+
+function linkTo(symbol, name, fromPage) {
+  const { page, anchor } = places.get(symbol)
+  return `[\`${name}\`](${page === fromPage ? '' : `${page}.md`}#${anchor})`
 }

@@ -1,4 +1,4 @@
-/** What the documentation shows compiles and runs. How to mark blocks of code: see `document.ts`. */
+/** What the manual and the comments show compiles and runs. How to mark blocks of code: see `document.ts`. */
 import { execFile, spawn } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,12 +9,17 @@ import { freePort } from '../../src/testing/network/free-port.js'
 import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { CompiledBlocks, type PlacedBlock, PROJECT } from './compiled-blocks.js'
 import { readDocument } from './document.js'
+import { examplesOf, sourcesIn } from './sources.js'
 
 const paths = ['', 'docs', 'docs/recipes', 'docs/operation', 'docs/advanced', 'examples', 'examples/regions'].flatMap(folder =>
   readdirSync(join(PROJECT, folder)).flatMap(name => (name.endsWith('.md') ? [join(folder, name)] : [])),
 )
 const documents = new Map(paths.map(path => [path, readDocument(join(PROJECT, path))]))
-const blocks: PlacedBlock[] = [...documents].flatMap(([document, read]) => read.blocks.map(block => ({ document, ...block })))
+const examples = sourcesIn('src').flatMap(examplesOf)
+const blocks: PlacedBlock[] = [
+  ...[...documents].flatMap(([document, read]) => read.blocks.map(block => ({ document, ...block }))),
+  ...examples,
+]
 const titled = (block: PlacedBlock) => [`${block.document}:${block.line}`, block] as const
 
 let compiled: CompiledBlocks
@@ -30,6 +35,7 @@ afterAll(async () => {
 
 test('there are documents with programs, and the code around them compiles', () => {
   expect(blocks.filter(block => block.kind === 'program')).not.toEqual([])
+  expect(examples).not.toEqual([])
   expect(compiled.errors()).toEqual([])
 })
 

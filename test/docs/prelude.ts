@@ -1,5 +1,6 @@
 /** The names that a block marked `fragment` may use without a declaration. Handlers have the names from their frameworks' documentation. */
 export const PRELUDE = `
+import type { IncomingMessage, Server } from 'node:http'
 import type { Express as ExpressApp, Request as ExpressRequest, RequestHandler, Response as ExpressResponse } from 'express'
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import type { Context as HonoContext } from 'hono'
@@ -7,6 +8,12 @@ import type { Context as KoaContext } from 'koa'
 import type { TokenStorage } from 'tidemark/fetch'
 import type { PostgresSession, Tidemark, TidemarkConfig } from 'tidemark/postgres'
 import type { Cluster } from 'tidemark/testing'
+
+declare module 'fastify' {
+  interface FastifyRequest {
+    user?: { id: string }
+  }
+}
 
 declare global {
   namespace Express {
@@ -16,6 +23,10 @@ declare global {
   }
   const db: Tidemark
   const config: TidemarkConfig
+  const primary: string
+  const replicas: string[]
+  const secret: string
+  const server: Server
   const session: PostgresSession
   const cluster: Cluster
   /** Of Express; \`register\` of Fastify. */
@@ -33,6 +44,13 @@ declare global {
   /** The token that a client sent, a queue delivered, or a user id from wherever the application has it. */
   const token: string | undefined
   const userId: string
+  function userOfHandshake(request: IncomingMessage): string | undefined
+  /** Outlines of packages that the project's root does not install. */
+  const PrismaClient: new (options: { adapter: object }) => { $extends(extension: { name: string }): object }
+  const PrismaPg: new (pool: import('pg').Pool) => object
+  const PrismaMariaDb: new (pool: object) => object
+  const WebSocketServer: new (options: { server: Server }) => { handleUpgrade(): void }
+  const axios: { post(url: string, data: object, config: { headers: Record<string, string> }): Promise<{ headers: object }> }
   /** Of browsers. */
   const localStorage: TokenStorage
 }

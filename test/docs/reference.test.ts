@@ -1,6 +1,6 @@
 /** docs/reference is made from the types. No server is needed. */
 import { execFile } from 'node:child_process'
-import { existsSync, readdirSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
@@ -13,6 +13,17 @@ test('the reference is up to date, and every option has a description and a defa
   // Rejects unless the script ends with code 0; the error has what is missing.
   await promisify(execFile)(process.execPath, [join(PROJECT, 'scripts', 'reference.mjs'), '--check'])
 }, 120_000)
+
+test.each([
+  ['a default that begins on a new line', 'http.md', '| `name` | `tidemark` |'],
+  ['a default that another sentence follows', 'http.md', 'Default `lax`. `none` is for'],
+  ['a method that is named by a symbol', 'proxy.md', '- `[Symbol.asyncDispose]()'],
+  ['an inherited method', 'postgres.md', '- `setGuarantee(guarantee: Guarantee)'],
+  ["a method's example", 'postgres.md', '\n  ```ts\n  console.table(db.reasons())\n'],
+  ['a property within a property', 'strategies.md', '- `reads.onPrimary: Counts`: '],
+])('the reference shows %s', (_, page, text) => {
+  expect(readFileSync(join(FOLDER, page), 'utf8')).toContain(text)
+})
 
 test.each(readdirSync(FOLDER))('links of %s lead somewhere', page => {
   const { links } = readDocument(join(FOLDER, page))
