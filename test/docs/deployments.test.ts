@@ -1,0 +1,116 @@
+/** The steps of docs/operation/deployments.md. Each database object stands for one process of a rolling deployment. */
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { postgresTokenStore, type Tidemark, type TidemarkConfig } from '../../src/engines/postgres/index.js'
+import { grantsFor } from '../../src/engines/postgres/server/grants.js'
+import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { openWaiting } from '../support/database.js'
+import { PROJECT } from './compiled-blocks.js'
+
+const REPLICA = 'replica-1'
+
+let cluster: Cluster
+beforeAll(async () => {
+  cluster = await startCluster({ replicas: 1 })
+  await cluster.query('primary', 'CREATE TABLE notes (author text, n int)')
+  await cluster.caughtUp()
+})
+afterEach(() => cluster.resume(REPLICA))
+afterAll(() => cluster?.close())
+
+async function deploy(config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
+  const db = await openWaiting(cluster, config)
+  onTestFinished(() => db.close())
+  return db
+}
+
+/** Like an API client, the user never brings a token. */
+const save = (db: Tidemark, user: string, n: number) =>
+  db.session(undefined, { user }).query('INSERT INTO notes VALUES ($1, $2)', [user, n])
+
+async function look(db: Tidemark, user: string) {
+  const session = db.session(undefined, { user })
+  const { rows } = await session.query<{ n: number }>('SELECT max(n) AS n FROM notes WHERE author = $1', [user])
+  return { n: rows[0]!.n, node: session.lastOutcome!.node }
+}
+
+async function catchUpAndPause(): Promise<void> {
+  await cluster.resume(REPLICA)
+  await cluster.caughtUp()
+  await cluster.pause(REPLICA)
+}
+
+describe('adding a token store', () => {
+  const store = postgresTokenStore()
+
+  /** Afterwards the store and the replica have the user's note 1, and lack note 2. */
+  async function writeThroughBoth(fresh: Tidemark, old: Tidemark, user: string): Promise<void> {
+    await save(fresh, user, 1)
+    expect((await look(old, user)).n).toBe(1)
+    await catchUpAndPause()
+    await save(old, user, 2)
+  }
+
+  test('by the three steps misses no write, and moves the reads to the replica', async () => {
+    const [old, off] = [await deploy(), await deploy({ store, useReplicas: false })]
+    await cluster.pause(REPLICA)
+    await writeThroughBoth(off, old, 'ann')
+    for (const db of [old, off]) expect((await look(db, 'ann')).n).toBe(2)
+
+    await old.close()
+    await catchUpAndPause()
+
+    const on = await deploy({ store })
+    await save(on, 'somebody else', 1)
+    expect((await look(on, 'ann')).n).toBe(2)
+    await expect.poll(() => look(on, 'ann')).toEqual({ n: 2, node: REPLICA })
+    await save(off, 'ann', 3)
+    expect(await look(on, 'ann')).toEqual({ n: 3, node: 'primary' })
+  })
+
+  test('control: with replicas on, it misses a write', async () => {
+    const [old, on] = [await deploy(), await deploy({ store })]
+    await writeThroughBoth(on, old, 'bob')
+    await expect.poll(() => look(on, 'bob')).toEqual({ n: 1, node: REPLICA })
+  })
+
+  test('control: without the wait for the replica, it misses a write', async () => {
+    const [old, off] = [await deploy(), await deploy({ store, useReplicas: false })]
+    await writeThroughBoth(off, old, 'cy')
+    await old.close()
+    const on = await deploy({ store })
+    await expect.poll(() => look(on, 'cy')).toEqual({ n: 1, node: REPLICA })
+  })
+})
+
+test("a rotated user name keeps the replica and the store's table, and the old user can be dropped", async () => {
+  const page = readFileSync(join(PROJECT, 'docs', 'operation', 'deployments.md'), 'utf8')
+  const creation = /## Rotate a user name.*?```sql\n(.*?)```/s.exec(page)![1]!
+  await cluster.query('primary', 'CREATE ROLE app; GRANT ALL ON notes TO app; GRANT CREATE ON SCHEMA public TO app')
+  await cluster.query('primary', grantsFor(['app']))
+
+  async function deployAs(username: string): Promise<Tidemark> {
+    const password = `password-of-${username}`
+    await cluster.query('primary', creation.replaceAll('{{name}}', username).replaceAll('{{password}}', password))
+    await cluster.caughtUp()
+    const urlOf = (name: string) => Object.assign(new URL(cluster.url(name)), { username, password }).href
+    return deploy({
+      nodes: cluster.nodes.map(name => ({ name, url: urlOf(name) })),
+      store: postgresTokenStore({ table: 'leased' }),
+    })
+  }
+
+  const old = await deployAs('lease-1')
+  await save(old, 'dee', 1)
+  const fresh = await deployAs('lease-2')
+  await cluster.pause(REPLICA)
+  await save(old, 'dee', 2)
+  expect(await look(fresh, 'dee')).toEqual({ n: 2, node: 'primary' })
+
+  await old.close()
+  await catchUpAndPause()
+  // The replica lacks this commit, so only the store can let it serve.
+  await cluster.query('primary', 'DROP ROLE "lease-1"')
+  await expect.poll(() => look(fresh, 'dee')).toEqual({ n: 2, node: REPLICA })
+})
