@@ -198,10 +198,9 @@ function publicMembers(declaration) {
   return declaration.members.filter(member => {
     const symbol = member.name && checker.getSymbolAtLocation(member.name)
     const hidden = ts.ModifierFlags.Private | ts.ModifierFlags.Protected
+    if (ts.getCombinedModifierFlags(member) & hidden) return false
     if (ts.isConstructorDeclaration(member)) return !ts.getJSDocTags(member).some(tag => tag.tagName.text === 'internal')
-    return (
-      symbol && !ts.isPrivateIdentifier(member.name) && !(ts.getCombinedModifierFlags(member) & hidden) && !isInternal(symbol)
-    )
+    return symbol && !ts.isPrivateIdentifier(member.name) && !isInternal(symbol)
   })
 }
 
@@ -251,6 +250,10 @@ function typeSection({ name, symbol }, page) {
     if (isOptions) return [...heading, tableOf(properties, page)]
     return [...heading, properties.map(property => propertyLine(property, page)).join('\n')]
   }
+  if (declaration.type?.operator === ts.SyntaxKind.KeyOfKeyword) {
+    const keys = checker.getTypeAtLocation(declaration.type.type).getProperties()
+    return [...heading, codeOf(keys.map(key => `'${key.name}'`).join(' | '))]
+  }
   return [...heading, ts.isTypeAliasDeclaration(declaration) ? codeOf(textOf(declaration.type)) : '']
 }
 
@@ -273,7 +276,7 @@ function optionTables(parameters, { page, shown }) {
   const found = []
   const elsewhere = new Set()
   const visit = (type, isParameter = false) => {
-    for (const each of type.isUnion() ? type.types : [type]) {
+    for (const each of type.isUnion() || (type.isIntersection() && !type.aliasSymbol) ? type.types : [type]) {
       const symbol = each.aliasSymbol ?? each.symbol
       if (!symbol || !isOurs(symbol) || !isNamedAsOptions(symbol.name)) continue
       if (shown.has(symbol)) {

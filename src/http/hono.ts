@@ -27,7 +27,10 @@ export interface HonoOptions extends ExchangeOptions {
  * the option `lateWritesMs`.
  *
  * ```ts
- * app.use(readYourWrites(db, { user: c => c.get('user')?.id }))
+ * import { Hono } from 'hono'
+ * import { readYourWrites } from 'tidemark/hono'
+ *
+ * const app = new Hono().use(readYourWrites(db, { user: c => c.get('user')?.id }))
  * ```
  */
 export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, options: HonoOptions = {}): MiddlewareHandler {

@@ -13,7 +13,7 @@ export interface NodeOptions<R> extends ExchangeOptions {
    * Returns the authenticated user of a request. Put the middleware after authentication. Default: no user, and
    * then the session knows only the tokens that the client sent.
    *
-   * If the login itself is stored in the database, use the middleware twice; see {@link nodeExchange}.
+   * If the login itself is stored in the database, see docs/recipes/applications.md#logins.
    */
   readonly user?: UserOf<R> | undefined
 }

@@ -55,7 +55,9 @@ const databasesOf = new WeakMap<object, Set<HttpDatabase>>()
  * database changes nothing.
  *
  * ```ts
- * readYourWrites(db, new WebSocketServer({ server }), { user: request => userOf(request) })
+ * import { readYourWrites } from 'tidemark/websocket'
+ *
+ * readYourWrites(db, new WebSocketServer({ server }), { user: request => userOfHandshake(request) })
  * ```
  *
  * The connection's reads are `latest`, so they see what its user writes over HTTP. The client's HTTP requests see the

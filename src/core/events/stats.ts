@@ -59,7 +59,7 @@ export interface Stats {
     /** Writes that enough nodes had applied in time, by the name of their write policy. `unreached` counts the others. */
     readonly reached: Counts
     readonly unreached: Counts
-    /** Writes that commit wait has held for the whole bound, by the node that lacked them. Absent while there is none. */
+    /** Writes that commit wait has delayed by all of `commitWaitMs`, by the node that lacked them. Absent while there is none. */
     readonly heldBy?: Counts
     /** Writes that commit wait has acknowledged without waiting for a replica that was out of sync. Absent while there is none. */
     readonly skippedReplica?: number

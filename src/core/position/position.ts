@@ -37,7 +37,7 @@ export const MAX_LINEAGE_BYTES = 48
 /** An offset that means: an unknown place in this log. No replica reaches it, since it is greater than every real offset. */
 export const MAX_OFFSET = 0xffff_ffff_ffff_ffffn
 
-/** Immutable; see the top of this file. */
+/** A place in a database's log: an offset, such as an LSN, for each timeline. Immutable. */
 export class Position {
   /** The position without entries. Every position includes it, so a fence at `zero` requires nothing. */
   static readonly zero = new Position([])
