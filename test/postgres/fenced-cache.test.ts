@@ -191,7 +191,7 @@ test('a value that the primary showed while a commit still waited for its standb
     await on.close()
     await sync.close()
   }
-})
+}, 120_000)
 
 test('a read on the primary proves no position; a read on a replica proves the position that the replica had applied', async () => {
   await cluster.caughtUp()

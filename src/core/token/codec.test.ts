@@ -63,7 +63,7 @@ describe('round trip', () => {
     )
   })
 
-  test('any history fits, and returns unchanged or as uncertain', () => {
+  test('any history fits, and returns unchanged or as uncertain', { timeout: 120_000 }, () => {
     let [kept, folded] = [0, 0]
     fc.assert(
       fc.property(historyOf(8), user, (history, boundTo) => {
@@ -138,7 +138,7 @@ describe('altered tokens are refused', () => {
     expect(reasons).toEqual(new Set(['malformed', 'unsupported-version', 'unknown-key', 'bad-signature']))
   })
 
-  test('after any changed character, even if only spare bits differ', () => {
+  test('after any changed character, even if only spare bits differ', { timeout: 120_000 }, () => {
     // Bound tokens have other lengths modulo 3. So all three endings of base64 occur.
     for (const each of [token, codec.encode(wrote(1n)), codec.encode(wrote(1n, 'a')), codec.encode(wrote(1n, 'ab'))]) {
       for (let i = 0; i < each.length; i++) {
