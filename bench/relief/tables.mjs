@@ -2,7 +2,7 @@
 import { count, distinct, milliseconds, percent, table, withRange } from '../markdown.mjs'
 
 /** The ways that are not Tidemark's, and those of the library. */
-export const OTHERS = ['always the primary', 'a replica, unchecked', 'primary for 2 s after a write', 'remote_apply']
+export const OTHERS = ['always the primary', 'a replica, unchecked', "Rails' rule", 'remote_apply']
 const LIBRARY = ['sessions', 'commit wait', 'latest']
 export const PICTURED = [...OTHERS, ...LIBRARY]
 

@@ -11,7 +11,7 @@ import { startRedis } from './redis.mjs'
 import { userOf } from './site.mjs'
 
 export const PLAIN = 'always the primary'
-export const TIMER = 'primary for 2 s after a write'
+export const TIMER = "Rails' rule"
 export const REMOTE_APPLY = 'remote_apply'
 export const REDIS = 'sessions, API key, Redis store'
 export const PIN_MS = 2_000
@@ -29,7 +29,7 @@ export const settingsFor = replicas => ({ synchronous_standby_names: `FIRST ${re
 export const WAYS = {
   [PLAIN]: urls => plain(urls, () => true),
   'a replica, unchecked': urls => plain(urls, () => false),
-  [TIMER]: urls => plain(urls, wroteAt => performance.now() - wroteAt < PIN_MS),
+  [TIMER]: urls => plain(urls, (wroteAt, isPost) => isPost || performance.now() - wroteAt < PIN_MS),
   [REMOTE_APPLY]: remoteApply,
   sessions: urls => sessions(urls),
   'sessions, API key': urls => withoutTokens(urls),
@@ -54,15 +54,15 @@ async function onClient(pool, work) {
   return work(client).finally(() => client.release())
 }
 
-/** Two plain pools. `readsPrimary` gets the time of the user's last write. */
+/** Two plain pools. `readsPrimary` gets the time of the user's last write, and whether the page is a POST. */
 function plain(urls, readsPrimary) {
   const [primary, replica] = urls.map(url => poolAt(url))
   const wroteAt = new Map()
   return {
     pool: primary,
-    serve: (user, page) =>
+    serve: (user, page, isPost) =>
       page({
-        read: (text, values) => (readsPrimary(wroteAt.get(user)) ? primary : replica).query(text, values),
+        read: (text, values) => (readsPrimary(wroteAt.get(user), isPost) ? primary : replica).query(text, values),
         write: work => onClient(primary, work).finally(() => wroteAt.set(user, performance.now())),
       }),
     close: () => Promise.all([primary.end(), replica.end()]),
