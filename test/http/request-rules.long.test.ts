@@ -3,12 +3,13 @@ import { createServer } from 'node:http'
 import express from 'express'
 import Fastify from 'fastify'
 import { Hono } from 'hono'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import * as mysql from '../../src/engines/mysql/index.js'
 import { tokenExchange } from '../../src/http/exchange.js'
 import { readYourWrites } from '../../src/http/express.js'
 import * as onFastify from '../../src/http/fastify.js'
 import * as onHono from '../../src/http/hono.js'
+import { TOKEN_HEADER } from '../../src/http/index.js'
 import { memoryTokenStore, notReady, replica } from '../../src/index.js'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
 import { chromiumMissing, launch } from '../dashboard/kit.js'
@@ -207,6 +208,23 @@ test("a POST's reads run on the primary beside a current replica, unless they as
   await expect(session.query('select 1 / 0')).rejects.toMatchObject({ code: '22012' })
 })
 
+test('a request asks the token store only for a read that a replica could serve, and once', async () => {
+  const store = memoryTokenStore()
+  const asked = vi.spyOn(store, 'get')
+  const { db } = await lagging({ store })
+  const open = method => tokenExchange(db)(new Headers(), { method, user: 'ann' }).session
+  const READ = `select id from rule_notes where id = ${++notes}`
+  const [post, get] = [open('POST'), open('GET')]
+  const fork = get.fork()
+  await post.query(`insert into rule_notes values (${notes})`)
+  await post.query(READ)
+  await post.transaction(tx => tx.query(READ), { readOnly: true })
+  await open('GET').query(READ, [], { on: 'primary' })
+  expect(asked).not.toHaveBeenCalled()
+  for (const session of [fork, get, get]) expect((await session.query(READ)).rowCount).toBe(1)
+  expect(asked).toHaveBeenCalledOnce()
+})
+
 test('a full pool sends no request to an old replica', async () => {
   const { db, read } = await lagging({ pool: { max: 1, connectionTimeoutMillis: 2_000 } })
   await db.session().transaction(async () => {
@@ -228,4 +246,24 @@ test('without a primary, only a GET that lacks its token reads from a replica', 
   await cluster.start('primary')
   await expect.poll(() => read('POST')).toMatchObject({ found: true })
   expect((await session.query(`delete from rule_notes where id = ${id}`)).rowCount).toBe(1)
+})
+
+test('a POST is told of a lost write, by its token or by the token store', async () => {
+  const { db } = await lagging({ store: memoryTokenStore(), lostWrites: 'error' })
+  await cluster.stop('replica-1')
+  const writer = db.session(undefined, { user: 'ann' })
+  await writer.query(`insert into rule_notes values (${++notes})`)
+  await cluster.stop('primary')
+  await cluster.start('replica-1')
+  await cluster.promote('replica-1')
+  await expect.poll(() => db.pool.query('insert into rule_notes values (0)')).toMatchObject({ rowCount: 1 })
+  const post = (headers, user) => tokenExchange(db)(new Headers(headers), { method: 'POST', user }).session
+  const withToken = () => post({ [TOKEN_HEADER]: writer.token() })
+  const READ = 'select id from rule_notes where id = 0'
+  const LOST = { code: 'TIDEMARK_LOST_WRITE' }
+  await expect(withToken().transaction(tx => tx.query(READ), { readOnly: true })).rejects.toMatchObject(LOST)
+  for (const session of [withToken(), post({}, 'ann')]) {
+    await expect(session.query(READ)).rejects.toMatchObject(LOST)
+    expect((await session.query(READ)).rowCount).toBeGreaterThan(0)
+  }
 })

@@ -203,7 +203,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   /** A connection for a read-only transaction. The primary needs no fence, but computing it reports a lost write. */
   #primaryToRead(session: Session, signal: AbortSignal | undefined): Promise<NodeLease<L>> {
     return this.#whenReady(session, signal, async () => {
-      await untilAborted(Promise.resolve(this.#fences.of(session, undefined, signal, true)), signal)
+      await untilAborted(Promise.resolve(this.#fences.onPrimary(session, signal)), signal)
       return checkArrived(session, await this.#primary.acquire(signal, session))
     })
   }

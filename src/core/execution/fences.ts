@@ -37,9 +37,23 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
     signal: AbortSignal | undefined,
     onPrimary = false,
   ): Fence | Promise<Fence> {
-    const { judge } = this.#context
     const { arriving } = session
     if (arriving !== undefined) return arriving.then(() => this.of(session, scopes, signal, onPrimary))
+    return this.#judged(session, scopes, signal, onPrimary)
+  }
+
+  /**
+   * As {@link of}, for a read that goes the way of a write. The primary has the writes of the user's other devices, unless a
+   * failover has lost them. So only then is the token store asked. If the failover came before this process began, the store
+   * keeps the position, and the user's next read by the ladder reports the loss.
+   */
+  onPrimary(session: Session, signal: AbortSignal | undefined): Fence | Promise<Fence> {
+    const asksStore = this.#context.judge.hasSeenFailover || session.needs.request === undefined
+    return asksStore ? this.of(session, undefined, signal, true) : this.#judged(session, undefined, signal, true)
+  }
+
+  #judged(session: Session, scopes: readonly ScopeId[] | undefined, signal: AbortSignal | undefined, onPrimary: boolean) {
+    const { judge } = this.#context
     // Only once. A position that cannot be judged after that is not waited for again.
     const judging = onPrimary ? judge.prepareOnPrimary(session) : judge.prepare(session)
     if (judging === undefined) return this.#fenceNow(session, scopes, signal)

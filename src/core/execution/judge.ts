@@ -55,6 +55,8 @@ export class Judge {
   readonly #read: HistoryReader
   readonly #clock: Clock
   readonly #context: SettlingContext
+  /** The first timeline that this process has known. */
+  #first: string | undefined
   #learning: Promise<void> | undefined
   /** The timeline (the log since a promotion) for which `#compare` has run already. Once is enough for each. */
   #compared: string | undefined
@@ -67,6 +69,11 @@ export class Judge {
     this.#clock = clock
     this.#context = { cluster, monitor, clock }
     cluster.onChange(node => this.#compare(node))
+  }
+
+  /** Whether the timeline has changed since this process began. */
+  get hasSeenFailover(): boolean {
+    return this.#first !== this.#cluster.lineage
   }
 
   /**
@@ -129,6 +136,7 @@ export class Judge {
    */
   #compare(node: Node): void {
     const { lineage, writable } = this.#cluster
+    this.#first ??= lineage
     if (!writable || this.#compared === lineage || !isOnOlderTimeline(node, lineage)) return
     const position = Position.at(node.lineage!, node.applied!)
     if (!this.#isOpen({ ...EMPTY_HISTORY, writes: position })) return

@@ -89,6 +89,8 @@ export class Session {
   #received: History
   /** Resolves when the token store has answered for this user. Reads wait for it. `undefined`: nothing to wait for. */
   #arriving: Promise<void> | undefined
+  /** Asks the token store. A request puts that off until a read needs the answer. A later answer only includes more. */
+  #ask: (() => Promise<void>) | undefined
   /**
    * The token store could not tell the user's position. So this session stores the primary's position there, as soon
    * as the primary has told it.
@@ -129,10 +131,13 @@ export class Session {
       this.#received = origin.history
       this.causal.grewAt = origin.causal.grewAt
       // The origin may still wait for the token store. Its answer is for the fork as well.
-      this.#arriving = origin.arriving?.then(() => {
-        this.causal.joinAsOf(origin.causal.grewAt, origin.history)
-        this.#arriving = undefined
-      })
+      if ((origin.#ask ?? origin.#arriving) !== undefined)
+        this.#ask = async () => {
+          await origin.arriving
+          this.causal.joinAsOf(origin.causal.grewAt, origin.history)
+          this.#arriving = undefined
+        }
+      if (origin.#ask === undefined) void this.arriving
     }
     if (origin !== undefined) this.causal.isUnsureAbroad = origin.causal.isUnsureAbroad
     else this.#noteUnsure(this.#received, this.#isOnNewDevice)
@@ -271,7 +276,7 @@ export class Session {
     this.#outer = outer
     this.merge(outer)
     // The token store has not answered yet. The primary's position includes that answer.
-    if (outer.arriving !== undefined && outer.user !== this.user) this.causal.doubt()
+    if ((outer.#ask ?? outer.#arriving) !== undefined && outer.user !== this.user) this.causal.doubt()
     if (outer.guarantee === 'latest' && this.needs.chosen === undefined) this.choose('latest', undefined)
     this.onWrite = isWrite => outer.merge(this).onWrite?.(isWrite)
   }
@@ -365,8 +370,11 @@ export class Session {
     return after === before ? undefined : this.#store(after.without(before), before.without(after))
   }
 
-  /** @internal Resolves when the token store has answered for this user. `undefined`: nothing to wait for. Never rejects. */
+  /** @internal Asks the token store once, and resolves when it has answered. `undefined`: nothing to wait for. Never rejects. */
   get arriving(): Promise<void> | undefined {
+    const ask = this.#ask
+    this.#ask = undefined
+    if (ask !== undefined) this.#arriving = ask()
     return this.#arriving
   }
 
@@ -416,7 +424,7 @@ export class Session {
    * - Data that the session has written or read in another region have not arrived.
    */
   async ready(): Promise<boolean> {
-    if (this.#arriving !== undefined) await this.#arriving
+    if (this.arriving !== undefined) await this.arriving
     return !this.history.uncertain && ((await this.#context.isCertain?.(this)) ?? true)
   }
 
@@ -465,7 +473,8 @@ export class Session {
     const history = withoutPastLateWrites(brought, clock)
     if (this.#user === undefined) return history
     if (stored !== undefined) {
-      this.#arriving = this.#lookUp(stored, this.#user)
+      this.#ask = () => this.#lookUp(stored, this.#user!)
+      if (this.needs.request === undefined) void this.arriving
       return history
     }
     return isCertain ? history : joinHistories(history, UNCERTAIN_HISTORY)

@@ -221,7 +221,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
    */
   #fenceOf(session: Session | undefined, isRead: boolean, signal: AbortSignal | undefined): Fence | Promise<Fence> {
     if (session === undefined) return NO_FENCE
-    if (isRead) return this.#fences.of(session, undefined, signal, true)
+    if (isRead) return this.#fences.onPrimary(session, signal)
     return this.#context.judge.findLaterPrimary(session)?.then(() => NO_FENCE) ?? NO_FENCE
   }
 
