@@ -7,6 +7,7 @@ import { tidemark } from '../../src/engines/postgres/index.js'
 import { tokenExchange } from '../../src/http/index.js'
 import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { LOGINS, NO_LOGINS } from '../http/credential-names.js'
 import { pgBouncerMissing, pgBouncerTracksParameters, type Settings, startPgBouncer } from '../support/pgbouncer.js'
 import { keepFlushing } from './flushing.js'
 import { RawClient } from './raw-client.js'
@@ -117,6 +118,7 @@ async function unreplicatedNote(app: string): Promise<string> {
   return `${app}/notes/${lastId}`
 }
 
+const tokensOf = ({ headers }: Response) => [...headers].filter(([name]) => /^(set-cookie|tidemark)/.test(name))
 const statusOf = async (url: string, init?: RequestInit) => (await fetch(url, init)).status
 
 /** An author writes to both applications at once, and then reads each row from the other one. Visitors only read. */
@@ -213,8 +215,13 @@ for (const framework of FRAMEWORKS) {
 
     test('a client with credentials and no valid token misses no write', async ({ skip }) => {
       const note = await unreplicatedNote((await appsOr(skip))[0])
-      for (const name of ['Authorization', 'X-API-Key', 'API-Key', 'ApiKey', 'X-Auth-Token', 'X-Access-Token'])
-        expect(await statusOf(note, { headers: { [name]: 'a' } }), name).toBe(200)
+      for (const [{ headers, queries }, status] of [
+        [LOGINS, 200],
+        [NO_LOGINS, 404],
+      ] as const) {
+        for (const name of headers) expect(await statusOf(note, { headers: { [name]: 'a' } }), name).toBe(status)
+        for (const query of queries) expect(await statusOf(`${note}?${query}`), query).toBe(status)
+      }
       const forged = { 'tidemark-token': `${'A'.repeat(60)}, it's, \xff, latest, unsure, uncertain-abcdefgh` }
       expect(await statusOf(note, { headers: { ...forged, authorization: 'Bearer a' } })).toBe(200)
       expect(await statusOf(note, { headers: forged })).toBe(404)
@@ -229,6 +236,40 @@ for (const framework of FRAMEWORKS) {
       const afterDrop = await fetch(note, { headers: { authorization, 'tidemark-token': `${token}, uncertain-abcdefgh` } })
       expect(afterDrop.status).toBe(200)
       expect(afterDrop.headers.get('tidemark-token-replaces')!.split(',').sort()).toEqual([token.slice(-8), 'abcdefgh'].sort())
+    })
+
+    test.for(['Cache-Control', 'CDN-Cache-Control'])(
+      'a page with a public %s gets a token only for a write',
+      async (name, { skip }) => {
+        const [app] = await appsOr(skip)
+        const browser = new Browser()
+        for (const { response } of [await browser.post(app), await browser.post(app)]) browser.keep(response.headers)
+        const key = { 'x-api-key': 'a' }
+        for (const headers of [key, browser.headers]) {
+          const page = await fetch(`${app}/notes/0?says=${name}`, { headers })
+          expect([page.headers.get(name), ...tokensOf(page)]).toEqual(['max-age=60, public'])
+        }
+        for (const init of [{}, { headers: browser.headers }, { method: 'POST', headers: key }]) {
+          const page = await fetch(`${app}/notes/${++lastId}?write&says=${name}`, init)
+          expect(page.headers.has('tidemark-token')).toBe(true)
+          expect(page.headers.get(name) ?? '').not.toContain('public')
+        }
+      },
+    )
+
+    test('on plain PostgreSQL every request works, and no response changes', async ({ skip }) => {
+      const browser = new Browser()
+      await browser.write((await appsOr(skip))[0])
+      const app = await startApp(framework, cluster.url('primary'))
+      for (const headers of [{}, { authorization: 'Bearer a' }, browser.headers]) {
+        for (const query of ['', 'latest=true', 'latest=false', 'reconnect']) {
+          const note = `${app}/notes/${++lastId}?says=X-Page&${query}`
+          for (const method of ['POST', 'GET']) {
+            const page = await fetch(note, { method, headers })
+            expect([page.status, ...tokensOf(page)], `${method} ${query}`).toEqual([200])
+          }
+        }
+      }
     })
 
     test('a streamed body reads latest', async ({ skip }) => {

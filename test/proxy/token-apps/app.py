@@ -31,7 +31,7 @@ class Note(models.Model):
 
 
 def note(request, id):
-    if request.method == "POST":
+    if request.method == "POST" or "write" in request.GET:
         Note.objects.create(id=id)
         if "fail" in request.GET:
             raise RuntimeError("after the write")
@@ -40,6 +40,10 @@ def note(request, id):
     if "stream" in request.GET:
         return StreamingHttpResponse(str(Note.objects.filter(id=each).count()) for each in [id])
     found = Note.objects.filter(id=id).exists()
+    if "reconnect" in request.GET:
+        connection.close()
+    if "says" in request.GET:
+        return HttpResponse(status=200 if found else 404, headers={request.GET["says"]: "max-age=60, public"})
     with connection.cursor() as cursor:
         cursor.execute("SHOW tidemark.last")
         return HttpResponse(cursor.fetchone()[0], status=200 if found else 404)

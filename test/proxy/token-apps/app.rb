@@ -21,13 +21,17 @@ class Note < ActiveRecord::Base; end
 
 class NotesController < ActionController::API
   def show
-    Note.create!(id: params[:id]) if request.post?
+    Note.create!(id: params[:id]) if request.post? || params.key?(:write)
     raise 'after the write' if params.key?(:fail)
 
     TidemarkTokens.read_latest(params[:latest] == 'true') if params.key?(:latest)
     return stream(params[:id]) if params.key?(:stream)
 
     found = Note.exists?(params[:id])
+    Note.connection.reconnect! if params.key?(:reconnect)
+    headers[params[:says]] = 'max-age=60, public' if params.key?(:says)
+    return head(found ? 200 : 404) if params.key?(:says)
+
     render plain: Note.connection.select_value('SHOW tidemark.last'), status: found ? 200 : 404
   end
 
