@@ -7,6 +7,7 @@ const BENCHMARKS = {
   overhead: engine => import(engine === 'mysql' ? './mysql-overhead.mjs' : './overhead.mjs'),
   latest: () => import('./latest.mjs'),
   entries: () => import('./entries.mjs'),
+  fleet: () => import('./fleet.mjs'),
   callers: () => import('./callers.mjs'),
   catalog: () => import('./catalog.mjs'),
   proxy: () => import('./proxy.mjs'),
@@ -17,7 +18,7 @@ const BENCHMARKS = {
 const ONLY_FOR = {
   engine: ['overhead'],
   rounds: ['relief', 'overhead', 'proxy'],
-  only: ['relief', 'outage', 'clients'],
+  only: ['relief', 'outage', 'fleet', 'clients'],
   rate: ['relief', 'outage'],
 }
 
@@ -31,6 +32,7 @@ Benchmarks:
   overhead  What Tidemark costs over the driver's own pool
   latest    The replicas' share of reads with the guarantee latest, under steady writes (on Linux)
   entries   The primary's CPU for the entries of commit wait, by its number of connections (on Linux)
+  fleet     The primary's CPU for the polls and checks of each active process (on Linux)
   callers   The replicas' shares with commit wait, for callers that send every tenth read to the primary
   catalog   What the checks of the catalog cost the primary with many schemas (on Linux)
   proxy     What tidemark proxy costs, against PgBouncer, pgpool-II and a relay, and its memory (on Linux)
@@ -40,7 +42,7 @@ Options:
       --quick      The same in less time. Use it to try a benchmark, and do not quote its numbers
       --engine E   overhead only: postgres or mysql. Default postgres
       --rounds N   relief, overhead, proxy: how often each variant is measured
-      --only TEXT  relief, outage, clients: just the rows whose names contain TEXT; may be repeated
+      --only TEXT  relief, outage, fleet, clients: just the rows whose names contain TEXT; may be repeated
       --rate N     relief, outage: pages a second. Lower it if a time is given as 'saturated'
       --json       Print one JSON object
   -h, --help       Show this

@@ -47,6 +47,14 @@ export function entries({ rows }) {
   )
 }
 
+export function fleet({ rows }) {
+  return table(
+    ['Server', 'Guarantee', "The primary's CPU for each process, ms a second"],
+    rows.map(({ engine, guarantee, cpuMs, range }) => [engine, guarantee, withRange(milliseconds, cpuMs, range)]),
+    2,
+  )
+}
+
 /** Returns the page with `text` between the comments `<!-- name -->` and `<!-- /name -->`. */
 export function withBlock(page, name, text) {
   const [open, close] = [`<!-- ${name} -->`, `<!-- /${name} -->`]
