@@ -103,8 +103,8 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/routing/pick-replica.js',
-        find: 'if (!opens(fence, node))',
-        replace: 'if (turn % 8 > 0 && !opens(fence, node))',
+        find: 'if (!node.balanced && !opens(fence, node))',
+        replace: 'if (turn % 8 > 0 && !node.balanced && !opens(fence, node))',
       },
       {
         file: 'src/core/read/still-serves.js',

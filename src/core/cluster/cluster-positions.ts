@@ -5,13 +5,14 @@
 
 import { RivalTimelines } from '../failover/rival-timelines.js'
 import type { GtidTracker } from '../gtid/gtid-tracker.js'
-import { isGtidSnapshot } from '../gtid/term.js'
+import { isGtidSnapshot, numberIn } from '../gtid/term.js'
+import type { Progress } from '../node/backlog.js'
 import type { Node } from '../node/node.js'
 import { NodeList } from '../node/node-list.js'
 import { replayMs } from '../node/replay-lag.js'
 import { lifePart } from '../position/executed.js'
 import type { Ancestor, Ancestry, Verdict } from '../position/failover-verdict.js'
-import { hadApplied, lineageOf, type Observation } from '../position/lineage.js'
+import { hadApplied, isLater, lineageOf, type Observation } from '../position/lineage.js'
 import { Position, type PositionEntry } from '../position/position.js'
 import { PrimaryLog } from '../position/primary-log.js'
 
@@ -28,6 +29,8 @@ export class ClusterPositions extends NodeList {
   protected ancestry: Ancestry | undefined
   /** @internal */
   protected readonly rivalTimelines = new RivalTimelines()
+  /** @internal See `Observation.flushed`. */
+  protected flushed: bigint | undefined
 
   /**
    * Records that the primary's log had reached `offset`, by a position query that was sent at `sentAt`. Such a query
@@ -136,6 +139,21 @@ export class ClusterPositions extends NodeList {
     if (this.term !== undefined) return node.role === 'replica' && this.appliedOn(node)?.includes(this.reached) !== true
     const { newest } = this.log
     return node.role === 'replica' && newest !== undefined && (node.applied === undefined || node.applied < newest)
+  }
+
+  /** @internal How far the server that gave this answer has applied the primary's logs. `undefined`: that cannot be told. */
+  protected progressOf({ role, system, epoch, applied, executed }: Observation): Progress[] | undefined {
+    const { term, log, lineage, flushed } = this
+    if (role === 'primary') return []
+    if (lineage === undefined || log.newest === undefined) return undefined
+    if (executed !== undefined)
+      return term && Array.from(term.logs, ([each, own]) => [own, numberIn(executed.applied, term.uuids.get(each)!)])
+    if (applied === undefined) return undefined
+    // A standby without a WAL receiver names no timeline. On whichever it is, it lacks what lies beyond its LSN.
+    const followed = epoch === undefined ? lineage : lineageOf(system, epoch)
+    if (followed !== lineage) return isLater(lineage, followed) ? [[log, -1n]] : undefined
+    // A quiet primary keeps records without a commit to itself for seconds.
+    return flushed !== undefined && applied >= flushed ? [] : [[log, applied]]
   }
 
   /** @internal The present primary's term. `undefined` without GTIDs. */

@@ -77,6 +77,8 @@ export class Cluster extends ClusterPositions {
   #succession = new Succession(this.nodes)
   /** Whether {@link resume} is recording the answers of all nodes. The primary is chosen after the last one. */
   #isEntering = false
+  /** The answers that wait meanwhile to be compared with the primary's. */
+  readonly #entered: [Node, Observation][] = []
   /** Brings back what was known of the system before a provisional switch (`system-check.ts`). */
   #restoreFormer: (() => void) | undefined
 
@@ -102,6 +104,8 @@ export class Cluster extends ClusterPositions {
 
   /** Takes in a node's answer about its role and position. Ignores the answer if it is older than the last one. */
   observe(node: Node, seen: Observation): void {
+    // Behind a balanced address, a late answer may be the newest one of its server.
+    if (node.balanced && seen.sentAt < node.observedAt) this.noteServer(node, seen)
     // A node that has left the cluster may still answer an earlier position query.
     if (seen.sentAt < node.observedAt || !this.nodes.includes(node)) return
     if (isFromBeforePromotion(seen, this.#succession.claims.of(node))) return
@@ -147,7 +151,14 @@ export class Cluster extends ClusterPositions {
     this.#choose()
     const isSameLog = before.lineage === node.lineage && node.lineage === this.lineage
     if (node.role === 'replica' && isSameIncarnation && isSameLog) learnLag(node, this.log, before, seen.sentAt)
+    this.noteServer(node, seen)
     this.changed(node)
+  }
+
+  /** @internal Notes only the role and the backlog of the server that has given this answer at the node's address. */
+  noteServer(node: Node, seen: Observation): void {
+    if (this.#isEntering) this.#entered.push([node, seen])
+    else if (seen.system === this.system) node.servers.note(seen, this.progressOf(seen))
   }
 
   /** Records where a new connection of this kind looks for tables. Call it before the connection's first use. */
@@ -190,6 +201,7 @@ export class Cluster extends ClusterPositions {
     } finally {
       this.#isEntering = false
       this.#choose()
+      for (const [node, seen] of this.#entered.splice(0)) this.noteServer(node, seen)
     }
     for (const node of this.nodes) this.changed(node)
   }
@@ -408,6 +420,7 @@ export class Cluster extends ClusterPositions {
     const previous = this.#lastPrimary
     this.#lastPrimary = node
     this.primary = node
+    this.flushed = seen.flushed
     this.lineage = lineage
     if (node.applied !== undefined && !isGtidSnapshot(seen)) this.log.record(seen.sentAt, node.applied)
     if (node !== previous) this.#refuseDiffering()

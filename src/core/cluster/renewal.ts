@@ -9,11 +9,14 @@
  *
  * - at once, if another connection to the address has reached another server;
  * - after longer and longer pauses, while the node's answers make no sense: see {@link isInDoubt};
+ * - after the same pauses, while a balanced address has led it to the primary, or to a server that is far behind;
  * - before a write is refused for want of a primary (`Monitor.reconnect`).
  *
  * While all is well, it keeps its connection. The pauses are partly random: all processes see a failover at once.
  */
 
+import { MAX_LAG_MS } from '../node/backlog.js'
+import { isUnfit } from '../node/known-servers.js'
 import type { Node } from '../node/node.js'
 import type { Observation } from '../position/lineage.js'
 import type { Clock } from '../support/clock.js'
@@ -44,14 +47,15 @@ export class Renewal {
   /** Whether the next poll needs a new connection. Call it once for each poll. `last`: the answer to the previous one. */
   isDue(last: Observation | undefined): boolean {
     const node = this.#node
-    // Without an answer there is no connection to keep. And a balanced address leads to any server by design.
-    if (last === undefined || node.balanced) return false
-    if (last.incarnation !== node.incarnation) return true
+    // Without an answer there is no connection to keep.
+    if (last === undefined) return false
+    if (last.incarnation !== node.incarnation && !node.balanced) return true
     const { primary } = this.#cluster
     // If another system answers at the primary's address, the other addresses may have moved with it.
     const isMissing = primary === undefined || (primary.reachable && !primary.usable)
-    const takesNoWrites = isMissing || (node === primary && last.isReadOnly === true)
-    if (!takesNoWrites && !isInDoubt(node, this.#cluster)) {
+    const takesNoWrites = !node.balanced && (isMissing || (node === primary && last.isReadOnly === true))
+    const isMisled = node.balanced ? isUnfit(node.servers.get(last.incarnation), MAX_LAG_MS) : isInDoubt(node, this.#cluster)
+    if (!takesNoWrites && !isMisled) {
       this.#since = undefined
       this.#pauseMs = SHORTEST_PAUSE_MS
       return false

@@ -342,7 +342,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     await this.#authority?.start()
     this.#notices.tellProblems(patient)
     this.#expiry?.start()
-    this.#notices.start(() => this.#usesReplicas)
+    this.#notices.start(() => this.#usesReplicas, this.#ladder)
     this.#decisions.start()
     if (this.#inSync === undefined || this.#closed !== undefined) return
     await this.#inSync.start()

@@ -8,6 +8,8 @@ import { listen } from '../events/events.js'
 import type { OperatorLog } from '../events/operator-log.js'
 import type { Node } from '../node/node.js'
 import type { Unsubscribe } from '../node/node-list.js'
+import type { Ladder } from '../routing/ladder.js'
+import { usesPrimary } from '../routing/primary.js'
 import type { Clock } from '../support/clock.js'
 import { LostWrites } from './lost-writes.js'
 import { Outages } from './outages.js'
@@ -59,9 +61,10 @@ export class Notices {
   }
 
   /** Starts to log problems that begin or end from now on. Call it when every node was asked once, after `tellProblems`. */
-  start(usesReplicas = () => true): void {
+  start(usesReplicas = () => true, ladder: Ladder = []): void {
+    const stuckMs = Math.min(...(ladder.some(usesPrimary) ? ladder : []).flatMap(rung => rung.stuckMs ?? []))
     const primaries = new Primaries(this.#cluster, message => this.#log.warn(message))
-    const outages = new Outages(this.#cluster, this.#log, () => this.storeProblem(), this.#isAbroad, usesReplicas)
+    const outages = new Outages(this.#cluster, this.#log, () => this.storeProblem(), this.#isAbroad, usesReplicas, stuckMs)
     this.#outages = outages
     // No timer is needed. While requests run, nodes are asked at least every `pollIntervalMs`, and this is called after
     // each answer or failure.

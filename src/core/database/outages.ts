@@ -8,19 +8,23 @@
  * - No server takes writes.
  * - The token store fails.
  *
+ * Stuck replicas, and wrong servers behind a balanced address, are told sooner: they move reads to the primary.
+ *
  * All times are measured on this process' own clock. All problems are checked whenever a node has answered or failed
  * to.
  */
 import type { Cluster } from '../cluster/cluster.js'
 import type { OperatorLog } from '../events/operator-log.js'
+import { MAX_LAG_MS } from '../node/backlog.js'
+import { isUnfit, type KnownServer } from '../node/known-servers.js'
 import type { Node } from '../node/node.js'
 import { isTooOld } from '../routing/pick-replica.js'
-import { MAX_LAG_MS } from '../routing/replica.js'
 import { FAR_BEHIND_MS, HYSTERESIS_DEFAULTS, Hysteresis } from '../support/hysteresis.js'
 import { refusalOf } from './primaries.js'
 import { effectOfNoPrimary } from './start-checks.js'
 
 const HELD = `${HYSTERESIS_DEFAULTS.holdMs / 1_000} s`
+const STUCK_HOLD_MS = 3_000
 
 interface NodeOutages {
   readonly unusable: Hysteresis
@@ -33,6 +37,9 @@ export class Outages {
   readonly #nodes = new Map<Node, NodeOutages>()
   readonly #unwritable: Hysteresis
   readonly #old = outage(false)
+  readonly #stuck = new Hysteresis(0.5, { ...HYSTERESIS_DEFAULTS, holdMs: STUCK_HOLD_MS })
+  readonly #stuckMs: number
+  readonly #unfit = new WeakMap<KnownServer, Hysteresis>()
   readonly #storeFails = outage(false)
   readonly #storeProblem: () => string | undefined
   readonly #effectOfNoPrimary: string
@@ -45,7 +52,9 @@ export class Outages {
     storeProblem: () => string | undefined,
     isAbroad: boolean,
     usesReplicas: () => boolean,
+    stuckMs: number,
   ) {
+    this.#stuckMs = stuckMs
     this.#usesReplicas = usesReplicas
     this.#effectOfNoPrimary = effectOfNoPrimary(isAbroad)
     this.#storeProblem = storeProblem
@@ -64,6 +73,7 @@ export class Outages {
   /** No node was polled for a time, as in a frozen process. Lag before and after that time does not show that it has lasted. */
   resume(): void {
     this.#old.skip()
+    this.#stuck.skip()
     for (const { behind } of this.#nodes.values()) behind.skip()
   }
 
@@ -79,6 +89,7 @@ export class Outages {
     const { unusable, behind } = this.#outagesOf(node)
     this.#lookAtUse(node, unusable, now)
     this.#lookAtLag(node, behind, now)
+    if (node.balanced) for (const server of node.servers.present(now)) this.#lookBehind(node, server, now)
   }
 
   /** The problems of one node. A new node that is not usable causes no log line: `addNode` has warned of it. */
@@ -104,15 +115,37 @@ export class Outages {
 
   /** Checks whether readers who have written nothing see old data. That happens only when every replica is far behind. */
   #lookAtReaders(now: number): void {
-    const replicas = this.#cluster.nodes.filter(({ balanced, role, usable }) => usable && role === 'replica' && !balanced)
-    if (replicas.length === 0 || !this.#cluster.writable || !this.#usesReplicas()) this.#old.skip()
-    else if (this.#old.update(Number(replicas.every(node => isTooOld(node, MAX_LAG_MS, this.#cluster))), now)) {
+    const replicas = this.#cluster.nodes.filter(({ role, usable }) => usable && role === 'replica')
+    if (replicas.length === 0 || !this.#cluster.writable || !this.#usesReplicas()) {
+      this.#old.skip()
+      this.#stuck.skip()
+      return
+    }
+    const areStuck = replicas.every(({ servers }) => servers.behindMs > this.#stuckMs)
+    if (!this.#stuck.raised && this.#stuck.update(Number(areStuck), now)) {
+      this.#old.set(true)
+      this.#log.warn(
+        `every replica is stuck, more than ${this.#stuckMs / 1_000} s behind: the primary serves their reads as far as it has room, and the other reads see old data. Run tidemark status.`,
+      )
+    } else if (this.#old.update(Number(areStuck || replicas.every(node => isTooOld(node, MAX_LAG_MS, this.#cluster))), now)) {
+      this.#stuck.set(false)
       if (!this.#old.raised) this.#log.info('readers see new data again')
       else
         this.#log.warn(
           `every replica has been more than ${MAX_LAG_MS / 1_000} s behind for ${HELD}: sessions that have written nothing see data that is as old. With commit wait or latest, the primary serves instead.`,
         )
     }
+  }
+
+  /** The line comes at once: when its connections are closed, the server may not be seen again. */
+  #lookBehind(node: Node, server: KnownServer, now: number): void {
+    const unfit = this.#unfit.get(server) ?? outage(false)
+    this.#unfit.set(server, unfit)
+    if (!isUnfit(server, MAX_LAG_MS)) return void unfit.update(0, now)
+    const where = server.role === 'primary' ? 'a primary' : `a server that is more than ${MAX_LAG_MS / 1_000} s behind`
+    if (!unfit.raised)
+      this.#log.warn(`${node.id} has led to ${where}: Tidemark connects anew to find a better one. Check the balancer's servers.`)
+    unfit.set(true)
   }
 
   #lookAtStore(now: number): void {

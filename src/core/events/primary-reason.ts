@@ -5,6 +5,8 @@ export const PRIMARY_REASONS = Object.freeze({
   behind: 'no replica was known to have every commit that it must see',
   'no-replica': 'no replica is usable',
   'replica-failed': 'a replica failed, or answered with an error',
+  'replica-stuck': 'every replica is far behind, and the primary had a free slot',
+  'replica-promoted': 'the balanced address of the replicas leads to the primary',
   'may-write': 'its request may write back what it reads',
   'no-token': 'its client has credentials or a user, and has brought no token',
   'outlives-request': 'it runs in a WebSocket, in an event stream or after the response, so it must see every commit',

@@ -15,11 +15,12 @@
  *
  * 1. This file. `cluster/cluster.ts` fills in the fields, and `routing` reads them.
  * 2. `node-list.ts`: nodes join, leave and go out of use.
- * 3. `replay-lag.ts`: how far a replica is behind.
+ * 3. `replay-lag.ts`: how soon a replica has a write. `backlog.ts`, `known-servers.ts`: how old its data are.
  * 4. `node-view.ts`: whether a table's name means the same on a replica as on the primary.
  */
 
 import type { Executed, Role } from '../position/lineage.js'
+import { KnownServers } from './known-servers.js'
 import type { NodeViews } from './node-view.js'
 
 /** The configuration of a node. */
@@ -76,6 +77,8 @@ export class Node {
   /** A line for the operator: the node is used, but something of Tidemark's own fails there. An engine may set it. */
   limitation: string | undefined
   readonly views: NodeViews = {}
+  /** @internal */
+  readonly servers: KnownServers
   /** Names one unbroken run of the server. A restart or a rebuild begins a new incarnation. */
   incarnation: string | undefined
   /** Set if this node is a duplicate: the node through which the same server is used. No server may count twice. */
@@ -132,6 +135,8 @@ export class Node {
    * `routing/primary.ts` says why.
    */
   connectionsFor: (quick: QuickKind | undefined) => number | undefined = () => undefined
+  /** @internal How many more requests would get a connection without a wait for a release. An engine may set this function. */
+  freeConnections: () => number | undefined = () => undefined
   /**
    * Whether the primary has just served a read only because this replica was not known to have the user's write. The
    * monitor then asks the replica soon, so that the user's next reads spare the primary.
@@ -149,6 +154,7 @@ export class Node {
     this.weight = config.weight ?? 1
     this.balanced = config.balanced ?? false
     this.definesCluster = config.definesCluster ?? false
+    this.servers = new KnownServers(this.balanced)
   }
 
   /**

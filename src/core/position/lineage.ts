@@ -48,6 +48,13 @@ export interface Observation {
   readonly promotion?: string | undefined
   /** In the history `epoch` of `system`: the offset up to which readers of this node see all writes. `undefined`: not known. */
   readonly applied: bigint | undefined
+  /** @internal Up to which offset replicas can have a primary's log. Default: `applied`. */
+  readonly flushed?: bigint | undefined
+  /**
+   * @internal By a replica's own clock, the age of the last commit that it has applied. Infinity: it does not know, and its
+   * replication has stopped. Default: not told.
+   */
+  readonly replayAgeMs?: number | undefined
   /**
    * The server's reason, if it refuses position queries for good. Then `applied` is never known. Such a
    * primary serves everything, and such a replica nothing. Default: it answers them.

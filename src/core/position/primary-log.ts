@@ -5,10 +5,14 @@
  * pair (t, offset) means: at some moment at or after t, the primary's log ended at `offset`. So a replica that has
  * applied `offset` shows everything that the primary showed at t.
  *
- * Memory is bounded. When there are more than `CAPACITY` pairs, every second pair of the older half is dropped.
+ * Memory is bounded. When there are more than `CAPACITY` pairs, old pairs are dropped where they lie close
+ * together for their age. So any age is known to within a sixth, however busy the primary is.
  */
 const CAPACITY = 512
 const MIN_SPACING_MS = 2
+/** So many of the newest pairs are never dropped. */
+const EXACT = 200
+const GAP_PER_AGE = 1 / 6
 
 /** How far a node had applied the primary's log when it answered a question for its position, sent at `at`. */
 export interface Applied {
@@ -114,8 +118,15 @@ export class PrimaryLog {
   }
 
   #thin(): void {
-    const half = this.#times.length >>> 1
-    const keep = (_: unknown, index: number) => index >= half || index % 2 === 0
+    const times = this.#times
+    let keptAt = Number.NEGATIVE_INFINITY
+    const kept = times.map((at, index) => {
+      const next = times[index + 1]!
+      if (index < times.length - EXACT && next - keptAt <= (times.at(-1)! - next) * GAP_PER_AGE) return false
+      keptAt = at
+      return true
+    })
+    const keep = (_: unknown, index: number) => kept[index]
     this.#times = this.#times.filter(keep)
     this.#offsets = this.#offsets.filter(keep)
   }

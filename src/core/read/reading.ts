@@ -53,6 +53,7 @@ import { type Bookmark, type Source, sourceOf } from '../session/bookmark.js'
 import type { ReadNeeds } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import { untilAborted } from '../support/until-aborted.js'
+import { askServerIfDue, leaveIfUnfit } from './balanced-connection.js'
 import { gatherFreshest } from './gather.js'
 import { covers, enterRead, formOf, isOfUnknownTimeline, type ReadAnswer, readFloor, type SentRead } from './read-form.js'
 import type { RouteOptions } from './read-options.js'
@@ -168,6 +169,11 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     else this.#moveOn(new Reroute(use.successor === use.node.id ? 'new-incarnation' : 'unreachable', error))
   }
 
+  /** See `balanced-connection.ts`. A caller with sockets of its own calls this before it sends. */
+  leaveIfUnfit(node: Node, connection: Pick<Lease, 'incarnation' | 'release'>): void {
+    leaveIfUnfit(this.#walk!, this.#stop!.rung, node, connection, this.#parts.context)
+  }
+
   #fenceOf(read: WantedRead): Fence | Promise<Fence> {
     const { session, options, needs } = read
     const { latest, fences } = this.#parts
@@ -190,6 +196,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       ladder: this.#ladderOf(read),
       guarantee: needs.guarantee === 'eventual' ? undefined : needs.guarantee,
       precaution: needs.reason,
+      staysOnReplicas: options.on === 'replica',
       signal: options.signal,
       by: session,
       prefers: this.#callerRead?.bookmark,
@@ -220,8 +227,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const target = this.#parts.context.nodes.get(to)!
     const lease = target.take()
     if (lease === undefined) return this.#acquire(to, target)
-    this.#connection = { node: to, lease }
-    return undefined
+    return this.#keep({ node: to, lease })
   }
 
   async #acquire(node: Node, target: N): Promise<void> {
@@ -233,7 +239,12 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       throw signal?.aborted ? error : rerouted(error, node, true, this.#parts.context)
     }
     if (lease === undefined) throw new Reroute(node.reachable ? 'new-incarnation' : 'unreachable')
-    this.#connection = { node, lease }
+    return this.#keep({ node, lease })
+  }
+
+  #keep(connection: NodeLease<L>): Promise<void> | undefined {
+    this.#connection = connection
+    return connection.node.balanced ? askServerIfDue(connection, this.#parts.context, this.#read.options.signal) : undefined
   }
 
   /** For a quorum read: asks several nodes for their positions, and keeps the connection of the newest. */
@@ -248,6 +259,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const { callers } = this.#parts.latest
     const fence = this.#fence
     const callerRead = this.#callerRead
+    if (node.balanced) this.leaveIfUnfit(node, lease)
     // The server may have restarted or changed its role while the read waited.
     const hasChanged = to === node && !stillServes(cluster, node, lease, rung, fence)
     if (hasChanged || (rung.fenced && isOvertaken(fence, cluster, node))) {

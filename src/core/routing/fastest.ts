@@ -14,12 +14,13 @@
  */
 import type { Cluster } from '../cluster/cluster.js'
 import { NEAR_REPLICA } from '../cluster/target.js'
+import { MAX_LAG_MS, STUCK_MS } from '../node/backlog.js'
 import type { Node } from '../node/node.js'
 import { checkOptions } from '../support/options.js'
 import type { Ladder, Rung, Situation, Step } from './ladder.js'
 import { isReadable, pickReplica } from './pick-replica.js'
 import { hasDefaultLimits, PRIMARY_OPTIONS, type PrimaryOptions, serveInTurn, turnLimits, usablePrimary } from './primary.js'
-import { MAX_LAG_MS, REPLICA_OPTIONS, type ReplicaOptions } from './replica.js'
+import { REPLICA_OPTIONS, type ReplicaOptions } from './replica.js'
 
 /** How long a read waits for a replica when no other node can serve it. Milliseconds. */
 const ALONE_MS = 1_000
@@ -48,6 +49,7 @@ export function fastest(options: FastestOptions = {}): Rung {
     isAnyWay: true,
     hasDefaultLimits: hasDefaultLimits(options),
     maxLagMs,
+    stuckMs: options.maxLagMs ?? STUCK_MS,
     step(situation) {
       const ready = situation.needsPrimary ? undefined : pickReplica(situation, situation.fence, { maxLagMs })
       if (ready !== undefined && isNear(ready, situation.cluster)) return ready

@@ -166,6 +166,8 @@ export interface Rung {
   readonly isAnyWay?: boolean
   /** A replica that is further behind than this serves only when all other replicas are, too. Milliseconds. */
   readonly maxLagMs?: number
+  /** @internal If the rung chooses a replica that is further behind than this, the primary serves as far as it has room. */
+  readonly stuckMs?: number
   /** @internal The user has not limited the rung's reads on the primary. The default limits fail no read. */
   readonly hasDefaultLimits?: boolean
   /** Decides about one read. It must be quick and must not change anything. */

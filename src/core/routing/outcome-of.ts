@@ -21,17 +21,18 @@ export function outcomeOf(walk: Walk, node: Node | undefined, rung: Rung, cluste
   // A failover during the read can also mean a loss, because the fence was computed for the history before it.
   const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
   const fallback = fallbackReason(walk, node, rung, cluster)
+  const { maxLagMs = Number.POSITIVE_INFINITY } = rung
   const outcome: Outcome = {
     node: node?.id ?? SESSION_CACHE,
     rung: reportedRungName(walk, node, rung, cluster),
     fallback,
-    reason: node?.role === 'primary' ? (walk.primaryReason ?? primaryReasonFor(fallback)) : undefined,
+    reason: node?.role === 'primary' ? (walk.primaryReason ?? reasonIn(cluster, fallback)) : undefined,
     wait: walk.wait,
     waitedMs: walk.waitedMs,
     guarantee: rung.fenced && !possiblyLost && !fence.lacksAbroad && guarantee !== undefined ? guarantee : 'eventual',
     possiblyLost,
     stalenessMs: node && cluster.stalenessMs(node, now),
-    tooOld: node !== undefined && rung.maxLagMs !== undefined && isTooOld(node, rung.maxLagMs, cluster),
+    tooOld: node !== undefined && (walk.behindMsOn(node) > maxLagMs || isTooOld(node, maxLagMs, cluster)),
     reroutes: walk.reroutes,
   }
   return node === cluster.primary ? withPrecaution(outcome, walk.request.precaution) : outcome
@@ -59,6 +60,12 @@ export function readEventOf(db: string, outcome: Outcome): Required<Events['tide
 export function primaryReasonFor(fallback: FallbackReason | undefined): PrimaryReason {
   if (fallback === undefined) return 'requested'
   return fallback === 'needs-primary' ? 'primary-only' : fallback === 'no-replica' ? fallback : 'behind'
+}
+
+function reasonIn({ nodes }: Cluster, fallback: FallbackReason | undefined): PrimaryReason {
+  const isMisled =
+    fallback === 'no-replica' && nodes.some(({ balanced, usable, role }) => balanced && usable && role === 'primary')
+  return isMisled ? 'replica-promoted' : primaryReasonFor(fallback)
 }
 
 /** The name of the rung that served. For a rung that combines several ways, the name of the way that the read took. */

@@ -31,15 +31,13 @@ export function pickReplica(
   for (let i = 0; i < nodes.length; i++) {
     const node = nodes[(i + turn) % nodes.length]!
     if (!isReadable(node, excluded) || (region !== undefined && node.region !== region)) continue
-    if (node.balanced) {
-      // Several servers share this address, so no position is known in advance. The engine checks the server on
-      // the connection that carries the read.
-      if (unproven === undefined || node === preferred) unproven = node
-      continue
-    }
-    if (!opens(fence, node)) continue
+    // Several servers share a balanced address, so no position is known in advance. The engine checks the server on
+    // the connection that carries the read.
+    if (!node.balanced && !opens(fence, node)) continue
     if (isTooOld(node, maxLagMs, cluster)) {
-      if (freshest === undefined || node.lagMs < freshest.lagMs) freshest = node
+      if (freshest === undefined || node.servers.behindMs < freshest.servers.behindMs) freshest = node
+    } else if (node.balanced) {
+      if (unproven === undefined || node === preferred) unproven = node
     } else if (best === undefined || isBetter(node, best, cluster.region, preferred)) best = node
   }
   return best ?? unproven ?? freshest
@@ -52,7 +50,7 @@ export function isReadable(node: Node, excluded: ReadonlySet<Node> | undefined):
 
 /** Whether the node lacks a write that is older than `maxLagMs`. */
 export function isTooOld(node: Node, maxLagMs: number, cluster: Cluster): boolean {
-  return node.lagMs > maxLagMs && cluster.isBehind(node)
+  return node.servers.behindMs > maxLagMs || (node.lagMs > maxLagMs && cluster.isBehind(node))
 }
 
 /**

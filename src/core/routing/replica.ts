@@ -1,18 +1,18 @@
 /** The rung `replica()`: reads from a replica that has the session's writes. */
+
+import { MAX_LAG_MS, STUCK_MS } from '../node/backlog.js'
 import { number } from '../support/kinds.js'
 import { checkOptions, type Kinds } from '../support/options.js'
 import type { Rung } from './ladder.js'
 import { ownReplica, PLACE, type PlaceOptions } from './own-region.js'
 import { pickReplica } from './pick-replica.js'
 
-/** The default of `maxLagMs`, in milliseconds. */
-export const MAX_LAG_MS = 10_000
-
 export interface ReplicaOptions {
   /**
    * A replica is too old when it lacks a write that was made longer ago than this. It serves only when all
-   * other replicas are too old as well. Then the freshest one serves, and the outcome has `tooOld: true`.
-   * Milliseconds, default 10 000.
+   * other replicas are too old as well, and the ladder has no free slot on the primary. Then the freshest one serves, and
+   * the outcome has `tooOld: true`. Milliseconds. By default a replica is too old after 10 000, and the primary helps out
+   * after 30 000.
    */
   readonly maxLagMs?: number
 }
@@ -32,6 +32,13 @@ export const REPLICA_OPTIONS: Kinds<ReplicaOptions> = { maxLagMs: number({ min: 
 export function replica(options: ReplicaOptions & PlaceOptions = {}): Rung {
   checkOptions('replica()', options, { ...REPLICA_OPTIONS, region: PLACE })
   const { maxLagMs = MAX_LAG_MS } = options
-  if (options.region === 'own') return ownReplica(maxLagMs)
-  return { name: 'replica', fenced: true, maxLagMs, step: situation => pickReplica(situation, situation.fence, { maxLagMs }) }
+  const stuckMs = options.maxLagMs ?? STUCK_MS
+  if (options.region === 'own') return { ...ownReplica(maxLagMs), stuckMs }
+  return {
+    name: 'replica',
+    fenced: true,
+    maxLagMs,
+    stuckMs,
+    step: situation => pickReplica(situation, situation.fence, { maxLagMs }),
+  }
 }

@@ -8,11 +8,13 @@ import type { Target } from '../cluster/target.js'
 import type { WaitingRoom, Woken } from '../cluster/waiting-room.js'
 import { publish } from '../events/events.js'
 import type { Outcome } from '../events/outcome.js'
+import type { PrimaryReason } from '../events/primary-reason.js'
 import { type Caller, FairQueue, hasFairShare, type Leave } from '../fairness/fair-queue.js'
 import type { Node } from '../node/node.js'
 import type { Clock } from '../support/clock.js'
 import type { TidemarkError } from '../support/errors.js'
 import { entriesOf } from './fence.js'
+import { rungWithFreeSlot } from './free-slot.js'
 import type { Cached, Gather, Rung, Situation, Step, Turn, Vain, Wait } from './ladder.js'
 import { notServed } from './not-served-error.js'
 import { outcomeOf, readEventOf } from './outcome-of.js'
@@ -74,6 +76,8 @@ export class Router {
     walk.turn ??= request.prefers?.replica === undefined ? this.#turn++ : this.#turn
     const [rung, step] = this.#choose(walk, this.situation(request, walk, walk.turn))
     if (step.kind === 'node') {
+      const instead = this.insteadOfStuck(walk, rung, step)
+      if (instead !== undefined) return this.#takeFreeSlot(walk, instead, 'replica-stuck')
       const caller = needsPlace(walk, rung) ? undefined : callerOf(request)
       return { rung, to: step, leave: this.#enter(step, rung, walk), caller }
     }
@@ -82,6 +86,20 @@ export class Router {
     if (step.kind === 'refusal') throw this.#refused(walk, step.error)
     if (step.kind === 'wait' || step.kind === 'turn') return this.#wait(walk, rung, step)
     return { rung, to: step, leave: NOTHING_TO_LEAVE }
+  }
+
+  /** @internal The rung with a free slot on the primary, if `rung` has found only a stuck replica for the read. */
+  insteadOfStuck(walk: Walk, { stuckMs }: Rung, node: Node): Rung | undefined {
+    const { request } = walk
+    // A replica that satisfies such a fence lacks nothing that the read could show.
+    if (stuckMs === undefined || walk.behindMsOn(node) <= stuckMs || request.fence.isLatest) return undefined
+    return rungWithFreeSlot(request, this.situation(request, walk))
+  }
+
+  #takeFreeSlot(walk: Walk, rung: Rung, reason: PrimaryReason): Stop {
+    const to = this.cluster.primary!
+    walk.moveTo(rung, reason)
+    return { rung, to, leave: this.#enter(to, rung, walk) }
   }
 
   /** Call this when a read was served by `node`, or by the session cache (no `node`). Publishes the outcome and returns it. */

@@ -21,6 +21,8 @@ export interface ReadRequest {
   readonly precaution?: Precaution | undefined
   /** @internal Names the replica that the read's caller stays with. */
   readonly prefers?: { readonly replica: Node | undefined } | undefined
+  /** @internal A hint or `on` has sent the read to replicas, so it takes no free slot (`free-slot.ts`). */
+  readonly staysOnReplicas?: boolean | undefined
   /** Publish no event for this read. See `Session.quiet`. */
   readonly quiet?: boolean | undefined
   /** The request only chooses the node of a transaction. Each read in it is counted when it has run. */
@@ -65,6 +67,8 @@ export class Walk {
   servedByWait: Rung | undefined
   wait: Outcome['wait']
   lastCause: unknown
+  /** How far the server is behind to which a balanced address has led this read. */
+  serverBehindMs: number | undefined
   constructor(request: ReadRequest) {
     this.request = request
   }
@@ -82,6 +86,15 @@ export class Walk {
   restartAt(index: number): void {
     this.index = index
     this.isLastResort = false
+  }
+  /** Puts the read on the rung that has a free slot on the primary. */
+  moveTo(rung: Rung, reason: PrimaryReason): void {
+    this.restartAt(this.request.ladder.indexOf(rung))
+    this.primaryReason = reason
+  }
+  /** The age of the oldest write that this read would miss on `node`. */
+  behindMsOn({ balanced, servers }: Node): number {
+    return (balanced ? this.serverBehindMs : undefined) ?? servers.behindMs
   }
   leavePlace(): void {
     this.place?.()

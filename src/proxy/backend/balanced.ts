@@ -12,6 +12,7 @@
  */
 import { setTimeout as pause } from 'node:timers/promises'
 import type { Cluster } from '../../core/cluster/cluster.js'
+import type { Node } from '../../core/node/node.js'
 import type { Observation } from '../../core/position/lineage.js'
 import { covers } from '../../core/read/read-form.js'
 import type { Fence } from '../../core/routing/fence.js'
@@ -37,6 +38,7 @@ export interface BalancedSocket {
 
 export interface BalancedParts {
   readonly cluster: Cluster
+  readonly node: Node
   readonly clock: Clock
   readonly waitMs: number
   readonly pollTimeoutMs: number
@@ -123,6 +125,7 @@ export class Balanced {
   async #ask(startedAt: number, server: BalancedServer, isPoll = false): Promise<void> {
     try {
       await server.ask(this.#parts.pollTimeoutMs, isPoll)
+      if (isPoll) this.#parts.cluster.noteServer(this.#parts.node, server.seen)
     } catch (error) {
       this.#failure = describeError(error)
       void server.connection.close()
@@ -166,6 +169,7 @@ export class Balanced {
         const { startedAt } = startOf(server.identity.incarnation)
         if (signal.aborted || this.#serverAt(startedAt) !== undefined) continue
         this.#servers.set(startedAt, server)
+        this.#parts.cluster.noteServer(this.#parts.node, server.seen)
         spare.delete(connection)
       } catch (error) {
         this.#failure = describeError(error)

@@ -48,7 +48,7 @@ export class Ticket implements SocketLease {
 
 type Postgres = Engine<PostgresNodeSpec, PostgresNode>
 
-export interface ProxyEngineParts extends Omit<BalancedParts, 'cluster' | 'dial'> {
+export interface ProxyEngineParts extends Omit<BalancedParts, 'cluster' | 'node' | 'dial'> {
   readonly driver: Driver
   /** The database for the proxy's own connections while they must stay out of the URLs' one (`give-way.ts`). */
   refuge(): string | undefined
@@ -75,7 +75,7 @@ export class ProxyNode implements EngineNode<SocketLease> {
     this.#cluster = cluster
     this.#parts = parts
     this.own = this.#connect()
-    this.balanced = spec.balanced ? new Balanced({ ...parts, cluster, dial: () => this.dial() }) : undefined
+    this.balanced = spec.balanced ? new Balanced({ ...parts, cluster, node: this.node, dial: () => this.dial() }) : undefined
   }
 
   /** Whether {@link own} leads to another database than the URLs' one. */
@@ -179,7 +179,7 @@ export class ProxyNode implements EngineNode<SocketLease> {
         : { ...spec, clientConfig: moved(spec.clientConfig), monitorConfig: spec.monitorConfig && moved(spec.monitorConfig) },
       this.#cluster,
     )
-    this.node.connectionsFor = () => undefined
+    this.node.connectionsFor = this.node.freeConnections = () => undefined
     return own
   }
 }

@@ -76,6 +76,9 @@ export class ReplicaRead {
       isUncounted: onlyPrepares(this.request),
       tables: client.state.catalog.hasMarks ? () => tablesOf(this.request, client) : undefined,
       bookmark: client.bookmarks.of(this.#scope),
+      on: this.request.some(({ shape }) => shape && client.state.classify(shape.text).statement.hint === 'replica')
+        ? 'replica'
+        : undefined,
       serverBehind: client.servers.behind,
     })
     if (reading instanceof Promise) this.#chooseAfter(reading.then(started => (this.#reading = started)))
@@ -166,6 +169,10 @@ export class ReplicaRead {
     const checked = node.balanced ? await this.#admit(connection, fence) : undefined
     if (this.isCancelled) return this.#accept(NOT_SERVED)
     if (node.balanced && this.client.servers.behind(node).incarnation !== source.incarnation) throw new Reroute('new-incarnation')
+    if (checked !== undefined) {
+      const release = (discard = false) => (discard ? connection.cut() : undefined)
+      this.#reading.leaveIfUnfit(node, { incarnation: checked.incarnation, release })
+    }
     this.#send(connection, checked)
   }
 

@@ -82,7 +82,11 @@ export class Connections implements LeaseHome {
 
   /** Whether one more request would get a connection without waiting for a release. */
   get hasFree(): boolean {
-    return this.#idle.length + this.#coming.size + this.limit - this.#wires.size > this.#waiters.size
+    return this.freeCount > 0
+  }
+
+  get freeCount(): number {
+    return this.#idle.length + this.#coming.size + this.limit - this.#wires.size - this.#waiters.size
   }
 
   take(): PooledLease | undefined {

@@ -76,6 +76,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     connections.onGivenBack = this.#turns.onGivenBack
     node.waitLimitMs = context.waitMs
     node.connectionsFor = () => (Number.isFinite(connections.limit) ? connections.limit : undefined)
+    node.freeConnections = () => connections.freeCount - this.#turns.waitingCount
   }
 
   /** The options of mysql2 for this node, with the parts of its URL. */
@@ -207,8 +208,9 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     this.renewProbe()
   }
 
-  locate({ checked }: Lease): Promise<Observation> {
-    return checked.locate()
+  /** Behind a balanced address, the monitor may not see that this connection's server was promoted. */
+  locate(lease: Lease): Promise<Observation> {
+    return this.node.balanced ? this.#ask(lease) : lease.checked.locate()
   }
 
   /** Asks the server to cancel the running statement. Keep the lease until this settles: KILL names the connection. */

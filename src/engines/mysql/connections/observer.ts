@@ -21,7 +21,7 @@ import { isServerError } from '../driver/driver-errors.js'
 import { askLogFilters, type Filter } from '../server/filters.js'
 import { executedOf, incarnationOf, refusalOf, type Surroundings, SYSTEM } from '../server/positions.js'
 import { type Ask, GROUP, isOn, POSITION, type Row, variablesIn } from '../server/questions.js'
-import { askReplication, type Replication, sourceNameOf } from '../server/replication.js'
+import { askReplication, type Replication, replayAgeMsOf, sourceNameOf } from '../server/replication.js'
 
 /** While a server's life and `read_only` stay, it is asked again for its source and its group after these times. */
 const REPLICATION_MS = 250
@@ -83,7 +83,7 @@ export class Observer {
     const role = await this.#roleOf(row, incarnation, facts)
     if (role === 'primary') this.#primaryIn = incarnation
     this.isResting = role === 'primary' && !isWritable(row)
-    return this.describe(row, { sentAt, receivedAt, incarnation, role }, facts)
+    return { ...this.describe(row, { sentAt, receivedAt, incarnation, role }, facts), replayAgeMs: replayAgeMsOf(facts) }
   }
 
   /** The observation of a server whose life and role are known. */

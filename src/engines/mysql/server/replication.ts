@@ -24,6 +24,15 @@ export interface Replication {
 /** How {@link Replication.source} names the server that has given this answer to `POSITION`. */
 export const sourceNameOf = (row: Row): string | undefined => (isMariadb(row) ? row.own?.split('-')[1] : (row.own ?? undefined))
 
+/**
+ * For `Observation.replayAgeMs`. The server tells NULL while a thread of replication is stopped. It tells 0 even if its
+ * connection to the source hangs, so 0 proves nothing.
+ */
+export function replayAgeMsOf({ follows, status }: Replication): number | undefined {
+  if (status === undefined) return follows === false ? Number.POSITIVE_INFINITY : undefined
+  return Number(status.Seconds_Behind_Source ?? status.Seconds_Behind_Master ?? 'Infinity') * 1_000 || undefined
+}
+
 /** `row`: the server's answer to `POSITION`. `isRefusal`: whether an error comes from the server. Others are thrown. */
 export async function askReplication(ask: Ask, row: Row, isRefusal: (error: unknown) => boolean): Promise<Replication> {
   const orNothing = (sql: string) => ask(sql).catch(error => (isRefusal(error) ? undefined : Promise.reject(error)))

@@ -92,6 +92,7 @@ export class PostgresNode implements EngineNode<Lease> {
     this.#lookUps = new SharedConnection(driver, spec.clientConfig, clock)
     if (limit.isStrict || this.pool.options.connectionTimeoutMillis) node.waitLimitMs = this.connectTimeoutMs
     this.node.connectionsFor = () => this.pool.options.max
+    this.node.freeConnections = () => this.#connections.freeCount - this.#turns.waitingCount
   }
 
   #watchSettings(): SettingsWatch {

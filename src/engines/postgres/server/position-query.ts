@@ -17,6 +17,8 @@ export interface PositionRow extends Partial<Answerer> {
   readonly timeline: string | null
   /** A primary's flush LSN. */
   readonly flushed?: string | null
+  /** The age of a standby's last replayed commit, in seconds. Only `Questions.check` asks for it. */
+  readonly replay_age?: string | null
   /**
    * The decisions on who is the primary that the server has stored (`decisions.ts`). Only the query `Questions.check`
    * reads them: on a new connection, and in polls while `Cluster.needsDecisions`.
@@ -142,6 +144,8 @@ export function observationOf(
     epoch:
       row.timeline === null ? undefined : epochOf(identity.incarnation, parseTimeline(row.timeline, row.recovering ? 10 : 16)),
     applied: applied !== undefined && !row.recovering ? endOfLastRecord(applied, identity) : applied,
+    flushed: row.flushed ? parseLsn(row.flushed) : undefined,
+    replayAgeMs: row.recovering && row.replay_age !== undefined ? Number(row.replay_age ?? 'Infinity') * 1_000 : undefined,
     decided: row.stored === undefined ? undefined : newestDecision(row.stored),
     stored: row.stored,
   }

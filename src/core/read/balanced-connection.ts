@@ -1,0 +1,67 @@
+/**
+ * Keeps reads away from the wrong servers behind a balanced address.
+ *
+ * **The danger.** A balancer chooses a server for each new connection, and leaves open ones alone. So a connection stays
+ * with a server that was promoted, or whose replication has broken. The monitor may see another server, and a read without
+ * a fence asks for no position.
+ *
+ * **The rule.** Before a read, its connection asks for the position, unless that server has answered lately. A connection
+ * to the primary is closed. So is one to a server that is far behind, if the address is known to have a better one. While
+ * it has none, only the monitor looks for one (`cluster/renewal.ts`).
+ */
+import type { EngineNode, Lease } from '../execution/engine.js'
+import type { ExecutionContext, NodeLease } from '../execution/execution-context.js'
+import { MAX_LAG_MS } from '../node/backlog.js'
+import { isUnfit } from '../node/known-servers.js'
+import type { Node } from '../node/node.js'
+import type { Rung } from '../routing/ladder.js'
+import { Reroute } from '../routing/reroute.js'
+import type { Walk } from '../routing/walk.js'
+import { settleWithin } from '../support/settle-within.js'
+
+const ASK_AGAIN_MS = 2_000
+/** One read opens no more new connections than this. */
+const MAX_CLOSES = 3
+
+type Context<L extends Lease> = Pick<
+  ExecutionContext<L, EngineNode<L>>,
+  'cluster' | 'clock' | 'nodes' | 'router' | 'pollTimeoutMs'
+>
+
+/** Asks the connection's server for its role and position, if that is due. A rejection has closed the connection. */
+export function askServerIfDue<L extends Lease>(
+  { node, lease }: NodeLease<L>,
+  { cluster, clock, nodes, pollTimeoutMs }: Context<L>,
+  signal: AbortSignal | undefined,
+): Promise<void> | undefined {
+  const server = node.servers.get(lease.incarnation)
+  const target = nodes.get(node)
+  if (server === undefined || target === undefined || clock.now() - server.askedAt < ASK_AGAIN_MS) return undefined
+  return settleWithin(clock, pollTimeoutMs, () => target.locate(lease), { signal, skipsStandstill: true }).then(settled => {
+    if ('value' in settled) return cluster.noteServer(node, settled.value)
+    target.cut(lease)
+    lease.release(true)
+    // Behind a pooler, another server may have answered. The read's next connection must not fail for the same reason.
+    server.askedAt = clock.now()
+    throw new Reroute('new-incarnation', settled.cause)
+  })
+}
+
+/** Throws a `Reroute` if the read should not run on this connection, and has then released it. */
+export function leaveIfUnfit<L extends Lease>(
+  walk: Walk,
+  rung: Rung,
+  node: Node,
+  connection: Pick<Lease, 'incarnation' | 'release'>,
+  { clock, router }: Context<L>,
+): void {
+  const { servers } = node
+  const { maxLagMs = MAX_LAG_MS } = rung
+  const server = servers.get(connection.incarnation)
+  const hasBetter = isUnfit(server, maxLagMs) && (server?.role === 'primary' || servers.behindMs <= maxLagMs)
+  const closes = hasBetter && walk.reroutes < MAX_CLOSES && servers.takeClose(clock.now())
+  walk.serverBehindMs = closes ? undefined : server?.backlog.ageMs
+  if (!closes && (walk.reroutes > MAX_CLOSES || router.insteadOfStuck(walk, rung, node) === undefined)) return
+  connection.release(closes)
+  throw new Reroute('new-incarnation')
+}
