@@ -178,9 +178,13 @@ export interface Exchange<S extends HttpSession = HttpSession> {
  * limited number of tokens.
  *
  * ```ts
+ * import { tokenExchange } from 'tidemark/http'
+ *
  * const open = tokenExchange(db)
- * const exchange = open(request.headers, { user, method: request.method })
- * return exchange.handle(() => route(request))
+ * async function handle(request: Request): Promise<Response> {
+ *   const exchange = open(request.headers, { user: await userOf(request), method: request.method, url: request.url })
+ *   return exchange.handle(() => route(request))
+ * }
  * ```
  */
 export function tokenExchange<S extends HttpSession>(

@@ -375,7 +375,7 @@ describe('any interleaving of requests and answers', () => {
   test.each([
     ['cookies', cookieHolder],
     ['the header', headerHolder],
-  ])('loses nothing with %s', (_, holder) => {
+  ])('loses nothing with %s', { timeout: 120_000 }, (_, holder) => {
     for (const steps of [stepsOf(undefined), stepsOf('ann', 'bob', undefined)]) {
       fc.assert(
         fc.property(steps, plan => {

@@ -145,6 +145,7 @@ const OPTIONS: Kinds<FencedCacheOptions> = {
 }
 const READ_OPTIONS: Kinds<CacheReadOptions> = { scope: SCOPE }
 
+/** A cache for all users that never hides a session's own write. See docs/advanced/strategies.md#shared-cache. */
 export function fencedCache(store: CacheStore, options: FencedCacheOptions = {}): FencedCache {
   checkOptions('fencedCache()', options, OPTIONS)
   const cache = new StoredCache(store, withDefaults(DEFAULTS, options))

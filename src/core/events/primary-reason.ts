@@ -22,6 +22,7 @@ export const PRIMARY_REASONS = Object.freeze({
   'not-understood': 'its text or its protocol messages were not understood',
 })
 
+/** Why the primary served a read: see docs/operation/observability.md#why-reads-run-on-the-primary. */
 export type PrimaryReason = keyof typeof PRIMARY_REASONS
 
 /** Why a request's read must see more than the request's tokens: see `session/request-needs.ts`. */

@@ -164,6 +164,10 @@ export class Session {
    * `latest` protects a GET that writes. A session that outlives its request reads `latest`, unless this is called after
    * the request has ended.
    *
+   * ```ts
+   * db.currentSession?.setGuarantee('latest')
+   * ```
+   *
    * Throws `ConfigurationError` for an unknown guarantee, and for `commit-wait` if the database's writes do not wait.
    */
   setGuarantee(guarantee: Guarantee): void {
@@ -251,6 +255,10 @@ export class Session {
    * Tells a session that began without a user who its user is. An example is an application that keeps login records
    * in the database. It must read the record to learn the user, and that read must see the write that stored the
    * record. So until this call every genuine token counts, whichever user it is bound to.
+   *
+   * ```ts
+   * db.currentSession?.identify(userId)
+   * ```
    *
    * After this call the session behaves as if it had been opened with `user`: tokens of other users do not count any
    * more. But if the session's positions have changed since it began, the session keeps all positions, also those from

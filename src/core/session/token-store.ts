@@ -78,7 +78,7 @@ export interface TokenStore {
    * A store with a limit of users may apply the limit here, too.
    *
    * A position may be forgotten because every replica has applied it, never because of its age alone. `retainMs` only
-   * avoids questions for the primary's position: each forgotten user costs one. One call does a limited amount of work,
+   * avoids position queries on the primary: each forgotten user costs one. One call does a limited amount of work,
    * so callers repeat it again and again.
    */
   expire?(applied: Position): Promise<void>
