@@ -255,6 +255,7 @@ export class InSync {
     const isUnseen = this.#period?.connection === undefined || others.some(({ oldServers }) => oldServers !== undefined)
     if (isUnseen) this.#waitList.inherit(others, now.at)
     this.#waitList.end(now.at, entry)
+    this.choice.noteEntries(entry, others, this.#period === undefined)
     this.#period ??= { primary, incarnation, connection, proved: LONG_AGO }
     this.#prove(this.#period, sent)
     this.others = others

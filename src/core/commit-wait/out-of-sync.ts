@@ -74,7 +74,7 @@ function unknownReplicaLogger(inSync: InSync, clock: Clock, log: Pick<OperatorLo
   let since: number | undefined
   let isTold = false
   return () => {
-    const reader = inSync.choice.readerOfUnknown(inSync.others)
+    const reader = inSync.choice.readerOfUnknown(inSync.others, inSync.requiredWait.waitsFor)
     since = reader === undefined ? undefined : (since ?? clock.now())
     const isLasting = since !== undefined && clock.now() - since >= DIFFERENCE_MS
     if (isLasting === isTold) return
@@ -98,7 +98,7 @@ function ownProblem({ failure, isHidden }: InSync): string | undefined {
 const ADVICE: Readonly<Record<OutOfSync['reason'], string>> = {
   unusable: 'Writes stop waiting for it unless other processes read from it, and it returns by itself',
   lagging: 'Writes stop waiting for it. Look for paused replay, a long query on it, or a broken connection to its primary',
-  'not-waited-for': 'It serves few reads until every process waits for it',
+  'not-waited-for': 'It serves few reads until every process lists it and waits for it',
 }
 
 function warningOf(node: Node, out: OutOfSync | undefined, inSync: InSync): string | undefined {

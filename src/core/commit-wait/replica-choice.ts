@@ -3,12 +3,16 @@
  * cannot see a named replica (`awaited-replicas.ts`).
  *
  * If one entry leaves a replica out, no reader admits that replica. So an entry names the replicas that *any* process reads from,
- * unless this process finds one dead or lagging. If a process does not list or reach a replica, only its own writes then wait
- * for the bound. Only `readsFrom` is taken over, never `waitsFor`: two entries would keep a dead replica's key alive for each
- * other.
+ * unless this process finds one dead or lagging. Only `readsFrom` is taken over, never `waitsFor`: two entries would keep a
+ * dead replica's key alive for each other.
+ *
+ * A replica that this process has not seen costs each of its writes the bound. So it is taken over only if it has been in
+ * sync. A new process that lacks a replica then pays alone, and a new replica stays out until every process lists it.
+ * Leaving it out is safe by rule 2 of `in-sync.ts`. A reader that has not seen this entry is covered by `WaitList.inherit`.
  */
 import type { Node } from '../node/node.js'
-import { ALL_SERVERS, type Entry, type EntryBoard, keyOf, MAX_SERVERS, type OtherEntry } from './entry.js'
+import { RecentMap } from '../support/recent-map.js'
+import { ALL_SERVERS, type Entry, type EntryBoard, keyOf, MAX_SERVERS, type OtherEntry, whoSkips } from './entry.js'
 import { type HealthContext, ReplicaHealth } from './replica-health.js'
 
 /** After this time the other processes have given up a dead replica too, and this one has seen their entries. */
@@ -26,6 +30,10 @@ export class ReplicaChoice {
   readonly #keys = new WeakMap<Node, { readonly incarnation: string; readonly key: string }>()
   /** The incarnation of each healthy replica, when it was last judged. */
   readonly #judged = new WeakMap<Node, string | undefined>()
+  /** Keys that have been in sync. They are kept, because each new process's first entry leaves a key out for a moment. */
+  readonly #wasInSync = new RecentMap<string, true>(4 * MAX_SERVERS)
+  /** The keys that others read from when this process's entry appeared. That entry is not the reason if they are out of sync. */
+  #readBefore: readonly string[] = []
 
   constructor(boundMs: number, context: ChoiceContext) {
     this.#boundMs = boundMs
@@ -50,12 +58,22 @@ export class ReplicaChoice {
     return this.#judged.get(node) !== before
   }
 
+  /** Call it after each exchange. `isFirst`: no entry of this process stood before it. */
+  noteEntries(own: Entry, others: readonly OtherEntry[], isFirst: boolean): void {
+    if (isFirst) this.#readBefore = others.flatMap(keysReadBy)
+    const read = others.flatMap(keysReadBy).filter(key => this.#readBefore.includes(key) || own.waitsFor.includes(key))
+    for (const key of new Set(read))
+      if (!whoSkips(others, key, this.#context.cluster.nodes.length)) this.#wasInSync.set(key, true)
+  }
+
   entry(others: readonly OtherEntry[]): Entry {
     const { cluster, readsFromReplicas } = this.#context
     const healthy = this.#keysOf(cluster.nodes.filter(node => this.#isHealthy(node)))
     const faulty = this.#keysOf(cluster.nodes.filter(node => this.#isFaulty(node)))
     const read = readsFromReplicas ? healthy : []
-    const taken = others.flatMap(keysReadBy).filter(key => healthy.includes(key) || !faulty.includes(key))
+    const seen = this.#keysOf(cluster.nodes)
+    const wanted = others.flatMap(keysReadBy).filter(key => seen.includes(key) || this.#wasInSync.peek(key))
+    const taken = wanted.filter(key => healthy.includes(key) || !faulty.includes(key))
     // Sorted, so that all processes keep the same ones if there are too many.
     const waitsFor = [...new Set([...read, ...taken])].sort().slice(0, MAX_SERVERS)
     return { boundMs: this.#boundMs, waitsFor, readsFrom: waitsFor.filter(key => read.includes(key)) }
@@ -66,10 +84,10 @@ export class ReplicaChoice {
     return !node.usable && this.entry(others).waitsFor.includes(this.keyOf(node))
   }
 
-  /** A process that reads from a replica which this one does not list, or has not reached in its present incarnation. */
-  readerOfUnknown(others: readonly OtherEntry[]): OtherEntry | undefined {
+  /** A process that reads from an `awaited` replica which this one does not list, or has not reached in its present incarnation. */
+  readerOfUnknown(others: readonly OtherEntry[], awaited: readonly string[]): OtherEntry | undefined {
     const known = this.#keysOf(this.#context.cluster.nodes)
-    return others.find(other => keysReadBy(other).some(key => !known.includes(key)))
+    return others.find(other => keysReadBy(other).some(key => awaited.includes(key) && !known.includes(key)))
   }
 
   #keysOf(nodes: readonly Node[]): string[] {

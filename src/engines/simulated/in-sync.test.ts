@@ -162,6 +162,36 @@ describe('a process that has never seen a replica', () => {
     expect(job.lines.filter(line => line.includes('does not list or cannot reach'))).toHaveLength(1)
   })
 
+  test.each([1, 3])('does not pay when a new process lists it, in a fleet of %i', async size => {
+    const { cluster, start, work } = stage()
+    cluster.delayReplay('c', 40)
+    for (let more = 1; more < size; more++) await start(`old ${more}`, 'ab')
+    const [old, canary] = [await start('old', 'ab'), await start('canary')]
+    await work(7_500, old, canary)
+    expect(await work(500, old, canary)).toEqual({ heldMs: quick, nodes: 'b' })
+    expect([old.lines, canary.outOfSync()]).toEqual([[], { c: 'not-waited-for' }])
+  })
+
+  test('pays only for a lease if it starts while others keep the replica out', async () => {
+    const { cluster, start, work } = stage()
+    cluster.delayReplay('c', 40)
+    const [, canary, late] = [await start('old', 'ab'), await start('canary'), await start('late', 'ab')]
+    await work(SETTLED_MS, late, canary)
+    expect(await work(500, late, canary)).toEqual({ heldMs: quick, nodes: 'b' })
+  })
+
+  test('lets it return after a stall, also beside another such process', async () => {
+    const { cluster, start, work } = stage()
+    const [web, job] = [await start('web', 'ab'), await start('job', 'a'), await start('other job', 'a')]
+    await work(SETTLED_MS, job, web)
+    cluster.pauseReplay('b')
+    await work(3_000, web, web)
+    expect(web.outOfSync()).toEqual({ b: 'lagging' })
+    cluster.resumeReplay('b')
+    await work(6_000, job, web)
+    expect(web.outOfSync()).toEqual({})
+  })
+
   test('stops paying when the replica dies, also beside another such process', async () => {
     const { cluster, start, work } = stage()
     const [web, job] = [await start('web', 'ab'), await start('job', 'a'), await start('other job', 'a')]
