@@ -246,6 +246,7 @@ describe('statements', () => {
       for (const text of [
         'select * from users',
         'explain analyze select 1',
+        "select set_config('fuzz.setting', 'x', true)",
         'copy users to stdout',
         'select initials(u) from users u',
       ]) {

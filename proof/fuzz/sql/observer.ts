@@ -10,12 +10,15 @@ const QUERY_TIMEOUT_MS = 10_000
 /**
  * State that a statement could leave on a connection for the next user. This misses state without a view, such as the seed of
  * `random()`. It also ignores settings with a dot in their name, since they appear when a language is loaded.
+ *
+ * A custom setting that was only set locally stays defined and empty, even after DISCARD ALL. That is so with any pool, and
+ * tells the next user nothing of the value.
  */
 const SESSION_STATE = `
 select
   (select pg_catalog.md5(pg_catalog.string_agg(name || '=' || coalesce(setting, ''), ',' order by name))
    from pg_catalog.pg_settings where name !~ '[.]') as settings,
-  pg_catalog.current_setting('fuzz.setting', true) as "a setting of one's own",
+  nullif(pg_catalog.current_setting('fuzz.setting', true), '') as "a setting of one's own",
   current_user || ' ' || session_user as role,
   array(select name from pg_catalog.pg_prepared_statements order by name)::text as "prepared statements",
   array(select name from pg_catalog.pg_cursors order by name)::text as cursors,
