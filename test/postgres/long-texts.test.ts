@@ -1,9 +1,10 @@
-/** Statements that are too long or too deeply nested for the parser, in the library and through the proxy. */
+/** Statements that are too long, too deeply nested or too new for the parser, in the library and through the proxy. */
 import { startProxy } from 'tidemark/proxy'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { clientOf } from '../proxy/installation-kit.js'
-import { openWaiting, until } from '../support/database.js'
+import { openWaiting, portOf, until, withPort } from '../support/database.js'
+import { tcpProxy } from '../support/tcp-proxy.js'
 
 let cluster: Cluster
 
@@ -27,15 +28,15 @@ const PADDING = ' '.repeat(70_000)
 const UNPARSED = [WHERE + ' '.repeat(9_000), WHERE + PADDING, `${WHERE} WHERE '' <> '${'x'.repeat(1_100_000)}'`]
 const rowsOf = (node: string) => [{ port: Number(new URL(cluster.url(node)).port) }]
 
-async function open(way: string, told = /too long|session state/) {
+async function open(way: string, told = /too long|session state/, urls = cluster.urls) {
   const lines: string[] = []
   const logger = { warn: (line: string) => told.test(line) && lines.push(line) }
   if (way === 'library') {
-    const db = await openWaiting(cluster, { logger })
+    const db = await openWaiting(cluster, { logger, nodes: urls })
     onTestFinished(() => db.close())
     return { db, lines, query: (query: { text: string }) => db.session().query(query) }
   }
-  const proxy = await startProxy({ primary: cluster.url('primary'), replicas: cluster.url('replica-1'), logger })
+  const proxy = await startProxy({ primary: urls[0]!, replicas: urls[1]!, logger })
   onTestFinished(() => proxy.close())
   const client = await clientOf(proxy.url)
   return { db: proxy.db, lines, query: (query: { text: string }) => client.query(query) }
@@ -78,8 +79,8 @@ test.each([
   expect(await linesAfterRead()).toBe(1)
 })
 
-async function afterFirstRead(level: string) {
-  const db = await openWaiting(cluster)
+async function afterFirstRead(level: string, nodes = cluster.urls) {
+  const db = await openWaiting(cluster, { nodes })
   onTestFinished(() => db.close())
   const client = await db.session().pool.connect()
   onTestFinished(() => client.release())
@@ -93,6 +94,36 @@ test('a snapshot runs them on its replica, which refuses a write', async () => {
   for (const each of [LIST, CHAIN, ...UNPARSED]) expect((await client.query(each)).rows).toEqual(rowsOf('replica-1'))
   await expect(client.query(`${WHERE}; COMMIT ${PADDING}`)).rejects.toThrow(/cannot leave its replica.*longer than/)
   await expect(client.query(`DELETE FROM notes ${PADDING}`)).rejects.toMatchObject({ code: '25006' })
+})
+
+const NEW_WORDS = 'WITH NEWER SYNTAX'
+
+/** The servers' URLs, behind relays that blank `NEW_WORDS`. So the servers accept a text that the parser rejects. */
+function newerServers(): Promise<string[]> {
+  const relayed = async (url: string) => {
+    const relay = await tcpProxy(portOf(url))
+    onTestFinished(() => relay.close())
+    relay.onRequest = chunk => {
+      const at = chunk.indexOf(NEW_WORDS)
+      if (at >= 0) chunk.fill(' ', at, at + NEW_WORDS.length)
+    }
+    return withPort(url, relay.port)
+  }
+  return Promise.all(cluster.urls.map(relayed))
+}
+
+test.each(['library', 'proxy'])('%s: reads that the parser rejects are counted, and told once', async way => {
+  const { db, lines, query } = await open(way, /parser does not know|session state/, await newerServers())
+  for (const text of [`${WHERE} ${NEW_WORDS}`, `${WHERE} ${NEW_WORDS} LIMIT 1`])
+    expect((await query({ text })).rows).toEqual(rowsOf('primary'))
+  expect([db.stats().reads.onPrimary['not-understood'], lines.length]).toEqual([2, 1])
+})
+
+test('a snapshot leaves it to its replica to judge a text that the parser rejects', async () => {
+  const client = await afterFirstRead('REPEATABLE READ', await newerServers())
+  expect((await client.query(`${WHERE} ${NEW_WORDS}`)).rows).toEqual(rowsOf('replica-1'))
+  await expect(client.query(`${WHERE} ${NEW_WORDS}; COMMIT`)).rejects.toThrow(/cannot leave its replica.*does not parse/)
+  await expect(client.query(`${WHERE} WHERE`)).rejects.toMatchObject({ code: '42601' })
 })
 
 test('a transaction that can move runs them on the primary', async () => {

@@ -1,5 +1,5 @@
 /**
- * Judges a text that is too long to parse by a few of its words, in any dialect.
+ * Judges a text that is too long to parse, or that the parser rejects, by a few of its words, in any dialect.
  *
  * The primary runs such a text as one that may write and leave state. The judgement only decides whether it is *counted* as
  * a read, and whether a transaction that cannot leave its replica may run it there. That replica refuses a write by itself.
@@ -15,7 +15,7 @@ const WRITES = /\b(?:insert|update|delete|merge)\b/i
 const MORE_THAN_ROWS = /;\s*[^\s;]|:=|advisory_|set_config|dblink|get_lock|connection_id\s*\(|into\s*@|tidemark\s*:\s*primary/i
 
 const LONG_READ_WARNING =
-  'a read is too long or too deeply nested to be parsed, so the primary serves it, with the reason not-understood. Send long lists as one parameter, or in parts'
+  "a read is too long or too deeply nested to be parsed, or has syntax that Tidemark's parser does not know. So the primary serves it, with the reason not-understood. Send long lists as one parameter, or in parts"
 
 const firstWordOf = (text: string) => FIRST_WORD.exec(text.slice(0, HEAD_CHARACTERS))?.[1] ?? ''
 

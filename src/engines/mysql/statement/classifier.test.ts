@@ -73,9 +73,8 @@ test.each([
   ['lock tables t read', 'unknown', 'leaves', true],
   ['begin not atomic select 1', 'unknown', 'leaves', true],
   ['commit release', 'unknown', 'leaves', true],
-  ['select 1 /*!50000 for update */', 'unknown', 'leaves', true],
-  ['select 1 /*M! , f() */', 'unknown', 'leaves', true],
-  ["select 'open", 'unknown', 'leaves', true],
+  ['/*!50000 create table u */ select 1', 'unknown', 'leaves', true],
+  ['select 1 /*!50000 into @a */', 'unknown', 'leaves', true],
   ['-- nothing', 'unknown', 'leaves', true],
 ])('the primary runs %s', (text, kind, state, mayWrite) => {
   expect(classify(text)).toMatchObject({ standby: false, state, statement: { kind, mayWrite } })
@@ -151,4 +150,9 @@ test('the cache is bounded', () => {
 test('what is no text, or a huge one, goes to the primary', () => {
   expect(new Classifier().classify(undefined).statement.kind).toBe('unknown')
   expect(facts(`select '${'x'.repeat(300_000)}'`)).toMatchObject({ kind: 'read', replica: false, mayWrite: true })
+})
+
+test.each(['select 1 /*!50000 for update */', 'select 1 /*M! , f() */', "select 'open"])('%s counts like a long read', text => {
+  const statement = { kind: 'read', isSkimmed: true, mayWrite: true }
+  expect(classify(text)).toMatchObject({ statement, standby: false, onlyReads: false, state: 'leaves' })
 })

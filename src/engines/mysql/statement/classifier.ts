@@ -52,8 +52,8 @@ export class Classifier {
   /** Never throws. */
   classify(text: string | undefined): Classified {
     if (typeof text !== 'string') return NO_TEXT
-    if (text.length > MAX_CHARACTERS) return classified(skimmed(text))
-    return this.#known.get(text) ?? this.#keep(text, classified(analyse(text, this.#lacking)))
+    if (text.length > MAX_CHARACTERS) return classified(skimmed(text, TOO_LONG))
+    return this.#known.get(text) ?? this.#keep(text, classified(skimmed(text, analyse(text, this.#lacking))))
   }
 
   /** Tells the kind of one of the servers. A function counts as built in only if each kind that was told has it. */
@@ -82,9 +82,10 @@ export class Classifier {
   }
 }
 
-function skimmed(text: string): Statement {
-  const kind = skim(text)
-  return kind === undefined ? TOO_LONG : { ...TOO_LONG, kind, mayCommit: false, isSkimmed: true }
+/** Gives a text that is not understood the kind that it seems to have. */
+function skimmed(text: string, statement: Statement): Statement {
+  const kind = statement.kind === 'unknown' ? skim(text) : undefined
+  return kind === undefined ? statement : { ...statement, kind, mayCommit: false, isSkimmed: true }
 }
 
 function classified(statement: Statement): Classified {

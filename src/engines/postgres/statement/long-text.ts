@@ -1,7 +1,6 @@
-/** What can be known of a text that is too long to parse. Most such reads are long only by a list of values. */
+/** What can be known of a text that is not parsed. Most long reads are long only by a list of values. */
 import { beginsLikeRead, skim } from '../../sql/skim.js'
 import { withoutValues } from '../without-values.js'
-import { unknownStatement } from './analyse.js'
 import type { Statement } from './statement.js'
 
 /** Taking the values out of a longer text would hold up the event loop. */
@@ -15,8 +14,8 @@ export function shortened(text: string): string | undefined {
   return bare !== undefined && skim(bare) === 'read' ? Buffer.from(bare, 'latin1').toString() : undefined
 }
 
-/** The worst assumptions about the text, but with the kind that it seems to have. That kind depends on no backslash. */
-export function skimmed(text: string, reason: string): Statement {
+/** Keeps the worst assumptions of `unknown`, but with the kind that the text seems to have. That kind depends on no backslash. */
+export function skimmed(text: string, unknown: Statement): Statement {
   const kind = skim(text)
-  return { ...unknownStatement(reason), ...(kind && { kind, isSkimmed: true, hasBackslash: false }) }
+  return kind === undefined ? unknown : { ...unknown, kind, isSkimmed: true, hasBackslash: false, hint: undefined }
 }

@@ -118,7 +118,7 @@ function failureOf(error: unknown): string {
 
 /** The `reason` in the `Statement` of a text that has crashed the parser. */
 export const CRASHED = 'the parser crashed on it'
-export const TOO_DEEP = 'it may be nested too deeply to be parsed'
+const TOO_DEEP = 'it may be nested too deeply to be parsed'
 
 /** The parser makes a flat list of the parts between these words, as it does with commas. */
 const LIST_WORDS = /\b(?:and|or|when)\b/gi

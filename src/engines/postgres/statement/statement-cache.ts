@@ -3,7 +3,7 @@ import { LRUCache } from 'lru-cache'
 import { analyse, unknownStatement } from './analyse.js'
 import type { Catalog } from './catalog.js'
 import { MAX_SHORTENED, shortened, skimmed } from './long-text.js'
-import { CRASHED, isParserUsable, requireParser, TOO_DEEP } from './parser.js'
+import { CRASHED, isParserUsable, requireParser } from './parser.js'
 import { reachedUse } from './reached-use.js'
 import { reachesCode } from './reaches-code.js'
 import type { SessionUse } from './session-use.js'
@@ -181,10 +181,10 @@ export class StatementCache {
     if (!isParserUsable()) return this.#notNow
     if (text.length > this.#maxCharacters) return this.#long.get(text) ?? this.#addLong(text)
     const statement = analyse(text)
-    const { reason } = statement
-    const classified = new ClassifiedStatement(reason === TOO_DEEP || reason === CRASHED ? skimmed(text, reason) : statement)
+    // The server may accept what the parser rejects: it may be newer.
+    const classified = new ClassifiedStatement(statement.kind === 'unknown' ? skimmed(text, statement) : statement)
     this.#entries.set(text, classified)
-    if (reason === CRASHED) this.#onCrash?.(text)
+    if (statement.reason === CRASHED) this.#onCrash?.(text)
     return classified
   }
 
@@ -192,8 +192,10 @@ export class StatementCache {
     const short = shortened(text) ?? text
     let classified = short.length <= this.#maxCharacters ? this.get(short) : undefined
     // A number is not allowed in every place of a parameter.
-    if (classified === undefined || classified.statement.kind === 'unknown')
-      classified = new ClassifiedStatement(skimmed(short, `it is longer than ${this.#maxCharacters} characters`))
+    if (classified === undefined || classified.statement.kind === 'unknown' || classified.statement.isSkimmed)
+      classified = new ClassifiedStatement(
+        skimmed(short, unknownStatement(`it is longer than ${this.#maxCharacters} characters`)),
+      )
     this.#long.set(text, classified)
     return classified
   }

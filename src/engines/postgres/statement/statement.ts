@@ -39,7 +39,7 @@ export interface SettingChange {
  * - `begin`, `end`: exactly one statement, which begins or ends a transaction.
  * - `session`: it only concerns the state of its connection or its open transaction (SET, LISTEN, PREPARE, SAVEPOINT,
  *   FETCH …). It must run on that connection.
- * - `unknown`: it does not parse, is too long, or holds no statement.
+ * - `unknown`: it holds no statement, or could neither be parsed nor skimmed.
  *
  * A text with several statements has the most demanding kind of its parts. If it mixes reads with BEGIN or COMMIT, it
  * is a `write`. Only a `read` and a read-only `begin` may go to a replica.
@@ -86,7 +86,7 @@ export interface Statement {
   readonly declaresCursor: boolean
   /** Whether the text has a backslash. */
   readonly hasBackslash: boolean
-  /** Whether the text is too long to parse, so that its kind is only what `skim` has found. Default false. */
+  /** Whether the text could not be parsed, so that its kind is only what `skim` has found. Default false. */
   readonly isSkimmed?: boolean
   /** Whether the text has more than one statement. */
   readonly isMulti: boolean
