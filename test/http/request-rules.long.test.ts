@@ -156,13 +156,14 @@ test('a ladder without the primary fails no request', async () => {
   expect(await read('GET', BEARER)).toMatchObject({ found: true, reason: 'no-token' })
 })
 
-test('a dry run names each precaution', async () => {
+test('a dry run names a precaution only where it keeps the read from a replica', async () => {
   const { db, read } = await lagging({ useReplicas: false })
-  await read('POST')
-  await read('GET', BEARER)
-  await read('GET', { accept: 'text/event-stream' })
+  await expect.poll(() => read('GET', BEARER)).toMatchObject({ reason: 'no-token' })
+  await expect.poll(() => read('GET', STREAM)).toMatchObject({ reason: 'outlives-request' })
   expect(await read('GET', { accept: 'application/json, text/event-stream' })).toMatchObject({ reason: 'replicas-off' })
-  expect(db.stats().reads.onPrimary).toMatchObject({ 'may-write': 1, 'no-token': 1, 'outlives-request': 1 })
+  await cluster.resume('replica-1')
+  for (const headers of [BEARER, STREAM]) await expect.poll(() => read('GET', headers)).toMatchObject({ reason: 'replicas-off' })
+  expect(await read('POST')).toMatchObject({ reason: 'may-write' })
   expect(db.reasons().map(({ reason }) => reason)).toEqual(expect.arrayContaining(['may-write', 'no-token', 'outlives-request']))
 })
 

@@ -169,6 +169,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       nodes: this.#byNode,
       judge: new Judge(cluster, this.#monitor, readHistory, clock),
       caches: new SessionCaches(this.#config.sessionCache),
+      configuredLadder: this.#ladder,
       get ladder() {
         return ladder()
       },

@@ -182,10 +182,10 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     return needs.guarantee === 'eventual' ? NO_FENCE : fences.of(session!, options.scopes, options.signal)
   }
 
-  #ladderOf({ session, options, needs }: WantedRead): Ladder {
-    const { useReplicas, ladder } = this.#parts.context
+  #ladderOf({ session, options, needs }: WantedRead, useReplicas = this.#parts.context.useReplicas): Ladder {
+    const { ladder, configuredLadder = ladder } = this.#parts.context
     if (useReplicas === false) return ladder
-    const own = options.ladder ?? session?.ladder ?? ladder
+    const own = options.ladder ?? session?.ladder ?? configuredLadder
     return needs.primary === 'by-ladder' ? own : [...own.filter(({ name }) => name !== 'notReady'), PRIMARY]
   }
 
@@ -207,11 +207,13 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   }
 
   #begin(fence: Fence): void {
-    const { cluster, useReplicas, commitWaitMs } = this.#parts.context
+    const { router, useReplicas, commitWaitMs } = this.#parts.context
     if (this.#callerRead !== undefined) this.#parts.latest.callers.prepare(this.#callerRead, fence)
     const walk = new Walk(this.#requestOf(this.#read, fence))
-    if (useReplicas === false) walk.primaryReason = reasonWithoutReplicas(walk.request, cluster, commitWaitMs)
     this.#walk = walk
+    if (useReplicas !== false) return
+    const ladder = this.#ladderOf(this.#read, true)
+    walk.primaryReason = reasonWithoutReplicas({ ...walk.request, ladder }, router, commitWaitMs)
   }
 
   /** A quorum rung with `fenced: false` reads from its newest node, even behind the fence. The outcome says so. */

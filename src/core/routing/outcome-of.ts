@@ -40,11 +40,11 @@ export function outcomeOf(walk: Walk, node: Node | undefined, rung: Rung, cluste
 
 /**
  * Names the request's precaution as the reason of a read on the primary. Any lag sends such a read there, so it is no
- * fallback. A dry run names the precaution even while no replica lags.
+ * fallback.
  */
 export function withPrecaution(outcome: Outcome, precaution: Precaution | undefined): Outcome {
   const { reason, fallback } = outcome
-  if (precaution === undefined || (reason !== 'behind' && reason !== 'replicas-off')) return outcome
+  if (precaution === undefined || reason !== 'behind') return outcome
   return fallback === 'possibly-lost' || fallback === 'other-region'
     ? outcome
     : { ...outcome, reason: precaution, fallback: undefined }
