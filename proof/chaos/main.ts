@@ -1,4 +1,21 @@
-/** `npm run chaos`: see docs/advanced/proof.md. */
+/**
+ * `npm run chaos`: see docs/advanced/proof.md.
+ *
+ * An audit table records which value each write replaced, so the checker need not trust a router. What
+ * must hold:
+ *
+ * - Every device sees its own writes, or is told that a failover lost them.
+ * - Every user sees the other device's writes, once the token store has taken them.
+ * - Readers with `latest` and no token see everybody's writes, except lost ones. On PostgreSQL, one
+ *   process uses `latestByTable`.
+ * - Readers with commit wait see the writes that waited, on keys of their own. The other writers skip the wait.
+ * - Every request gets an answer or an error within 15 seconds.
+ *
+ * With `--proxy`, the clients have no token, so lost writes are counted but not told.
+ *
+ * With `--regions`, at least 99 % of the reads of users who do not travel must stay in their region.
+ * All regions must have the same rows 10 seconds after the last fault.
+ */
 import { mkdir, mkdtemp } from 'node:fs/promises'
 import { join } from 'node:path'
 import { oneOf, parse, refusePositionals, wholeNumber } from '../../src/cli/command.js'

@@ -1,3 +1,24 @@
+/**
+ * `npm run fuzz`. Each target, its input, and what must hold:
+ *
+ * - `tokens`, `http`: damaged, foreign and huge tokens, cookies and headers. The session is the same as without them.
+ * - `node`: the same on a socket, with illegal bytes. The server answers, never with 500.
+ * - `sql`: statements from a grammar, on real servers. A statement that is taken for a read changes nothing.
+ * - `histories`: damaged history files. A report, or a `HistoryError`.
+ * - `configuration`: options of any type and size. It works, or throws `ConfigurationError`. Nothing stays open.
+ * - `command-line`: any arguments. An exit code and a reason, without a stack trace.
+ * - `wire`: damaged messages of PostgreSQL's protocol, in any chunks. Each is read or refused.
+ * - `proxy`: damaged logins, garbage, and messages in any order, at a real proxy. No stranger gets in. Other clients
+ *   go on. The answers are the primary's.
+ * - `differential`: whole sessions through the proxy, with row-level security. Between statements: migrations,
+ *   reloads, roles' settings, login triggers, cancel requests, restarts and lag. Rows, error codes, transaction status
+ *   and stored data equal a direct connection's.
+ *
+ * `differential-commit-wait` plays the same sessions with commit wait and two replicas.
+ * `differential` also makes the statements fail that the proxy adds. It counts the reads that the
+ * replica has served, and each use of a stated limit. `proof/fuzz/differential/limits.ts` names those
+ * limits.
+ */
 import { randomInt } from 'node:crypto'
 import { parse, refusePositionals, wholeNumber } from '../../src/cli/command.js'
 import { describeError, UsageError } from '../../src/cli/errors.js'
