@@ -69,7 +69,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
    */
   readonly notified: Notified = {
     hold: () => this.#options.statements.executor.commitWait?.hold(),
-    tell: () => sessionOf(this.#options.scope())?.sawUnbounded(undefined),
+    tell: () => sessionOf(this.#options.scope())?.causal.sawUnbounded(undefined),
   }
 
   /**
