@@ -4,7 +4,7 @@ import { VirtualClock } from '../support/virtual-clock.js'
 import { type Authority, AuthorityFollower } from './authority.js'
 import type { Cluster } from './cluster.js'
 
-/** An authority whose answer the test sets. It takes 10 ms to answer. */
+/** An authority whose answer the test sets. */
 class World implements Authority {
   readonly name = 'the authority'
   readonly clock = new VirtualClock()
@@ -13,6 +13,7 @@ class World implements Authority {
   readonly warnings: string[] = []
   /** The times of its questions. */
   readonly asked: number[] = []
+  answerMs = 10
   refreshed = 0
   isIdle = false
   /** The name of a node; an error; `undefined`: it never answers. */
@@ -39,13 +40,13 @@ class World implements Authority {
       this.clock.setTimer(() => {
         if (says instanceof Error) reject(says)
         else resolve({ name: says, isAt: ({ id }) => id === says })
-      }, 10)
+      }, this.answerMs)
     })
   }
 
   async start(): Promise<void> {
     const started = this.follower.start()
-    await this.clock.advance(1_000)
+    await this.clock.advance(this.says === undefined ? 5_000 : 1_000)
     await started
   }
 
@@ -154,4 +155,32 @@ test('an idle process does not ask the authority; its next request waits for an 
   expect(world.follower.status.primary).toBe('r1')
   expect(await world.askedWithin(MINUTE_MS)).toBeGreaterThan(3)
   expect(world.warnings).toEqual([])
+})
+
+test('a start waits for a slow authority, and nobody blames it', async () => {
+  const world = new World()
+  world.answerMs = 3_500
+  const primaryAtStart = world.follower.start().then(() => world.cluster.primary?.id)
+  await world.clock.advance(MINUTE_MS)
+  expect([await primaryAtStart, world.warnings]).toEqual(['p', []])
+})
+
+test('a late answer does not replace one that was asked for later', async () => {
+  const world = new World()
+  world.answerMs = 1_050
+  void world.follower.start()
+  Object.assign(world, { says: 'r1', answerMs: 10 })
+  await world.clock.advance(1_060)
+  expect([world.asked.length, world.follower.status.primary]).toEqual([2, 'r1'])
+})
+
+test('after an idle time, a silent authority delays requests only for one time-out while its primary takes writes', async () => {
+  const world = new World()
+  await world.start()
+  world.says = undefined
+  const from = world.clock.now()
+  const waited = world.follower.start().then(() => world.clock.now() - from)
+  await world.clock.advance(MINUTE_MS)
+  expect(await waited).toBe(1_000)
+  expect(world.warnings).toEqual([expect.stringContaining('no answer within 5000 ms. Its last word stands: p')])
 })

@@ -12,6 +12,10 @@
  * - The authority may have replaced the named server meanwhile. If the old server still takes writes then, all
  *   programs go on writing there, with Tidemark or without. Only the failover manager can stop the old server.
  *
+ * **A late answer counts.** After `timeoutMs`, Tidemark repeats the question, since the first request may hang on a dead
+ * host. The earlier requests stay open, since the authority may only be slow. The first outcome ends the question, and
+ * the others are ignored. So each answer that counts was asked for after the one before it, and is never the older one.
+ *
  * **When Tidemark asks the authority**: at once when a server begins or ceases to take writes. Then again after
  * longer and longer pauses, for the authority may need a moment to choose the next primary. The pauses are partly
  * random, so that many processes do not ask at the same moments.
@@ -19,7 +23,9 @@
 
 import { Node } from '../node/node.js'
 import type { Clock, Timer } from '../support/clock.js'
-import { settleWithin } from '../support/settle-within.js'
+import { MAX_TIMER_MS } from '../support/kinds.js'
+import type { Settled } from '../support/settle-within.js'
+import { untilAborted } from '../support/until-aborted.js'
 import type { Cluster } from './cluster.js'
 
 export interface Authority {
@@ -27,7 +33,7 @@ export interface Authority {
   readonly name: string
   /**
    * Asks the authority which server is the primary now. Rejects with the reason if the authority gives no answer.
-   * `signal` aborts after {@link FollowerContext.timeoutMs}.
+   * `signal` aborts after five times `pollTimeoutMs` at the latest. Several calls may run at once.
    */
   ask(signal: AbortSignal): Promise<ChosenServer>
 }
@@ -55,7 +61,7 @@ export interface AuthorityStatus {
 export interface FollowerContext {
   readonly cluster: Cluster
   readonly clock: Clock
-  /** An authority that takes longer to answer counts as silent. */
+  /** An authority that takes longer to answer is asked again. */
   readonly timeoutMs: number
   /** Asks every node for its role and position, on a new connection. Resolves when each has answered or failed. */
   refresh(): Promise<void>
@@ -63,6 +69,9 @@ export interface FollowerContext {
   /** Whether this process has stopped asking servers, since no request came. Then it asks the authority only after `start`. */
   isIdle(): boolean
 }
+
+/** An authority that has not answered for this long counts as silent. */
+export const authorityLimitMs = (pollTimeoutMs: number): number => Math.min(5 * pollTimeoutMs, MAX_TIMER_MS)
 
 const SHORTEST_PAUSE_MS = 100
 const LONGEST_PAUSE_MS = 10_000
@@ -115,12 +124,14 @@ export class AuthorityFollower {
   }
 
   /**
-   * Asks the authority now, and again and again from then on. Resolves when the first answer has come, or after
-   * `timeoutMs` without one. Never rejects.
+   * Asks the authority now, and again and again from then on. Resolves when the first answer has come, or the
+   * authority counts as silent. Requests wait for this. So it waits for a late answer only if writes would fail without
+   * that answer, and the authority has had no problem so far. Never rejects.
    */
   start(): Promise<void> {
+    const mayGoOn = () => this.#context.cluster.writable || this.#problem !== undefined
     this.#timer?.cancel()
-    return this.#ask()
+    return new Promise(resolve => void this.#ask(() => mayGoOn() && resolve()).then(resolve))
   }
 
   /**
@@ -181,12 +192,12 @@ export class AuthorityFollower {
     this.#timer = this.#context.clock.setTimer(ask, Math.max(0, pauseMs))
   }
 
-  async #ask(): Promise<void> {
-    const { clock, timeoutMs } = this.#context
+  async #ask(onLate?: () => void): Promise<void> {
+    const { clock } = this.#context
     this.#isAsking = true
     this.#isOutdated = false
     const signal = this.#beginQuestion()
-    const answer = await settleWithin(clock, timeoutMs, async () => this.#authority.ask(signal))
+    const answer = await this.#firstOutcome(signal, onLate)
     // A later question to the authority has replaced this one.
     if (signal !== this.#signal) return
     if ('value' in answer) await this.#follow(answer.value)
@@ -195,6 +206,28 @@ export class AuthorityFollower {
     this.#isAsking = false
     this.#answeredAt = clock.now()
     this.#askIn(this.#isOutdated ? SHORTEST_PAUSE_MS : this.#nextPause())
+  }
+
+  /** Sends the question every `timeoutMs`, until one request has ended or `signal` aborts. */
+  async #firstOutcome(signal: AbortSignal, onLate?: () => void): Promise<Settled<ChosenServer>> {
+    const { clock, timeoutMs } = this.#context
+    let timer: Timer | undefined
+    const request = async () => this.#authority.ask(signal)
+    const first = new Promise<ChosenServer>((resolve, reject) => {
+      const send = () => {
+        if (timer !== undefined) onLate?.()
+        timer = clock.setTimer(send, timeoutMs, { keepAlive: true })
+        request().then(resolve, reject)
+      }
+      send()
+    })
+    try {
+      return { value: await untilAborted(first, signal) }
+    } catch (cause) {
+      return { cause }
+    } finally {
+      timer?.cancel()
+    }
   }
 
   /**
@@ -207,7 +240,8 @@ export class AuthorityFollower {
     this.#endQuestion()
     const question = new AbortController()
     this.#signal = question.signal
-    const deadline = clock.setTimer(() => question.abort(), timeoutMs)
+    const limitMs = authorityLimitMs(timeoutMs)
+    const deadline = clock.setTimer(() => question.abort(new Error(`no answer within ${limitMs} ms`)), limitMs)
     this.#endQuestion = () => {
       deadline.cancel()
       question.abort()

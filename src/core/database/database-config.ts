@@ -84,7 +84,7 @@ export interface DatabaseConfig {
   readonly pollIntervalMs?: number
   /**
    * How long a server may take to answer a poll (the query for its position). A server that takes longer is not used
-   * until it answers again. The same limit holds for an `authority`. Milliseconds, default 1 000. Servers of other
+   * until it answers again. An `authority` has five times as long. Milliseconds, default 1 000. Servers of other
    * `regions` have at least 4 000.
    */
   readonly pollTimeoutMs?: number

@@ -19,7 +19,7 @@
  * - **The token store's table is replicated,** so a promoted replica may have older rows. Only rows of the
  *   present primary's term count (`tables/mysql-token-store.ts`).
  */
-import type { Authority } from '../../core/cluster/authority.js'
+import { type Authority, authorityLimitMs } from '../../core/cluster/authority.js'
 import type { Engine } from '../../core/execution/engine.js'
 import type { Clock } from '../../core/support/clock.js'
 import { ConfigurationError } from '../../core/support/errors.js'
@@ -44,7 +44,7 @@ export function mysqlEngine(
   const { connectTimeoutMs: waitMs, pollTimeoutMs = DEFAULTS.pollTimeoutMs } = config
   const connected = new WeakMap<object, MysqlNode>()
   return {
-    authority: authorityOf(config, driver, clock, pollTimeoutMs),
+    authority: authorityOf(config, driver, clock, authorityLimitMs(pollTimeoutMs)),
     connect(spec, cluster) {
       const nodes = () => cluster.nodes.flatMap(each => connected.get(each) ?? [])
       const target = new MysqlNode(spec, { cluster, driver, clock, waitMs, pollTimeoutMs, nodes })

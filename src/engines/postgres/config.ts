@@ -47,7 +47,7 @@ export interface TidemarkConfig extends SqlConfig<NodeAddress> {
    * One of:
    *
    * - a `postgres://` URL, or the driver's configuration, of an address that always leads to the primary;
-   * - the `http://` URLs of Patroni's REST API, of every member;
+   * - the `http://` URLs of Patroni's REST API. Tidemark learns the APIs of further members from these;
    * - a function that resolves to the name of the node, or to `undefined` when there is no answer.
    *
    * With `regions`, give each region its own `authority` there. Default: Tidemark chooses by the servers' answers.

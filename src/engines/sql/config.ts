@@ -42,7 +42,8 @@ export interface MonitorOptions {
 
 /**
  * A function of the application that tells Tidemark which node is the primary. Resolves to the name of the node, or
- * to `undefined` while the primary is not known. `signal` aborts after `pollTimeoutMs`.
+ * to `undefined` while the primary is not known. `signal` aborts after five times `pollTimeoutMs` at the latest.
+ * A call that takes longer than `pollTimeoutMs` is repeated while it still runs, and the first answer counts.
  */
 export type AuthorityFunction = (signal: AbortSignal) => Promise<string | undefined>
 

@@ -3,7 +3,7 @@
  * system which server is the primary. `core/cluster/authority.ts` says how Tidemark uses the answer.
  */
 import type pg from 'pg'
-import type { Authority } from '../../../core/cluster/authority.js'
+import { type Authority, authorityLimitMs } from '../../../core/cluster/authority.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { describeValue } from '../../../core/support/describe-value.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
@@ -37,7 +37,11 @@ export function authorityOf(config: TidemarkConfig, driver: Driver, clock: Clock
   if (typeof authority === 'function') return functionAuthority(authority)
   if (typeof authority === 'string' || Array.isArray(authority)) {
     const urls = authorityUrls(authority)
-    if (HTTP.test(urls[0]!)) return patroniAuthority(urls.map(url => new URL(url)))
+    if (HTTP.test(urls[0]!))
+      return patroniAuthority(
+        urls.map(url => new URL(url)),
+        clock,
+      )
     return addressAuthority({ connectionString: urls[0]! }, config, driver, clock)
   }
   // Without a host the driver would connect to the local server.
@@ -91,7 +95,7 @@ function addressAuthority(own: pg.ClientConfig, config: TidemarkConfig, driver: 
   const clientConfig = clientConfigOf(own, config)
   const name = destinationOf(clientConfig, driver).address
   checkTls(clientConfig, driver)
-  const timeoutMs = config.pollTimeoutMs ?? DEFAULTS.pollTimeoutMs
+  const timeoutMs = authorityLimitMs(config.pollTimeoutMs ?? DEFAULTS.pollTimeoutMs)
   // See `identifier.ts`. Each refused question would leave an error in the server's log.
   let hasRefused = false
   const question = async (client: pg.Client) => {
@@ -105,8 +109,8 @@ function addressAuthority(own: pg.ClientConfig, config: TidemarkConfig, driver: 
   }
   return {
     name,
-    async ask() {
-      const { rows } = await onOwnConnection(driver, clientConfig, timeoutMs, clock, question)
+    async ask(signal) {
+      const { rows } = await onOwnConnection(driver, clientConfig, timeoutMs, clock, question, { signal })
       const server = startOf(rows[0]!.incarnation)
       return {
         name: `the server behind ${name}`,

@@ -1,70 +1,117 @@
 /**
  * Asks Patroni which server is the primary. `GET /primary` has status 200 only at the member that holds the leader
- * lock, and at most one member holds it. So Tidemark asks all members at once, and the first such answer counts.
+ * lock, and at most one member holds it. So Tidemark asks the members at once, and the first such answer counts.
  *
  * The answer has the system id and the start time of the PostgreSQL server. Tidemark finds the node by these two. So
  * Patroni may use other names and addresses than Tidemark's configuration.
+ *
+ * **Members come and go.** The leader's `GET /cluster` lists them, and Tidemark keeps that list. If no configured member
+ * leads, it asks the listed ones, and gets a new list from each member that answers. So it finds a leader that has just
+ * joined, and goes on after every configured member was replaced.
+ *
+ * A learned address may pass to another cluster, as that of a pod does. That cluster's leader would depose our primary.
+ * So a learned member counts only while it is in the same cluster as the member that has listed it.
  */
+import { setMaxListeners } from 'node:events'
 import type { Authority, ChosenServer } from '../../../core/cluster/authority.js'
+import type { Clock } from '../../../core/support/clock.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
-import { isSameStart, type ServerStart, startOf } from './position-query.js'
+import { settleWithin } from '../../../core/support/settle-within.js'
+import { type MemberStatus, membersOf, rootOf, statusOf } from './patroni-member.js'
+import { isSameStart, startOf } from './position-query.js'
 
-/** The part of a member's status that Tidemark reads. */
-interface MemberStatus {
-  readonly database_system_identifier?: string
-  /** `2026-01-31 12:00:00.123456+00:00` */
-  readonly postmaster_start_time?: string
+/** How long a silent member may delay the search among the learned members. */
+const HEAD_START_MS = 200
+
+interface Member {
+  readonly url: URL
+  /** The cluster that a learned member must be in. */
+  readonly cluster?: string
+}
+
+/** What the questions know of the members. Each question brings it up to date. */
+interface Roster {
+  readonly configured: readonly Member[]
+  learned: readonly Member[]
+  leader?: Member
 }
 
 /**
- * Returns an authority that asks Patroni for the primary. `urls`: the REST APIs of all members. Throws
+ * Returns an authority that asks Patroni for the primary. `urls`: the REST APIs of some or all members. Throws
  * {@link ConfigurationError} when a URL has a user or a password.
  */
-export function patroniAuthority(urls: readonly URL[]): Authority {
+export function patroniAuthority(urls: readonly URL[], clock: Clock): Authority {
   if (urls.some(({ username, password }) => username !== '' || password !== '')) {
     throw new ConfigurationError("a URL of authority has a user or a password; Patroni's REST API needs none for reading")
   }
+  const roster: Roster = { configured: urls.map(url => ({ url })), learned: [] }
   return {
     name: `Patroni at ${urls.map(({ host }) => host).join(', ')}`,
-    async ask(signal) {
-      try {
-        return await Promise.any(urls.map(url => askMember(url, signal)))
-      } catch (error) {
-        const reasons = error instanceof AggregateError ? error.errors.map(each => each.message) : [String(error)]
-        throw new Error(`no member says that it is the primary: ${reasons.join('; ')}`)
-      }
-    },
+    ask: signal => new Promise((resolve, reject) => new LeaderSearch(roster, signal, resolve).run(clock).catch(reject)),
   }
 }
 
-/** Asks one member whether it is the primary. Rejects if it is not, or does not answer. */
-async function askMember(url: URL, signal: AbortSignal): Promise<ChosenServer> {
-  const { host } = url
-  const path = `${url.pathname.replace(/\/$/, '')}/primary`
-  const response = await fetch(new URL(path, url), { signal }).catch(error => {
-    throw new Error(`${host} does not answer (${error.cause?.code ?? error.cause?.message ?? error.message})`)
-  })
-  if (!response.ok) {
-    // Patroni logs an error when its answer is not read to the end.
-    await response.text()
-    throw new Error(`${host} is not (status ${response.status})`)
-  }
-  const server = serverOf((await response.json().catch(() => ({}))) as MemberStatus)
-  if (server === undefined) {
-    throw new Error(`${host} does not tell which server it runs: it is not Patroni, or too old, or PostgreSQL is not running yet`)
-  }
-  return {
-    name: `the server of ${host}`,
-    isAt: ({ incarnation }) => incarnation !== undefined && isSameStart(startOf(incarnation), server),
-  }
-}
+/** One question. It asks each member at most once. */
+class LeaderSearch {
+  readonly #roster: Roster
+  readonly #signal: AbortSignal
+  readonly #onFound: (server: ChosenServer) => void
+  readonly #asked = new Set<string>()
+  readonly #reasons: string[] = []
+  #isFound = false
 
-const TIME = /^(?<seconds>\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d)(?<fraction>\.\d+)?(?<zone>[+-]\d\d:\d\d)$/
+  constructor(roster: Roster, signal: AbortSignal, onFound: (server: ChosenServer) => void) {
+    this.#roster = roster
+    this.#signal = signal
+    this.#onFound = onFound
+    // Each request listens, and Node warns of more than ten listeners.
+    setMaxListeners(Number.MAX_SAFE_INTEGER, signal)
+  }
 
-function serverOf(status: MemberStatus | null): ServerStart | undefined {
-  const system = status?.database_system_identifier
-  const time = TIME.exec(String(status?.postmaster_start_time))?.groups
-  if (system === undefined || time === undefined) return undefined
-  const seconds = Date.parse(`${time.seconds!.replace(' ', 'T')}${time.zone}`) / 1_000
-  return { system: String(system), startedAt: seconds + Number(time.fraction ?? 0) }
+  /** Rejects when all members have answered or failed, and none leads. */
+  async run(clock: Clock): Promise<void> {
+    const { configured, leader, learned } = this.#roster
+    const first = this.#askAll([...configured, ...(leader ? [leader] : [])])
+    await settleWithin(clock, HEAD_START_MS, () => Promise.all(first), { keepAlive: false })
+    const askItsMembers = async (answer: Promise<MemberStatus | undefined>) => {
+      const status = await answer
+      if (status !== undefined && !this.#isFound) await Promise.all(this.#askAll(await this.#learnFrom(status)))
+    }
+    await Promise.all([...first, ...this.#askAll(learned)].map(askItsMembers))
+    if (!this.#isFound) throw new Error(`no member says that it is the primary: ${this.#reasons.sort().join('; ')}`)
+  }
+
+  #askAll(members: readonly Member[]): Promise<MemberStatus | undefined>[] {
+    return members.map(async member => {
+      if (this.#isFound || this.#asked.has(rootOf(member.url))) return undefined
+      this.#asked.add(rootOf(member.url))
+      return this.#ask(member).catch(error => void this.#reasons.push(`${member.url.host} ${error.message}`))
+    })
+  }
+
+  async #ask(member: Member): Promise<MemberStatus> {
+    const status = await statusOf(member.url, this.#signal)
+    const { primary, cluster } = status
+    if (member.cluster !== undefined && member.cluster !== cluster) throw new Error('runs no server of this cluster')
+    if (typeof primary === 'string') this.#reasons.push(`${member.url.host} ${primary}`)
+    else if (!this.#isFound) {
+      this.#isFound = true
+      this.#roster.leader = member
+      this.#onFound({
+        name: `the server of ${member.url.host}`,
+        isAt: ({ incarnation }) => incarnation !== undefined && isSameStart(startOf(incarnation), primary),
+      })
+      void this.#learnFrom(status)
+    }
+    return status
+  }
+
+  /** Never rejects. */
+  async #learnFrom(status: MemberStatus): Promise<readonly Member[]> {
+    const { cluster } = status
+    if (cluster === undefined) return []
+    const members = (await membersOf(status, this.#signal)).map(url => ({ url, cluster }))
+    if (members.length > 0) this.#roster.learned = members
+    return members
+  }
 }
