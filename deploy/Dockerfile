@@ -5,6 +5,7 @@ WORKDIR /opt/tidemark
 COPY tidemark-*.tgz ./
 RUN npm install --global --prefix . --ignore-scripts --no-audit --no-fund ./tidemark-*.tgz && rm tidemark-*.tgz
 ENV PATH=/opt/tidemark/bin:$PATH
+ENV TIDEMARK_PROXY_GUARANTEE=commit-wait
 # On this address the proxy starts only with a certificate, or with --allow-plaintext.
 ENV TIDEMARK_PROXY_LISTEN=0.0.0.0:6543
 EXPOSE 6543

@@ -46,6 +46,11 @@ TIDEMARK_PROXY_SECRET signs tokens. To rotate it, give several with commas: the 
 SIGHUP reads the files of --servers, --users, --tls-cert and --tls-key again.
 To switch replicas off or on without a restart, add or remove the line "no-replicas" in the file of --servers, and send SIGHUP.`
 
+const GUARANTEE_LINES = {
+  latest: 'The guarantee is latest: each read asks the primary first. To relieve the primary, use --guarantee commit-wait.',
+  'commit-wait': 'The guarantee is commit-wait: writes wait for the replicas.',
+} as const
+
 const offLines = (offBy: string | undefined) =>
   offBy === undefined ? [] : [`The primary serves every read, because of ${offBy}.`]
 
@@ -78,6 +83,7 @@ export const proxyCommand: Command = {
       terminal.print(
         `Listening on ${proxy.host}:${proxy.port}`,
         ...(page ? [`Dashboard, /metrics and /health: ${page.url}`] : []),
+        `${GUARANTEE_LINES[options.guarantee ?? 'latest']} Replicas are ${offBy === undefined ? 'on' : 'off'}.`,
         ...offLines(offBy),
       )
       if (!terminal.signal.aborted) await once(terminal.signal, 'abort')
