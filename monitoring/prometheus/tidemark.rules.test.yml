@@ -295,3 +295,102 @@ tests:
             exp_annotations:
               summary: 'Requests to shop lack their token or their user (token-not-returned). The log names the route'
               runbook: docs/operation/runbook.md#tidemarkrequestproblems
+
+  - name: a dead proxy pages, and so does one that never started; another dead program does not
+    interval: 30s
+    input_series:
+      - { series: 'up{job="db",instance="a"}', values: '1x10 0x20 1x20' }
+      - { series: 'tidemark_proxy_clients{job="db",instance="a"}', values: '5x10 stale _x20 5x20' }
+      - { series: 'up{job="tidemark-proxy",instance="b"}', values: '_x11 0x20 1x20' }
+      - { series: 'up{job="db",instance="c"}', values: '0x50' }
+    alert_rule_test:
+      - { eval_time: 6m, alertname: TidemarkProxyDown, exp_alerts: [] }
+      - eval_time: 15m
+        alertname: TidemarkProxyDown
+        exp_alerts:
+          - exp_labels: { severity: page, job: 'db', instance: 'a' }
+            exp_annotations:
+              summary: 'The proxy a does not answer'
+              runbook: docs/operation/runbook.md#tidemarkproxydown
+          - exp_labels: { severity: page, job: 'tidemark-proxy', instance: 'b' }
+            exp_annotations:
+              summary: 'The proxy b does not answer'
+              runbook: docs/operation/runbook.md#tidemarkproxydown
+      - { eval_time: 18m, alertname: TidemarkProxyDown, exp_alerts: [] }
+
+  - name: a proxy that service discovery replaces does not page; the loss of the last one does
+    interval: 30s
+    input_series:
+      - { series: 'up{job="db",instance="a"}', values: '1x10 stale' }
+      - { series: 'tidemark_proxy_clients{job="db",instance="a"}', values: '5x10 stale' }
+      - { series: 'up{job="db",instance="b"}', values: '_x10 1x20 stale' }
+      - { series: 'tidemark_proxy_clients{job="db",instance="b"}', values: '_x10 5x20 stale' }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: TidemarkProxyDown, exp_alerts: [] }
+      - eval_time: 18m
+        alertname: TidemarkProxyDown
+        exp_alerts:
+          - exp_labels: { severity: page, job: 'db' }
+            exp_annotations:
+              summary: 'The proxy db does not answer'
+              runbook: docs/operation/runbook.md#tidemarkproxydown
+
+  - name: one burst of errors makes a ticket and no page, also in a new series
+    interval: 30s
+    input_series:
+      - { series: 'tidemark_proxy_failures_total{job="db",instance="a",code="08006"}', values: '0x20 40x60' }
+      - { series: 'tidemark_proxy_failures_total{job="db",instance="a",code="XX000"}', values: '_x21 1x60' }
+      - { series: 'tidemark_proxy_failures_total{job="db",instance="a",code="57P05"}', values: '0+5x80' }
+      - { series: 'tidemark_proxy_refusals_total{job="db",instance="a",code="53300"}', values: '0x80' }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: TidemarkProxyErrors, exp_alerts: [] }
+      - eval_time: 15m
+        alertname: TidemarkProxyErrors
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: 'db', instance: 'a', code: '08006' }
+            exp_annotations:
+              summary: 'Clients of the proxy a got the error 08006'
+              runbook: docs/operation/runbook.md#tidemarkproxyerrors
+          - exp_labels: { severity: ticket, job: 'db', instance: 'a', code: 'XX000' }
+            exp_annotations:
+              summary: 'Clients of the proxy a got the error XX000'
+              runbook: docs/operation/runbook.md#tidemarkproxyerrors
+      - { eval_time: 12m, alertname: TidemarkProxyFailing, exp_alerts: [] }
+      - { eval_time: 14m, alertname: TidemarkProxyFailing, exp_alerts: [] }
+      - { eval_time: 25m, alertname: TidemarkProxyErrors, exp_alerts: [] }
+
+  - name: lasting errors page, at the login or after it; wrong passwords do not
+    interval: 30s
+    input_series:
+      - { series: 'tidemark_proxy_refusals_total{job="db",instance="a",code="53300"}', values: '0+3x20 60x20' }
+      - { series: 'tidemark_proxy_refusals_total{job="db",instance="b",code="57P03"}', values: '0x40' }
+      - { series: 'tidemark_proxy_failures_total{job="db",instance="b",code="57P03"}', values: '0+3x20 60x20' }
+      - { series: 'tidemark_proxy_refusals_total{job="db",instance="c",code="28P01"}', values: '0+3x40' }
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: TidemarkProxyFailing
+        exp_alerts:
+          - exp_labels: { severity: page, job: 'db', instance: 'a' }
+            exp_annotations:
+              summary: 'Clients of the proxy a keep getting errors'
+              runbook: docs/operation/runbook.md#tidemarkproxyfailing
+          - exp_labels: { severity: page, job: 'db', instance: 'b' }
+            exp_annotations:
+              summary: 'Clients of the proxy b keep getting errors'
+              runbook: docs/operation/runbook.md#tidemarkproxyfailing
+      - { eval_time: 14m, alertname: TidemarkProxyFailing, exp_alerts: [] }
+
+  - name: a proxy that restarts between two scrapes makes a ticket
+    interval: 30s
+    input_series:
+      - { series: 'tidemark_proxy_start_time_seconds{job="db",instance="a"}', values: '100x20 700x40' }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: TidemarkProxyRestarted, exp_alerts: [] }
+      - eval_time: 12m
+        alertname: TidemarkProxyRestarted
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: 'db', instance: 'a' }
+            exp_annotations:
+              summary: 'The proxy a has restarted, and its clients lost their connections'
+              runbook: docs/operation/runbook.md#tidemarkproxyrestarted
+      - { eval_time: 22m, alertname: TidemarkProxyRestarted, exp_alerts: [] }

@@ -1,4 +1,4 @@
-# Recording and alert rules for the metrics that `prometheus(db)` of tidemark/observe exports.
+# Recording and alert rules for the metrics that `prometheus(db)` of tidemark/observe and `tidemark proxy --http` export.
 #
 # The limits: no canary misses its own write; at most 5 % of the reads fall back; 99 % of the reads wait at most 20 ms;
 # replicas are at most 1 s behind. Change the numbers here if you need other limits.
@@ -169,3 +169,62 @@ groups:
         annotations:
           summary: 'Requests to {{ $labels.db }} lack their token or their user ({{ $labels.problem }}). The log names the route'
           runbook: docs/operation/runbook.md#tidemarkrequestproblems
+
+  # These rules need a scrape at least once a minute. Without a proxy they never fire.
+  - name: tidemark-proxy
+    interval: 30s
+    rules:
+      # `increase` does not see the first value of a new series, so a new series counts with its whole value.
+      - record: tidemark:proxy_errors:increase2m
+        labels: { stage: login }
+        expr: |
+          (tidemark_proxy_refusals_total unless last_over_time(tidemark_proxy_refusals_total[6h] offset 2m))
+          or
+          increase(tidemark_proxy_refusals_total[2m])
+      - record: tidemark:proxy_errors:increase2m
+        labels: { stage: connected }
+        expr: |
+          (tidemark_proxy_failures_total unless last_over_time(tidemark_proxy_failures_total[6h] offset 2m))
+          or
+          increase(tidemark_proxy_failures_total[2m])
+
+      # A target is a proxy if its job is named tidemark-proxy, or if it had a proxy's metrics within a day. The last part finds
+      # a job that has lost all its targets: service discovery drops a dead pod, and `up` is then absent instead of 0.
+      - alert: TidemarkProxyDown
+        expr: |
+          up{job="tidemark-proxy"} == 0
+          or
+          (up == 0 and on (job, instance) last_over_time(tidemark_proxy_clients[1d]))
+          or
+          (count by (job) (last_over_time(tidemark_proxy_clients[1d])) unless count by (job) (up))
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: 'The proxy {{ or $labels.instance $labels.job }} does not answer'
+          runbook: docs/operation/runbook.md#tidemarkproxydown
+
+      # One burst, as at a switchover, leaves the window before `for` ends. A single client can cause the excluded codes by itself:
+      # a wrong password, database or protocol, a slow login, or an idle time-out.
+      - alert: TidemarkProxyFailing
+        expr: sum by (job, instance) (tidemark:proxy_errors:increase2m{code!~"28...|3D000|08P01|0A000|57014|57P05|25P03"}) > 0
+        for: 3m
+        labels: { severity: page }
+        annotations:
+          summary: 'Clients of the proxy {{ $labels.instance }} keep getting errors'
+          runbook: docs/operation/runbook.md#tidemarkproxyfailing
+
+      # 57P05 is the server's idle_session_timeout, which ends only unused connections.
+      - alert: TidemarkProxyErrors
+        expr: sum by (job, instance, code) (max_over_time(tidemark:proxy_errors:increase2m{code!="57P05"}[10m])) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: 'Clients of the proxy {{ $labels.instance }} got the error {{ $labels.code }}'
+          runbook: docs/operation/runbook.md#tidemarkproxyerrors
+
+      # A proxy that crashes and is back before the next scrape has counted no error.
+      - alert: TidemarkProxyRestarted
+        expr: changes(tidemark_proxy_start_time_seconds[10m]) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: 'The proxy {{ $labels.instance }} has restarted, and its clients lost their connections'
+          runbook: docs/operation/runbook.md#tidemarkproxyrestarted

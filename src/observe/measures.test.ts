@@ -18,7 +18,8 @@ test('a metric has the same name in Prometheus, whether it came directly or thro
 
 test.each(['prometheus/tidemark.rules.yml', 'grafana/tidemark.json'])('monitoring/%s uses only these names', file => {
   const text = readFileSync(new URL(`../../monitoring/${file}`, import.meta.url), 'utf8')
-  const used = text.match(/\btidemark_\w+/g)!.map(name => name.replace(/_(bucket|count|sum)$/, ''))
+  // The proxy's own metrics never go through OpenTelemetry.
+  const used = text.match(/\btidemark_(?!proxy_)\w+/g)!.map(name => name.replace(/_(bucket|count|sum)$/, ''))
   expect(used).toContain('tidemark_node_usable')
   expect(used.filter(name => !ALL.map(translated).includes(name))).toEqual([])
 })

@@ -112,6 +112,8 @@ export interface Backend {
   /** For metrics and the dashboard. */
   readonly db: Observed & Pick<ProxyDatabase, 'explain'>
   readonly shortWay: Readonly<Context['shortWay']>
+  /** The counts of {@link Context.countFailure}, by SQLSTATE. */
+  readonly failures: ReadonlyMap<string, number>
   /** Opens the client's connection to the primary. Rejects with a {@link Refusal}. */
   connect(login: Login, signal: AbortSignal): Promise<ClientSession>
   /** Runs a query for a user's secret on the primary. One call at a time. */
@@ -159,6 +161,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   const servers = new ServerList(database, specs, driver, connectTimeoutMs)
   const stopWatching = watchUnusedReplicas(database, unusedReplicasMs)
   const statements = new LRUCache<string, PrimaryStatements>({ max: MAX_LOGINS, memoMethod: () => new PrimaryStatements() })
+  const failures = new Map<string, number>()
   const context: Context = {
     database,
     connector,
@@ -166,6 +169,8 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     serverSettings: new ServerSettings(database),
     lockWaits: new LockWaits(database),
     shortWay: { reads: 0 },
+    writes: { certain: 0, uncertain: 0 },
+    countFailure: code => void failures.set(code, (failures.get(code) ?? 0) + 1),
     statementsOf: login => statements.memo(`${login.user}\0${login.database}`),
     guarantee,
     hasSecret: config.secret !== undefined,
@@ -186,7 +191,8 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   giveWay = new GiveWay(database, catalogs, driver)
   const warn = (message: string) => database.warn(message)
   return {
-    db: observed(database),
+    db: observed(context),
+    failures,
     shortWay: context.shortWay,
     connect: (login, signal) => connect(context, login, signal),
     secretOf: (query, user) => secrets.ask(query, user),
@@ -207,11 +213,14 @@ async function connect(context: Context, login: Login, signal: AbortSignal): Pro
   return session
 }
 
-function observed(database: ProxyDatabase): Backend['db'] {
+function observed({ database, writes }: Context): Backend['db'] {
   return {
     name: database.cluster.name,
     system: 'postgresql',
-    stats: () => database.stats(),
+    stats() {
+      const stats = database.stats()
+      return { ...stats, writes: { ...stats.writes, ...writes } }
+    },
     status: () => database.status().map(statusOf),
     wake: () => database.wake(),
     explain: (token, options) => database.explain(token, options),

@@ -50,6 +50,7 @@ export interface RunningProxy {
   readonly db: Backend['db']
   /** Shows that a test has taken the short way. */
   readonly shortWay: Backend['shortWay']
+  readonly failures: Backend['failures']
   readonly listener: Pick<Listener, 'clients' | 'refusals'>
   /**
    * Replaces the servers, the users, the certificate and, if given, `useReplicas`. Ends no client. Resolves to the changes
@@ -119,6 +120,7 @@ export async function openProxy(options: ProxyOptions): Promise<RunningProxy> {
     url: `postgres://${login}@${shown}:${address.port}/${path}`,
     db: backend.db,
     shortWay: backend.shortWay,
+    failures: backend.failures,
     listener,
     reload(values) {
       const done = reloads.then(() => reload(values))

@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
+import { PROXY_METRICS } from '../../src/cli/proxy/proxy-metrics.js'
 import { ADDED_LATENCY, MEASURES } from '../../src/observe/measures.js'
 import { prometheusName } from '../../src/observe/prometheus.js'
 
@@ -15,6 +16,7 @@ const read = (path: string) => readFileSync(join(ROOT, path), 'utf8')
 const exported = new Map<string, readonly string[]>(
   MEASURES.map(({ name, unit, kind, labels }) => [prometheusName(name, unit, kind), ['db', ...labels]]),
 )
+for (const { name, labels } of PROXY_METRICS) exported.set(name, labels)
 for (const suffix of ['bucket', 'count', 'sum']) {
   exported.set(`${prometheusName(ADDED_LATENCY.name, ADDED_LATENCY.unit, 'histogram')}_${suffix}`, ['db', 'le'])
 }

@@ -50,7 +50,7 @@ async function endSleep(): Promise<void> {
 }
 
 test('a replica that dies is noticed only by a client that has got rows', async () => {
-  const { url } = await proxyOf(['primary', 'replica-1'])
+  const { url, failures } = await proxyOf(['primary', 'replica-1'])
   const [early, late, idle] = [await onReplica(url), await onReplica(url), await onReplica(url)]
   early.send(query(sleepy(200)))
   late.send(query(sleepy(5_000)))
@@ -61,6 +61,7 @@ test('a replica that dies is noticed only by a client that has got rows', async 
   const lines = await early.until()
   expect([lines.length, ...lines.slice(-2)]).toEqual([203, 'C SELECT 200', 'Z I'])
   expect((await late.until()).slice(-2)).toEqual(['E ERROR 40001', 'Z I'])
+  expect([...failures]).toEqual([['40001', 1]])
   for (const client of [early, late, idle]) expect(await client.read(READ)).toBe('3 from the primary')
 })
 

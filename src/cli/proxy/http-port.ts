@@ -2,14 +2,20 @@
 import { once } from 'node:events'
 import { createServer, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { systemClock } from '../../core/support/clock.js'
 import { requirePeer } from '../../core/support/require-peer.js'
+import { settleWithin } from '../../core/support/settle-within.js'
 import { dashboard, toNodeListener } from '../../dashboard/index.js'
 import { prometheus } from '../../observe/index.js'
 import { isLoopback } from '../../proxy/frontend/loopback.js'
 import type { RunningProxy } from '../../proxy/open-proxy.js'
 import { describeError } from '../errors.js'
 import type { Terminal } from '../terminal.js'
+import { PROXY_METRICS } from './proxy-metrics.js'
 import type { Address } from './settings.js'
+
+/** How long a scrape waits for an idle proxy to ask its servers. A scrape that times out would report the proxy as dead. */
+const WAKE_MS = 2_000
 
 type Answer = readonly [status: number, text: string, type?: string]
 
@@ -22,8 +28,9 @@ export async function serveHttp(proxy: RunningProxy, { host, port }: Address, te
   const showPage = toNodeListener(page)
   const server = createServer((request, response) => {
     const route = routes.get(request.url!.split('?')[0]!)
-    const named = (request.headers.host ?? '').replace(/:\d+$|[[\]]/g, '')
+    const named = (request.headers.host ?? 'localhost').replace(/:\d+$|[[\]]/g, '')
     // DNS rebinding: another site can point its own name at 127.0.0.1, and its scripts could then read the answers.
+    // A browser always sends `Host`. A request without it, such as HAProxy's check, cannot come from such a script.
     if (isLoopback(host) && !isLoopback(named)) send(response, [403, 'open this port as 127.0.0.1 or localhost\n'])
     else if (route === undefined) showPage(request, response)
     else
@@ -54,21 +61,21 @@ async function healthOf({ db }: RunningProxy, stopping: AbortSignal): Promise<An
   return db.status().some(node => node.role === 'primary' && node.usable) ? [200, 'ok\n'] : [503, 'no primary\n']
 }
 
-async function metricsOf({ db, listener }: RunningProxy): Promise<() => Promise<Answer>> {
+async function metricsOf(proxy: RunningProxy): Promise<() => Promise<Answer>> {
   const client = requirePeer<typeof import('prom-client')>('prom-client', '--http')
   const register = new client.Registry()
-  await prometheus(db, { register })
-  const clients = new client.Gauge({ name: 'tidemark_proxy_clients', help: 'Clients that are logged in.', registers: [register] })
-  const refusals = new client.Counter({
-    name: 'tidemark_proxy_refusals_total',
-    help: 'Connections that were refused before or during their login, by SQLSTATE.',
-    labelNames: ['code'],
-    registers: [register],
-  })
+  await prometheus(proxy.db, { register })
+  const metrics = PROXY_METRICS.map(({ name, kind, help, labels, samples }) => ({
+    metric: new client[kind]({ name, help, labelNames: labels, registers: [register] }),
+    samples,
+  }))
   return async () => {
-    clients.set(listener.clients)
-    refusals.reset()
-    for (const [code, count] of listener.refusals) refusals.inc({ code }, count)
+    // An idle process exports nothing about its servers, and the proxy has no canary that would keep it awake.
+    await settleWithin(systemClock, WAKE_MS, async () => proxy.db.wake?.())
+    for (const { metric, samples } of metrics) {
+      metric.reset()
+      for (const [value, labels = {}] of samples(proxy)) metric.inc(labels, value)
+    }
     return [200, await register.metrics(), register.contentType]
   }
 }

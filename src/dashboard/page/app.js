@@ -175,7 +175,11 @@ function showNumbers(state) {
     ['reads', whole.format(numbers.reads)],
     ['fell back', share(numbers.fallbackShare), numbers.fallbackShare > 0.05 ? 'warn' : ''],
     ['refused', whole.format(numbers.refused), numbers.refused > 0 ? 'warn' : ''],
-    ['violations', whole.format(numbers.violations), numbers.violations > 0 ? 'bad' : ''],
+    [
+      'violations',
+      numbers.canaryReads > 0 ? whole.format(numbers.violations) : 'not tested',
+      numbers.violations > 0 ? 'bad' : '',
+    ],
     ['canary reads', whole.format(numbers.canaryReads)],
     ['writes', whole.format(numbers.writes)],
     ...(numbers.skippedReplica > 0 ? [['skipped a replica', whole.format(numbers.skippedReplica)]] : []),

@@ -15,6 +15,10 @@ export interface Context {
   readonly lockWaits: LockWaits
   /** How many reads were sent to a replica without any wait (`client/replica-read.ts`). */
   readonly shortWay: { reads: number }
+  /** Writes that were committed, and writes whose answer was lost. The core does not see them pass. */
+  readonly writes: { certain: number; uncertain: number }
+  /** Counts an error that a client gets after its login, and that its statement has not caused. `code`: the SQLSTATE. */
+  countFailure(code: string): void
   /** The reads on the primary of a login's user and database. No client sees those of another. */
   statementsOf(login: Login): PrimaryStatements
   /** The guarantee of clients that choose none. */

@@ -21,6 +21,10 @@ export class ExpectedAnswers {
     return this.#steps[this.#at]
   }
 
+  get unanswered(): readonly WireStep[] {
+    return this.#steps.slice(this.#at)
+  }
+
   /** Whether the server waits for the rest of a request. */
   get isOpen(): boolean {
     return this.#lacksSync || this.#mode !== 'run'

@@ -21,6 +21,7 @@ import { Servers } from './servers.js'
 import { SessionState } from './session-state.js'
 import { Tokens } from './tokens.js'
 import { Transaction } from './transaction.js'
+import { WriteCounter } from './write-counter.js'
 
 /** While a request waits, the client is read only this far ahead. */
 const READ_AHEAD_BYTES = 64 * 1024
@@ -65,6 +66,7 @@ export class ClientSession implements Client, Receiver {
   readonly #database: string
   readonly #router = new Router(this)
   readonly #requests: RequestReader
+  readonly #writes: WriteCounter
   #socket: Socket | undefined
   #reconnecting: AbortController | undefined
   #waiting: Request | undefined
@@ -80,6 +82,7 @@ export class ClientSession implements Client, Receiver {
     this.state = new SessionState(context, context.catalogs.enter(this.#database))
     this.tokens = new Tokens(context)
     this.onPrimary = context.statementsOf(login)
+    this.#writes = new WriteCounter(context.writes)
     this.#requests = new RequestReader(context.maxMessageBytes, this.parameters, context)
   }
 
@@ -149,7 +152,10 @@ export class ClientSession implements Client, Receiver {
   end(refusal?: Refusal): void {
     if (this.#isEnded) return
     this.#phase = 'ended'
-    if (this.#socket !== undefined) this.output.end(refusal)
+    if (this.#socket !== undefined) {
+      if (refusal !== undefined) this.context.countFailure(refusal.code)
+      this.output.end(refusal)
+    }
     this.#reconnecting?.abort()
     this.#router.close()
     this.heartbeat.stop()
@@ -272,6 +278,7 @@ export class ClientSession implements Client, Receiver {
   }
 
   mustHold(bytes: Buffer, at: number, step: WireStep | undefined): boolean {
+    this.#writes.note(bytes, at, step)
     const { commitWait } = this.context.database.executor
     if (commitWait === undefined && !this.context.hasSecret) return false
     return this.gate.isEnd(bytes, at, step) && (commitWait ?? this.tokens.session) !== undefined
@@ -338,6 +345,7 @@ export class ClientSession implements Client, Receiver {
     const { node } = this.servers.primary!
     const { connector, database } = this.context
     database.executor.context.monitor.nudge()
+    this.#writes.noteLoss(this.servers.primary!)
     if (this.#phase === 'leaving') this.end()
     else if (!this.#isIdle) this.end(refusal ?? LOST_IN_USE)
     else if (!this.state.isPortable) this.end(refusal ?? LOST_WITH_STATE)

@@ -25,6 +25,7 @@ const ONE_MORE_ROW = wire.message(FRONT.execute, '\0', wire.int32(1))
 interface Reader {
   readonly client: Client
   readonly request: Request
+  readonly isCancelled: boolean
   readonly needs: Needs
   /** The held answer can be judged now, or the forwarded one has ended. */
   onAnswer(answer: ReplicaAnswer): void
@@ -97,6 +98,7 @@ export class ReplicaAnswer implements Receiver {
   /** Ends a forwarded answer whose connection was lost. */
   breakOff(): void {
     const client = this.#client
+    if (!this.hasError && !this.#reader.isCancelled) client.context.countFailure('40001')
     if (this.connection.isInMessage) {
       client.end()
       return
@@ -150,6 +152,7 @@ export class ReplicaAnswer implements Receiver {
       for (const { name } of this.#reader.request) if (name !== undefined) this.connection.expected.disown(name)
     this.hasError = true
     this.writes ||= code === '25006'
+    if (!this.isHeld && code.startsWith('40')) this.#client.context.countFailure(code)
     if (!this.isHeld) this.#failTransaction()
     else if (code !== '57014') {
       const reason = code.startsWith('40') ? 'recovery-conflict' : 'needs-primary'
