@@ -24,6 +24,8 @@ interface Way {
   readonly db?: { status(): readonly { readonly role?: string | undefined; readonly usable: boolean }[] }
   /** Runs the page of one request. Default: as it is. */
   request?(page: () => Promise<unknown>): Promise<unknown>
+  /** Runs a statement, unless `signal` aborts first. Default: {@link unlessAborted}. */
+  abortable?(sql: string, signal: AbortSignal): Promise<unknown>
   close(): Promise<unknown>
 }
 type Ways = Record<string, Way>
@@ -67,6 +69,17 @@ const PAGES: readonly Page[] = [
   inTransaction('START TRANSACTION READ ONLY', ({ query }) => query(COUNT).then(() => query(COUNT))),
 ]
 
+/** A plain pool knows no signal. Its caller gives up by releasing the connection unused. */
+async function unlessAborted(pool: Pool, sql: string, signal: AbortSignal): Promise<unknown> {
+  const client = await pool.connect()
+  try {
+    signal.throwIfAborted()
+    return await client.query(sql)
+  } finally {
+    client.release()
+  }
+}
+
 const serversOf = (cluster: Cluster) => ({
   primary: cluster.url('primary'),
   replicas: [cluster.url('replica-1')],
@@ -96,6 +109,7 @@ async function openPostgres(cluster: Cluster, ways: Ways): Promise<void> {
   for (const [name, mode] of Object.entries(MODES)) {
     const db = await onPostgres({ ...serversOf(cluster), ...mode })
     ways[name] = { db, pool: ofPg(db.pool), close: () => db.close() }
+    ways[name].abortable = (sql, signal) => db.eventual.query(sql, [], { signal })
     if ('secret' in mode) ways[name].request = page => db.session().run(page)
   }
   const proxy = await startProxy(serversOf(cluster))
@@ -112,6 +126,7 @@ async function openMysql(cluster: Cluster, ways: Ways): Promise<void> {
   for (const [name, mode] of Object.entries(MODES)) {
     const db = await onMysql({ ...serversOf(cluster), ...mode, pool })
     ways[name] = { db, pool: ofMysql(db.pool.promise()), close: () => db.close() }
+    ways[name].abortable = (sql, signal) => db.eventual.query(sql, [], { signal })
     if ('secret' in mode) ways[name].request = page => db.session().run(page)
   }
 }
@@ -180,6 +195,26 @@ function testParity(start: () => Promise<Cluster>, open: typeof openPostgres, pa
       }
       await tick()
       expect((await Promise.all([...visits, visit()])).flat()).toEqual([])
+    }
+  })
+
+  test('of 5,000 queued requests half give up: they never run, and the others are served', async () => {
+    const half = { length: 2_500 }
+    for (const name of ['plain', 'sessions', 'proxy'].filter(each => each in ways)) {
+      const { pool, abortable = unlessAborted.bind(undefined, pool) } = ways[name]!
+      const held: (() => void)[] = []
+      const hold = inTransaction('BEGIN', client => save(client).then(() => new Promise<void>(end => held.push(end))))
+      const holders = Array.from({ length: POOL_SIZE }, () => hold(pool))
+      await expect.poll(() => held.length).toBe(POOL_SIZE)
+      const aborts = Array.from(half, () => new AbortController())
+      const gone = aborts.map(({ signal }) => abortable('INSERT INTO notes VALUES (-1)', signal).catch(reason => reason))
+      const patient = Array.from(half, () => pool.query('/* tidemark: primary */ SELECT id FROM notes WHERE id = -1'))
+      await tick()
+      for (const each of aborts) each.abort('gone')
+      for (const end of held) end()
+      expect(new Set(await Promise.all(gone)), name).toEqual(new Set(['gone']))
+      expect((await Promise.all(patient)).flat(), name).toEqual([])
+      await Promise.all(holders)
     }
   })
 

@@ -154,6 +154,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     const primaryOnly = withoutReplicas(this.#ladder)
     const ladder = () => (this.#usesReplicas ? this.#ladder : primaryOnly)
     router.writeQuorum = () => this.acknowledgedBy
+    router.overload.warn = message => this.#log.warn(message)
     cluster.onLongWait = waitedMs => this.#warnOfRequest(describeLongWait(waitedMs, this.executor.commitWait))
     const readHistory = async (node: Node, epoch: number) => {
       // The node may have been removed while another one was asked.

@@ -5,6 +5,7 @@ export const PRIMARY_REASONS = Object.freeze({
   behind: 'no replica was known to have every commit that it must see',
   'no-replica': 'no replica is usable',
   'replica-failed': 'a replica failed, or answered with an error',
+  'replica-overloaded': 'its replica was slow or full, and the primary had room',
   'replica-stuck': 'every replica is far behind, and the primary had a free slot',
   'replica-promoted': 'the balanced address of the replicas leads to the primary',
   'may-write': 'its request may write back what it reads',

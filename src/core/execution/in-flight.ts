@@ -106,7 +106,7 @@ export class InFlight<L extends Lease> {
    */
   arrival(
     node: Node,
-    acquire: Promise<L> | ((signal: AbortSignal) => Promise<L>),
+    acquire: (signal: AbortSignal) => Promise<L>,
     signal?: AbortSignal,
     wait = new AbortController(),
   ): Promise<L | undefined> {
@@ -122,7 +122,7 @@ export class InFlight<L extends Lease> {
         return this.#arriving.delete(giveUp)
       }
       signal?.addEventListener('abort', abort)
-      const acquiring = acquire instanceof Promise ? acquire : acquire(wait.signal)
+      const acquiring = acquire(wait.signal)
       this.#arriving.set(giveUp, { node, toPrimary: node === this.#cluster.primary })
       acquiring.then(
         lease => {

@@ -22,6 +22,7 @@
 import type { Executed, Role } from '../position/lineage.js'
 import { KnownServers } from './known-servers.js'
 import type { NodeViews } from './node-view.js'
+import { ReadTimes } from './read-times.js'
 
 /** The configuration of a node. */
 export interface NodeConfig {
@@ -79,6 +80,8 @@ export class Node {
   readonly views: NodeViews = {}
   /** @internal */
   readonly servers: KnownServers
+  /** @internal */
+  readonly readTimes = new ReadTimes()
   /** Names one unbroken run of the server. A restart or a rebuild begins a new incarnation. */
   incarnation: string | undefined
   /** Set if this node is a duplicate: the node through which the same server is used. No server may count twice. */

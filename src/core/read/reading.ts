@@ -160,6 +160,12 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     return outcome
   }
 
+  /** Call this when a single read is sent, and the result when it has ended. The times show an overloaded replica. */
+  time(): (() => void) | undefined {
+    if (this.#walk!.request.staysOnReplicas || this.#read.options.isStream) return undefined
+    return this.#parts.context.router.overload.time(this.#pass!.node, this.#stop!.left)
+  }
+
   /** The server has given no answer. Returns if another node may serve: the caller must then {@link choose} again. */
   fail(error: unknown): void {
     const use = this.#pass?.use
@@ -233,15 +239,41 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   }
 
   async #acquire(node: Node, target: N): Promise<void> {
+    const { context, inFlight } = this.#parts
     const { signal } = this.#read.options
+    const { rung, caller, mayMove } = this.#stop!
+    const walk = this.#walk!
+    const wait = new AbortController()
+    let moved: Promise<void> | undefined
+    const tryMove = () => {
+      const stop = wait.signal.aborted ? undefined : context.router.moveFrom(walk, rung, node)
+      if (stop === undefined) return false
+      wait.abort('moved')
+      moved = this.#moveTo(stop, stop.to as Node)
+      return true
+    }
+    const unwatch = mayMove ? context.router.overload.watch(node, tryMove) : undefined
+    const acquire = (own: AbortSignal) => target.acquired(undefined, own, caller, walk.leftMsOn(node))
     let lease: L | undefined
     try {
-      lease = await this.#parts.inFlight.arrival(node, target.acquired(undefined, signal, this.#stop?.caller))
+      lease = await inFlight.arrival(node, acquire, signal, wait)
     } catch (error) {
-      throw signal?.aborted ? error : rerouted(error, node, true, this.#parts.context)
+      if (moved === undefined) throw signal?.aborted ? error : rerouted(error, node, true, context)
+    } finally {
+      unwatch?.()
+    }
+    if (moved !== undefined) {
+      lease?.release()
+      return moved
     }
     if (lease === undefined) throw new Reroute(node.reachable ? 'new-incarnation' : 'unreachable')
     return this.#keep({ node, lease })
+  }
+
+  async #moveTo(stop: Stop, node: Node): Promise<void> {
+    this.#leave()
+    this.#stop = stop
+    return this.#connect(node)
   }
 
   #keep(connection: NodeLease<L>): Promise<void> | undefined {
@@ -342,5 +374,6 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     if (stop.to.kind === 'gather' && this.#connection !== undefined) this.#connection.node.inFlight--
     this.#stop = this.#connection = this.#pass = undefined
     stop.leave()
+    if (stop.left !== undefined) this.#parts.context.router.overload.moveOverdue()
   }
 }

@@ -30,7 +30,7 @@ export function rungWithFreeSlot({ ladder, staysOnReplicas }: ReadRequest, situa
   const { primary } = situation.cluster
   if (staysOnReplicas || primary?.usable !== true) return undefined
   const size = primary.connectionsFor(undefined)
-  const free = size ? (primary.freeConnections() ?? size - primary.inFlight) : SLOTS_WITHOUT_POOL - primary.inFlight
+  const free = primary.freeConnections() ?? (size || SLOTS_WITHOUT_POOL) - primary.inFlight
   if (free < (size === 1 ? 1 : 2)) return undefined
   const forPrimary = { ...situation, needsPrimary: true }
   return ladder.find(rung => usesPrimary(rung) && rung.step(forPrimary) === primary)

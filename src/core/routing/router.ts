@@ -10,6 +10,7 @@ import { publish } from '../events/events.js'
 import type { Outcome } from '../events/outcome.js'
 import type { PrimaryReason } from '../events/primary-reason.js'
 import { type Caller, FairQueue, hasFairShare, type Leave } from '../fairness/fair-queue.js'
+import { MAX_LAG_MS } from '../node/backlog.js'
 import type { Node } from '../node/node.js'
 import type { Clock } from '../support/clock.js'
 import type { TidemarkError } from '../support/errors.js'
@@ -18,6 +19,8 @@ import { rungWithFreeSlot } from './free-slot.js'
 import type { Cached, Gather, Rung, Situation, Step, Turn, Vain, Wait } from './ladder.js'
 import { notServed } from './not-served-error.js'
 import { outcomeOf, readEventOf } from './outcome-of.js'
+import { hasRoom, Overload } from './overload.js'
+import { isTooOld } from './pick-replica.js'
 import { usesPrimary } from './primary.js'
 import { Reroute } from './reroute.js'
 import type { ReadRequest, Walk } from './walk.js'
@@ -30,6 +33,10 @@ export interface Stop {
   readonly leave: Leave
   /** Set for a read without a place on the primary. It takes turns for a connection as this caller. */
   readonly caller?: Caller | undefined
+  /** @internal `to` is a replica without a free connection, and the read may leave its queue (`overload.ts`). */
+  readonly mayMove?: boolean
+  /** @internal The overloaded replica that the read has left for this stop. */
+  readonly left?: Node
 }
 
 /**
@@ -48,6 +55,8 @@ const NOTHING_TO_LEAVE = () => {}
 export class Router {
   readonly cluster: Cluster
   readonly waitingRoom: WaitingRoom
+  /** @internal */
+  readonly overload: Overload
   readonly #clock: Clock
   /** Limits how many reads use the primary at the same time. */
   readonly #turns: FairQueue
@@ -59,6 +68,7 @@ export class Router {
   constructor(cluster: Cluster, waitingRoom: WaitingRoom, clock: Clock) {
     this.cluster = cluster
     this.waitingRoom = waitingRoom
+    this.overload = new Overload(clock)
     this.#clock = clock
     this.#turns = new FairQueue(clock)
   }
@@ -74,12 +84,16 @@ export class Router {
     request.signal?.throwIfAborted()
     // A caller that stays takes no turn. Otherwise pages of two reads would all begin on the same one of two replicas.
     walk.turn ??= request.prefers?.replica === undefined ? this.#turn++ : this.#turn
-    const [rung, step] = this.#choose(walk, this.situation(request, walk, walk.turn))
+    const situation = this.situation(request, walk, walk.turn)
+    const [rung, step] = this.#choose(walk, situation)
     if (step.kind === 'node') {
       const instead = this.insteadOfStuck(walk, rung, step)
       if (instead !== undefined) return this.#takeFreeSlot(walk, instead, 'replica-stuck')
+      const mayMove = step.role === 'replica' && !request.staysOnReplicas && !hasRoom(step, situation.now)
+      const moved = mayMove && step.readTimes.isSlow(situation.now) ? this.moveFrom(walk, rung, step) : undefined
+      if (moved !== undefined) return moved
       const caller = needsPlace(walk, rung) ? undefined : callerOf(request)
-      return { rung, to: step, leave: this.#enter(step, rung, walk), caller }
+      return { rung, to: step, leave: this.#enter(step, rung, walk), caller, mayMove }
     }
     // The read may have waited for a place on the primary. It goes elsewhere now, so it gives the place back.
     walk.leavePlace()
@@ -94,6 +108,22 @@ export class Router {
     // A replica that satisfies such a fence lacks nothing that the read could show.
     if (stuckMs === undefined || walk.behindMsOn(node) <= stuckMs || request.fence.isLatest) return undefined
     return rungWithFreeSlot(request, this.situation(request, walk))
+  }
+
+  /**
+   * @internal Finds a server with room for a read that `rung` has sent to the overloaded replica `left`. The rung chooses
+   * among the other replicas, so the fence holds. The caller must ask for the connection within this tick.
+   */
+  moveFrom(walk: Walk, rung: Rung, left: Node): Stop | undefined {
+    const situation = this.situation(walk.request, walk, walk.turn)
+    const isFit = (node: Node) => hasRoom(node, situation.now) && !isTooOld(node, rung.maxLagMs ?? MAX_LAG_MS, this.cluster)
+    const excluded = new Set(walk.excluded).add(left)
+    for (const node of this.cluster.nodes) if (node.role === 'replica' && !isFit(node)) excluded.add(node)
+    const to = rung.step({ ...situation, excluded, hasWaited: true })
+    if (to?.kind === 'node' && to.role === 'replica' && !excluded.has(to))
+      return { rung, to, leave: this.#enter(to, rung, walk), left }
+    const withSlot = rungWithFreeSlot(walk.request, situation)
+    return withSlot && { ...this.#takeFreeSlot(walk, withSlot, 'replica-overloaded'), left }
   }
 
   #takeFreeSlot(walk: Walk, rung: Rung, reason: PrimaryReason): Stop {

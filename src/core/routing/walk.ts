@@ -96,6 +96,10 @@ export class Walk {
   behindMsOn({ balanced, servers }: Node): number {
     return (balanced ? this.serverBehindMs : undefined) ?? servers.behindMs
   }
+  /** What the wait for a slot has left of the user's time limit for a connection to `node`. `undefined`: all of it. */
+  leftMsOn({ role, waitLimitMs }: Node): number | undefined {
+    return role === 'primary' && waitLimitMs && this.slotWaitMs > 0 ? Math.max(1, waitLimitMs - this.slotWaitMs) : undefined
+  }
   leavePlace(): void {
     this.place?.()
     this.place = undefined

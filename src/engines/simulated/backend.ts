@@ -30,7 +30,7 @@ interface BackendHost {
   readonly writable: boolean
   whenAwake(run: () => void): void
   later(ms: number, run: () => void): unknown
-  serviceMs(): number
+  serviceMs(kind: Statement['kind']): number
   commit(transaction: Transaction, done: () => void): void
   describe(kind: Question, committed?: readonly Version[]): Answer
   readLog(from: bigint): Answer
@@ -101,7 +101,7 @@ export class ServerBackend implements Backend {
       if (answer instanceof ServerError) {
         if (this.#transaction !== undefined) this.#transaction.failed = true
         this.#connection.answerError(answer)
-      } else this.#connection.answer(answer, this.#server.serviceMs())
+      } else this.#connection.answer(answer, this.#server.serviceMs(statement.kind))
       this.#next()
     })
   }

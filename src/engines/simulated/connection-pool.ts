@@ -81,6 +81,8 @@ export class ConnectionPool {
       hasFree: () => this.#inUse.size + this.#waiting.length < options.maxConnections,
       acquire: callback => this.#acquire(callback),
     })
+    options.node.freeConnections = () =>
+      options.maxConnections - this.#inUse.size - this.#waiting.length - this.turns.waitingCount
   }
 
   /** Returns a free connection that leads to the node's present server. `undefined` if there is none. */

@@ -143,8 +143,11 @@ export abstract class ServerProcess implements Host {
     return this.random.between(from, to)
   }
 
-  serviceMs(): number {
-    return this.draw(this.#times.serviceMs)
+  /** @internal How much longer each read takes, as on an overloaded server. Polls stay quick. */
+  readDelayMs = 0
+
+  serviceMs(kind?: string): number {
+    return this.draw(this.#times.serviceMs) + (kind === 'read' || kind === 'scan' ? this.readDelayMs : 0)
   }
 
   pauseReplay(paused: boolean): void {

@@ -67,6 +67,8 @@ export class ServerConnection implements SocketLease {
   #passing = 0
   #deallocated = 0
   #load = 0
+  /** Called once, when the primary has answered the next request. */
+  onAnswered: (() => void) | undefined
   #pings = 0
 
   constructor(node: Node, server: ServerSocket) {
@@ -149,6 +151,10 @@ export class ServerConnection implements SocketLease {
   #noteLoad(): void {
     const load = Number(this.writes !== undefined && !this.isQuiet && !this.isClosed)
     this.node.inFlight += load - this.#load
+    if (load < this.#load) {
+      this.onAnswered?.()
+      this.onAnswered = undefined
+    }
     this.#load = load
   }
 

@@ -56,6 +56,7 @@ export class ReplicaRead {
   #checked: Observation | undefined
   /** Set while a long answer flows to the client. */
   #stream: Use<SocketLease> | undefined
+  #onAnswered: (() => void) | undefined
   #failure: string | undefined
   /** Whether a replica has refused the request because it writes. */
   #writes = false
@@ -161,6 +162,8 @@ export class ReplicaRead {
   async #decline({ form }: Pass<Ticket>): Promise<void> {
     // This position includes every write of the tokens that is not lost.
     const captured = await (form === 'settling' ? this.client.context.database.executor.latestPosition() : undefined)
+    const { primary } = this.client.servers
+    if (primary !== undefined && !this.isCancelled) primary.onAnswered = this.#reading.time()
     this.#accept({ result: undefined, captured })
   }
 
@@ -201,6 +204,7 @@ export class ReplicaRead {
   #send(connection: ServerConnection, checked: Observation | undefined): void {
     this.client.context.lockWaits.watch(connection.node)
     this.#checked = checked
+    this.#onAnswered = this.#reading.time()
     this.#answer = new ReplicaAnswer(this, connection)
     this.#answer.ask()
   }
@@ -281,6 +285,7 @@ export class ReplicaRead {
   }
 
   #leave(): void {
+    if (this.#answer !== undefined) this.#onAnswered?.()
     this.#answer?.leave()
     this.#answer = undefined
   }

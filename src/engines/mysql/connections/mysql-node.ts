@@ -76,7 +76,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     connections.onGivenBack = this.#turns.onGivenBack
     node.waitLimitMs = context.waitMs
     node.connectionsFor = () => (Number.isFinite(connections.limit) ? connections.limit : undefined)
-    node.freeConnections = () => connections.freeCount - this.#turns.waitingCount
+    if (Number.isFinite(connections.limit)) node.freeConnections = () => connections.freeCount - this.#turns.waitingCount
   }
 
   /** The options of mysql2 for this node, with the parts of its URL. */

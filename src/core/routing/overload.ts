@@ -1,0 +1,123 @@
+/**
+ * Decides when a read leaves an overloaded replica. `Router.moveFrom` finds a server that has room now.
+ *
+ * **The rules.**
+ *
+ * 1. A read leaves when it has waited a second for one of the replica's connections. The time in which the queue shrinks
+ *    quickly does not count: that is a burst, and it will soon be over.
+ * 2. A read does not begin to wait for a replica that is slow (`node/read-times.ts`). The proxy has only this rule. Its
+ *    reads queue in the application's pool, where the proxy cannot see them.
+ *
+ * **Why this cannot overload the primary.** A time-out that sends the read down its ladder would move the whole queue in
+ * front of the writes. Here a read keeps its place in the replica's queue until it has a free slot (`free-slot.ts`), and
+ * changes over within one tick. So it never queues for the primary, and the replica keeps all the reads that it has room for.
+ *
+ * The limit for connecting still ends a wait for a replica. Its connections may be held by transactions that wait for this read.
+ */
+import type { Node } from '../node/node.js'
+import type { Clock, Timer } from '../support/clock.js'
+import { inBackground } from '../support/in-background.js'
+
+/** A queue ages in steps. So a blocked event loop counts as one step, however long it is. */
+const STEP_MS = 100
+const PATIENCE_STEPS = 10
+/** A queue that loses this share of its reads in each step is gone in two seconds. */
+const BURST_SHARE = 0.05
+/** A search ends after so many reads that find no room. Not after one: its ladder or its caller may be the cause. */
+const MAX_MISSES = 16
+/** Without a pool size, a slow replica has room for so many reads. They also show when it is well again. */
+const ROOM_WITHOUT_POOL = 2
+/** An overload after this long a pause is logged as a new one. */
+const QUIET_MS = 300_000
+
+/** Moves a waiting read if another server has room for it, and returns whether it has. */
+type TryMove = () => boolean
+
+interface Queue {
+  /** The oldest read is first. Each has the queue's age at its arrival. */
+  readonly reads: Map<TryMove, number>
+  age: number
+  lastSize: number
+}
+
+/** Whether the replica can begin one more read now. */
+export function hasRoom(node: Node, now: number): boolean {
+  const free = node.freeConnections()
+  return free === undefined ? node.inFlight < ROOM_WITHOUT_POOL || !node.readTimes.isSlow(now) : free > 0
+}
+
+export class Overload {
+  warn: (message: string) => void = () => {}
+  readonly #clock: Clock
+  readonly #queues = new Map<Node, Queue>()
+  readonly #seenAt = new WeakMap<Node, number>()
+  #timer: Timer | undefined
+  #isMoving = false
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  /** Follows a read that waits for a connection to `replica`. Call the result when the wait ends. */
+  watch(replica: Node, tryMove: TryMove): () => void {
+    const queue = this.#queues.get(replica) ?? { reads: new Map(), age: 0, lastSize: 0 }
+    this.#queues.set(replica, queue)
+    queue.reads.set(tryMove, queue.age)
+    this.#timer ??= inBackground(() => this.#clock.setTimer(this.#step, STEP_MS))
+    return () => queue.reads.delete(tryMove)
+  }
+
+  /** Times a read that is sent to `node` now. `left`: the overloaded replica that it has left. Call the result at its end. */
+  time(node: Node, left: Node | undefined): () => void {
+    const sentAt = this.#clock.now()
+    return () => {
+      const now = this.#clock.now()
+      if (node.role === 'replica') node.readTimes.note(sentAt, now)
+      if (left?.readTimes.noteMoved(sentAt, now)) this.#tell(left)
+    }
+  }
+
+  /** Offers room to the reads that have waited long enough. Call it when a moved read has given its room back. */
+  moveOverdue(): void {
+    if (this.#isMoving) return
+    this.#isMoving = true
+    try {
+      for (const [replica, queue] of this.#queues) this.#moveFrom(replica, queue)
+    } finally {
+      this.#isMoving = false
+    }
+  }
+
+  #moveFrom(replica: Node, queue: Queue): void {
+    let misses = 0
+    for (const [tryMove, since] of queue.reads) {
+      if (queue.age - since < PATIENCE_STEPS || misses === MAX_MISSES) return
+      if (tryMove()) {
+        queue.reads.delete(tryMove)
+        queue.lastSize--
+        this.#tell(replica)
+      } else misses++
+    }
+  }
+
+  readonly #step = (): void => {
+    for (const [replica, queue] of this.#queues) {
+      const { size } = queue.reads
+      if (size === 0) this.#queues.delete(replica)
+      else if (size > queue.lastSize * (1 - BURST_SHARE)) queue.age++
+      queue.lastSize = size
+    }
+    this.#timer = this.#queues.size === 0 ? undefined : this.#clock.setTimer(this.#step, STEP_MS)
+    this.moveOverdue()
+  }
+
+  #tell(replica: Node): void {
+    const now = this.#clock.now()
+    const seenAt = this.#seenAt.get(replica) ?? Number.NEGATIVE_INFINITY
+    this.#seenAt.set(replica, now)
+    if (now - seenAt < QUIET_MS) return
+    this.warn(
+      `${replica.id} is overloaded: its reads are slow, or wait for a connection. Other servers take them as far as they have room. Look for heavy queries on it, or add a replica.`,
+    )
+  }
+}

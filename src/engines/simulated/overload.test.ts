@@ -1,0 +1,108 @@
+/** An overloaded replica, in virtual time. `a` is the primary. Each pool has ten connections. */
+import { expect, test } from 'vitest'
+import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { replica } from '../../core/routing/replica.js'
+import { SimulatedCluster } from './cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from './simulated-database.js'
+
+async function opened(readMs: Record<string, number>, options: Partial<SimulatedDatabaseConfig> = {}) {
+  const { cluster, simulation, during, pass } = simulatedWorld(simulation => new SimulatedCluster(simulation))
+  const log: string[] = []
+  const db = await during(() =>
+    simulatedDatabase(cluster, {
+      from: 'router',
+      clock: simulation.clock('router'),
+      secret: 'a secret for simulated tokens',
+      nodes: Object.keys(readMs).map(id => ({ id })),
+      logger: { warn: line => log.push(line) },
+      connectTimeoutMs: 50_000,
+      ...options,
+    }),
+  )
+  for (const [id, ms] of Object.entries(readMs)) cluster.server(id).readDelayMs = ms
+  const timed = async (work: () => Promise<unknown>) => {
+    const startedAt = simulation.now()
+    await work()
+    return simulation.now() - startedAt
+  }
+  /** Sends `count` reads, whether or not earlier ones have ended. */
+  const send = (count: number, everyMs: number, sessionOf = () => db.session()) =>
+    Promise.all(
+      Array.from({ length: count }, async (_, index) => {
+        await simulation.sleep(index * everyMs)
+        const session = sessionOf()
+        return { tookMs: await timed(() => session.read(['k'])), ...session.lastOutcome! }
+      }),
+    )
+  const reads = (...args: Parameters<typeof send>) => during(() => send(...args))
+  return { cluster, db, log, during, pass, timed, send, reads }
+}
+
+const shareOf = (id: string, reads: readonly { node: string }[]) => reads.filter(({ node }) => node === id).length / reads.length
+const longest = (reads: readonly { tookMs: number }[]) => Math.max(...reads.map(({ tookMs }) => tookMs))
+
+test.each([1, 20, 80])('a healthy replica keeps every read of repeated bursts of 200, at %i ms a read', async ms => {
+  const { reads, log } = await opened({ a: 0, b: ms })
+  for (let burst = 0; burst < 5; burst++) expect(shareOf('b', await reads(200, 0))).toBe(1)
+  expect(log).toEqual([])
+})
+
+test('a slow replica keeps the reads that it has room for, no read waits for it, and it gets all back', async () => {
+  const { cluster, reads, log } = await opened({ a: 0, b: 500 })
+  const late = (await reads(400, 25)).slice(200)
+  expect(longest(late)).toBeLessThan(520)
+  expect(shareOf('b', late)).toBeGreaterThan(0.45)
+  expect(new Set(late.map(({ reason }) => reason))).toEqual(new Set([undefined, 'replica-overloaded']))
+  expect(log).toEqual([expect.stringContaining('b is overloaded')])
+  cluster.server('b').readDelayMs = 0
+  await reads(100, 25)
+  expect(shareOf('b', await reads(200, 0))).toBe(1)
+})
+
+test('quick reads that come faster than the replica serves them wait about a second', async () => {
+  const { reads } = await opened({ a: 0, b: 50 })
+  const all = await reads(3_000, 2)
+  expect(longest(all.slice(0, 2_400))).toBeLessThan(1_300)
+  expect(shareOf('b', all)).toBeGreaterThan(0.4)
+})
+
+test('reads that are as slow on the primary go back to waiting for the replica', async () => {
+  const { reads, log } = await opened({ a: 300, b: 300 })
+  const shares = []
+  for (let page = 0; page < 20; page++) shares.push(shareOf('b', await reads(15, 0)))
+  expect(Math.min(...shares)).toBeLessThan(1)
+  expect([Math.min(...shares.slice(10)), log]).toEqual([1, []])
+})
+
+test('moved reads never queue for the primary, and leave a connection to writes', async () => {
+  const { db, send, during, pass, timed } = await opened({ a: 200, b: 1_000 })
+  const flood = send(800, 10)
+  await pass(3_000)
+  for (let write = 0; write < 30; write++) {
+    expect(db.status()[0]!.inFlight).toBeLessThan(10)
+    expect(await during(() => timed(() => db.write([['other', '1']])))).toBeLessThan(20)
+    await pass(130)
+  }
+  const all = await during(() => flood)
+  expect(shareOf('a', all)).toBeGreaterThan(0.5)
+  expect(all.filter(({ waitedMs }) => waitedMs > 0)).toEqual([])
+})
+
+test.each([
+  ['has', 'c', 'a'],
+  ['lacks', 'a', 'c'],
+])('if another replica %s the write, the reads move to %s', async (has, taker, spared) => {
+  const { cluster, db, reads, during, pass } = await opened({ a: 0, b: 4_000, c: 0 })
+  const author = db.session()
+  cluster.pauseReplay('c')
+  await during(() => author.write([['k', '1']]))
+  await pass(2_000)
+  if (has === 'has') void cluster.simulation.sleep(50).then(() => cluster.resumeReplay('c'))
+  const all = await reads(20, 0, () => author.fork())
+  expect(['b', taker, spared].map(id => shareOf(id, all))).toEqual([0.5, 0.5, 0])
+})
+
+test('a ladder without the primary keeps its reads on the replica', async () => {
+  const { reads } = await opened({ a: 0, b: 500 }, { ladder: [replica()] })
+  expect(shareOf('b', await reads(200, 25))).toBe(1)
+})
