@@ -70,10 +70,11 @@ export class ReplicaRead {
     this.#onEnd = onEnd
   }
 
-  /** Returns whether the read has taken the short way. */
-  start(): boolean {
+  /** Returns whether the read has taken the short way. `signal` takes it out of the core's queues. */
+  start(signal: AbortSignal): boolean {
     const { client } = this
     const reading = client.context.database.executor.startRead(this.#scope, {
+      signal,
       isUncounted: onlyPrepares(this.request),
       tables: client.state.catalog.hasMarks ? () => tablesOf(this.request, client) : undefined,
       bookmark: client.bookmarks.of(this.#scope),

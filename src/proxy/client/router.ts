@@ -53,6 +53,8 @@ export class Router {
   /** The request that the proxy is working on, and that the primary does not have. */
   #current: 'none' | 'waiting' | 'cancelled' = 'none'
   #read: ReplicaRead | undefined
+  /** Ends a read's waits in the core. One serves all reads until it aborts, so the short way makes none. */
+  #wait = new AbortController()
   #lastNode: Node | undefined
   #lastWords = ''
 
@@ -131,6 +133,8 @@ export class Router {
     const { primary } = this.#client.servers
     if (this.#current !== 'none') {
       this.#current = 'cancelled'
+      this.#wait.abort()
+      this.#wait = new AbortController()
       await this.#read?.cancel()
     } else if (primary !== undefined && (!primary.isQuiet || primary.expected.isOpen)) await primary.server.cancel()
   }
@@ -139,6 +143,7 @@ export class Router {
   close(): void {
     this.#current = 'cancelled'
     if (this.#read !== undefined) this.#read.isCancelled = true
+    this.#wait.abort()
     this.#read?.cut()
   }
 
@@ -234,7 +239,7 @@ export class Router {
         client.fail(error)
       }
     })
-    return this.#read.start()
+    return this.#read.start(this.#wait.signal)
   }
 
   #afterRead(request: Request, primary: ServerConnection, end: ReadEnd, onPrimary: OnPrimary): Routed {
