@@ -1,17 +1,30 @@
 // Formats a result of `outage`.
 import { count, milliseconds, percent, table } from '../markdown.mjs'
 
-export function tables({ rows }) {
-  const phases = rows[0]?.phases.map(({ name }) => name) ?? []
-  const times = rows.map(row => [
-    row.option,
-    ...row.phases.map(({ writeMs }) => milliseconds(writeMs)),
-    `${count(row.failed)} of ${count(row.pages)}`,
-    count(row.missed),
-  ])
-  const shares = rows.map(row => [row.option, ...row.phases.map(({ faultyShare }) => percent(faultyShare))])
-  return [
-    table(['Write, ms', ...phases, 'Failed pages', 'Stale pages'], times),
-    table(['First reads on that replica', ...phases], shares),
-  ].join('\n\n')
+export function tables({ rows, sick }) {
+  const parts = [writes(rows), shares(rows)]
+  if (sick?.rows.length > 0) {
+    parts.push(
+      `The only replica gets sick. While it is overloaded, a page's first read takes ${sick.slowReadMs} ms there.`,
+      byPhase('Page, ms', sick.rows, ({ pageMs }) => milliseconds(pageMs)),
+      writes(sick.rows),
+      shares(sick.rows),
+    )
+  }
+  return parts.join('\n\n')
+}
+
+const TOTALS = {
+  'Failed pages': row => `${count(row.failed)} of ${count(row.pages)}`,
+  'Stale pages': row => count(row.missed),
+}
+
+const writes = rows => byPhase('Write, ms', rows, ({ writeMs }) => milliseconds(writeMs), TOTALS)
+const shares = rows => byPhase('First reads on that replica', rows, ({ faultyShare }) => percent(faultyShare))
+
+function byPhase(title, rows, cellOf, totals = {}) {
+  return table(
+    [title, ...(rows[0]?.phases.map(({ name }) => name) ?? []), ...Object.keys(totals)],
+    rows.map(row => [row.option, ...row.phases.map(cellOf), ...Object.values(totals).map(totalOf => totalOf(row))]),
+  )
 }
