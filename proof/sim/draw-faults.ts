@@ -107,7 +107,10 @@ function drawFault(random: Random, world: World, newHistories: number): Fault {
 function weightsOf({
   store,
   quorums,
-}: World): Record<Exclude<Fault['name'], 'lose-tail' | 'stop-process' | 'unlist' | 'lose-entry' | 'authority-fails'>, number> {
+}: World): Record<
+  Exclude<Fault['name'], 'lose-tail' | 'stuck-replicas' | 'stop-process' | 'unlist' | 'lose-entry' | 'authority-fails'>,
+  number
+> {
   return {
     crash: 10,
     freeze: 6,

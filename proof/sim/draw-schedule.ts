@@ -4,6 +4,7 @@ import { drawFaults } from './draw-faults.js'
 import { drawLatest } from './draw-latest.js'
 import { drawNumbered } from './draw-numbered.js'
 import { drawSituations, firstRaces, RACES_MS } from './draw-situations.js'
+import { drawStuck } from './draw-stuck.js'
 import { drawWorld } from './draw-world.js'
 import { drawModel, fitFaults } from './fault-model.js'
 import { FINAL_ROUNDS } from './final-rounds.js'
@@ -15,6 +16,8 @@ import { drawLadder } from './strategies.js'
 const QUIET_MS = 200
 /** Of so many seeds, one begins with {@link firstRaces}. */
 const RACES_EVERY = 8
+/** Of so many seeds, one ends with stuck replicas. */
+const STUCK_EVERY = 16
 
 /**
  * Draws at least `ops` actions, including those that never arrive. The same arguments give the same schedule on every machine.
@@ -29,6 +32,10 @@ export function drawSchedule(seed: number, ops: number): Schedule {
   const withLatest = drawLatest(new Random(Math.imul(seed, 0xc2b2ae35)), harder, endMs)
   const { steps, ...more } = drawNumbered(seed, new Random(Math.imul(seed, 0x27d4eb2f)), withLatest)
   const byTime = (a: Step, b: Step) => a.at - b.at
+  if (seed % STUCK_EVERY === 2) {
+    const stuck = drawStuck(random, world, requests, endMs)
+    return { seed, ...more, steps: [...steps, ...stuck.steps].sort(byTime), endMs: stuck.endMs }
+  }
   if (seed % RACES_EVERY !== 1 || requests[0] === undefined) return { seed, ...more, steps: steps.sort(byTime), endMs }
   const later = steps.map(step => ({ ...step, at: step.at + RACES_MS }))
   return { seed, ...more, steps: [...firstRaces(requests[0], world), ...later].sort(byTime), endMs: endMs + RACES_MS }

@@ -80,6 +80,15 @@ export async function applyFault(fault: Fault, world: SimWorld): Promise<void> {
         () => cluster.pauseReplay(node!),
         () => cluster.resumeReplay(node!),
       )
+    case 'stuck-replicas': {
+      const replicas = cluster.ids.filter(id => id !== cluster.primary?.id)
+      const each = (change: (id: string) => void) => () => replicas.filter(id => cluster.ids.includes(id)).forEach(change)
+      return lasts(
+        fault.ms,
+        each(id => cluster.pauseReplay(id)),
+        each(id => cluster.resumeReplay(id)),
+      )
+    }
     case 'lose-answers':
       return lasts(
         fault.ms,

@@ -16,7 +16,9 @@ function named(kind: string, what: string): string {
 export function observeEvents(world: SimWorld): () => void {
   const { tally } = world
   const listeners: { readonly [K in keyof Events]?: (event: Events[K]) => void } = {
-    'tidemark:read': ({ rung, guarantee }) => {
+    'tidemark:read': ({ rung, guarantee, reason, tooOld }) => {
+      if (reason !== undefined) tally.add(named('reason', reason))
+      if (tooOld) tally.add('stuck replica served')
       tally.add(named('rung', rung))
       tally.add(named('guarantee', guarantee))
     },

@@ -39,6 +39,8 @@ interface Known {
 export class SimulatedNode implements EngineNode<SimulatedLease> {
   readonly spec: SimulatedNodeSpec
   readonly node: Node
+  /** Only for a balanced address. */
+  readonly renewProbe?: () => void
   readonly #options: SimulatedNodeOptions
   readonly #cluster: Cluster
   readonly #pool: ConnectionPool
@@ -54,6 +56,7 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
     this.#options = options
     this.#cluster = cluster
     this.#pool = new ConnectionPool({ ...options, node: this.node, cluster, open: () => this.#open() })
+    if (spec.balanced) this.renewProbe = () => this.rest()
   }
 
   take(): SimulatedLease | undefined {
