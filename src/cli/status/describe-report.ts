@@ -70,6 +70,9 @@ function verdict({ ok, nodes, findings }: Omit<StatusReport, 'authority'>, paint
   if (!ok) return paint('red', 'The guarantee cannot be given.')
   if (findings.some(({ mayMissWrites }) => mayMissWrites)) return paint('yellow', 'Reads may miss writes: see above.')
   const usable = nodes.filter(node => node.usable)
+  const stuck = usable.map(({ node }) => node).filter(name => findings.some(({ node, isStuck }) => isStuck && node === name))
+  if (stuck.length > 0)
+    return paint('yellow', `Warning: replication is stuck on ${stuck.join(' and ')}, so reads there get old data.`)
   const alone = usable.filter(({ region }) => !usable.some(other => other.region === region && other.role === 'replica'))
   if (alone.length > 0) {
     const where = alone.length === usable.length ? '' : ` in region ${alone.map(({ region }) => region).join(' or ')}`

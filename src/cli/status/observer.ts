@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { AuthorityStatus } from '../../core/cluster/authority.js'
+import { STANDSTILL_MS } from '../../core/node/backlog.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { mysqlAdmin } from '../../engines/mysql/admin/mysql-admin.js'
 import { postgresAdmin } from '../../engines/postgres/admin/postgres-admin.js'
@@ -31,7 +32,7 @@ export interface StatusReport {
 }
 
 /** The longest time that a report waits for missing facts, such as how old the data of a replica are. */
-const SETTLE_MS = 1_000
+const SETTLE_MS = STANDSTILL_MS + 500
 const SETTLE_STEP_MS = 20
 const TIMEOUT_MS = 5_000
 
@@ -113,7 +114,8 @@ export class Observer {
       return servers.map(({ name }) => unheard(name, error.message))
     }
     // A replica's staleness is known only after it has applied a position that Tidemark saw on the primary before.
-    const isOpen = ({ usable, role, stalenessMs }: ServerStatus) => usable && role === 'replica' && stalenessMs === undefined
+    const isOpen = ({ usable, role, stalenessMs, isStuck }: ServerStatus) =>
+      usable && role === 'replica' && stalenessMs === undefined && !isStuck
     // If a second server takes writes, the primary is asked again whether it still is one.
     const isContested = (nodes: readonly ServerStatus[]) => nodes.filter(({ role }) => role === 'primary').length > 1
     const deadline = performance.now() + SETTLE_MS

@@ -9,7 +9,7 @@ import { entriesOf, type Fence, opens } from './fence.js'
 import type { Ladder, Step } from './ladder.js'
 import { usesPrimary } from './primary.js'
 import type { Router } from './router.js'
-import type { ReadRequest } from './walk.js'
+import { type ReadRequest, Walk } from './walk.js'
 
 export interface Explanation {
   /** The result in one sentence: which node would serve, or the error. */
@@ -27,6 +27,11 @@ export function explainRead(router: Router, ladder: Ladder, fence: Fence): Expla
   let answer: string | undefined
   for (const rung of ladder) {
     const step = rung.step(router.situation(request))
+    if (step?.kind === 'node' && router.insteadOfStuck(new Walk(request), rung, step) !== undefined) {
+      steps.push({ rung: rung.name, says: `finds only ${step.id}, which is stuck, and the primary has a free slot` })
+      answer = answerOf(router.cluster.primary, true)
+      break
+    }
     const isServed = step?.kind === 'node' && !(rung.isAnyWay === true && step.role === 'primary')
     steps.push({ rung: rung.name, says: `${describeStep(step)}${isServed ? '' : whyNoReplica(router, fence, step)}` })
     answer = answerOf(step, rung.fenced)

@@ -145,7 +145,8 @@ function replicaProblems({ row, replication: { follows, status } }: ServerFacts)
   const stopped = Object.entries(status ?? {}).filter(([name, is]) => /_(IO|SQL)_Running$/.test(name) && is !== 'Yes')
   if (stopped.length > 0) {
     const found = stopped.map(([name, is]) => `${name} is ${is}`).join(' and ')
-    problems.push(warning(found, 'it gets no new writes', 'look for the error in SHOW REPLICA STATUS, and run START REPLICA'))
+    const advice = 'look for the error in SHOW REPLICA STATUS, and run START REPLICA'
+    problems.push({ ...warning(found, 'it gets no new writes', advice), isStuck: true })
   }
   if (follows === undefined) {
     problems.push({

@@ -132,6 +132,7 @@ function standbyProblems(facts: ServerFacts, status: ServerStatus): Problem[] {
       found: 'replay is paused',
       why: 'it does not get new writes, so authors read from other nodes',
       advice: 'run: SELECT pg_wal_replay_resume()',
+      isStuck: true,
     })
   }
   if (delayMs > 0) {
@@ -191,6 +192,7 @@ function receiverProblems({ maySeeReceiver, receiver, settings, user }: ServerFa
       why: 'it gets no new writes',
       advice:
         'check that the primary runs, primary_conninfo here, and pg_hba.conf on the primary. The standby’s log has the reason',
+      isStuck: true,
     },
   ]
 }

@@ -15,6 +15,8 @@ export interface Problem {
   readonly advice: string
   /** Whether reads may miss writes while all servers are well, and Tidemark cannot prevent it. Default false. */
   readonly mayMissWrites?: boolean
+  /** Whether a replica applies no new writes, or is very far behind. Default false. */
+  readonly isStuck?: boolean
 }
 
 /** What Tidemark knows of one node, with the position in the engine's own notation. Engines may add members. */

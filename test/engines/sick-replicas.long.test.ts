@@ -1,0 +1,199 @@
+/** Stuck and promoted replicas on real servers. `src/engines/simulated/sick-replicas.test.ts` has the times and the back-off. */
+import { createConnection } from 'mysql2/promise'
+import pg from 'pg'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { describeReport } from '../../src/cli/status/describe-report.js'
+import { Observer } from '../../src/cli/status/observer.js'
+import { fastest } from '../../src/core/routing/fastest.js'
+import type { Ladder } from '../../src/core/routing/ladder.js'
+import { systemClock } from '../../src/core/support/clock.js'
+import { tidemark as mysql } from '../../src/engines/mysql/index.js'
+import { tidemark as postgres } from '../../src/engines/postgres/index.js'
+import { openProxy } from '../../src/proxy/open-proxy.js'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
+import { portOf, until } from '../support/database.js'
+import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
+import { tcpProxy } from '../support/tcp-proxy.js'
+
+const [SICK, HEALTHY] = ['replica-1', 'replica-2']
+const SHARED = { pollTimeoutMs: 20_000, waitForCatalog: true, logger: { warn() {} } }
+const SECRET = 'a secret for the sick replicas'
+const POOL_SIZE = 3
+
+interface Config {
+  readonly nodes: string[]
+  readonly balanced?: string[]
+  readonly ladder?: Ladder
+}
+interface Process {
+  /** Resolves to the port of the server that has answered a visitor. */
+  visit(hint?: string): Promise<number>
+  /** Keeps a connection to the primary until the test ends. */
+  hold?(): Promise<void>
+}
+type Open = (config: Config) => Promise<Process>
+
+const configOf = ({ nodes, balanced = [], ladder }: Config) => ({
+  ...SHARED,
+  ...(ladder && { ladder }),
+  secret: SECRET,
+  nodes: [...nodes, ...balanced.map(url => ({ url, balanced: true }))],
+})
+
+let skippedMs = 0
+beforeAll(() => {
+  const { now } = systemClock
+  const spy = vi.spyOn(systemClock, 'now').mockImplementation(() => now() + skippedMs)
+  return () => spy.mockRestore()
+})
+
+function testSickReplicas(start: () => Promise<Cluster>, pool: Open, proxy?: Open): void {
+  const ways = Object.entries({ pool, ...(proxy && { proxy }) })
+  let cluster: Cluster
+  beforeAll(async () => {
+    cluster = await start()
+    await cluster.query('primary', 'CREATE TABLE prices (cents int)')
+    await cluster.query('primary', 'INSERT INTO prices VALUES (0)')
+    await cluster.caughtUp()
+  }, MYSQL_START_MS)
+  afterAll(() => cluster?.close())
+
+  const port = (node: string) => portOf(cluster.url(node))
+  /** Lets `skipMs` pass on the process's clock before each visit. */
+  const untilOn = (node: string, visit: () => Promise<number>, skipMs = 0) =>
+    until(
+      async () => {
+        skippedMs += skipMs
+        return (await visit()) === port(node)
+      },
+      `${node} serves`,
+      50_000,
+    )
+
+  async function breakReplication() {
+    await cluster.pauseReceiver(SICK)
+    onTestFinished(() => cluster.resumeReceiver(SICK).then(() => cluster.caughtUp()))
+    await cluster.query('primary', 'UPDATE prices SET cents = cents + 1')
+  }
+
+  async function readerAddress() {
+    const service = await tcpProxy(port(SICK))
+    onTestFinished(() => service.close())
+    return { service, balanced: [Object.assign(new URL(cluster.url(SICK)), { port: service.port }).href] }
+  }
+
+  test.each(ways)('%s: the primary serves for a stuck replica, unless a hint asks for a replica', async (_, open) => {
+    const { visit } = await open({ nodes: cluster.urls.slice(0, 2) })
+    await untilOn(SICK, visit)
+    await breakReplication()
+    await untilOn('primary', visit, 500)
+    await untilOn(SICK, () => visit('/* tidemark: replica */'))
+    await untilOn('primary', visit)
+  })
+
+  test('status warns, and a new process knows at once, but leaves the last connection to writes', async () => {
+    await breakReplication()
+    const observer = new Observer(cluster.urls, new AbortController().signal)
+    onTestFinished(() => observer.close())
+    const lines = describeReport(await observer.report(), (_, words) => words)
+    expect(lines.at(-1)).toMatch(new RegExp(`^Warning: replication is stuck on \\S*${port(SICK)},`))
+
+    // The report has watched a PostgreSQL standby for longer than this. A stopped MySQL replica counts as stuck anyway.
+    const { visit, hold } = await pool({ nodes: cluster.urls.slice(0, 2), ladder: [fastest({ maxLagMs: 2_000 })] })
+    expect(await visit()).toBe(port('primary'))
+    for (let free = POOL_SIZE; free > 1; free--) await hold!()
+    await untilOn(SICK, visit)
+  })
+
+  test.each(ways)('%s: a connection leaves a stuck server that the monitor does not see', async (_, open) => {
+    const { service, balanced } = await readerAddress()
+    service.target = port(HEALTHY)
+    const { visit } = await open({ nodes: [cluster.url('primary')], balanced })
+    service.target = port(SICK)
+    const worstOfPool = async () => {
+      const ports = await Promise.all(Array.from({ length: POOL_SIZE }, () => visit()))
+      return [SICK, 'primary', HEALTHY].map(port).find(each => ports.includes(each))!
+    }
+    await untilOn(SICK, worstOfPool)
+    service.target = port(HEALTHY)
+    await breakReplication()
+    await untilOn(HEALTHY, worstOfPool, 200)
+  })
+
+  test('after a switchover, connections leave the promoted server', async () => {
+    const { service, balanced } = await readerAddress()
+    const writer = await tcpProxy(port('primary'))
+    onTestFinished(() => writer.close())
+    const nodes = [Object.assign(new URL(cluster.url('primary')), { port: writer.port }).href]
+    const processes = await Promise.all(ways.map(([, open]) => open({ nodes, balanced })))
+    for (const { visit } of processes) await untilOn(SICK, visit)
+    await cluster.stop('primary')
+    await cluster.promote(SICK)
+    writer.target = port(SICK)
+    for (const { visit } of processes) await untilOn(SICK, () => visit('/* tidemark: primary */').catch(() => 0))
+    service.target = port(HEALTHY)
+    for (const { visit } of processes) await untilOn(HEALTHY, visit, 100)
+  })
+}
+
+describe('PostgreSQL', () => {
+  const READ = 'SELECT inet_server_port() AS port FROM prices'
+  testSickReplicas(
+    () => startCluster({ replicas: 2 }),
+    async config => {
+      const db = await postgres({ ...configOf(config), pool: { max: POOL_SIZE, idleTimeoutMillis: 0 } })
+      onTestFinished(() => db.close())
+      return {
+        visit: async (hint = '') => (await db.session().query(hint + READ)).rows[0]!.port,
+        async hold() {
+          const client = await db.pool.connect()
+          onTestFinished(() => client.release(true))
+          await client.query('SELECT pg_advisory_lock_shared(1)')
+        },
+      }
+    },
+    async ({ nodes, balanced }) => {
+      const proxy = await openProxy({ ...SHARED, nodes, balanced, port: 0 })
+      const pool = new pg.Pool({ connectionString: proxy.url, idleTimeoutMillis: 0, options: '-c tidemark.guarantee=eventual' })
+      pool.on('error', () => {})
+      onTestFinished(() => pool.end().then(() => proxy.close()))
+      return { visit: async (hint = '') => (await pool.query(hint + READ)).rows[0].port }
+    },
+  )
+})
+
+/** A read of `@@port` would run on the primary. So each server gets its port as a row that is not replicated. */
+async function withPorts(cluster: Cluster): Promise<Cluster> {
+  await cluster.query('primary', 'CREATE TABLE here (port int)')
+  await cluster.caughtUp()
+  for (const node of cluster.nodes) {
+    const admin = await createConnection(cluster.url(node))
+    const label = ['SET GLOBAL read_only = OFF', 'SET sql_log_bin = 0', 'INSERT INTO here VALUES (@@port)']
+    for (const sql of [...label, `SET GLOBAL read_only = ${Number(node !== 'primary')}`]) await admin.query(sql)
+    await admin.end()
+  }
+  return cluster
+}
+
+describeEachFlavor('sick replicas', flavor =>
+  testSickReplicas(
+    () => startMysqlCluster({ flavor, replicas: 2 }).then(withPorts),
+    async config => {
+      const { waitForCatalog: _, ...own } = configOf(config)
+      const db = await mysql({ ...own, pool: { connectionLimit: POOL_SIZE } })
+      const pool = db.pool.promise()
+      onTestFinished(() => db.close())
+      return {
+        async visit(hint = '') {
+          const [rows] = await db.session().run(() => pool.query(`${hint}SELECT port FROM here`))
+          return (rows as { port: number }[])[0]!.port
+        },
+        async hold() {
+          const connection = await pool.getConnection()
+          onTestFinished(() => connection.release())
+          await connection.query('SET @held = 1')
+        },
+      }
+    },
+  ),
+)
