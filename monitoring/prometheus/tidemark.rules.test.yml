@@ -255,6 +255,38 @@ tests:
               summary: 'All processes of shop are idle at times, and alerts on its servers cannot fire then. Run db.canary() in one process'
               runbook: docs/operation/runbook.md#tidemarknobodywatches
 
+  - name: reads that keep the reason replica-stuck; not those of one minute, nor other reasons
+    interval: 1m
+    input_series:
+      - { series: 'tidemark_primary_reads_total{db="shop",reason="replica-stuck"}', values: '0x9 0+60x20' }
+      - { series: 'tidemark_primary_reads_total{db="blog",reason="replica-stuck"}', values: '0x13 900x16' }
+      - { series: 'tidemark_primary_reads_total{db="blog",reason="behind"}', values: '0+60x30' }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: TidemarkReplicasStuck, exp_alerts: [] }
+      - eval_time: 20m
+        alertname: TidemarkReplicasStuck
+        exp_alerts:
+          - exp_labels: { severity: ticket, db: shop }
+            exp_annotations:
+              summary: 'The replicas of shop are stuck: the primary serves as far as it has room'
+              runbook: docs/operation/runbook.md#tidemarkreplicasstuck
+
+  - name: reads that keep the reason replica-promoted; not those of one minute, nor other reasons
+    interval: 1m
+    input_series:
+      - { series: 'tidemark_primary_reads_total{db="shop",reason="replica-promoted"}', values: '0x9 0+60x20' }
+      - { series: 'tidemark_primary_reads_total{db="blog",reason="replica-promoted"}', values: '0x13 900x16' }
+      - { series: 'tidemark_primary_reads_total{db="blog",reason="behind"}', values: '0+60x30' }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: TidemarkReplicaPromoted, exp_alerts: [] }
+      - eval_time: 20m
+        alertname: TidemarkReplicaPromoted
+        exp_alerts:
+          - exp_labels: { severity: ticket, db: shop }
+            exp_annotations:
+              summary: 'The balanced address of shop leads to the primary'
+              runbook: docs/operation/runbook.md#tidemarkreplicapromoted
+
   - name: a replica that stays out of sync, or is so for one process; not a short outage, nor a dead server
     interval: 30s
     input_series:

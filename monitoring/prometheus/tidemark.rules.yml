@@ -109,6 +109,22 @@ groups:
           summary: 'Replicas of {{ $labels.db }} in {{ if $labels.region }}{{ $labels.region }}{{ else }}no region{{ end }} are {{ $value | humanizeDuration }} behind'
           runbook: docs/operation/runbook.md#tidemarkregionlag
 
+      - alert: TidemarkReplicasStuck
+        expr: sum by (db) (rate(tidemark_primary_reads_total{reason="replica-stuck"}[2m])) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'The replicas of {{ $labels.db }} are stuck: the primary serves as far as it has room'
+          runbook: docs/operation/runbook.md#tidemarkreplicasstuck
+
+      - alert: TidemarkReplicaPromoted
+        expr: sum by (db) (rate(tidemark_primary_reads_total{reason="replica-promoted"}[2m])) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'The balanced address of {{ $labels.db }} leads to the primary'
+          runbook: docs/operation/runbook.md#tidemarkreplicapromoted
+
       - alert: TidemarkNodeUnusable
         expr: max by (db, node) (tidemark_node_usable) == 0
         for: 2m
