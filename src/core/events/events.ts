@@ -10,7 +10,7 @@
  *
  * **Read in this order:** this file, `outcome.ts`, `stats.ts`, `operator-log.ts`.
  */
-import { channel, subscribe, unsubscribe } from 'node:diagnostics_channel'
+import { channel } from 'node:diagnostics_channel'
 import type { Verdict } from '../position/failover-verdict.js'
 import type { TokenRejection } from '../token/layout.js'
 import type { Outcome } from './outcome.js'
@@ -128,6 +128,7 @@ export type RerouteReason =
   | 'needs-primary'
   | 'time-out'
 
+/** Holds each channel for good. Bun 1.3 collects a channel that has only subscribers, and they hear nothing more. */
 const channels = new Map<keyof Events, ReturnType<typeof channel>>()
 
 function channelOf(name: keyof Events): ReturnType<typeof channel> {
@@ -153,11 +154,12 @@ export function listen(db: string, listeners: Listeners): () => void {
     const own = (message: unknown) => {
       if ((message as About).db === db) (listener as (message: unknown) => void)(message)
     }
-    subscribe(name, own)
-    return [name, own] as const
+    const target = channelOf(name as keyof Events)
+    target.subscribe(own)
+    return [target, own] as const
   })
   return () => {
-    for (const [name, own] of added) unsubscribe(name, own)
+    for (const [target, own] of added) target.unsubscribe(own)
   }
 }
 
