@@ -12,14 +12,20 @@ interface WorkUnits {
   readonly workUnitAsyncStorage?: { getStore(): { readonly type?: string } | undefined }
 }
 
+/** Whom the present work serves: only its request, or everybody through a cache. The Pages Router does not tell. */
+export type WorkKind = 'request' | 'shared' | 'unknown'
+
 /**
- * Returns a function that tells whether the present work may serve more than the present request. Next.js has no public
- * way to ask: `headers()` would make a static page dynamic. Whatever is not known to be a request counts as shared. So
- * if Next.js changes its module, reads go to the primary, and writes are logged as writes without a session.
+ * Returns a function that tells the kind of the present work. Next.js has no public way to ask: `headers()` would make a
+ * static page dynamic. If Next.js changes its module, all work is unknown.
  */
-export function sharedWorkDetector(): () => boolean {
+export function workKindDetector(): () => WorkKind {
   const { workUnitAsyncStorage } = loadWorkUnits()
-  return () => workUnitAsyncStorage?.getStore()?.type !== 'request'
+  return () => {
+    const unit = workUnitAsyncStorage?.getStore()
+    if (unit === undefined) return 'unknown'
+    return unit.type === 'request' ? 'request' : 'shared'
+  }
 }
 
 function loadWorkUnits(): WorkUnits {

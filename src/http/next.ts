@@ -1,5 +1,5 @@
 /**
- * The entry point `tidemark/next`: sessions for the App Router of Next.js, on its Node.js server.
+ * The entry point `tidemark/next`: sessions for Next.js, on its Node.js server.
  *
  * Next.js has no middleware that runs *around* a page, an action or a route handler. Its `cookies()` cannot be set while
  * a page renders or a body streams. So the session begins one level lower, where Node's server hands the request to
@@ -9,9 +9,10 @@ import { subscribe } from 'node:diagnostics_channel'
 import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import { describeValue } from '../core/support/describe-value.js'
 import { ConfigurationError } from '../core/support/errors.js'
+import { isTokenless } from '../core/token/history.js'
 import { TokenCookies } from './cookies.js'
-import type { HttpDatabase } from './exchange.js'
-import { sharedWorkDetector, showEndOfHandler } from './next-server.js'
+import type { HttpDatabase, HttpSession } from './exchange.js'
+import { showEndOfHandler, type WorkKind, workKindDetector } from './next-server.js'
 import { type NodeOptions, nodeExchange } from './node-exchange.js'
 import { mayWrite } from './request-facts.js'
 
@@ -30,7 +31,8 @@ const DATABASES = Symbol.for('tidemark/next')
  * `key` tells the databases of one application apart: a later call with the same key returns the first call's database.
  *
  * Work whose result Next.js caches for everybody has no session: static pages, `'use cache'` and `unstable_cache`. Nor
- * has the Pages Router, or a request that does not come through Node's HTTP server. Their reads go to the primary.
+ * has a request that does not come through Node's HTTP server. Their reads go to the primary. In the Pages Router, writes
+ * get their token, and reads are `latest`.
  *
  * Throws `ConfigurationError` when the options cannot work, and `MissingPeerError` outside of Next.js.
  */
@@ -49,14 +51,14 @@ export function readYourWrites<D extends HttpDatabase>(
   const known = shared[DATABASES].get(key)
   if (known !== undefined) return known as D
 
-  const isSharedWork = sharedWorkDetector()
+  const workKind = workKindDetector()
   const db = open()
   if (typeof db?.session !== 'function') {
     throw new ConfigurationError(
       `the function of readYourWrites() must return a database, not ${describeValue(db)}; use Tidemark.open(), which returns at once`,
     )
   }
-  aroundRequests(inSession(db, options, isSharedWork))
+  aroundRequests(inSession(db, options, workKind))
   // From now on this process uses sessions. So a write is logged even if no request ever gets one.
   db.session()
   shared[DATABASES].set(key, db)
@@ -65,14 +67,13 @@ export function readYourWrites<D extends HttpDatabase>(
 
 type Around = (req: IncomingMessage, res: ServerResponse, handle: () => void) => void
 
-function inSession(db: HttpDatabase, options: NodeOptions<IncomingMessage>, isSharedWork: () => boolean): Around {
+function inSession(db: HttpDatabase, options: NodeOptions<IncomingMessage>, workKind: () => WorkKind): Around {
   const open = nodeExchange(db, options)
   const cookies = new TokenCookies(options.cookie)
 
   const begin = async (req: IncomingMessage, res: ServerResponse) => {
     const session = await open(req, res, req, 'encrypted' in req.socket || req.headers['x-forwarded-proto'] === 'https')
-    // A visitor without a token may fill a cache that an author has just emptied. A replica could put the old rows back.
-    session.isSuspended = isSharedWork
+    keepCachesFresh(session, workKind)
     if (!mayWrite(req.method)) return session
     showEndOfHandler(req, res)
     // After `redirect()` in an action, Next.js fetches the next page from itself, with the cookies of this request.
@@ -97,6 +98,26 @@ function inSession(db: HttpDatabase, options: NodeOptions<IncomingMessage>, isSh
         handle()
       },
     )
+  }
+}
+
+/**
+ * A visitor without a token may fill a cache that an author has just emptied. A replica could put the old rows back. So
+ * shared work has no session.
+ *
+ * Unknown work may be a route in `pages/api`, whose writes need the session. It may also be `getStaticProps`, which fills
+ * a cache. Neither the path nor the method tells them apart: `res.revalidate()` runs the second inside the first. So the
+ * session stays, and turns to `latest`. It does so once, so that a later `setGuarantee()` of the handler holds.
+ */
+function keepCachesFresh(session: HttpSession, workKind: () => WorkKind): void {
+  let seesAllCommits = isTokenless(session.guarantee)
+  session.isSuspended = () => {
+    const kind = workKind()
+    if (kind === 'unknown' && !seesAllCommits) {
+      seesAllCommits = true
+      session.setGuarantee('latest')
+    }
+    return kind === 'shared'
   }
 }
 

@@ -1,9 +1,9 @@
 /** examples/next as a production build in two processes, driven by Chromium, with replicas that are 300 ms behind. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { appendFile, cp, rename, writeFile } from 'node:fs/promises'
+import { appendFile, cp, mkdir, rename, writeFile } from 'node:fs/promises'
 import { createServer, request } from 'node:http'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import type { Browser, BrowserContext, Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { Stats } from '../../src/core/events/stats.js'
@@ -54,6 +54,25 @@ export async function GET(request: Request) {
 }
 export { GET as POST, GET as PUT, GET as PATCH, GET as DELETE }
 `
+
+/** The Pages Router: a route that writes or revalidates, whatever its method, and a static page. */
+const PAGES = {
+  'api/legacy.ts': `
+import type { NextApiRequest, NextApiResponse } from 'next'
+import { addNote } from '../../notes'
+
+export default async function handle({ query }: NextApiRequest, res: NextApiResponse) {
+  await (query.add ? addNote(String(query.add)) : res.revalidate('/legacy/' + query.revalidate))
+  res.json({})
+}`,
+  'legacy/[text].tsx': `
+import type { GetStaticProps } from 'next'
+import { hasNote } from '../../notes'
+
+export const getStaticPaths = () => ({ paths: [], fallback: 'blocking' })
+export const getStaticProps: GetStaticProps = async ({ params }) => ({ props: { found: await hasNote(String(params!.text)) } })
+export default ({ found }: { found: boolean }) => <output>{found ? 'found' : 'missing'}</output>`,
+}
 
 let example: InstalledExample
 let cluster: Cluster
@@ -180,6 +199,11 @@ describe.skipIf(chromiumMissing !== undefined)(`Next.js${chromiumMissing === und
     const rules = join(example.directory, 'app', 'rules')
     await cp(new URL('../http/apps/rules-handler.ts', import.meta.url), join(rules, 'handler.ts'))
     await writeFile(join(rules, 'route.ts'), RULES_ROUTE)
+    for (const [name, source] of Object.entries(PAGES)) {
+      const file = join(example.directory, 'pages', name)
+      await mkdir(dirname(file), { recursive: true })
+      await writeFile(file, source)
+    }
     // The control must miss from its first read on, and a busy machine must not make a replica unusable.
     await appendFile(
       join(example.directory, 'config.ts'),
@@ -250,6 +274,24 @@ describe.skipIf(chromiumMissing !== undefined)(`Next.js${chromiumMissing === und
     })
 
     if (mode !== 'sessions') return
+    test.for(['POST', 'GET'])('a %s to pages/api gets its token, and static pages are fresh', { timeout: SLOW }, async method => {
+      const [author, visitor] = [(await newPage()).request, (await newPage()).request]
+      const [first, second] = [`note-${notes++}`, `note-${notes++}`]
+      const get = async (client: typeof author, path: string) => (await client.get(path)).text()
+      for (const name of REPLICAS) await cluster.pause(name)
+      try {
+        for (const text of [first, second]) await author.fetch(`/api/legacy?add=${text}`, { method })
+        await expect.poll(() => get(visitor, `/api/notes?text=${first}`)).toBe('false')
+        expect(await get(author, `/api/notes?text=${second}`)).toBe('true')
+        expect(await get(visitor, `/legacy/${first}`)).toContain('<output>found')
+        expect(await get(visitor, `/api/legacy?revalidate=${second}`)).toBe('{}')
+        // Once from each process.
+        for (let n = 0; n < 2; n++) expect(await get(visitor, `/legacy/${second}`)).toContain('<output>found')
+      } finally {
+        for (const name of REPLICAS) await cluster.resume(name)
+      }
+    })
+
     test('only a streamed response makes reads latest; caches are filled by the primary', { timeout: SLOW }, async () => {
       const isLate = async (page: Page) => {
         const cookies = await page.context().cookies()
