@@ -13,7 +13,7 @@ import { execFile } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { cp, mkdir, mkdtemp, rename, rm } from 'node:fs/promises'
-import { basename, delimiter, join } from 'node:path'
+import { basename, delimiter, join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 
 const PROJECT = join(import.meta.dirname, '..', '..')
@@ -39,9 +39,9 @@ export interface InstalledExample {
   remove(): Promise<void>
 }
 
-/** `name` is a folder of `examples`. Its `package.json` must not list Tidemark. No install script runs. */
+/** `name` is a folder of `examples`, or an absolute path. Its `package.json` must not list Tidemark. No install script runs. */
 export async function installExample(name: string): Promise<InstalledExample> {
-  const source = join(PROJECT, 'examples', name)
+  const source = resolve(PROJECT, 'examples', name)
   const installed = await installDependencies(source)
   const directory = await mkdtemp(join(installed, 'copy-'))
   await cp(source, directory, { recursive: true, filter: path => !GENERATED.has(basename(path)) })

@@ -2,7 +2,7 @@ import { DrizzleQueryError, eq } from 'drizzle-orm'
 import { drizzle } from 'drizzle-orm/node-postgres'
 import { pgTable, serial, text } from 'drizzle-orm/pg-core'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { expectReadYourWrites, knowsTable, nodesServing, type Setup, setUp } from './setup.js'
+import { knowsTable, nodesServing, type Setup, setUp } from './setup.js'
 
 // Drizzle, unchanged, on `db.pool`.
 
@@ -72,23 +72,3 @@ test('a query that is not awaited within session.run belongs to the session neve
   expect(await session.run(() => orm.select().from(notes).where(eq(notes.title, 'lazy')))).toHaveLength(1)
   await expect(session.run(() => orm.insert(notes).values({ title: 'lazy' }))).rejects.toThrow()
 })
-
-test('read-your-writes', () =>
-  expectReadYourWrites(setup, {
-    on: pool => drizzle(pool),
-    write: (orm, title) => orm.insert(notes).values({ title }),
-    sees: async (orm, title) => (await orm.select().from(notes).where(eq(notes.title, title))).length === 1,
-  }))
-
-test('read-your-writes of transactions', () =>
-  expectReadYourWrites(setup, {
-    on: pool => drizzle(pool),
-    write: (orm, key) => orm.transaction(transaction => transaction.insert(notes).values({ title: `in a transaction: ${key}` })),
-    sees: async (orm, key) =>
-      (
-        await orm
-          .select()
-          .from(notes)
-          .where(eq(notes.title, `in a transaction: ${key}`))
-      ).length === 1,
-  }))

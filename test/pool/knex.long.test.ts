@@ -1,7 +1,7 @@
 import knex, { type Knex } from 'knex'
 import QueryStream from 'pg-query-stream'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { expectReadYourWrites, knowsTable, nodesServing, type Setup, setUp } from './setup.js'
+import { knowsTable, nodesServing, type Setup, setUp } from './setup.js'
 
 // Knex, unchanged, on `db.pool`: it takes a pool as `connectionPool`, from 3.3 on.
 
@@ -75,20 +75,6 @@ test('a query that is not awaited within session.run belongs to the session neve
   expect(await session.run(() => orm('notes').where({ title: 'lazy' }))).toHaveLength(1)
   await expect(session.run(() => orm('notes').insert({ title: 'lazy' }))).rejects.toThrow()
 })
-
-test('read-your-writes', () =>
-  expectReadYourWrites(setup, {
-    on: pool => knex({ client: 'pg', connectionPool: pool }),
-    write: async (on, title) => on('notes').insert({ title }),
-    sees: async (on, title) => (await on('notes').where({ title })).length === 1,
-  }))
-
-test('read-your-writes of transactions', () =>
-  expectReadYourWrites(setup, {
-    on: pool => knex({ client: 'pg', connectionPool: pool }),
-    write: (on, key) => on.transaction(async transaction => transaction('notes').insert({ title: `t: ${key}` })),
-    sees: async (on, key) => (await on('notes').where({ title: `t: ${key}` })).length === 1,
-  }))
 
 test('the recipe cancels a statement at its time-out', async () => {
   const own = knex({ client: 'pg', connectionPool: setup.db.pool })

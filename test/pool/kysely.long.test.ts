@@ -1,7 +1,7 @@
 import { type Generated, Kysely, PostgresDialect, sql } from 'kysely'
 import Cursor from 'pg-cursor'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { expectReadYourWrites, knowsTable, nodesServing, type Setup, setUp } from './setup.js'
+import { knowsTable, nodesServing, type Setup, setUp } from './setup.js'
 
 // Kysely, unchanged, on `db.pool`.
 
@@ -76,23 +76,3 @@ test('a read-only transaction, a stream: on a replica', async () => {
     expect(nodes).not.toContain('primary')
   })
 })
-
-test('read-your-writes', () =>
-  expectReadYourWrites(setup, {
-    on: pool => new Kysely<Database>({ dialect: new PostgresDialect({ pool }) }),
-    write: (on, title) => on.insertInto('notes').values({ title }).execute(),
-    sees: async (on, title) => (await on.selectFrom('notes').selectAll().where('title', '=', title).execute()).length === 1,
-  }))
-
-test('read-your-writes of transactions', () =>
-  expectReadYourWrites(setup, {
-    on: pool => new Kysely<Database>({ dialect: new PostgresDialect({ pool }) }),
-    write: (on, key) =>
-      on.transaction().execute(transaction =>
-        transaction
-          .insertInto('notes')
-          .values({ title: `t: ${key}` })
-          .execute(),
-      ),
-    sees: async (on, key) => (await on.selectFrom('notes').selectAll().where('title', '=', `t: ${key}`).execute()).length === 1,
-  }))

@@ -1,6 +1,5 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import pg from 'pg'
-import { expect } from 'vitest'
 import type { TidemarkConfig } from '../../src/engines/postgres/config.js'
 import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
 import type { Outcome } from '../../src/index.js'
@@ -122,51 +121,4 @@ export async function nodesServing(work: () => Promise<unknown>): Promise<string
     unsubscribe('tidemark:read', listener)
   }
   return nodes
-}
-
-/** How a library writes and reads one row. */
-export interface Library<Orm> {
-  /** The library on top of a pool. */
-  on(pool: pg.Pool): Orm
-  write(orm: Orm, key: string): Promise<unknown>
-  /** Whether a read sees what was written. */
-  sees(orm: Orm, key: string): Promise<boolean>
-}
-
-/**
- * Eight authors at once, each in a session of its own, write and read back at once, again and again, while the replicas
- * are half a second behind: not one read may miss its write. Read from the same replicas without Tidemark, they do miss.
- * Whoever has not written is served by the replicas, and so are the authors when those have caught up.
- */
-export async function expectReadYourWrites<Orm>({ cluster, db, plain }: Setup, library: Library<Orm>): Promise<void> {
-  const routed = library.on(db.pool)
-  const unrouted = cluster.replicas.map(name => library.on(plain[name]!))
-  await Promise.all(cluster.replicas.map(name => cluster.lag(name, 500)))
-
-  let misses = 0
-  let missesWithout = 0
-  const author = async (name: number) => {
-    for (let turn = 0; turn < 10; turn++) {
-      const key = `author ${name}, write ${turn}`
-      await library.write(routed, key)
-      if (!(await library.sees(routed, key))) misses++
-      if (!(await library.sees(unrouted[turn % unrouted.length]!, key))) missesWithout++
-    }
-  }
-  const sessions = Array.from({ length: 8 }, () => db.session())
-  await Promise.all(sessions.map((session, name) => session.run(() => author(name))))
-  expect(misses).toBe(0)
-  expect(missesWithout).toBeGreaterThan(0)
-
-  const look = (session = db.session()) => session.run(() => library.sees(routed, 'author 0, write 0'))
-  expect(new Set(await nodesServing(() => Promise.all(Array.from({ length: 20 }, () => look()))))).toEqual(
-    new Set(cluster.replicas),
-  )
-  await Promise.all(cluster.replicas.map(name => cluster.lag(name, 0)))
-  await cluster.caughtUp()
-  const caughtUp = async () => {
-    const nodes = await nodesServing(() => look(sessions[0]))
-    return nodes.every(node => node !== 'primary')
-  }
-  await until(caughtUp, { timeoutMs: 10_000, describe: () => 'an author was served by a replica again' })
 }

@@ -2,7 +2,7 @@ import 'reflect-metadata'
 import pg from 'pg'
 import { DataSource, EntitySchema, QueryFailedError } from 'typeorm'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { expectReadYourWrites, knowsTable, nodesServing, type Setup, setUp } from './setup.js'
+import { knowsTable, nodesServing, type Setup, setUp } from './setup.js'
 
 // Unchanged TypeORM on `db.pool`. It creates its pool with the `Pool` class of its driver.
 
@@ -80,20 +80,5 @@ test('a query runner keeps one client; a stream before its first write comes fro
     await runner.rollbackTransaction()
     expect(await runner.manager.countBy(NoteSchema, { title: 'by hand' })).toBe(0)
     await runner.release()
-  })
-})
-
-test('read-your-writes', async () => {
-  const sources = new Map<pg.Pool, DataSource>()
-  for (const pool of Object.values(setup.plain)) sources.set(pool, await dataSource(pool).initialize())
-  await expectReadYourWrites(setup, {
-    on: pool => sources.get(pool) ?? orm,
-    write: (on, title) => on.getRepository(NoteSchema).save({ title }),
-    sees: (on, title) => on.getRepository(NoteSchema).existsBy({ title }),
-  })
-  await expectReadYourWrites(setup, {
-    on: pool => sources.get(pool) ?? orm,
-    write: (on, key) => on.transaction(manager => manager.insert(NoteSchema, { title: `t: ${key}` })),
-    sees: (on, key) => on.getRepository(NoteSchema).existsBy({ title: `t: ${key}` }),
   })
 })

@@ -1,0 +1,4 @@
+import knex from 'knex'
+import { knexStack } from '../knex.js'
+
+export const { withOwnPool, byRecipe } = knexStack(knex)
