@@ -86,18 +86,19 @@ test('a COMMIT that a position query has turned into a ROLLBACK fails', async ()
   expect(await logged('asked')).toEqual([])
 })
 
-test("a read does not run without the client's settings for the planner", async () => {
+test("a read does not run without the client's settings", async () => {
   const db = await open()
   const WHERE = 'select pg_is_in_recovery() as replica'
   await withClient(db.session().pool, async client => {
     expect((await client.query("set work_mem = '7MB' -- tuned")).command).toBe('SET')
     expect((await client.query('reset jit')).command).toBe('RESET')
     expect((await client.query(WHERE)).rows).toEqual([{ replica: true }])
-    damage('replica-1', 'set work_mem')
+    damage('replica-1', '7MB')
     expect((await client.query(WHERE)).rows).toEqual([{ replica: false }])
-    const sent = damage('primary', 'set work_mem')
-    await expect(client.query(`${WHERE} from plain untuned`)).rejects.toMatchObject(SYNTAX_ERROR)
-    await expect(client.query('begin read only -- untuned')).rejects.toMatchObject(SYNTAX_ERROR)
+    damage('primary', '7MB')
+    await expect(client.query(`${WHERE} from plain`)).rejects.toMatchObject({ code: '22023' })
+    const sent = damage('primary', '7MB')
+    await expect(client.query('begin read only -- untuned')).rejects.toMatchObject({ code: '22023' })
     expect(sent()).not.toContain('untuned')
     relays.primary!.onRequest = undefined
     await client.query('begin read only')

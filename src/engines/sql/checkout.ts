@@ -146,9 +146,9 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     return error
   }
 
-  /** Gives a new connection the settings that the client carries. If it rejects, nothing runs on that connection. */
-  protected prepare(_tied: C): Promise<void> | undefined {
-    return undefined
+  /** Runs a single read outside a transaction, on the primary's connection that the client keeps. */
+  protected readPinned(statement: ClientStatement<T>): Promise<T['result']> {
+    return this.tied!.read(statement)
   }
 
   /** Whether a BEGIN has failed only because its connection leads to another server now. It is then sent once more. */
@@ -202,7 +202,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     const facts = classified.statement
     // Sent like any other read on the primary. So it settles the session, and has an outcome.
     if (facts.kind === 'read' && !facts.isMulti && tied.onPrimary && !tied.inTransaction)
-      return { result: await tied.read(statement) }
+      return { result: await this.readPinned(statement) }
     const arriving = wasOnPrimary ? tied.transaction.waitForOtherRegions(classified, sessionOf(scope), options.signal) : undefined
     if (arriving !== undefined) await arriving
     try {
@@ -249,14 +249,6 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
 
   protected async tie(scope: Scope, options: TieOptions = {}): Promise<C> {
     const tied = await this.connectFor(scope, this.#asCaller(scope, options))
-    try {
-      const preparing = this.prepare(tied)
-      if (preparing !== undefined) await preparing
-    } catch (error) {
-      tied.release(true)
-      if (tied.onPrimary) throw error
-      return this.tie(scope, { ...options, readOnly: false })
-    }
     const telling = this.#keep(tied)
     if (telling !== undefined) await telling
     return tied
@@ -314,6 +306,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   /** Runs a statement of a transaction on a replica, and once more on the primary if the error may be the replica's own. */
   async #runOnReplica(tied: C, statement: ClientStatement<T>): Promise<StatementResult<T['result']>> {
     const { executor } = this.#options.statements
+    const isFirst = this.#movable === undefined
     this.#movable ??= new MovableTransaction(tied, executor.cluster)
     const movable = this.#movable
     const [effect, canMove] = [tied.effectOf(statement), movable.canMoveFor(statement)]
@@ -328,6 +321,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
       const reason = executor.rerouteReasonOf(error, true) ?? 'not-caught-up'
       const moved = moves && (await this.#reroute(statement, reason, error).catch(() => undefined))
       if (moved) return await this.tied!.query(moved)
+      // The client's settings may have failed behind the BEGIN. A BEGIN that fails must leave no transaction.
+      if (isFirst && tied.inTransaction) this.untie()
       if (!(error instanceof NeedsPrimaryError)) movable.failed(statement, effect)
       throw error
     }
@@ -348,7 +343,6 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     this.queue.throwIfAborted()
     const primary = await this.connectFor(scope, { signal: options.signal })
     try {
-      await this.prepare(primary)
       // The other reasons are of one statement. The later reads are only pinned.
       const isReplicas = reason === 'behind' || reason === 'replica-failed'
       await this.#movable!.repeatOn(primary, statement, isReplicas ? reason : 'transaction')

@@ -1,8 +1,7 @@
 /**
  * A checked-out `pg` client, from `connect()` to `release()`. `engines/sql/checkout.ts` says when it keeps a connection.
  *
- * Settings of the planner are the one kind of state that a client takes from one connection to the next
- * (`planner-settings.ts`).
+ * Some settings are the one kind of state that a client takes from one connection to the next (`carried-settings.ts`).
  */
 
 import type pg from 'pg'
@@ -13,7 +12,7 @@ import type { QueryOptions } from '../../sql/query-options.js'
 import { type ClientStatement, sessionOf } from '../../sql/tied-connection.js'
 import { ServerReplacedError } from '../connections/pooler.js'
 import type { Notified } from '../driver/client-events.js'
-import { type Connection, isDestroyed, processIdOf, type QueryInput, statementText } from '../driver/driver.js'
+import { type Connection, isDestroyed, processIdOf, type QueryInput } from '../driver/driver.js'
 import {
   breaksConnection,
   codeOf,
@@ -28,8 +27,8 @@ import { bindCursorCallbacks, isSubmittable, type Submittable, textOf, watchForC
 import { withSettings } from '../driver/with-settings.js'
 import type { PostgresTypes } from '../postgres-types.js'
 import type { Classified } from '../statement/classified.js'
+import { CarriedSettings, pinningSettingOf } from './carried-settings.js'
 import type { CheckoutOptions } from './checkout-options.js'
-import { acceptedAs, noteAccepted, PlannerSettings, plannerSettingOf } from './planner-settings.js'
 import { dropStandIn, newStandIn } from './stand-in-id.js'
 import { TiedConnection, TRANSACTION_LINK } from './tied-connection.js'
 import { UntiedReads } from './untied-reads.js'
@@ -41,6 +40,8 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
   #isLost = false
   #untied: UntiedReads | undefined
   #standIn: number | undefined
+  /** The setting that has pinned the client. */
+  #pinnedBy: string | undefined
 
   constructor(options: CheckoutOptions) {
     super(options)
@@ -137,7 +138,9 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
 
   protected connectFor(scope: Scope, options: TieOptions): Promise<TiedConnection> {
     const { statements } = this.#options
-    return statements.executor.begin(scope, options, TRANSACTION_LINK).then(begun => new TiedConnection(begun, statements))
+    return statements.executor
+      .begin(scope, options, TRANSACTION_LINK)
+      .then(begun => new TiedConnection(begun, statements, this.#untied?.settings))
   }
 
   protected onTie(tied: TiedConnection | undefined): Promise<void> | undefined {
@@ -145,8 +148,9 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
     return undefined
   }
 
-  protected override prepare({ lease }: TiedConnection): Promise<void> | undefined {
-    return this.#untied?.settings?.applyTo(lease)
+  protected override readPinned(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
+    if (this.#pinnedBy !== undefined && statement.classified.standby) this.#options.statements.setUps.tellOfPin(this.#pinnedBy)
+    return super.readPinned(statement)
   }
 
   protected get isClosed(): boolean {
@@ -155,7 +159,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
 
   /** A standby refuses some things that a read-only transaction may do: SERIALIZABLE, the primary's snapshot, an unlogged table. */
   protected mayWorkOnPrimary({ statement }: Classified, error: unknown): boolean {
-    const onlySets = statement.kind === 'session' || statement.onlySetsLocally
+    const onlySets = statement.kind === 'session' || statement.kind === 'begin' || statement.onlySetsLocally
     if (isCatalogError(error) || (onlySets && isServerError(error) && codeOf(error) !== QUERY_CANCELED)) return true
     const reason = rerouteReasonOf(error, true)
     // The primary refuses a write, too. And `mayBeginAgain` finds another replica for a BEGIN.
@@ -182,8 +186,10 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
     this.#untied ??= new UntiedReads()
     if (runsAnywhere(statement.classified))
       return super.runUntied({ ...statement, options: this.#untied.mark(statement.options) })
-    const name = statement.values?.length ? undefined : plannerSettingOf(statement.classified.statement)
-    return name === undefined ? undefined : this.#carry(name, statement)
+    const settings = (this.#untied.settings ?? CarriedSettings.NONE).after(statement)
+    if (settings !== undefined) return this.#carry(settings, statement)
+    this.#pinnedBy = pinningSettingOf(statement)
+    return undefined
   }
 
   /** The type parsers of the client's connection. Without a connection, those of the driver. */
@@ -198,20 +204,24 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
     return withSettings(input, { types: this.#types })
   }
 
-  /** Runs a SET or RESET for the planner, and takes no connection for good. */
-  async #carry(name: string, { input, classified, scope }: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
+  /** Answers a statement that leaves the client with these settings, and takes no connection for good. */
+  async #carry(settings: CarriedSettings, statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
     const { statements, driver } = this.#options
-    const text = statementText(input)!
-    let command = acceptedAs(statements, text)
-    if (command === undefined) {
-      const tied = await this.tie(scope)
-      const sent = tied.query({ input: text, values: undefined, classified, scope: 'primary', options: {} })
-      command = (await sent.finally(() => this.untie())).result.command
-      noteAccepted(statements, text, command)
+    const earlier = this.#untied!.settings
+    let result = statements.setUps.answerTo(statement, earlier, driver)
+    if (result === undefined) {
+      const tied = await this.tie(statement.scope)
+      const error = await statements.setUps.tryOn(tied.lease, statement, earlier)
+      result = statements.setUps.answerTo(statement, earlier, driver)
+      // A very short time-out may have ended one of our statements behind the SET.
+      if (result === undefined && (error === undefined || codeOf(error) === QUERY_CANCELED))
+        return (await tied.query(statement)).result
+      tied.transaction.kept.isSpoiled ||= error !== undefined && breaksConnection(error)
+      this.untie()
+      if (result === undefined) throw error
     }
-    this.#untied!.settings ??= new PlannerSettings()
-    this.#untied!.settings.add(name, text)
-    return Object.assign(new driver.Result('', driver.types), { command })
+    this.#untied!.settings = settings
+    return result
   }
 
   async #cancel(terminate: boolean): Promise<void> {
@@ -231,13 +241,12 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
 
   #submit(submittable: Submittable, stopWatching: () => boolean): Promise<unknown> {
     const text = textOf(submittable)
-    return this.hold(text, async ({ lease }, statement) => {
-      // Through a pooler, only a transaction stays on one server.
-      const isEnclosed = lease.pooler !== undefined && !this.inTransaction && statement().classified.standby
+    return this.hold(text, async ({ enclosesCursors }, statement) => {
+      const isEnclosed = enclosesCursors && !this.inTransaction && statement().classified.standby
       if (isEnclosed) await this.runNow('BEGIN READ ONLY', undefined, {})
       const tied = this.tied!
       try {
-        const asking = isEnclosed ? undefined : tied.askIsolation(statement().classified)
+        const asking = isEnclosed ? undefined : (tied.keepSettings() ?? tied.askIsolation(statement().classified))
         if (asking !== undefined) await asking
         this.queue.throwIfAborted()
         if (stopWatching()) throw new Error('The cursor was closed before it was sent')

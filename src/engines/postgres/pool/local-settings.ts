@@ -52,7 +52,7 @@ function namesOf(sent: Statement): unknown[] {
   return sent.classified.statement.sets.map(({ name, parameter }) => name ?? (parameter && values[parameter - 1]))
 }
 
-function valuesOf({ input, values }: Statement): readonly unknown[] {
+export function valuesOf({ input, values }: Statement): readonly unknown[] {
   const given = values ?? (input as pg.QueryConfig).values
   return Array.isArray(given) ? given : []
 }

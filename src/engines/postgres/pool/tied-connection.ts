@@ -2,11 +2,11 @@
 import type pg from 'pg'
 import type { Transaction } from '../../../core/transaction/transaction.js'
 import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../../core/transaction/transaction-steps.js'
-import { type ClientStatement, type Effect, SqlTiedConnection } from '../../sql/tied-connection.js'
+import { type ClientStatement, type Effect, SqlTiedConnection, type StatementResult } from '../../sql/tied-connection.js'
 import type { Lease } from '../connections/lease.js'
 import type { PooledRow } from '../connections/pooler.js'
 import { settleOnFailure } from '../driver/cursor-failure.js'
-import { isPipelined, type QueryInput, send } from '../driver/driver.js'
+import { hasAllAnswers, isPipelined, type QueryInput, send, sendAndWait } from '../driver/driver.js'
 import { breaksConnection, isDriverTimeout, isServerError } from '../driver/driver-errors.js'
 import type { Reply } from '../driver/steps.js'
 import { holdRows, type Submittable, sendSubmittable, whenSettled } from '../driver/submittable.js'
@@ -20,6 +20,7 @@ import type { Statements } from '../send/statements.js'
 import { ServerReplacedError } from '../server/answerer.js'
 import { OWN_TYPES } from '../server/own-types.js'
 import type { Classified } from '../statement/classified.js'
+import type { CarriedSettings } from './carried-settings.js'
 import { KeptLease } from './kept-lease.js'
 import { takesLock, warnOfLeftLock } from './left-locks.js'
 import { byValues, copyOf, effectOf } from './local-settings.js'
@@ -51,10 +52,37 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
   #ownError: Error | undefined
   /** Whether the application has got an error in the open transaction. */
   #hasToldError = false
+  /** The client's settings, as long as the connection gets them for each transaction. */
+  #settings: CarriedSettings | undefined
 
-  constructor(transaction: Transaction<Lease, KeptLease>, statements: Statements) {
+  constructor(transaction: Transaction<Lease, KeptLease>, statements: Statements, settings?: CarriedSettings) {
     super(transaction, statements)
     this.#statements = statements
+    this.#settings = settings
+  }
+
+  /** Whether a cursor needs a transaction: to stay on one server behind a pooler, or to get the client's settings. */
+  get enclosesCursors(): boolean {
+    return this.lease.pooler !== undefined || (this.#settings !== undefined && !this.onPrimary)
+  }
+
+  /**
+   * Makes the client's settings for the primary's whole session, before a statement or a transaction that may change them.
+   * Settings for each transaction would hide that change. If this rejects, the statement must not run.
+   */
+  keepSettings(): Promise<void> | undefined {
+    if (this.#settings === undefined || !this.onPrimary) return undefined
+    this.lease.uses('any')
+    return sendAndWait(this.lease.connection, this.#settings.commands('SESSION').join('; ')).then(() => {
+      this.#settings = undefined
+    })
+  }
+
+  override query(statement: ClientStatement<PostgresTypes>, canMove = false): Promise<StatementResult<pg.QueryResult>> {
+    const { statement: facts, state, reachesCode } = statement.classified
+    const isPlainWrite = facts.targets.length > 0 && state !== 'any' && !reachesCode
+    const keeping = isPlainWrite ? undefined : this.keepSettings()
+    return keeping === undefined ? super.query(statement, canMove) : keeping.then(() => super.query(statement, canMove))
   }
 
   /** A replica also shows its settings. And it takes writes to tables, which it refuses with the server's own error. */
@@ -85,6 +113,8 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
   }
 
   override read(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
+    const keeping = this.keepSettings()
+    if (keeping !== undefined) return keeping.then(() => this.read(statement))
     const { classified, options } = statement
     this.#mayHoldLock ||= takesLock(classified.statement)
     const { timeoutMs, signal, stop } = timed(this.lease.connection, statement.input, options.signal)
@@ -175,6 +205,11 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
     return statement.commits && result?.command === 'ROLLBACK' && !this.#hasToldError ? new Error(ABORTED) : undefined
   }
 
+  #settingsFor({ statement }: Classified): readonly string[] | undefined {
+    if (this.#settings === undefined || this.inTransaction) return undefined
+    return statement.kind === 'begin' ? this.#settings.commands('LOCAL') : [this.#settings.forStatement]
+  }
+
   #asksOf({ statement }: Classified, needsPosition: boolean): Asks {
     // Another server may have taken over behind a pooler.
     const mayBeReplaced = this.lease.pooler !== undefined && !this.target.node.balanced
@@ -195,6 +230,7 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
     const timer = timed(lease.connection, input, options.signal)
     const sending = { lease, target, interrupt: Interrupt.of(timer.signal, lease, target) }
     const asks = this.#asksOf(classified, needsPosition)
+    const settings = this.#settingsFor(classified)
     return new Promise(resolve => {
       const end = (reply: Reply) =>
         finish(sending, reply.error, failure => {
@@ -205,10 +241,16 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
           const told = this.#answerOf(error === undefined ? reply.result : undefined, error, asked)
           resolve(stopWatching === undefined ? told : stopWatching().then(() => told))
         })
-      sendStatement(lease, { input, values, timeoutMs: timer.timeoutMs, statement: classified.statement, asks }, reply => {
-        if (asks === 'nothing' && reply.error !== undefined) whenSettled(lease.connection, reply.error, () => end(reply))
-        else end(reply)
-      })
+      sendStatement(
+        lease,
+        { input, values, timeoutMs: timer.timeoutMs, statement: classified.statement, asks, settings },
+        reply => {
+          // The error of a request with several statements is told a moment later, perhaps after the server's last message.
+          const isSettled = asks !== 'nothing' || (settings !== undefined && hasAllAnswers(lease.connection))
+          if (!isSettled && reply.error !== undefined) whenSettled(lease.connection, reply.error, () => end(reply))
+          else end(reply)
+        },
+      )
     })
   }
 

@@ -8,17 +8,20 @@ import { Reroute } from '../../../core/routing/reroute.js'
 import type { QueryOptions } from '../../sql/query-options.js'
 import { type Lease, PooledLease } from '../connections/lease.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
-import { codeOf, isServerError, QUERY_CANCELED } from '../driver/driver-errors.js'
-import type { PlannerSettings } from './planner-settings.js'
+import { codeOf } from '../driver/driver-errors.js'
+import type { CarriedSettings } from './carried-settings.js'
 
 /** A symbol, since the options of a read may go to another region as those of an application, and are checked there. */
 const READS = Symbol('the reads of a client')
+
+/** A replica may refuse a value that the primary has accepted, such as a new time zone. */
+const INVALID_VALUE = '22023'
 
 type Options = QueryOptions & { readonly [READS]?: UntiedReads }
 type Send<A, R> = (lease: Lease, node: Node, how: A) => Promise<R>
 
 export class UntiedReads {
-  settings: PlannerSettings | undefined
+  settings: CarriedSettings | undefined
   /** With a quorum, one read runs on several servers. */
   readonly #running = new Map<Lease, PostgresNode>()
 
@@ -36,19 +39,22 @@ export class UntiedReads {
     await Promise.allSettled(own.map(([lease, target]) => cancelOn(lease, target, false)))
   }
 
-  /** `releases`: `send` would release the lease, also after an error. */
-  send<R>(lease: Lease, target: PostgresNode, releases: boolean, send: () => Promise<R>): Promise<R> {
-    const refused = (error: unknown): never => {
-      if (releases) lease.release(true)
-      const isReplicas = lease.writes === undefined && isServerError(error) && codeOf(error) !== QUERY_CANCELED
-      throw releases && isReplicas ? new Reroute('busy', error, 'connection-state') : error
-    }
-    const sent = this.settings === undefined ? send() : this.settings.applyTo(lease).then(send, refused)
+  send<R>(lease: Lease, target: PostgresNode, send: () => Promise<R>): Promise<R> {
+    const sent = send()
     const ended = () => this.#running.delete(lease)
     this.#running.set(lease, target)
     sent.then(ended, ended)
-    return sent
+    if (this.settings === undefined || lease.writes !== undefined) return sent
+    return sent.catch(error => {
+      throw codeOf(error) === INVALID_VALUE ? new Reroute('busy', error, 'connection-state') : error
+    })
   }
+}
+
+/** The statements that make the client's settings, if these are the options of one of its reads. */
+export function settingsOf(options: Options): readonly string[] | undefined {
+  const settings = options[READS]?.settings
+  return settings && [settings.forStatement]
 }
 
 /** Wraps the function that sends a statement, if that is a read of a client without a connection. */
@@ -56,12 +62,11 @@ export function forClient<A, R>(
   options: Options,
   executor: { targetOf(node: Node): PostgresNode },
   send: Send<A, R>,
-  releases = true,
 ): Send<A, R> {
   const reads = options[READS]
   return reads === undefined
     ? send
-    : (lease, node, how) => reads.send(lease, executor.targetOf(node), releases, () => send(lease, node, how))
+    : (lease, node, how) => reads.send(lease, executor.targetOf(node), () => send(lease, node, how))
 }
 
 /** Ends the statement on a connection. The request may come late, so nobody gets that connection next. */

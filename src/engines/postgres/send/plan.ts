@@ -40,6 +40,8 @@ export interface Facts {
   readonly isGuarded: boolean
   /** What the connection needs before its next user: `reset` of all state, or the end of `remote_apply`. */
   readonly needs: 'reset' | 'remote-apply' | undefined
+  /** Statements that make a client's settings for one transaction (`pool/carried-settings.ts`). Default: none. */
+  readonly settings?: readonly string[] | undefined
 }
 
 const required = (text: string): DriverStep => ({ role: 'required', sql: { text, columns: [] } })
@@ -63,6 +65,22 @@ export const ALONE = inTurn([STATEMENT])
 export const RESET_ALONE = inTurn(RESET)
 
 export function planFor(facts: Facts): Plan {
+  const plan = planStatement(facts)
+  return facts.settings === undefined ? plan : addSettings(plan, facts.settings.map(required), facts)
+}
+
+/** Puts the settings into the statement's transaction: behind a BEGIN, and in front of any other statement. */
+function addSettings({ requests, isPipelined }: Plan, settings: readonly DriverStep[], facts: Facts): Plan {
+  const isBegin = facts.statement.kind === 'begin'
+  const both = isBegin ? [[STATEMENT], settings] : [settings, [STATEMENT]]
+  if (!facts.standsAlone)
+    return { requests: requests.map(steps => steps.flatMap(step => (step === STATEMENT ? both.flat() : step))), isPipelined }
+  // Separate requests share a transaction only after a BEGIN.
+  if (!isBegin && requests[0]![0] === STATEMENT) return inTurn([BEGIN], ...both, [COMMIT, ...requests.slice(1).flat()])
+  return inTurn(...requests.flatMap(steps => (steps[0] === STATEMENT ? both : [steps])))
+}
+
+function planStatement(facts: Facts): Plan {
   const { asks, questions, standsAlone } = facts
   if (facts.isGuarded) return planGuarded(facts)
   switch (asks) {

@@ -18,6 +18,8 @@ export interface SendingRead extends Sending {
   readonly statement: Statement
   /** Whether the server must undo what the read leaves on the connection. */
   readonly isGuarded: boolean
+  /** See `Facts.settings`. */
+  readonly settings?: readonly string[] | undefined
   /** The text of the read, if a second run would do no harm. Through a pooler, a quick read may then run twice. */
   readonly repeatable: string | undefined
   /** Whether the answer of any server counts. Otherwise only that of the server for which the connection was checked. */
@@ -34,13 +36,13 @@ const ASKS: Record<ReadForm, Asks> = { plain: 'nothing', settling: 'commit', bou
  * gets the longer query at once, since a second run might take longer than its caller wants to wait.
  */
 export function sendRead(form: ReadForm, sending: SendingRead, failed: (error: unknown) => unknown) {
-  const { lease, values, statement, isGuarded, repeatable } = sending
+  const { lease, values, statement, isGuarded, settings, repeatable } = sending
   const { identity } = lease
   const pooler = sending.fromAnyServer || form === 'checked' ? undefined : lease.pooler
   const run = form === 'plain' && repeatable !== undefined ? pooler?.begin(repeatable) : undefined
   return new Promise<ReadAnswer<pg.QueryResult>>((resolve, reject) => {
     const send = (asks: Asks): void =>
-      sendStatement(lease, { input: sending.input(), values, statement, asks, isGuarded }, reply => take(reply, asks))
+      sendStatement(lease, { input: sending.input(), values, statement, asks, isGuarded, settings }, reply => take(reply, asks))
     const take = ({ result, error, before, position }: Reply, asks: Asks) => {
       const row = position as PooledRow | undefined
       if (asks === 'which-server' && row?.incarnation === null) return send('server')

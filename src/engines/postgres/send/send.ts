@@ -17,7 +17,7 @@ import { boundIn } from '../server/read-bound.js'
 import type { Statement } from '../statement/index.js'
 import { type Facts, ownBeginOf, planFor, planQuestion } from './plan.js'
 
-export interface Sendable extends Given, Pick<Facts, 'asks'>, Partial<Pick<Facts, 'isGuarded' | 'needs'>> {
+export interface Sendable extends Given, Pick<Facts, 'asks'>, Partial<Pick<Facts, 'isGuarded' | 'needs' | 'settings'>> {
   readonly statement: Statement
 }
 
@@ -37,7 +37,7 @@ export function sendStatement(lease: Lease, sendable: Sendable, done: Done): voi
 }
 
 function factsOf({ connection, questions, pooler }: Lease, sendable: Sendable): Facts {
-  const { input, values, statement, asks, isGuarded = false, needs } = sendable
+  const { input, values, statement, asks, isGuarded = false, needs, settings } = sendable
   const config = typeof input === 'string' ? undefined : (input as pg.QueryConfig & { rows?: number; portal?: string })
   const keepsPortal = config !== undefined && (config.rows !== undefined || config.portal !== undefined)
   const isPooled = pooler !== undefined
@@ -53,6 +53,7 @@ function factsOf({ connection, questions, pooler }: Lease, sendable: Sendable): 
     hasValues: ((values ?? config?.values)?.length ?? 0) > 0,
     isGuarded,
     needs,
+    settings,
   }
 }
 

@@ -26,8 +26,9 @@ import {
 } from '../driver/driver-errors.js'
 import { ownRows } from '../driver/own-rows.js'
 import type { Reply } from '../driver/steps.js'
+import { ClientSetUps } from '../pool/client-set-ups.js'
 import { cancelByStandIn } from '../pool/stand-in-id.js'
-import { forClient } from '../pool/untied-reads.js'
+import { forClient, settingsOf } from '../pool/untied-reads.js'
 import type { PostgresTypes } from '../postgres-types.js'
 import { PreparedTransactions } from '../server/prepared-transactions.js'
 import type { CatalogClassifier } from '../statement/catalog-classifier.js'
@@ -50,6 +51,8 @@ export interface StatementsOptions extends SqlStatementsOptions<PostgresTypes> {
 export class Statements extends SqlStatements<PostgresTypes> {
   readonly classifier: CatalogClassifier
   readonly preparedTransactions = new PreparedTransactions(message => this.executor.warn(message))
+  /** @internal */
+  readonly setUps = new ClientSetUps(message => this.executor.warn(message))
   readonly textOf = statementText
   protected override readonly intercept = cancelByStandIn
   protected readonly ownRows = ownRows
@@ -136,6 +139,7 @@ export class Statements extends SqlStatements<PostgresTypes> {
       values,
       statement: classified.statement,
       isGuarded: classified.reachesCode === true,
+      settings: settingsOf(options),
       repeatable: classified.state === 'none' && !classified.reachesCode && options.signal === undefined ? text : undefined,
       fromAnyServer: node.balanced,
     }
@@ -145,7 +149,7 @@ export class Statements extends SqlStatements<PostgresTypes> {
   protected writerOf(scope: Scope, statement: Pending, options: WriteOptions<pg.QueryResult, Lease>) {
     const { input, on, firstSentAt } = statement
     const sendOn = (lease: Lease, node: Node, plan: WritePlan) => this.#sendWrite(statement, lease, node, plan)
-    const send = forClient(statement.options, this.executor, sendOn, false)
+    const send = forClient(statement.options, this.executor, sendOn)
     const mayRepeat = typeof input === 'object' && input.name !== undefined && on === undefined && firstSentAt === undefined
     if (!mayRepeat && !isGuarded(statement)) return { options, send }
     const recover = (error: unknown) => {
@@ -171,7 +175,7 @@ export class Statements extends SqlStatements<PostgresTypes> {
     // Through a pooler, the position query also tells whether a standby has answered the read.
     const asks = capture || (lease.pooler !== undefined && statement.kind === 'read') ? 'commit' : 'nothing'
     const needs = state === 'any' && lease.wasReset !== undefined ? 'reset' : undefined
-    const sendable: Sendable = { input, values, statement, asks, isGuarded: guarded, needs }
+    const sendable: Sendable = { input, values, statement, asks, isGuarded: guarded, needs, settings: settingsOf(options) }
     const sent = ({ result, error, position }: Reply): Sent<pg.QueryResult> => {
       if (statement.changesCatalog) this.classifier.invalidate()
       if (statement.prepared !== undefined && error === undefined) this.preparedTransactions.note(statement, [])
