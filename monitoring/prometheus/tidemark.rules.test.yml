@@ -255,6 +255,22 @@ tests:
               summary: 'All processes of shop are idle at times, and alerts on its servers cannot fire then. Run db.canary() in one process'
               runbook: docs/operation/runbook.md#tidemarknobodywatches
 
+  - name: reads that keep the reason replica-overloaded; not those of one minute, nor other reasons
+    interval: 1m
+    input_series:
+      - { series: 'tidemark_primary_reads_total{db="shop",reason="replica-overloaded"}', values: '0x9 0+60x20' }
+      - { series: 'tidemark_primary_reads_total{db="blog",reason="replica-overloaded"}', values: '0x13 900x16' }
+      - { series: 'tidemark_primary_reads_total{db="blog",reason="behind"}', values: '0+60x30' }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: TidemarkReplicaOverloaded, exp_alerts: [] }
+      - eval_time: 20m
+        alertname: TidemarkReplicaOverloaded
+        exp_alerts:
+          - exp_labels: { severity: ticket, db: shop }
+            exp_annotations:
+              summary: 'A replica of shop is overloaded: the primary serves as far as it has room'
+              runbook: docs/operation/runbook.md#tidemarkreplicaoverloaded
+
   - name: reads that keep the reason replica-stuck; not those of one minute, nor other reasons
     interval: 1m
     input_series:

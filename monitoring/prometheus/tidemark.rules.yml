@@ -109,6 +109,14 @@ groups:
           summary: 'Replicas of {{ $labels.db }} in {{ if $labels.region }}{{ $labels.region }}{{ else }}no region{{ end }} are {{ $value | humanizeDuration }} behind'
           runbook: docs/operation/runbook.md#tidemarkregionlag
 
+      - alert: TidemarkReplicaOverloaded
+        expr: sum by (db) (rate(tidemark_primary_reads_total{reason="replica-overloaded"}[2m])) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'A replica of {{ $labels.db }} is overloaded: the primary serves as far as it has room'
+          runbook: docs/operation/runbook.md#tidemarkreplicaoverloaded
+
       - alert: TidemarkReplicasStuck
         expr: sum by (db) (rate(tidemark_primary_reads_total{reason="replica-stuck"}[2m])) > 0
         for: 5m
