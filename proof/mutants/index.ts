@@ -3,5 +3,12 @@ import type { SourceMutant } from './mutant.js'
 import { PLANNER_MUTANTS } from './planner.js'
 import { PROXY_MUTANTS } from './proxy.js'
 import { REQUEST_MUTANTS } from './requests.js'
+import { SICK_REPLICA_MUTANTS } from './sick-replicas.js'
 
-export const MUTANTS: readonly SourceMutant[] = [...IN_SYNC_MUTANTS, ...PLANNER_MUTANTS, ...PROXY_MUTANTS, ...REQUEST_MUTANTS]
+export const MUTANTS: readonly SourceMutant[] = [
+  ...IN_SYNC_MUTANTS,
+  ...PLANNER_MUTANTS,
+  ...PROXY_MUTANTS,
+  ...REQUEST_MUTANTS,
+  ...SICK_REPLICA_MUTANTS,
+]

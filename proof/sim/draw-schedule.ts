@@ -16,7 +16,7 @@ import { drawLadder } from './strategies.js'
 const QUIET_MS = 200
 /** Of so many seeds, one begins with {@link firstRaces}. */
 const RACES_EVERY = 8
-/** Of so many seeds, one ends with stuck replicas. */
+/** Of so many seeds, one ends with stuck replicas. It has no world with commit wait, which would fill that time with writes. */
 const STUCK_EVERY = 16
 
 /**
@@ -32,7 +32,7 @@ export function drawSchedule(seed: number, ops: number): Schedule {
   const withLatest = drawLatest(new Random(Math.imul(seed, 0xc2b2ae35)), harder, endMs)
   const { steps, ...more } = drawNumbered(seed, new Random(Math.imul(seed, 0x27d4eb2f)), withLatest)
   const byTime = (a: Step, b: Step) => a.at - b.at
-  if (seed % STUCK_EVERY === 2) {
+  if (seed % STUCK_EVERY === 11) {
     const stuck = drawStuck(random, world, requests, endMs)
     return { seed, ...more, steps: [...steps, ...stuck.steps].sort(byTime), endMs: stuck.endMs }
   }

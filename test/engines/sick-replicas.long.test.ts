@@ -67,7 +67,7 @@ function testSickReplicas(start: () => Promise<Cluster>, pool: Open, proxy?: Ope
         return (await visit()) === port(node)
       },
       `${node} serves`,
-      50_000,
+      25_000,
     )
 
   async function breakReplication() {

@@ -10,7 +10,7 @@
  *    no caller takes every place.
  * 2. A connection is free for the read, and another one for the next write. Places would not show that: writes and
  *    transactions use connections without a place. A pool of one connection cannot spare any. There a write waits for one
- *    read at most, as in `primary.ts`.
+ *    read at most, as in `primary.ts`, and never for a transaction.
  *
  * **Why that is enough.** The read asks for its connection in the tick of this decision, so it never queues. While any
  * request waits for the pool, no connection is free, and no further read comes. A primary that slows down frees fewer
@@ -26,12 +26,12 @@ import type { ReadRequest } from './walk.js'
 const SLOTS_WITHOUT_POOL = 32
 
 /** The rung that gives this read a free slot on the primary. `undefined`: there is none. True only within this tick. */
-export function rungWithFreeSlot({ ladder, staysOnReplicas }: ReadRequest, situation: Situation): Rung | undefined {
+export function rungWithFreeSlot({ ladder, staysOnReplicas, isUncounted }: ReadRequest, situation: Situation): Rung | undefined {
   const { primary } = situation.cluster
   if (staysOnReplicas || primary?.usable !== true) return undefined
   const size = primary.connectionsFor(undefined)
   const free = primary.freeConnections() ?? (size || SLOTS_WITHOUT_POOL) - primary.inFlight
-  if (free < (size === 1 ? 1 : 2)) return undefined
+  if (free < (size === 1 && !isUncounted ? 1 : 2)) return undefined
   const forPrimary = { ...situation, needsPrimary: true }
   return ladder.find(rung => usesPrimary(rung) && rung.step(forPrimary) === primary)
 }
