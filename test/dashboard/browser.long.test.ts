@@ -69,6 +69,7 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     expect(await page.locator('.node').count()).toBe(3)
     expect(await page.locator('#topology path').count()).toBe(2)
     expect(await page.locator('#staleness canvas').count()).toBe(1)
+    expect(await text('#numbers')).toMatch(/violations\s*not tested/i)
     expect([...asked]).toEqual([new URL(served.url).origin])
     expect(wrong).toEqual([])
   })

@@ -2,13 +2,17 @@
 
 import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { get } from 'node:http'
+import { connect } from 'node:net'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import pg from 'pg'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { runCommandLine } from '../../src/cli/command-line.js'
+import { serveHttp } from '../../src/cli/proxy/http-port.js'
 import { Terminal } from '../../src/cli/terminal.js'
+import { openProxy } from '../../src/proxy/open-proxy.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { createWorkspace } from '../../src/testing/workspace.js'
 import { CompiledCli } from '../cli/compiled-cli.js'
@@ -54,6 +58,13 @@ async function open(url: string) {
   return Object.assign(client, { lost })
 }
 
+/** The series of writes and errors that are above 0. */
+async function countsOf(proxy: Awaited<ReturnType<typeof start>>): Promise<Record<string, number>> {
+  const metrics = await (await proxy.ask('metrics')).text()
+  const series = metrics.matchAll(/^tidemark_(?:proxy_)?(writes|refusals|failures)_total.*"(\w+)"\} ([1-9]\d*)$/gm)
+  return Object.fromEntries([...series].map(([, name, label, count]) => [`${name} ${label}`, Number(count)]))
+}
+
 const URL_1 = 'postgres://app:s3cret@127.0.0.1:1/app'
 
 test.each<[string[], RegExp, NodeJS.ProcessEnv?]>([
@@ -81,6 +92,25 @@ test.skipIf(!existsSync('/usr/bin/systemd-analyze'))('systemd finds no fault in 
   expect([status, stderr.split('\n').filter(line => line.includes('tidemark'))]).toEqual([0, []])
 })
 
+test('the unit and the container have the guarantee of the manual, and systemd restarts a proxy that SIGHUP has ended', () => {
+  const read = (path: string) => readFileSync(join(import.meta.dirname, '..', '..', path), 'utf8')
+  const variable = `TIDEMARK_PROXY_GUARANTEE=${/^tidemark proxy --guarantee (\S+)/m.exec(read('docs/proxy.md'))![1]}`
+  expect(read('deploy/Dockerfile').split('\n')).toContain(`ENV ${variable}`)
+  expect(read('deploy/tidemark-proxy.service').split('\n')).toEqual(
+    expect.arrayContaining([`Environment=${variable}`, 'Restart=always']),
+  )
+})
+
+test('a scrape of an idle proxy has the state of the servers', async () => {
+  const proxy = await openProxy({ nodes: cluster.urls, port: 0, idleAfterMs: 500, logger: { warn() {} } })
+  onTestFinished(() => proxy.close())
+  const terminal = new Terminal({ stdout: process.stdout, stderr: process.stderr, env: {}, signal: new AbortController().signal })
+  const page = await serveHttp(proxy, { host: '127.0.0.1', port: 0 }, terminal)
+  onTestFinished(page.close)
+  await expect.poll(() => proxy.db.status()[0]!.ageMs).toBeGreaterThan(0)
+  await expect.poll(async () => (await fetch(`${page.url}metrics`)).text()).toMatch(/^tidemark_node_usable.*"primary".* 1$/m)
+})
+
 test('variables configure it, and its HTTP port tells how it is', async () => {
   const file = join(workspace.directory, 'users.txt')
   writeFileSync(file, '"ann" "secret"\r\n')
@@ -102,10 +132,38 @@ test('variables configure it, and its HTTP port tells how it is', async () => {
   expect(await (await proxy.ask('')).text()).toContain('<html')
   const [rebound] = await once(get(proxy.page, { headers: { host: 'attacker.example' } }), 'response')
   expect(rebound.resume().statusCode).toBe(403)
+  const check = connect(portOf(proxy.page), '127.0.0.1')
+  check.write('GET /health HTTP/1.0\r\n\r\n')
+  expect(await text(check)).toMatch(/^HTTP\/1.1 200 /)
+  expect(proxy.output()).toMatch(/^The guarantee is latest: .* Replicas are on\.$/m)
   expect(proxy.output()).not.toContain(new URL(proxy.url).password)
   await client.end()
   proxy.child.kill('SIGTERM')
   expect(await proxy.ended).toEqual([0, null])
+})
+
+test('the metrics count commits, lost answers and ended connections, but no error of a statement and no check of the port', async () => {
+  const proxy = await start(['--guarantee', 'commit-wait', '--no-replicas'])
+  expect(proxy.output()).toMatch(/^The guarantee is commit-wait: .* Replicas are off\.$/m)
+  await text(connect(portOf(proxy.url), '127.0.0.1').end())
+  const [client, inBlock] = [await open(proxy.url), await open(proxy.url)]
+  const insert = (id: number) => `insert into notes values (${id})`
+  await client.query('insert into notes values ($1)', [-10])
+  await expect(client.query(insert(-10))).rejects.toMatchObject({ code: '23505' })
+  for (const sql of ['begin', insert(-11), insert(-12), 'commit', 'begin', insert(-13), 'rollback']) await client.query(sql)
+  for (const sql of ['begin', 'select 1', 'commit', "set work_mem = '5MB'"]) await client.query(sql)
+  expect(await countsOf(proxy)).toEqual({ 'writes true': 2 })
+
+  await inBlock.query('begin')
+  const slow = [client, inBlock].map(each =>
+    each.query('insert into notes select $1 from pg_sleep(600)', [-14]).catch(error => error.code),
+  )
+  const sleepers = "from pg_stat_activity where wait_event = 'PgSleep'"
+  await expect.poll(() => cluster.query('primary', `select ${sleepers}`)).toHaveLength(2)
+  await cluster.query('primary', `select pg_terminate_backend(pid) ${sleepers}`)
+  expect(await Promise.all(slow)).toEqual(['57P01', '57P01'])
+  expect(await countsOf(proxy)).toEqual({ 'writes true': 2, 'writes false': 1, 'failures 57P01': 2 })
+  proxy.child.kill('SIGKILL')
 })
 
 test('SIGTERM ends idle clients, takes no new ones, and lets a transaction commit', async () => {
@@ -157,9 +215,12 @@ test.skipIf(pgBouncerMissing)('with PgBouncer in front, many clients share few c
   }
 })
 
-test('without a primary, the health check fails and a new client is told why', async () => {
+test('without a primary, the health check fails and clients are told why, and counted', async () => {
   const proxy = await start()
+  const client = await open(proxy.url)
   await cluster.kill('primary')
   await expect.poll(async () => (await proxy.ask('health')).text()).toBe('no primary\n')
-  await expect(open(proxy.url)).rejects.toMatchObject({ severity: 'FATAL', code: '57P03' })
+  const attempts = [open(proxy.url), client.query('select from notes')]
+  await Promise.all(attempts.map(each => expect(each).rejects.toMatchObject({ severity: 'FATAL', code: '57P03' })))
+  expect(await countsOf(proxy)).toEqual({ 'refusals 57P03': 1, 'failures 57P03': 1 })
 })

@@ -26,6 +26,7 @@ export interface Backend {
 export interface HaProxy {
   /** Leads to the primary, or to the web server. */
   readonly port: number
+  log(): string
   close(): Promise<void>
 }
 
@@ -56,7 +57,8 @@ export function startHttpCache(server: string): Promise<HaProxy> {
   return runHaProxy(port => cacheConfiguration(port, new URL(server).host))
 }
 
-async function runHaProxy(configured: (port: number) => string): Promise<HaProxy> {
+/** `configured` returns the configuration for a free port. */
+export async function runHaProxy(configured: (port: number) => string): Promise<HaProxy> {
   const workspace = await createWorkspace()
   const port = await freePort()
   const file = join(workspace.directory, 'haproxy.cfg')
@@ -80,7 +82,7 @@ async function runHaProxy(configured: (port: number) => string): Promise<HaProxy
   try {
     await until(async () => hasEnded() || (await accepts(port)), 'HAProxy runs')
     if (hasEnded()) throw new Error(`HAProxy has ended:\n${log}`)
-    return { port, close }
+    return { port, log: () => log, close }
   } catch (error) {
     await close()
     throw error

@@ -49,6 +49,7 @@ export interface Member {
   readonly role: string
   readonly state: string
   readonly timeline: number
+  readonly api_url: string
 }
 
 interface Ports {
@@ -56,11 +57,19 @@ interface Ports {
   readonly api: number
 }
 
-export async function startPatroni(): Promise<PatroniCluster> {
+interface PatroniOptions {
+  /** The nodes that start. The others may join later. */
+  readonly members?: readonly NodeName[]
+  readonly times?: typeof TIMES
+  /** How long the standbys wait before they apply a commit. */
+  readonly lagMs?: number
+}
+
+export async function startPatroni(options: PatroniOptions = {}): Promise<PatroniCluster> {
   for (let attempt = 1; ; attempt++) {
     const cluster = await PatroniCluster.create()
     try {
-      await cluster.startAll()
+      await cluster.startAll(options)
       return cluster
     } catch (error) {
       await cluster.close()
@@ -90,6 +99,9 @@ export class PatroniCluster {
   /** Everything that was started here and runs; each leads a process group. */
   readonly #processes: Map<string, ChildProcess>
   readonly #killAll: () => void
+  #times = TIMES
+  #lagMs = 0
+  #size = 0
 
   private constructor(workspace: Workspace, ports: readonly number[], processes: Map<string, ChildProcess>, killAll: () => void) {
     this.#workspace = workspace
@@ -111,9 +123,17 @@ export class PatroniCluster {
     return new PatroniCluster(await createWorkspace(), [...ports], processes, killAll)
   }
 
-  async startAll(): Promise<void> {
+  async startAll({ members = NODES, times = TIMES, lagMs = 0 }: PatroniOptions): Promise<void> {
+    this.#times = times
+    this.#lagMs = lagMs
     await this.#startEtcd()
-    for (const node of NODES) {
+    await this.join(members)
+  }
+
+  /** Starts nodes that have never run, and waits until every standby streams. */
+  async join(nodes: readonly NodeName[]): Promise<void> {
+    this.#size += nodes.length
+    for (const node of nodes) {
       this.#makeDirectory(node)
       this.start(node)
     }
@@ -193,15 +213,15 @@ export class PatroniCluster {
   }
 
   /**
-   * Waits until there is a leader that streams to both standbys. It asks the leader, because Patroni reports a standby as running before
+   * Waits until there is a leader that streams to all standbys. It asks the leader, because Patroni reports a standby as running before
    * the leader has created its slot. Patroni would refuse such a standby as a candidate, or promote it without the latest writes.
    */
   async isWhole(): Promise<boolean> {
     const members = await this.members()
     const leader = members.find(isLeader)
-    if (leader === undefined || members.filter(isStreaming).length !== NODES.length - 1) return false
+    if (leader === undefined || members.filter(isStreaming).length !== this.#size - 1) return false
     const streams = `SELECT count(*)::int AS n FROM pg_stat_replication WHERE state = 'streaming'`
-    return (await ask<{ n: number }>(this.url(leader.name), streams))[0]!.n === NODES.length - 1
+    return (await ask<{ n: number }>(this.url(leader.name), streams))[0]!.n === this.#size - 1
   }
 
   async close(): Promise<void> {
@@ -249,7 +269,7 @@ export class PatroniCluster {
       restapi: { listen: api, connect_address: api },
       etcd3: { host: `127.0.0.1:${this.#etcd.client}` },
       bootstrap: {
-        dcs: { ...TIMES, postgresql: { use_pg_rewind: true, use_slots: true } },
+        dcs: { ...this.#times, postgresql: { use_pg_rewind: true, use_slots: true } },
         initdb: [{ encoding: 'UTF8' }, { auth: 'trust' }, { locale: 'C' }, 'data-checksums', 'no-sync'],
       },
       postgresql: {
@@ -261,6 +281,7 @@ export class PatroniCluster {
         authentication: { superuser: { username: 'postgres' }, replication: { username: 'postgres' } },
         basebackup: [{ checkpoint: 'fast' }, 'no-sync'],
         pg_hba: ['host all all 127.0.0.1/32 trust', 'host replication all 127.0.0.1/32 trust'],
+        ...(this.#lagMs > 0 && { recovery_conf: { recovery_min_apply_delay: `${this.#lagMs}ms` } }),
         // No machine crashes here.
         parameters: { unix_socket_directories: '', fsync: 'off', shared_buffers: '16MB', wal_retrieve_retry_interval: '200ms' },
       },
