@@ -4,6 +4,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
 import { systemClock } from '../../../core/support/clock.js'
+import { VirtualClock } from '../../../core/support/virtual-clock.js'
 import { patroniAuthority } from './patroni-authority.js'
 
 const REPLICA = { role: 'replica', hasLock: false, scope: 'shop', prefix: '', isSilent: false, lists: [] as unknown[] }
@@ -12,10 +13,11 @@ const SERVER = { database_system_identifier: '7', postmaster_start_time: '2026-0
 
 /** Routes by the first part of the path, as Patroni does. */
 async function startMember(state: Partial<typeof REPLICA> = {}) {
-  const member = { ...REPLICA, ...state }
+  const member = { ...REPLICA, ...state, routes: [] as unknown[] }
   const server = createServer(({ url = '' }, response) => {
     const { role, hasLock, scope, prefix, isSilent, lists } = member
     const route = url.slice(prefix.length).split('/')[1]
+    member.routes.push(route)
     if (isSilent) return
     if (!url.startsWith(prefix)) response.writeHead(404).end('not found')
     else if (route === 'cluster') response.end(JSON.stringify({ members: lists.map(api_url => ({ api_url })) }))
@@ -69,4 +71,17 @@ test('a learned address that has passed to another cluster does not count', asyn
   expect(await ask()).toBe(learned.name)
   learned.scope = 'billing'
   await expect(ask()).rejects.toThrow('runs no server of this cluster')
+})
+
+test('a leader is asked for the members again only when the list is a minute old', async () => {
+  const leader = await startMember(LEADER)
+  leader.lists = [leader.url]
+  const replica = await startMember({ lists: leader.lists })
+  const clock = new VirtualClock()
+  const { ask } = patroniAuthority([new URL(replica.url)], clock)
+  for (let i = 0; i < 3; i++) await ask(new AbortController().signal)
+  expect(leader.routes).toEqual(['primary', 'primary', 'primary'])
+  await clock.advance(61_000)
+  await ask(new AbortController().signal)
+  await expect.poll(() => leader.routes).toContain('cluster')
 })

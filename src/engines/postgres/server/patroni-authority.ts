@@ -22,6 +22,8 @@ import { isSameStart, startOf } from './position-query.js'
 
 /** How long a silent member may delay the search among the learned members. */
 const HEAD_START_MS = 200
+/** Patroni reads each list of members from its store, such as etcd. So while there is a leader, a list is kept this long. */
+const LIST_KEPT_MS = 60_000
 
 interface Member {
   readonly url: URL
@@ -33,6 +35,7 @@ interface Member {
 interface Roster {
   readonly configured: readonly Member[]
   learned: readonly Member[]
+  learnedAt: number
   leader?: Member
 }
 
@@ -44,24 +47,26 @@ export function patroniAuthority(urls: readonly URL[], clock: Clock): Authority 
   if (urls.some(({ username, password }) => username !== '' || password !== '')) {
     throw new ConfigurationError("a URL of authority has a user or a password; Patroni's REST API needs none for reading")
   }
-  const roster: Roster = { configured: urls.map(url => ({ url })), learned: [] }
+  const roster: Roster = { configured: urls.map(url => ({ url })), learned: [], learnedAt: Number.NEGATIVE_INFINITY }
   return {
     name: `Patroni at ${urls.map(({ host }) => host).join(', ')}`,
-    ask: signal => new Promise((resolve, reject) => new LeaderSearch(roster, signal, resolve).run(clock).catch(reject)),
+    ask: signal => new Promise((resolve, reject) => new LeaderSearch(roster, clock, signal, resolve).run().catch(reject)),
   }
 }
 
 /** One question. It asks each member at most once. */
 class LeaderSearch {
   readonly #roster: Roster
+  readonly #clock: Clock
   readonly #signal: AbortSignal
   readonly #onFound: (server: ChosenServer) => void
   readonly #asked = new Set<string>()
   readonly #reasons: string[] = []
   #isFound = false
 
-  constructor(roster: Roster, signal: AbortSignal, onFound: (server: ChosenServer) => void) {
+  constructor(roster: Roster, clock: Clock, signal: AbortSignal, onFound: (server: ChosenServer) => void) {
     this.#roster = roster
+    this.#clock = clock
     this.#signal = signal
     this.#onFound = onFound
     // Each request listens, and Node warns of more than ten listeners.
@@ -69,10 +74,10 @@ class LeaderSearch {
   }
 
   /** Rejects when all members have answered or failed, and none leads. */
-  async run(clock: Clock): Promise<void> {
+  async run(): Promise<void> {
     const { configured, leader, learned } = this.#roster
     const first = this.#askAll([...configured, ...(leader ? [leader] : [])])
-    await settleWithin(clock, HEAD_START_MS, () => Promise.all(first), { keepAlive: false })
+    await settleWithin(this.#clock, HEAD_START_MS, () => Promise.all(first), { keepAlive: false })
     const askItsMembers = async (answer: Promise<MemberStatus | undefined>) => {
       const status = await answer
       if (status !== undefined && !this.#isFound) await Promise.all(this.#askAll(await this.#learnFrom(status)))
@@ -101,7 +106,7 @@ class LeaderSearch {
         name: `the server of ${member.url.host}`,
         isAt: ({ incarnation }) => incarnation !== undefined && isSameStart(startOf(incarnation), primary),
       })
-      void this.#learnFrom(status)
+      if (this.#clock.now() - this.#roster.learnedAt > LIST_KEPT_MS) void this.#learnFrom(status)
     }
     return status
   }
@@ -111,7 +116,10 @@ class LeaderSearch {
     const { cluster } = status
     if (cluster === undefined) return []
     const members = (await membersOf(status, this.#signal)).map(url => ({ url, cluster }))
-    if (members.length > 0) this.#roster.learned = members
+    if (members.length > 0) {
+      this.#roster.learned = members
+      this.#roster.learnedAt = this.#clock.now()
+    }
     return members
   }
 }
