@@ -355,6 +355,8 @@ describe('tokens', () => {
     await expect.poll(losses).toBeGreaterThan(0)
     expect(told).toEqual(['N WARNING 01000'])
     expect(await warnings()).toEqual([])
+    const writer = await withToken(`latest,${token}`)
+    await expect.poll(() => writer.query(look(id))).toContain('N WARNING 01000')
     expect(await client.value('show tidemark.token')).not.toBe(token)
   })
 })

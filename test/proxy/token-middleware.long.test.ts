@@ -317,6 +317,16 @@ test.each([
   } while (db.stats().reads.onPrimary[reason] === before.onPrimary[reason])
 })
 
+test('with the word latest, the primary serves although the replica has every commit, and a hint still counts', async () => {
+  const client = await RawClient.open(proxies[0]!.url)
+  const serverOf = (text: string) => client.value(text).then(() => client.value('show tidemark.last'))
+  await client.value("set tidemark.token = 'latest,none'")
+  for (let round = 0; round < 3; round++) {
+    while (!(await serverOf('/* tidemark: replica */ select count(*) from notes'))!.startsWith('replica'));
+    expect(await serverOf('select count(*) from notes')).toMatch(/^primary/)
+  }
+})
+
 describe('behind PgBouncer', () => {
   /** The author writes and takes the token. Then a visitor's request comes between the author's SET and the author's read. */
   async function authorReads(settings: Settings): Promise<string | undefined> {

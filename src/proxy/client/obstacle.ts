@@ -6,6 +6,7 @@ import { FRONT } from '../wire/index.js'
 import type { Client } from './client.js'
 import { mayPrepareAway, onlyPrepares } from './preparation.js'
 import { meansTheSame } from './prepared-statements.js'
+import { readsAsWrite } from './read-scope.js'
 import type { Request } from './request-reader.js'
 
 /** Why the primary runs a request. */
@@ -69,11 +70,8 @@ export function obstacleTo(request: Request, client: Client): Obstacle | string[
   return isFit ? names : because('isolation', `the isolation level is ${settings.isolation}`)
 }
 
-function obstacleIn(
-  { type, shape, prepared }: WireStep,
-  classified: Classified,
-  { state, transaction }: Client,
-): Obstacle | undefined {
+function obstacleIn({ type, shape, prepared }: WireStep, classified: Classified, client: Client): Obstacle | undefined {
+  const { state, transaction } = client
   const { standby, isPending, statement, readsSettings, forced } = classified
   if (shape!.asksForServer) return because('primary-only', 'it asks about the server')
   if (isPending) return PENDING
@@ -86,6 +84,7 @@ function obstacleIn(
           : 'primary-only'
     return classified.reason ? because(reason, classified.reason) : NOT_UNDERSTOOD
   }
+  if (statement.hint !== 'replica' && readsAsWrite(client)) return because('may-write')
   // With a hint, the author answers for code that is not understood.
   if (readsSettings === 'any' && (!forced || state.hasUnlisted)) return COMPUTED_NAME
   if (shape!.usesRandom && state.hasUnlisted) return because('connection-state', 'code on the primary may have set the seed')

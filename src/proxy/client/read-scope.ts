@@ -1,5 +1,7 @@
 /** Chooses what a client's next read must see. */
 import type { ReadScope } from '../../core/execution/execution-context.js'
+import { isPresent } from '../../core/routing/fence.js'
+import { someLineage } from '../../core/token/history.js'
 import { GUARANTEE } from '../sql/own-settings.js'
 import type { Client } from './client.js'
 
@@ -9,6 +11,16 @@ export function askedGuarantee({ context, state, tokens }: Client): ReadScope {
   if (own === 'latest') return own
   const named = own || context.guarantee
   return tokens.session ?? (named === 'eventual' || named === 'commit-wait' ? named : 'latest')
+}
+
+/**
+ * Whether the client's reads go the way of a write, with no position query. A token of another timeline may name a lost
+ * write. Its read takes the way of `latest`, which finds that out and tells the client.
+ */
+export function readsAsWrite(client: Client): boolean {
+  const asked = askedGuarantee(client)
+  if (typeof asked !== 'object' || asked.needsOf().primary !== 'only') return false
+  return !someLineage(asked.history, lineage => !isPresent(lineage, client.context.database.cluster))
 }
 
 /** What the client has asked for, or more if its transaction needs more. */

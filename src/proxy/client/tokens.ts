@@ -10,7 +10,7 @@ import { TOKEN } from '../sql/own-settings.js'
 import * as wire from '../wire/index.js'
 
 const NONE = 'none'
-/** Beside the tokens: reads use `latest`. Unlike a SET of the guarantee, that costs the primary nothing, and ends with them. */
+/** Beside the tokens: the request may write, so its reads see every commit. Unlike a SET of the guarantee, it ends with them. */
 const LATEST = 'latest'
 /** Beside the tokens: the user may have written. Unless one of them is genuine, the session is uncertain. */
 const UNSURE = 'unsure'
