@@ -9,6 +9,7 @@ import { listen } from '../core/kit.js'
 import { portOf, withPort } from '../support/database.js'
 import { freezableClock } from '../support/freezable-clock.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
+import { expectOwnConnectionsToEnd } from '../support/own-connections-end.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 import { open, scalar } from './engine-kit.js'
 
@@ -39,6 +40,17 @@ describeEachFlavor('behind one address', flavor => {
     clock.freeze(3_600_000)
     await db.session().query(WRITE, [2])
     expect(changes).toEqual([])
+  })
+
+  test("Tidemark's own connections end with the pool's idle time", async () => {
+    for (const sql of ['CREATE USER serverless', 'GRANT ALL ON *.* TO serverless']) await cluster.query('primary', sql)
+    await cluster.caughtUp()
+    const OWN = "SELECT id AS pid FROM information_schema.processlist WHERE user = 'serverless' ORDER BY id"
+    await expectOwnConnectionsToEnd(
+      async clock => (await open(cluster, { guarantee: 'latest', clock, pool: { maxIdle: 0, idleTimeout: 1 } }, 'serverless')).db,
+      'SELECT count(*) FROM t',
+      async () => (await cluster.query('primary', OWN)).map(({ pid }) => pid),
+    )
   })
 
   test('after a blue/green switch, writes go on', async () => {

@@ -5,6 +5,7 @@ import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openWaiting, until } from '../support/database.js'
 import { failure, settled } from '../support/failover.js'
+import { expectOwnConnectionsToEnd } from '../support/own-connections-end.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
 const COUNT = 'SELECT count(*)::int AS n FROM notes'
@@ -66,6 +67,20 @@ test('an idle process has no connection to any server, and the next request is s
   await isIdle()
   await db.wake()
   expect(db.status().map(({ ageMs, usable }) => [ageMs, usable])).toEqual(Array(3).fill([0, true]))
+})
+
+test("Tidemark's own connections end with the pool's idle time", async () => {
+  const pool = { application_name: 'serverless', idleTimeoutMillis: 1 }
+  const OWN = "SELECT pid FROM pg_stat_activity WHERE application_name = 'serverless' ORDER BY backend_start"
+  for (const guarantee of ['latest', 'commit-wait'] as const) {
+    await db.close()
+    await expectOwnConnectionsToEnd(
+      async clock =>
+        (db = await openWaiting(cluster, { nodes: [cluster.url('primary'), cluster.url('replica-1')], guarantee, clock, pool })),
+      COUNT,
+      async () => (await cluster.query('primary', OWN)).map(({ pid }) => pid),
+    )
+  }
 })
 
 test('a client that keeps its connection learns of a new primary, even if it has been idle for long', async () => {

@@ -89,8 +89,8 @@ export interface DatabaseConfig {
    */
   readonly pollTimeoutMs?: number
   /**
-   * How long this process goes on polling the servers after the last request. Then it stops, and closes the connections
-   * that it used for polling. The next request asks all servers first. Milliseconds, default 15 000.
+   * How long this process goes on polling the servers after the last request. Then it stops, and closes its own connections. The
+   * next request asks all servers first. Milliseconds. Default: a second less than the pool's idle time, from 1 000 to 15 000.
    */
   readonly idleAfterMs?: number
   /** At most this many reads wait for replication at once. Default 100 000. */

@@ -98,6 +98,8 @@ function dialectOf(config: TidemarkConfig, driver: Driver): SqlDialect<Types> {
   const { store, clock = systemClock } = config
   return {
     specs,
+    poolIdleMs: ({ options: { connectionLimit = 10, maxIdle = connectionLimit, idleTimeout = 60_000 } }) =>
+      maxIdle < connectionLimit ? idleTimeout : Number.POSITIVE_INFINITY,
     engine: pools => mysqlEngine(driver, clock, config, node => forwardEvents(node, pools)),
     statements: options => new Statements({ ...options }),
     store: ({ executor }, _statements, ready) =>

@@ -189,6 +189,10 @@ function dialectOf(
   let classifier: CatalogClassifier
   const settingNames = new Set<string>()
   return {
+    poolIdleMs(spec) {
+      const { idleTimeoutMillis = 10_000, min } = spec.pool?.options ?? spec.clientConfig
+      return min || !idleTimeoutMillis ? Number.POSITIVE_INFINITY : idleTimeoutMillis
+    },
     engine(pools) {
       const onNode = (node: PostgresNode) => {
         for (const pool of pools) forwardEvents(node, pool)

@@ -16,6 +16,7 @@ import { isTokenless } from '../../core/token/history.js'
 import { type Canary, type CanaryOptions, RunningCanary } from './canary.js'
 import { hasUndefinedPrimary, type SqlConfig, UNDEFINED_PRIMARY } from './config.js'
 import type { Core, DatabaseTypes, SqlDialect, StatementsOf } from './dialect.js'
+import { idleAfterMsFor } from './idle-after.js'
 import { Opening } from './opening.js'
 import { type SqlSessionContext, started } from './session.js'
 import { type QueryOptions, statementOptions } from './session-options.js'
@@ -91,7 +92,8 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     this.#config = config
     this.#dialect = dialect
     const engine = dialect.engine([() => this.pool, () => eventual.pool])
-    const database: Core<T> = new Database(engine, dialect.specs, config, dialect.isAbroad)
+    const { idleAfterMs = idleAfterMsFor(Math.max(...dialect.specs.map(dialect.poolIdleMs))) } = config
+    const database: Core<T> = new Database(engine, dialect.specs, { ...config, idleAfterMs }, dialect.isAbroad)
     this.#database = database
     this.name = database.cluster.name
     const nodes = () => database.nodes

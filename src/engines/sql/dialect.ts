@@ -41,6 +41,8 @@ export interface PoolParts<S, N> {
 export interface SqlDialect<T extends DatabaseTypes> {
   /** The nodes of the checked configuration. */
   readonly specs: readonly T['spec'][]
+  /** After this time without use, a node's pool has closed all its connections. Infinite if it keeps some. */
+  poolIdleMs(spec: T['spec']): number
   /** The servers are in another region than this process. Default false. */
   readonly isAbroad?: boolean
   /** Other regions take writes, too. Default false. */

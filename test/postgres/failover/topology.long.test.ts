@@ -61,7 +61,7 @@ test('a primary that takes no more connections: writes fail with its error, read
     return url.href
   }
   const nodes = cluster.nodes.map(name => ({ name, url: urlOf(name) }))
-  db = await openWaiting(cluster, { nodes, pollIntervalMs: 50, pool: { max: 3, idleTimeoutMillis: 10 } })
+  db = await openWaiting(cluster, { nodes, pollIntervalMs: 50, idleAfterMs: 15_000, pool: { max: 3, idleTimeoutMillis: 10 } })
   const session = db.session()
   await session.query(SAVE, ['kept'])
   await cluster.caughtUp()

@@ -205,7 +205,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
 
   rest(): void {
     this.#hasRested = true
-    this.renewProbe()
+    this.own.end()
   }
 
   /** Behind a balanced address, the monitor may not see that this connection's server was promoted. */

@@ -104,7 +104,7 @@ export class Connections {
       this.keepThroughRestart(seen, identity)
       cluster.observe(node, seen)
     })
-    this.#recent = new RecentLeases(clock, lease => this.#toPool(lease, lease.tag.broken || this.#isExpired(lease.tag)))
+    this.#recent = new RecentLeases(clock, lease => this.#recentToPool(lease))
     this.#staggered = new StaggeredStart(node, cluster, clock)
     const { idleTimeoutMillis, maxUses = Number.POSITIVE_INFINITY } = this.pool.options
     this.#keepsRecent = this.#owned && maxUses === Number.POSITIVE_INFINITY && (idleTimeoutMillis || KEEP_MS * 2) > KEEP_MS
@@ -156,6 +156,14 @@ export class Connections {
   /** Closes each open connection instead of giving it to its next user. For settings that only a login gives. */
   replaceAll(): void {
     this.#replaceAllAt = this.#clock.now()
+  }
+
+  /** Closes the idle connections now, and each other one when it is given back. */
+  endAll(): void {
+    this.replaceAll()
+    this.#recent.clear()
+    for (let idle = this.pool.idleCount - this.pool.waitingCount; idle > 0; idle--)
+      this.pool.connect((_, connection) => connection?.release(true))
   }
 
   #needsReset({ cleanAt }: Tag): boolean {
@@ -318,11 +326,28 @@ export class Connections {
     return lease
   }
 
+  /**
+   * The pool starts its idle timer in `release`, and gets only the time that is left. Vercel suspends a process 100 ms after
+   * the idle time, so a later timer would never fire.
+   */
+  #recentToPool(lease: PooledLease): void {
+    const { options } = this.pool
+    const { idleTimeoutMillis } = options
+    const idleMs = this.#clock.now() - (lease.tag.idleSince ?? lease.freeSince)
+    const discard = lease.tag.broken || this.#isExpired(lease.tag)
+    if (idleTimeoutMillis) options.idleTimeoutMillis = Math.max(1, Math.round(idleTimeoutMillis - idleMs))
+    try {
+      this.#toPool(lease, discard)
+    } finally {
+      options.idleTimeoutMillis = idleTimeoutMillis
+    }
+  }
+
   #toPool(lease: PooledLease, discard: boolean): void {
     const { connection, tag } = lease
     this.#leased.delete(lease)
     // The pool may open a connection for a waiting caller now.
-    const release = () => inBackground(() => connection.release(discard))
+    const release = () => inBackground(() => connection.release(discard || tag.openedAt < this.#replaceAllAt))
     if (tag.ending === undefined) release()
     else void tag.ending.then(release)
   }

@@ -8,9 +8,9 @@ import type { PostgresNode } from './postgres-node.js'
 const LOOK = `SELECT ${SHOWN_ENTRIES} AS shown`
 type Row = { readonly shown: string | null }
 
-const shownOn = new WeakMap<object, string | null>()
+const shownOn = new WeakMap<object, string>()
 
-async function show(lease: Lease, text: string | null): Promise<void> {
+async function show(lease: Lease, text: string): Promise<void> {
   if (shownOn.get(lease.connection) !== text) await askOwn(lease, 'tidemark_entry', SHOW_ENTRY, [text])
   shownOn.set(lease.connection, text)
 }
@@ -25,6 +25,6 @@ export const ENTRY_BOARD: EntryBoard<PostgresNode> = {
       const [row] = await askOwn<Row>(lease, 'tidemark_entries', LOOK)
       return { incarnation: lease.incarnation, connection, others: entriesIn(row?.shown) }
     }),
-  withdraw: (node, timeoutMs) => node.forLatest(timeoutMs, lease => show(lease, null)),
+  withdraw: async node => node.endOwn(),
   read: async node => entriesIn((await node.askBehindMonitor<Row>(LOOK))[0]?.shown),
 }

@@ -103,7 +103,7 @@ export class PostgresNode implements EngineNode<Lease> {
       cluster: this.#cluster,
       clock: this.#clock,
       user: () => new this.#driver.Client(config).user ?? '',
-      askMonitor: async <Row>(text: string) => (await this.askBehindMonitor<Row>(text))[0],
+      askMonitor: async <Row>(text: string, name?: string) => (await this.askBehindMonitor<Row>(text, name))[0],
       onPool: work =>
         new PoolProbe(this.#connections, this.#clock, this.connectTimeoutMs).onLease(({ connection }) =>
           work(async text => (await sendAndWait(connection, { text, types: OWN_TYPES })).rows[0]),
@@ -217,6 +217,12 @@ export class PostgresNode implements EngineNode<Lease> {
   rest(): void {
     this.#prober.rest()
     void this.#lookUps.rest()
+    this.endOwn()
+  }
+
+  /** Closes the connections for position queries and the token store, until they are needed again. */
+  endOwn(): void {
+    for (const connections of this.#own.values()) connections.endAll()
   }
 
   decide(decision: Omit<Decision, 'node'>, timeoutMs: number): Promise<boolean> {
@@ -240,18 +246,21 @@ export class PostgresNode implements EngineNode<Lease> {
 
   /**
    * Runs a quick query of Tidemark's own on the monitor's connection. While the monitor has none, a free connection of
-   * the pool serves. Rejects if there is neither.
+   * the pool serves. Rejects if there is neither. `kept`: see `CatalogSource`.
    */
-  askBehindMonitor<R>(text: string, parts?: CatalogQuery): Promise<readonly R[]> {
+  askBehindMonitor<R>(text: string, kept?: CatalogQuery | string): Promise<readonly R[]> {
     // One at a time, so that the monitor never waits behind more than one.
-    const rows = this.#lastBehindMonitor.then(() => this.#askBehindMonitor<R>(text, parts))
+    const rows = this.#lastBehindMonitor.then(() => this.#askBehindMonitor<R>(text, kept))
     this.#lastBehindMonitor = rows.catch(() => {})
     return rows
   }
 
-  async #askBehindMonitor<R>(text: string, parts: CatalogQuery | undefined): Promise<readonly R[]> {
+  async #askBehindMonitor<R>(text: string, kept: CatalogQuery | string | undefined): Promise<readonly R[]> {
     const monitor = await this.#monitor.whenOpen()
-    if (monitor?.isPooled === false && parts !== undefined) return withKeptPlan(monitor.client, parts)
+    if (monitor?.isPooled === false && kept !== undefined) {
+      if (typeof kept !== 'string') return withKeptPlan(monitor.client, kept)
+      return (await monitor.client.query({ name: kept, text, types: OWN_TYPES })).rows
+    }
     if (monitor !== undefined) return lastRows(monitor.client, text)
     if (this.node.limitation === undefined || this.idleCount === 0) throw new Error('the monitor has no connection')
     const lease = await this.acquired()

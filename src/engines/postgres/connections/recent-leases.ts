@@ -45,6 +45,7 @@ export class RecentLeases {
   /** Gives all connections back to the pool. */
   clear(): void {
     this.#sweeper?.cancel()
+    this.#sweeper = undefined
     for (const lease of this.#leases.splice(0)) this.#toPool(lease)
   }
 

@@ -5,10 +5,10 @@ import { ENTRY_PREFIX, EXPIRY_MS, type ShownEntry } from '../../../core/commit-w
 const TIMEOUT = "pg_catalog.current_setting('idle_session_timeout', true)"
 const named = (prefix: string) => `pg_catalog.starts_with(application_name, '${prefix}')`
 
-/** Shows the name $1, and lets the server end the session of a frozen process. NULL takes both back. */
+/** Shows the name $1, and lets the server end the session of a frozen process. */
 export const SHOW_ENTRY = `SELECT pg_catalog.set_config('application_name', $1::pg_catalog.text, false),
   CASE WHEN ${TIMEOUT} IS NOT NULL
-  THEN pg_catalog.set_config('idle_session_timeout', CASE WHEN $1 IS NOT NULL THEN '${EXPIRY_MS}' END, false) END`
+  THEN pg_catalog.set_config('idle_session_timeout', '${EXPIRY_MS}', false) END`
 
 /**
  * An SQL expression for the other connections' entries, each text once. Entries of release 0.2.0 and on PostgreSQL 13 have

@@ -3,8 +3,8 @@ import { codeOf } from '../driver/driver-errors.js'
 import { literal } from '../statement/index.js'
 import { shapesAnswers } from './settings.js'
 
-/** Runs one statement, and resolves to its row. */
-export type AskRow = <Row>(text: string) => Promise<Row | undefined>
+/** Runs one statement, and resolves to its row. With a `name`, the same text will come again, so it may be prepared. */
+export type AskRow = <Row>(text: string, name?: string) => Promise<Row | undefined>
 
 export interface SettingsSample {
   /** The built-in settings that can shape an answer. Empty if the role may not read `pg_settings`. */
@@ -101,7 +101,7 @@ export interface StampRow {
 
 /** `user`: the application's. The connection that asks may have another one. Rejects if the connection fails. */
 export const askStamp = (ask: AskRow, user: string): Promise<StampRow | undefined> =>
-  ask<StampRow>(stampQuery(user)).catch(unlessRefused)
+  ask<StampRow>(stampQuery(user), 'tidemark_stamp').catch(unlessRefused)
 
 const stampQuery = (user: string): string => `SELECT extract(epoch FROM pg_catalog.pg_conf_load_time())::text AS loaded_at,
   (SELECT pg_catalog.sum(pg_catalog.hashtext(pg_catalog.concat(setdatabase, setrole, setconfig)))::text

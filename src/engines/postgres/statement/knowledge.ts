@@ -17,10 +17,10 @@ export interface CatalogQuery {
 export interface CatalogSource {
   readonly node: Node
   /**
-   * Runs a quick query, behind the monitor's question. Rejects if there is no connection for it. `parts` are those of a
-   * text that will come again, so that its plan is worth keeping.
+   * Runs a quick query, behind the monitor's question. Rejects if there is no connection for it. `kept` saves planning
+   * it each time: a name for a text that never changes, or else the text's parts.
    */
-  askBehindMonitor<R>(text: string, parts?: CatalogQuery): Promise<readonly R[]>
+  askBehindMonitor<R>(text: string, kept?: CatalogQuery | string): Promise<readonly R[]>
   /** Runs `work` on a connection of its own. `keepAlive`: whether that keeps the process alive. */
   askMany<T>(
     work: (ask: AskCatalog) => Promise<T>,
@@ -78,7 +78,9 @@ export class Knowledge {
     const { sum, catalog } = this
     const { size } = catalog.names
     const select = fingerprintSelect(catalog.names)
-    const [{ snapshot } = {}] = isAfterDdl ? [] : await source.askBehindMonitor<{ snapshot?: string }>(SNAPSHOT_QUERY)
+    const [{ snapshot } = {}] = isAfterDdl
+      ? []
+      : await source.askBehindMonitor<{ snapshot?: string }>(SNAPSHOT_QUERY, 'tidemark_snapshot')
     const at = snapshot && `${source.node.incarnation} ${snapshot} ${size}`
     if (at !== undefined && at === this.#matchedAt) return true
     const [row] = await ask(select)
