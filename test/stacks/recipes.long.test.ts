@@ -154,16 +154,19 @@ async function measure(site: Site, visits: readonly Visit[]): Promise<Record<'sh
 async function expectNoMissedWrite(origin: string): Promise<void> {
   await cluster.pause(REPLICA)
   onTestFinished(() => cluster.resume(REPLICA))
-  const visitor = new Browser(origin)
   const place = (n: number) => `?place=${n}&count=${AUTHORS + 1}`
   const authors = Array.from({ length: AUTHORS }, (_, n) => ({ browser: new Browser(origin), id: ++lastId, query: place(n + 1) }))
+  const visit = () => new Browser(origin).get(`/events/${lastId}${place(0)}`)
   const write = ({ browser, id, query }: (typeof authors)[number]) =>
     browser.post(`/events/${id}${query}${id % 2 === 0 ? '&transaction' : ''}`, {})
-  await Promise.all([visitor.get(PAGE + place(0)), ...authors.map(write)])
+  await Promise.all([visit(), ...authors.map(write)])
 
-  const reads = authors.map(({ browser, id, query }) => browser.get(`/events/${id}${query}`))
-  const [, ...seen] = await Promise.all([visitor.get(PAGE + place(0)), ...reads])
-  expect(seen).toEqual(authors.map(({ id }) => expect.stringContaining(`id: ${id},`)))
-  // The control: the replica still serves, and lacks these rows.
-  await expect.poll(() => new Browser(origin).get(`/events/${lastId}`)).toBe(NO_ROWS)
+  // A batch is a new statement, which the primary serves at first. So go on until the control holds: the visitor misses.
+  const visitorMisses = async () => {
+    const reads = authors.map(({ browser, id, query }) => browser.get(`/events/${id}${query}`))
+    const [ofVisitor, ...seen] = await Promise.all([visit(), ...reads])
+    expect(seen).toEqual(authors.map(({ id }) => expect.stringContaining(`id: ${id},`)))
+    return ofVisitor === NO_ROWS
+  }
+  await until(visitorMisses, 'the paused replica served a visitor', 30_000)
 }

@@ -33,7 +33,9 @@ function pagesOf(library: Library): Hono {
     if (place !== undefined) await together(Number(place), Number(count))
     const rows = await (transaction === undefined ? work(library) : library.transaction(work))
     // JSON would hide whether a value is a date or a text.
-    return c.json(inspect(rows, { depth: null }))
+    const body = JSON.stringify(inspect(rows, { depth: null }))
+    // On Bun and Deno, only the length shows that a body is no stream.
+    return c.body(body, 200, { 'Content-Length': String(body.length) })
   })
 }
 
