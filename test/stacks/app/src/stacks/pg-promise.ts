@@ -14,7 +14,7 @@ export const withOwnPool: Stack['withOwnPool'] = async url => libraryOf(pgPromis
 
 export const byRecipe: Stack['byRecipe'] = async config => {
   const pgp = pgPromise()
-  const pool = { types: pgp.pg.types, options: '-c search_path=shop,public' }
+  const pool = { options: '-c search_path=shop,public' }
   const db = await tidemark({ ...config, pool })
   function Pool() {
     return db.pool
