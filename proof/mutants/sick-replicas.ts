@@ -11,10 +11,17 @@ export const SICK_REPLICA_MUTANTS: readonly SourceMutant[] = [
       'stuck-replica-serves',
       'stuckMs === undefined ||',
       'true ||',
-      simulated('serves at once the reads for which the primary has no place'),
+      simulated('a stuck replica serves at once the reads for which the primary has no place'),
     ],
   ]),
-  ...mutantsOf('src/core/routing/free-slot.ts', [['read-takes-last-connection', '? 1 : 2', '? 1 : 1', NEW_PROCESS]]),
+  ...mutantsOf('src/core/routing/free-slot.ts', [
+    [
+      'read-takes-last-connection',
+      '? 1 : 2',
+      '? 1 : 1',
+      ['src/core/routing/free-slot.test.ts', 'the last connection is left to writes'],
+    ],
+  ]),
   ...mutantsOf('src/engines/postgres/server/position-query.ts', [
     ['standby-tells-no-lag', 'row.replay_age !== undefined', 'false', NEW_PROCESS],
   ]),
@@ -23,7 +30,9 @@ export const SICK_REPLICA_MUTANTS: readonly SourceMutant[] = [
       'monitor-stays-on-promoted',
       'isUnfit(node.servers.get(last.incarnation), MAX_LAG_MS)',
       'false',
-      simulated('is tried more and more rarely while it leads to the promoted server, and used when it has moved'),
+      simulated(
+        'a balanced address is tried more and more rarely while it leads to the promoted server, and used when it has moved',
+      ),
     ],
   ]),
   ...mutantsOf('src/core/read/balanced-connection.ts', [
@@ -31,13 +40,15 @@ export const SICK_REPLICA_MUTANTS: readonly SourceMutant[] = [
       'connection-stays-on-stuck',
       'hasBetter &&',
       'false &&',
-      simulated('with a stuck and a healthy server ends up with connections to the healthy one'),
+      simulated('a balanced address with a stuck and a healthy server ends up with connections to the healthy one'),
     ],
     [
       'closes-without-pause',
       'servers.takeClose(clock.now())',
       'true',
-      simulated('that leads only the monitor to a healthy server gets few new connections, and serves no old page'),
+      simulated(
+        'a balanced address that leads only the monitor to a healthy server gets few new connections, and serves no old page',
+      ),
     ],
   ]),
 ]
