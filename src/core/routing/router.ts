@@ -82,6 +82,9 @@ export class Router {
     const { request } = walk
     if (request.signal?.aborted) walk.leavePlace()
     request.signal?.throwIfAborted()
+    // A replica that has failed the read may have been promoted since. It is then the read's last resort.
+    const { primary } = this.cluster
+    if (primary !== undefined && primary !== walk.triedPrimary) walk.excluded?.delete(primary)
     // A caller that stays takes no turn. Otherwise pages of two reads would all begin on the same one of two replicas.
     walk.turn ??= request.prefers?.replica === undefined ? this.#turn++ : this.#turn
     const situation = this.situation(request, walk, walk.turn)
@@ -297,6 +300,7 @@ export class Router {
   /** Counts the read as in progress on its node. The caller must call the returned function when the read has ended. */
   #enter(node: Node, rung: Rung, walk: Walk): Leave {
     const onPrimary = node === this.cluster.primary
+    if (onPrimary) walk.triedPrimary = node
     if (!onPrimary) walk.leavePlace()
     else if (couldUseReplica(walk)) this.waitingRoom.passedBy(walk.request.fence.kind === 'at' ? walk.request.fence : undefined)
     const place = walk.place ?? (onPrimary && needsPlace(walk, rung) ? this.#turns.enter(callerOf(walk.request)) : undefined)

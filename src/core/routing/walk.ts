@@ -57,6 +57,8 @@ export class Walk {
   place: Leave | undefined
   /** Nodes that have failed or refused the read. */
   excluded: Set<Node> | undefined
+  /** The last node that the read has gone to as the primary. */
+  triedPrimary: Node | undefined
   /** A replica refused the statement because it writes. */
   needsPrimary = false
   /** The read has reached the end of its ladder, and tries the rungs for the primary again (`primary.ts`). */

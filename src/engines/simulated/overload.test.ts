@@ -106,3 +106,13 @@ test('a ladder without the primary keeps its reads on the replica', async () => 
   const { reads } = await opened({ a: 0, b: 500 }, { ladder: [replica()] })
   expect(shareOf('b', await reads(200, 25))).toBe(1)
 })
+
+test('a read that has given up on a full replica is served there after its promotion', async () => {
+  const { cluster, send, during, pass } = await opened({ a: 0, b: 4_000 }, { connectTimeoutMs: 3_000 })
+  cluster.freeze('a')
+  await pass(3_000)
+  const all = send(11, 0)
+  await pass(3_500)
+  cluster.promote('b')
+  expect(shareOf('b', await during(() => all))).toBe(1)
+})
