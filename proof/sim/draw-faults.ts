@@ -108,7 +108,10 @@ function weightsOf({
   store,
   quorums,
 }: World): Record<
-  Exclude<Fault['name'], 'lose-tail' | 'stuck-replicas' | 'stop-process' | 'unlist' | 'lose-entry' | 'authority-fails'>,
+  Exclude<
+    Fault['name'],
+    'lose-tail' | 'stuck-replicas' | 'overload' | 'stop-process' | 'unlist' | 'lose-entry' | 'authority-fails'
+  >,
   number
 > {
   return {

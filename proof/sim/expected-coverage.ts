@@ -60,6 +60,8 @@ export const EXPECTED: readonly string[] = [
   ...LATEST.map(each => `latest: ${each}`),
   ...COMMIT_WAIT,
   'fault stop-process',
+  'fault overload',
+  'reason replica-overloaded',
   'fault stuck-replicas',
   'reason replica-stuck',
   'stuck replica served',

@@ -80,6 +80,14 @@ export async function applyFault(fault: Fault, world: SimWorld): Promise<void> {
         () => cluster.pauseReplay(node!),
         () => cluster.resumeReplay(node!),
       )
+    case 'overload': {
+      const server = cluster.server(node!)
+      return lasts(
+        fault.ms,
+        () => (server.readDelayMs = fault.delayMs),
+        () => (server.readDelayMs = 0),
+      )
+    }
     case 'stuck-replicas': {
       const replicas = cluster.ids.filter(id => id !== cluster.primary?.id)
       const each = (change: (id: string) => void) => () => replicas.filter(id => cluster.ids.includes(id)).forEach(change)

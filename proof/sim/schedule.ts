@@ -225,6 +225,8 @@ export type Fault =
   | { readonly name: 'slow-replication'; readonly target: Target; readonly delayMs: number; readonly ms: number }
   | { readonly name: 'delay-replay'; readonly target: Target; readonly delayMs: number; readonly ms: number }
   | { readonly name: 'pause-replay'; readonly target: Target; readonly ms: number }
+  /** Each read takes `delayMs` longer, while polls are answered at once. */
+  | { readonly name: 'overload'; readonly target: Target; readonly delayMs: number; readonly ms: number }
   /** No replica replays, for so long that routers leave them. */
   | { readonly name: 'stuck-replicas'; readonly ms: number }
   /** Messages break their connections: a request is lost, or its answer. */
