@@ -203,7 +203,7 @@ export function tokenExchange<S extends HttpSession>(
   return (request, client = {}) => {
     checkOptions('the client of a request', client, CLIENT)
     const received = readTokens(request, header, cookies)
-    const facts = new HttpRequestFacts(request, client.method, credentialsOf(request, client.url), client.response)
+    const facts = new HttpRequestFacts(request, client, credentialsOf(request, client.url), client.response)
     const { address } = client
     const session = db.session(received.tokens, { user: userOf(client.user), address, guarantee, ladder, request: facts })
     // Some of the client's tokens were not read, so the session may have a write that is not known. It becomes

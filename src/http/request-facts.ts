@@ -30,15 +30,21 @@ export class HttpRequestFacts implements RequestFacts {
   /** The value of one credential: see `credentials.ts`. */
   readonly credentials: string | undefined
   mayWrite: boolean
+  readonly #line: RequestLine
   #isOver: boolean
   #response: HeaderReader | undefined
 
   /** `response`: the headers that the handler has set so far. An event stream may read before they leave. */
-  constructor(headers: HeaderReader, method: string | undefined, credentials: string | undefined, response?: HeaderReader) {
+  constructor(headers: HeaderReader, { method, url }: RequestLine, credentials: string | undefined, response?: HeaderReader) {
     this.credentials = credentials
+    this.#line = { method, url }
     this.mayWrite = mayWrite(method)
     this.#isOver = isEventStream(headers.get('Accept')) || headers.get('Upgrade')?.toLowerCase() === 'websocket'
     this.#response = response
+  }
+
+  get route(): string {
+    return describeRequest(this.#line)
   }
 
   get hasCredentials(): boolean {

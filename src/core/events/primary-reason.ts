@@ -11,7 +11,7 @@ export const PRIMARY_REASONS = Object.freeze({
   'may-write': 'its request may write back what it reads',
   'no-token': 'its client has credentials or a user, and has brought no token',
   'outlives-request': 'it runs in a WebSocket, in an event stream or after the response, so it must see every commit',
-  transaction: 'its transaction may write, or is pinned to the primary',
+  transaction: 'its transaction may write, or is pinned to the primary. With deferBegin, its first reads may use a replica',
   isolation: 'its isolation level needs the primary',
   'primary-only': 'it locks, calls a volatile function, or uses an object that only the primary has',
   'catalog-pending': 'its names have not been looked up yet',

@@ -18,6 +18,8 @@ import { type Guarantee, isTokenless, type TokenlessGuarantee } from '../token/h
 
 /** What an adapter knows of a request. */
 export interface RequestFacts {
+  /** The method and the path, for the log. */
+  readonly route?: string
   readonly mayWrite: boolean
   /** The request has credentials other than cookies. */
   readonly hasCredentials: boolean

@@ -34,6 +34,11 @@ export class TransactionReads<L extends Lease> {
     this.#routedAt = this.#context.clock.now()
   }
 
+  /** How the ladder has chosen the node, until {@link clear}. */
+  get outcome(): Outcome | undefined {
+    return this.#routed
+  }
+
   /** Whether the replica may lack a write that the session has made since the transaction began, on another connection. */
   lacksWritesOf(session: Session | undefined): boolean {
     const routed = this.#routed?.guarantee
@@ -55,7 +60,7 @@ export class TransactionReads<L extends Lease> {
     return routed === undefined || isOutdated ? this.#countOnPrimary(step) : this.#countRouted(step, routed)
   }
 
-  /** No transaction is open any more. */
+  /** No transaction is open any more, or the open one needs the primary from now on. */
   clear(): void {
     this.#routed = this.#reason = undefined
   }

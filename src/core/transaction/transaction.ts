@@ -281,6 +281,8 @@ export class Transaction<L extends Lease, K extends L = L> {
     this.#hasSnapshot ||= takesSnapshot(statement)
     this.#holdsLocks ||= takesSnapshot(statement) && statement.onlySetsLocally !== true
     if (this.onPrimary && (isOpen || statement.transactionAfter === 'open')) this.#record.holdOpen(statement)
+    // A plain transaction on a replica may move, and then commit a token that was taken here.
+    if (!this.onPrimary && !isOpen && statement.kind === 'begin') this.#record.holdOpen(statement)
     if (session !== undefined && showsData(statement)) {
       // The age of a transaction's snapshot is not known.
       session.served.readFrom(undefined)

@@ -87,6 +87,10 @@ export function nodeSpecs(config: TidemarkConfig, driver: Driver): MysqlNodeSpec
     const place = OF_ADDRESS.includes(misplaced) ? `primary: { config: { ${misplaced}: … } }` : `pool: { ${misplaced}: … }`
     throw new ConfigurationError(`tidemark() has no option "${misplaced}"; give this option of mysql2 as ${place}`)
   }
+  if (isObject(config) && 'deferBegin' in config)
+    throw new ConfigurationError(
+      "deferBegin is only for PostgreSQL. MySQL's default isolation level is REPEATABLE READ, where a transaction that has read cannot move to the primary. Remove the option, and declare transactions READ ONLY",
+    )
   checkOptions('tidemark()', config, OPTIONS)
   if (config.monitor !== undefined) checkOptions('monitor', config.monitor, MONITOR_OPTIONS, 'user')
   const specs = serversOf<PoolOptions, never>(config, addressing(config, driver)).map(server => specOf(server, config, driver))

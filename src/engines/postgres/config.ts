@@ -67,6 +67,12 @@ export interface TidemarkConfig extends SqlConfig<NodeAddress> {
    */
   readonly waitForCatalog?: boolean
   /**
+   * Lets a plain READ COMMITTED transaction read from a replica, with the guarantee of a single read. It moves to the
+   * primary when a statement needs that, which may change `now()`. It never holds in a request whose method may write.
+   * Elsewhere, a transaction that writes what it has read may save an old row: the log names its route. Default false.
+   */
+  readonly deferBegin?: boolean
+  /**
    * The token store: it remembers the position of each user, so that the user sees the same writes on all devices.
    * Without a store, a session with a `user` but without a token first asks the primary for its position. To add a
    * store to a running application, follow docs/operation/deployments.md#add-a-token-store. Default: none.

@@ -13,8 +13,8 @@
  * - **A connection with state is reset, not closed** (`reset-connection.ts`, `resets.ts`). The
  *   application's hooks then run again (`set-up.ts`, `lent-client.ts`). Replaying their statements is not
  *   enough: a hook may wait for an answer or a secret.
- * - **What a library knows of a client stays true.** A reset ends the client object. Planner settings
- *   and cancel requests follow a client to replicas (`pool/planner-settings.ts`, `pool/stand-in-id.ts`).
+ * - **What a library knows of a client stays true.** A reset ends the client object. Its set-up
+ *   and cancel requests follow a client to replicas (`pool/carried-settings.ts`, `pool/stand-in-id.ts`).
  * - **Sockets and background timers belong to no caller** (`core/support/in-background.ts`).
  * - **Position queries take no connection of the application** (`own-connection.ts`), unless the
  *   monitor cannot connect (`prober.ts`).
@@ -215,7 +215,12 @@ function dialectOf(
         }),
       })
       moveBlockedReads(core.executor)
-      return new Statements({ ...options, classifier, waitForCatalog: config.waitForCatalog === true })
+      return new Statements({
+        ...options,
+        classifier,
+        waitForCatalog: config.waitForCatalog === true,
+        deferBegin: config.deferBegin === true,
+      })
     },
     store(core, statements, ready) {
       // What this process needs to know of another region, it asks that region's servers.

@@ -18,6 +18,7 @@ const OPTIONS: Kinds<TidemarkConfig> = {
   regions: unquoted(object('an object with the servers of each region')),
   authority: ANYTHING,
   waitForCatalog: FLAG,
+  deferBegin: FLAG,
   pool: object('an object of options for pg.Pool'),
 }
 

@@ -16,11 +16,14 @@
  * programs keep a client for longer: like a plain pool, it gives them one connection to the primary.
  *
  * A read-only transaction moves to the primary when its replica cannot go on: see `movable-transaction.ts`.
+ * `plain-transaction.ts` says when a transaction without READ ONLY counts as one.
  */
 import { publish, type RerouteReason } from '../../core/events/events.js'
 import type { PrimaryReason } from '../../core/events/primary-reason.js'
 import type { Scope } from '../../core/execution/execution-context.js'
 import { noteError } from '../../core/execution/node-errors.js'
+import { NotReadyError } from '../../core/routing/degrade.js'
+import { NotServedError } from '../../core/routing/not-served-error.js'
 import { Reroute } from '../../core/routing/reroute.js'
 import { Bookmark } from '../../core/session/bookmark.js'
 import type { Session } from '../../core/session/session.js'
@@ -28,6 +31,7 @@ import { takesSnapshot } from '../../core/transaction/transaction-steps.js'
 import type { SqlClassified } from './classified.js'
 import { MovableTransaction } from './movable-transaction.js'
 import { NeedsPrimaryError } from './needs-primary-error.js'
+import { asksForPrimary, PlainTransaction } from './plain-transaction.js'
 import { primaryReasonOf } from './primary-reason-of.js'
 import type { CallersOptions, QueryOptions } from './query-options.js'
 import type { Input, SqlTypes, Values } from './sql-types.js'
@@ -56,6 +60,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   readonly #options: SqlCheckoutOptions<T>
   /** The read-only transaction that runs on a replica, if any. */
   #movable: MovableTransaction<T> | undefined
+  /** The open transaction, if the client has begun it without READ ONLY, and was not pinned before. */
+  #plain: PlainTransaction<T> | undefined
   /** What the client has seen with commit wait. After a statement of a session, it is that session's. */
   #bookmark: Bookmark | undefined
   #released = false
@@ -81,6 +87,14 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
 
   get isOnPrimary(): boolean {
     return this.tied?.onPrimary === true
+  }
+
+  /** As {@link isOnPrimary}, for an application that learns the connection's id. The client keeps that connection then. */
+  pinIfOnPrimary(): boolean {
+    if (!this.isOnPrimary) return false
+    this.#plain?.stay()
+    this.tied!.pin()
+    return true
   }
 
   /** Whether a read-only transaction is open on a replica, and would survive the loss of that replica. */
@@ -191,12 +205,13 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     if (this.tied === undefined) {
       const running = this.runUntied(statement)
       if (running !== undefined) return { result: await running }
-      await this.tie(scope, {
-        ...options,
-        on: options.on ?? classified.statement.hint,
-        readOnly: isReadOnlyBegin(classified, options),
-      })
-    } else if (this.#movable !== undefined) statement = await this.#stayOrMove(statement, this.tied.effectOf(statement))
+      await this.#tieFor(statement, PlainTransaction.of(statement, statements.deferral))
+    } else {
+      const leading = this.#plain?.add(statement)
+      if (leading !== undefined && this.#mayLeavePrimary(statement)) await this.#beginReadOnly(leading)
+      if (this.#plain?.needsPrimaryFor(statement)) this.tied.pin()
+      if (this.#movable !== undefined) statement = await this.#stayOrMove(statement, this.tied.effectOf(statement))
+    }
     this.queue.throwIfAborted()
     const tied = this.tied!
     const facts = classified.statement
@@ -206,12 +221,16 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     const arriving = wasOnPrimary ? tied.transaction.waitForOtherRegions(classified, sessionOf(scope), options.signal) : undefined
     if (arriving !== undefined) await arriving
     try {
-      return await (tied.onPrimary ? tied.query(statement) : this.#runOnReplica(tied, statement))
+      const answer = await (tied.onPrimary ? tied.query(statement) : this.#runOnReplica(tied, statement))
+      this.#plain?.ran(statement, text, this.tied?.transaction.reads.outcome)
+      return answer
     } catch (error) {
+      this.#plain?.stay()
       if (isLast || facts.transactionAfter !== 'open' || !this.mayBeginAgain(error)) throw error
       this.untie()
       return await this.runNow(input, values, options, true)
     } finally {
+      if (facts.kind === 'end' || !this.inTransaction) this.#plain = undefined
       if (this.tied?.isNeeded === false) this.untie()
     }
   }
@@ -230,16 +249,21 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     if (opening !== undefined) await opening
     const classify = () => this.#options.statements.classify(text, undefined, this.tied?.transaction.kept)
     const statement = () => ({ input: text ?? '', values: undefined, classified: classify(), scope, options: {} })
+    this.#plain?.stay()
+    // A cursor cannot be repeated if its replica fails. So a deferred transaction opens it on the primary.
+    const isDeferred = this.#plain?.isDeferred === true
+    if (isDeferred) this.tied?.pin()
     if (this.tied === undefined) await this.#tieForStream(scope, classify)
     else if (this.tied.onPrimary) await this.tied.transaction.waitForOtherRegions(classify(), sessionOf(scope))
     else {
       // Its values are not known here, so nothing that it leaves can be carried.
-      const effect = this.tied.effectOf(statement()) === 'none' ? 'none' : 'needs-primary'
+      const effect = !isDeferred && this.tied.effectOf(statement()) === 'none' ? 'none' : 'needs-primary'
       await this.#stayOrMove(statement(), effect)
       await this.#movable?.ran(statement(), effect)
     }
     const tied = this.tied!
     try {
+      this.#plain?.ran(statement(), text, tied.transaction.reads.outcome)
       return await work(tied, statement)
     } finally {
       if (tied.transaction.isLost) this.#movable?.failed(statement(), 'none')
@@ -276,9 +300,48 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   protected untie(): void {
     const { tied } = this
     if (tied === undefined) return
-    this.tied = this.#movable = undefined
+    this.tied = this.#movable = this.#plain = undefined
     this.onTie(undefined)
     tied.release(this.#discarded)
+  }
+
+  /** Takes the connection for a client's first statement that needs one. No ladder refuses a `plain` transaction the primary. */
+  async #tieFor(statement: ClientStatement<T>, plain: PlainTransaction<T> | undefined): Promise<void> {
+    const { scope, options, classified } = statement
+    const { kind, hint } = classified.statement
+    const readOnly = plain?.isDeferred || (kind === 'begin' && classified.statement.readOnly && !asksForPrimary(statement))
+    try {
+      await this.tie(scope, { ...options, on: options.on ?? hint, readOnly })
+    } catch (error) {
+      if (plain === undefined || !readOnly || !(error instanceof NotServedError || error instanceof NotReadyError)) throw error
+      await this.tie(scope, options)
+    }
+    this.#plain = plain
+  }
+
+  /** Whether the ladder has not been asked for this transaction yet, and could choose a replica. */
+  #mayLeavePrimary({ scope, options }: ClientStatement<T>): boolean {
+    return this.tied!.transaction.reads.outcome === undefined && sessionOf(scope)?.needsOf(options).primary !== 'only'
+  }
+
+  /**
+   * Begins an empty transaction again, as a read-only one. Its connection goes back first: the ladder may choose the primary
+   * again, and such transactions may hold its whole pool. If this fails, the client is like one with a broken connection.
+   * Otherwise its next statements would run outside a transaction.
+   */
+  async #beginReadOnly([first, ...others]: readonly ClientStatement<T>[]): Promise<void> {
+    const [primary, plain, { classified }] = [this.tied!, this.#plain, first!]
+    const begin = { ...first!, classified: { ...classified, statement: { ...classified.statement, readOnly: true } } }
+    try {
+      await primary.rollBack()
+      this.untie()
+      await this.#tieFor(begin, plain)
+      for (const each of [begin, ...others])
+        await (this.isOnPrimary ? this.tied!.query(each) : this.#runOnReplica(this.tied!, each))
+    } catch (error) {
+      this.queue.abort()
+      throw error
+    }
   }
 
   async #tieForStream(scope: Scope, classify: () => T['classified']): Promise<void> {
@@ -295,35 +358,52 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     const { transaction } = this.tied!
     const { classified, scope, options } = statement
     const canMove = this.#movable!.canMoveFor(statement)
-    if (canMove && this.#movable!.shouldLeave(statement, effect)) return this.#move(statement, primaryReasonOf(statement, true))
+    const abort = (error: unknown) => this.#abortDeferred(statement, error)
+    if (canMove && this.#movable!.shouldLeave(statement, effect))
+      return this.#move(statement, primaryReasonOf(statement, true)).catch(abort)
     if (canMove && (this.isClosed || !transaction.node.reachable))
       return this.#reroute(statement, 'unreachable').catch(() => statement)
     const lacksOwn = canMove && takesSnapshot(classified.statement) && transaction.reads.lacksWritesOf(sessionOf(scope))
     const isBehind = lacksOwn || (await transaction.waitForLatest(classified.statement, canMove, options.signal)) === false
-    return isBehind ? this.#reroute(statement, 'not-caught-up') : statement
+    return isBehind ? this.#reroute(statement, 'not-caught-up').catch(abort) : statement
+  }
+
+  /**
+   * Rejects with the error of a statement that was not sent. On the primary, its error would have aborted the transaction.
+   * Without that, a later write could move a deferred transaction after all, and commit without this one.
+   */
+  async #abortDeferred(statement: ClientStatement<T>, error: unknown): Promise<never> {
+    if (this.#plain?.isDeferred) {
+      await this.tied!.abort()
+      this.#movable?.failed(statement, 'none')
+    }
+    throw error
   }
 
   /** Runs a statement of a transaction on a replica, and once more on the primary if the error may be the replica's own. */
   async #runOnReplica(tied: C, statement: ClientStatement<T>): Promise<StatementResult<T['result']>> {
     const { executor } = this.#options.statements
     const isFirst = this.#movable === undefined
-    this.#movable ??= new MovableTransaction(tied, executor.cluster)
+    this.#movable ??= new MovableTransaction(tied, executor.cluster, this.#plain)
     const movable = this.#movable
     const [effect, canMove] = [tied.effectOf(statement), movable.canMoveFor(statement)]
     try {
       const answer = await tied.query(statement, canMove)
+      if (movable.hasWrongIsolation) throw new NeedsPrimaryError('its isolation level is not READ COMMITTED')
       await movable.ran(statement, effect)
       return answer
     } catch (error) {
       noteError(error, tied.transaction.node, false, executor.context)
-      const moves = canMove && !tied.isEnded && this.mayWorkOnPrimary(statement.classified, error)
+      const { hasWrongIsolation } = movable
+      const moves = canMove && !tied.isEnded && (hasWrongIsolation || this.mayWorkOnPrimary(statement.classified, error))
       // Without such a reason, the replica lacks a migration.
-      const reason = executor.rerouteReasonOf(error, true) ?? 'not-caught-up'
+      const reason = hasWrongIsolation ? 'needs-primary' : (executor.rerouteReasonOf(error, true) ?? 'not-caught-up')
       const moved = moves && (await this.#reroute(statement, reason, error).catch(() => undefined))
       if (moved) return await this.tied!.query(moved)
       // The client's settings may have failed behind the BEGIN. A BEGIN that fails must leave no transaction.
       if (isFirst && tied.inTransaction) this.untie()
-      if (!(error instanceof NeedsPrimaryError)) movable.failed(statement, effect)
+      if (error instanceof NeedsPrimaryError) return await this.#abortDeferred(statement, error)
+      movable.failed(statement, effect)
       throw error
     }
   }
@@ -363,8 +443,4 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
  */
 export function runsAnywhere({ statement, standby, state }: SqlClassified): boolean {
   return statement.kind === 'read' && (state === 'none' || standby)
-}
-
-function isReadOnlyBegin({ statement }: SqlClassified, options: QueryOptions): boolean {
-  return statement.kind === 'begin' && statement.readOnly && options.on !== 'primary' && statement.hint !== 'primary'
 }

@@ -5,11 +5,15 @@
  * **The order of a move.** The transaction is built on the primary first, and only then ended on the replica. In the
  * other order, a move that fails would leave the client without a transaction. Its next read would then run without the
  * tenant or the role that it has set.
+ *
+ * **A deferred transaction** (`plain-transaction.ts`) may write at any time. So it leaves before anything pins it, and it can
+ * move even after an error.
  */
 import type { Cluster } from '../../core/cluster/cluster.js'
 import type { PrimaryReason } from '../../core/events/primary-reason.js'
 import { NotServedError } from '../../core/routing/not-served-error.js'
 import { takesSnapshot } from '../../core/transaction/transaction-steps.js'
+import type { PlainTransaction } from './plain-transaction.js'
 import type { SqlTypes } from './sql-types.js'
 import type { ClientStatement, Effect, SqlTiedConnection } from './tied-connection.js'
 
@@ -27,8 +31,12 @@ export class MovableTransaction<T extends SqlTypes> {
   #isPinned = false
   /** The application has been told that the connection broke. */
   #isBroken = false
+  /** The application has been told of an error, and has not rolled back to a savepoint since. */
+  #isAborted = false
+  readonly #plain: PlainTransaction<T> | undefined
 
-  constructor(replica: SqlTiedConnection<T>, cluster: Cluster) {
+  constructor(replica: SqlTiedConnection<T>, cluster: Cluster, plain: PlainTransaction<T> | undefined) {
+    this.#plain = plain
     this.#replica = replica
     this.#cluster = cluster
     this.#lineage = cluster.lineage ?? replica.transaction.node.lineage
@@ -37,8 +45,15 @@ export class MovableTransaction<T extends SqlTypes> {
   /** Whether the next statement could run on the primary, and the application would notice no difference. */
   get canMove(): boolean {
     const { transaction, isEnded } = this.#replica
-    if (this.#isPinned || isEnded || transaction.hasFailed) return false
+    if (this.#isPinned || isEnded) return false
+    if (this.#plain?.isDeferred) return !this.#hasRead || this.#primaryHasAllSeen
+    if (transaction.hasFailed) return false
     return !this.#hasRead || (transaction.keepsSnapshot === false && this.#primaryHasAllSeen)
+  }
+
+  /** Whether a deferred transaction has turned out not to be READ COMMITTED. The answer to its first read must not count. */
+  get hasWrongIsolation(): boolean {
+    return this.#plain?.isDeferred === true && this.#replica.transaction.keepsSnapshot === true
   }
 
   /** As {@link canMove}. A statement that only ends the transaction needs neither its snapshot nor its cursors. */
@@ -52,8 +67,9 @@ export class MovableTransaction<T extends SqlTypes> {
    * Whether a statement should not run on the replica. With `latest`, a later read may find the replica behind. The
    * transaction could then neither move nor wait, so nothing may pin it there.
    */
-  shouldLeave({ classified }: ClientStatement<T>, effect: Effect): boolean {
-    if (!this.#replica.takes(classified) || effect === 'needs-primary') return true
+  shouldLeave(statement: ClientStatement<T>, effect: Effect): boolean {
+    if (!this.#replica.takes(statement.classified) || effect === 'needs-primary') return true
+    if (this.#plain?.isDeferred && (!this.#replica.isPortable(statement) || this.#plain.needsPrimaryFor(statement))) return true
     if (effect === 'pins') return this.#replica.transaction.needsLatest
     return effect !== 'none' && this.#carried.length >= MAX_CARRIED
   }
@@ -66,11 +82,13 @@ export class MovableTransaction<T extends SqlTypes> {
     if (effect !== 'none' && !this.#isPinned) this.#carried.push(await this.#replica.carry(statement, effect))
     this.#isPinned ||= this.#carried.length > MAX_CARRIED
     this.#hasRead = hasRead
+    this.#isAborted = false
   }
 
   /** To be called when the application gets a statement's error. The statement may have left something all the same. */
   failed(statement: ClientStatement<T>, effect: Effect): void {
     this.#hasRead ||= readsData(statement)
+    this.#isAborted = this.#replica.transaction.hasFailed
     this.#isBroken ||= this.#replica.transaction.isLost
     const isUndone = this.#replica.transaction.hasFailed && !statement.classified.statement.isMulti
     this.#isPinned ||= this.#isBroken || (effect !== 'none' && !isUndone)
@@ -85,6 +103,7 @@ export class MovableTransaction<T extends SqlTypes> {
     for (const statement of isEnd ? this.#carried.slice(0, 1) : this.#carried)
       await primary.query({ ...statement, scope: 'primary', options, reason, isOwn: true })
     if (this.#hasRead && !isEnd) await primary.fixModes(options)
+    if (this.#isAborted && !isEnd) await primary.abort()
   }
 
   /** After a failover, the new primary may lack commits that the replica has shown. */

@@ -16,6 +16,7 @@ import type { Session } from '../../core/session/session.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
 import { type ScopeId, scopeIds } from '../../core/token/scope.js'
 import type { SendWrite, WriteOptions } from '../../core/write/writes.js'
+import type { BeginDeferral } from './begin-deferral.js'
 import type { Classifier } from './classified.js'
 import type { Opening } from './opening.js'
 import { primaryReasonOf } from './primary-reason-of.js'
@@ -71,6 +72,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
   abstract readonly classifier: Classifier<T['classified']>
   /** The most frequent reads on the primary. */
   readonly reasons = new PrimaryStatements(text => this.withoutValues(text))
+  /** @internal Set with the option `deferBegin`. */
+  deferral: BeginDeferral | undefined
   protected readonly opening: Opening
   readonly #tableScopes: boolean
 

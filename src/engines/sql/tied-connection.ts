@@ -3,7 +3,8 @@
  * to send.
  *
  * - A connection to the primary: until the client is released.
- * - A connection to a replica: until its read-only transaction or its stream has ended.
+ * - A connection to a replica: until its read-only transaction or its stream has ended. So it is in a dry run, if the
+ *   primary has only stood in for a replica. The client's later reads then count as they would with replicas.
  */
 import type { PrimaryReason } from '../../core/events/primary-reason.js'
 import type { Scope } from '../../core/execution/execution-context.js'
@@ -60,11 +61,14 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
   protected timeout: Error | undefined
   readonly #statements: SqlStatements<T>
   #mayHaveChangedCatalog = false
+  /** The ladder has chosen the primary, and a replica could have run every statement so far. */
+  #standsIn: boolean
 
   constructor(transaction: Transaction<T['lease'], K>, statements: SqlStatements<T>) {
     this.transaction = transaction
     this.target = statements.executor.targetOf(transaction.node)
     this.#statements = statements
+    this.#standsIn = transaction.onPrimary && transaction.reads.outcome !== undefined
   }
 
   /** Sends a statement, once. Never rejects: an error is a part of the answer. `options.signal` cancels the statement. */
@@ -84,7 +88,15 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
 
   /** Whether the client must keep this connection. */
   get isNeeded(): boolean {
-    return this.onPrimary || this.inTransaction
+    return this.inTransaction || (this.onPrimary && !(this.#standsIn && this.#statements.executor.context.useReplicas === false))
+  }
+
+  /** From now on, the client needs this connection to the primary for its own sake. */
+  pin(): void {
+    if (!this.#standsIn) return
+    this.#standsIn = false
+    this.transaction.reads.clear()
+    this.transaction.bookmark = undefined
   }
 
   /** Whether the connection must not be used again. */
@@ -108,6 +120,15 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
     return statement.kind === 'end' || statement.looksBack || (standby && !forced) ? 'none' : 'pins'
   }
 
+  /** Whether a replica answers the statement as the primary would, and its transaction can still move afterwards. */
+  isPortable(sent: ClientStatement<T>): boolean {
+    const { kind, transactionAfter, onlySetsLocally } = sent.classified.statement
+    const effect = this.effectOf(sent)
+    if (effect === 'pins' || effect === 'needs-primary') return false
+    if (kind === 'end') return transactionAfter === 'closed'
+    return sent.classified.standby || onlySetsLocally === true || kind === 'begin' || kind === 'session'
+  }
+
   /** Returns the statement that leaves on another connection what `statement` has just left on this one. */
   carry(statement: ClientStatement<T>, _effect: Effect): ClientStatement<T> | Promise<ClientStatement<T>> {
     return statement
@@ -115,6 +136,9 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
 
   /** Makes the server refuse another access mode or isolation level, as after a read. MySQL does so from BEGIN on. */
   async fixModes(_options: QueryOptions): Promise<void> {}
+
+  /** Leaves the open transaction as a statement's error would. In MySQL that changes nothing. Never rejects. */
+  async abort(): Promise<void> {}
 
   /**
    * Whether a statement may be sent on this connection. The primary takes every statement. A replica takes reads, and
@@ -173,10 +197,15 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
 
   /** Rolls back a transaction that has moved, and gives the connection back. Never rejects. */
   async leave(): Promise<void> {
+    await this.rollBack()
+    this.release(this.inTransaction)
+  }
+
+  /** Rolls back a transaction that has written nothing, if its server answers. Never rejects. */
+  async rollBack(): Promise<void> {
     const rollback = { input: 'ROLLBACK', values: undefined, scope: 'primary', options: {} } as const
     if (!this.isSpoiled && this.transaction.node.reachable)
-      await this.query({ ...rollback, classified: this.#statements.classify('ROLLBACK') }, true).catch(() => {})
-    this.release(this.inTransaction)
+      await this.query({ ...rollback, classified: this.#statements.classify('ROLLBACK') }, !this.onPrimary).catch(() => {})
   }
 
   /** Closes the connection. A running statement fails at once. */
@@ -186,6 +215,7 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
 
   /** Called after each statement, before the application hears of it. */
   protected ended(_classified: T['classified'], { isOpen }: StepOutcome<unknown>): void {
+    if (!isOpen && this.isNeeded) this.#standsIn = false
     if (isOpen || !this.#mayHaveChangedCatalog) return
     this.#mayHaveChangedCatalog = false
     this.#statements.classifier.invalidate()
@@ -198,7 +228,10 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
 
   #stepOf(sent: ClientStatement<T>, text: string | undefined, canMove: boolean): Step {
     const { classified, scope, options, isOwn } = sent
-    const { statement, standby } = classified
+    const { statement } = classified
+    if (this.#standsIn && !this.isPortable(sent)) this.pin()
+    // Otherwise SET LOCAL and SET TRANSACTION would count as writes, and the session's next reads would wait for them.
+    const standby = classified.standby || this.#standsIn || statement.modes !== undefined
     if (!this.takes(classified)) throw new NeedsPrimaryError(whyPrimary(classified))
     this.#mayHaveChangedCatalog ||= statement.changesCatalog
     const scopes = standby ? undefined : this.#statements.scopesOf(classified, options)

@@ -59,7 +59,7 @@ export class RoutedConnection extends EventEmitter {
   }
 
   get threadId(): number {
-    if (this.checkout.isOnPrimary) return this.checkout.connection!.threadId
+    if (this.checkout.pinIfOnPrimary()) return this.checkout.connection!.threadId
     this.#threadId ??= newStandIn(terminate => this.checkout.cancel(terminate))
     if (this.checkout.isReleased && !this.checkout.isBusy) dropStandIn(this.#threadId)
     return this.#threadId

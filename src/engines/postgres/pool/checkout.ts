@@ -58,7 +58,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
    * primary, it is the id of the server process. Otherwise it is a stand-in: see `stand-in-id.ts`.
    */
   get processID(): number {
-    if (this.isOnPrimary) return processIdOf(this.connection!)!
+    if (this.pinIfOnPrimary()) return processIdOf(this.connection!)!
     this.#standIn ??= newStandIn(terminate => this.#cancel(terminate))
     if (this.isReleased) this.#dropStandIn()
     return this.#standIn

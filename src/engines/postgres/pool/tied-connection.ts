@@ -31,6 +31,7 @@ import { cancelOn } from './untied-reads.js'
 const COMMITS = /\b(commit|end|prepare)\b/i
 /** SHOW takes no snapshot. */
 const ISOLATION = { text: 'SHOW transaction_isolation', types: OWN_TYPES }
+const FAIL = "SELECT 'Tidemark: an earlier statement of this transaction has failed'::pg_catalog.int4"
 const ABORTED =
   "the transaction was rolled back: Tidemark's position query in it has failed, perhaps by a time-out or a cancel request"
 
@@ -110,6 +111,14 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
   override async fixModes(options: ClientStatement<PostgresTypes>['options']): Promise<void> {
     const classified = this.#statements.classify('SELECT')
     await this.query({ input: 'SELECT', values: undefined, classified, scope: 'primary', options, isOwn: true })
+  }
+
+  override async abort(): Promise<void> {
+    const classified = this.#statements.classify('SELECT')
+    await this.query(
+      { input: FAIL, values: undefined, classified, scope: 'primary', options: {}, isOwn: true },
+      !this.onPrimary,
+    ).catch(() => {})
   }
 
   override read(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
@@ -206,8 +215,11 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
   }
 
   #settingsFor({ statement }: Classified): readonly string[] | undefined {
-    if (this.#settings === undefined || this.inTransaction) return undefined
-    return statement.kind === 'begin' ? this.#settings.commands('LOCAL') : [this.#settings.forStatement]
+    if (this.inTransaction) return undefined
+    if (statement.kind !== 'begin') return this.#settings && [this.#settings.forStatement]
+    const settings = this.#settings?.commands('LOCAL')
+    // The replica may have been promoted, or its address may lead to the primary. No session would know of a write there.
+    return this.onPrimary || statement.readOnly ? settings : [...(settings ?? []), 'SET TRANSACTION READ ONLY']
   }
 
   #asksOf({ statement }: Classified, needsPosition: boolean): Asks {

@@ -7,6 +7,7 @@ import type { SendRead } from '../../../core/read/reads.js'
 import { COMMITTED } from '../../../core/routing/write-policy.js'
 import type { Sent } from '../../../core/write/sent.js'
 import type { WriteOptions, WritePlan } from '../../../core/write/writes.js'
+import { BeginDeferral } from '../../sql/begin-deferral.js'
 import {
   NO_OPTIONS,
   type PendingStatement,
@@ -46,6 +47,8 @@ export interface StatementsOptions extends SqlStatementsOptions<PostgresTypes> {
   readonly classifier: CatalogClassifier
   /** See the option `waitForCatalog`. Default false. */
   readonly waitForCatalog?: boolean
+  /** See the option `deferBegin`. Default false. */
+  readonly deferBegin?: boolean
 }
 
 export class Statements extends SqlStatements<PostgresTypes> {
@@ -63,6 +66,15 @@ export class Statements extends SqlStatements<PostgresTypes> {
     super(options)
     this.classifier = options.classifier
     this.#waitForCatalog = options.waitForCatalog ?? false
+    const warn = (message: string) => this.executor.warn(message)
+    if (options.deferBegin)
+      this.deferral = new BeginDeferral({ defaultIsolation: () => this.#defaultIsolation, withoutValues, warn })
+  }
+
+  get #defaultIsolation(): string | undefined {
+    const { primary } = this.executor.cluster
+    const samples = primary && this.executor.targetOf(primary).settings.samples
+    return (samples?.application ?? samples?.monitor)?.listed.get('transaction_isolation')
   }
 
   /** A statement waits for the catalog only briefly, if the primary can serve it meanwhile. */

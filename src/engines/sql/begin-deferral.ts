@@ -1,0 +1,52 @@
+/**
+ * The option `deferBegin`: a plain transaction begins like a read-only one, and moves to the primary when it needs to.
+ *
+ * **The danger.** A transaction reads a row on a replica, and writes it back on the primary. The session's token does not
+ * cover other users' changes to that row, so the write may erase them. READ COMMITTED allows that on one server, too, but
+ * lag makes it likely. So a request whose method may write never defers. In any other, the write goes on, and is logged.
+ */
+import type { Scope } from '../../core/execution/execution-context.js'
+import type { TransactionModes } from './transaction-modes.js'
+
+/** One route may have many paths. So each statement gets only a few lines. */
+const MAX_ROUTES_OF_STATEMENT = 5
+const MAX_LINES = 200
+const MAX_CHARACTERS = 100
+/** A part of a path that is a number, a UUID or the like. */
+const ID = /\/(\d+|(?=[^/]*\d)[^/]{8,})(?=\/|$)/g
+
+export interface BeginDeferralContext {
+  /** The primary's default isolation level, in lower case. `undefined`: not known. */
+  defaultIsolation(): string | undefined
+  withoutValues(text: string): string | undefined
+  warn(message: string): void
+}
+
+export class BeginDeferral {
+  readonly #context: BeginDeferralContext
+  /** The statement that each logged route has written with. */
+  readonly #told = new Map<string, string>()
+
+  constructor(context: BeginDeferralContext) {
+    this.#context = context
+  }
+
+  /** Whether a transaction with these modes, which is not declared read-only, may read from a replica. */
+  allows(scope: Scope, { readOnly, isolation = this.#context.defaultIsolation() }: TransactionModes): boolean {
+    if (scope === 'primary' || (typeof scope === 'object' && (scope.needs.mayWrite || scope.quiet))) return false
+    return readOnly !== false && isolation?.startsWith('read ') !== false
+  }
+
+  /** Logs a write that follows a replica's read: once for each route, and outside a request once for each statement. */
+  tellOfWrite(scope: Scope, text = ''): void {
+    const route = typeof scope === 'object' ? scope.needs.request?.route?.replace(ID, '/:id') : undefined
+    if (this.#told.size >= MAX_LINES || (route !== undefined && this.#told.has(route))) return
+    const statement = this.#context.withoutValues(text)?.slice(0, MAX_CHARACTERS) ?? ''
+    const lines = [...this.#told.values()].filter(each => each === statement).length
+    if (this.#told.has(route ?? statement) || lines >= MAX_ROUTES_OF_STATEMENT) return
+    this.#told.set(route ?? statement, statement)
+    this.#context.warn(
+      `${route ?? 'work outside a request'} writes in a transaction that deferBegin lets read from a replica first: ${JSON.stringify(statement)}. If it saves what it has read, it may save an old row. Then give it guarantee: 'latest', or read with FOR UPDATE`,
+    )
+  }
+}
