@@ -76,7 +76,10 @@ function testInSync(cluster: () => Cluster, open: Open): void {
   })
 
   test('a process that lists only the primary pays the bound, and says why', async () => {
-    const [web, job] = [await start(), await start({ nodes: [cluster().url('primary')] })]
+    const web = await start()
+    // The job takes over only a replica that is in sync already.
+    await until(() => web.run('SELECT id FROM items').then(() => web.last.reason === undefined), 'the replica serves', 50_000)
+    const job = await start({ nodes: [cluster().url('primary')] })
     const pays = () => /does not list or cannot reach/.test(job.last.log) && !job.last.reached
     await workUntil(job, web, 'the job pays, and the replica serves', () => pays() && web.last.reason === undefined)
   })
