@@ -6,6 +6,7 @@
 //   npm run --silent bench -- overhead --rounds 7 --json > docs/data/overhead.json
 //   npm run --silent bench -- overhead --engine mysql --rounds 7 --json > docs/data/overhead-mysql.json
 //   npm run --silent bench -- entries --json > docs/data/entries.json
+//   npm run --silent bench -- fleet --json > docs/data/fleet.json
 //   npm run --silent bench -- latest --json > docs/data/latest.json
 //   npm run --silent bench -- proxy --json > docs/data/proxy.json
 //   npm run --silent bench -- clients --json > docs/data/clients.json
@@ -14,7 +15,7 @@ import { fileURLToPath } from 'node:url'
 import { tables as latestTables } from './latest/tables.mjs'
 import { picture as outagePicture } from './outage/picture.mjs'
 import { tables as outageTables } from './outage/tables.mjs'
-import { entries, overhead, where, withBlock } from './page/blocks.mjs'
+import { entries, fleet, overhead, where, withBlock } from './page/blocks.mjs'
 import { clientsTable, proxyTables } from './proxy/tables.mjs'
 import { picture as reliefPicture } from './relief/picture.mjs'
 import { headline, tables as reliefTables } from './relief/tables.mjs'
@@ -30,6 +31,7 @@ const TABLES = {
   overhead,
   'overhead-mysql': overhead,
   entries,
+  fleet,
   latest: latestTables,
   proxy: proxyTables,
   clients: clientsTable,
