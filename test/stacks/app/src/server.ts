@@ -18,8 +18,11 @@ const waiting = new Map<number, () => void>()
 function together(place: number, count: number): Promise<void> {
   return new Promise(resolve => {
     if (waiting.set(place, resolve).size < count) return
-    for (let next = 0; next < count; next++) waiting.get(next)!()
-    waiting.clear()
+    // The last request must await its promise first, or it would lose its place.
+    queueMicrotask(() => {
+      for (let next = 0; next < count; next++) waiting.get(next)!()
+      waiting.clear()
+    })
   })
 }
 
