@@ -25,6 +25,9 @@ const DATABASES = Symbol.for('tidemark/next')
  * runs before the first request.
  *
  * ```ts
+ * import { readYourWrites } from 'tidemark/next'
+ * import { Tidemark } from 'tidemark/postgres'
+ *
  * export const db = readYourWrites('app', () => Tidemark.open({ primary, replicas, secret }))
  * ```
  *

@@ -5,7 +5,7 @@
  *
  * ```ts
  * import { subscribe } from 'node:diagnostics_channel'
- * subscribe('tidemark:read', outcome => histogram.record(outcome.waitedMs))
+ * subscribe('tidemark:read', outcome => console.log(outcome))
  * ```
  *
  * **Read in this order:** this file, `outcome.ts`, `stats.ts`, `operator-log.ts`.
