@@ -5,7 +5,7 @@
  * The two mistakes differ in cost. A credential that is overlooked lets a client miss its write. A name that is taken for
  * a credential costs one read on the primary. So the pattern is wide, and its exceptions are narrow.
  *
- * The middlewares in `docs/recipes/proxy-tokens.md` have the same two patterns.
+ * The middlewares in `examples/proxy-tokens` have the same two patterns.
  */
 import type { HeaderReader } from './headers.js'
 

@@ -16,14 +16,13 @@ const REPLICA = 'replica-1'
 const SECRET = 'a secret that two proxies and a Node service share'
 const PROJECT = join(import.meta.dirname, '..', '..')
 const PYTHON = join(PROJECT, '.tmp', 'python', 'bin', 'python')
-const PAGE = readFileSync(join(PROJECT, 'docs', 'recipes', 'proxy-tokens.md'), 'utf8')
 const FRAMEWORKS = [
-  { name: 'Django', program: PYTHON, file: 'app.py', language: 'python', isThere: existsSync(PYTHON) },
+  { name: 'Django', program: PYTHON, file: 'app.py', middleware: 'tidemark.py', isThere: existsSync(PYTHON) },
   {
     name: 'Rails',
     program: 'ruby',
     file: 'app.rb',
-    language: 'ruby',
+    middleware: 'tidemark.rb',
     isThere: spawnSync('ruby', ['-e', '%w[railties activerecord pg webrick].each { gem _1 }']).status === 0,
   },
 ]
@@ -51,8 +50,8 @@ afterAll(async () => {
 })
 
 /** Resolves to the application's address. */
-function startApp({ program, file, language }: (typeof FRAMEWORKS)[number], url: string): Promise<string> {
-  const [, MIDDLEWARE] = new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\`$`, 'ms').exec(PAGE)!
+function startApp({ program, file, middleware }: (typeof FRAMEWORKS)[number], url: string): Promise<string> {
+  const MIDDLEWARE = readFileSync(join(PROJECT, 'examples', 'proxy-tokens', middleware), 'utf8')
   const env = { PATH: process.env.PATH, RAILS_ENV: 'production', DATABASE_URL: `${url}?checkout_timeout=100`, MIDDLEWARE }
   const child = spawn(program, [file], { env, cwd: join(import.meta.dirname, 'token-apps') })
   children.push(child)
