@@ -1,4 +1,60 @@
-// The engine. docs/advanced/engines.md explains it step by step.
+/**
+ * A complete engine, as a model for your own. docs/reference/engine.md describes the types.
+ *
+ * ## 1. Where is a server?
+ *
+ * Answer with an `Observation`. Three things are easy to get wrong:
+ *
+ * - If you need two queries, read `applied` *before* the `epoch`: a replica could change its timeline between them.
+ * - In doubt, use a new `incarnation`. That costs one position query, while an old value could make a reader miss a write.
+ * - Use `undefined` for everything that you do not know. It means "not caught up" and is always safe.
+ *
+ * The primary must report a position that replicas *reach* when no more writes come. Some databases
+ * report the place of the next record (PostgreSQL does at the start of a page). Then round down to the
+ * end of the last record. Otherwise reads on an idle system wait for ever.
+ *
+ * ## 2. Connections
+ *
+ * Ask the server on each new connection, before its first use, as `Lease` describes.
+ * A server may come back from an older copy of itself, long before the monitor notices. So you may
+ * reuse a connection only while the server still has the same incarnation.
+ *
+ * The reference has the duty of each method of `EngineNode`.
+ * If your engine has a pool of limited size, set `node.connectionsFor`. Then reads leave a
+ * connection to writes.
+ *
+ * ## 3. Errors and failovers
+ *
+ * `Engine` describes `rerouteReasonOf` and `history`. For `history`, ask a server that
+ * is *on* that epoch, and return `undefined` if it is not. `exact: false` means that the new timeline includes at
+ * least this much of the older one.
+ *
+ * ## 4. Sending a read
+ *
+ * `Executor.read` chooses the server, waits, takes the connection, checks the server again, and tries
+ * another one after a failure. Your sender gets a lease, which it must release, and a `form`. The form
+ * says which position query must go with the read, on the same connection.
+ *
+ * On some databases, a replica shows a write a moment *before* its applied position includes it. Then
+ * that position is no upper bound. Return a value that is one, or `undefined`.
+ *
+ * ## 5. Sending a write
+ *
+ * - Ask for the position after the commit, on the connection that committed. An earlier answer could
+ *   be too low.
+ * - If something fails, resolve with the `error` and `captured: undefined`.
+ * - Never guess a position, and never send the write again.
+ *
+ * A transaction of several statements keeps its lease. `Executor.begin` gives you a `Transaction`. Send
+ * each statement by its `run`, also BEGIN and COMMIT: it captures the position, and tells the sessions.
+ * Then call `release`, and wait for the commit's `acknowledge`.
+ *
+ * ## 6. The database
+ *
+ * `Database` has the monitor, membership, token stores and the status. Your users see a thin layer over it.
+ * `checkOptions` refuses wrong options: add your engine's own to its table. Take time and timers from
+ * the `Clock` that you get, so that your engine can be simulated.
+ */
 import {
   type Clock,
   type Cluster,

@@ -1,4 +1,31 @@
-/** `npm run sim`: see docs/advanced/proof.md. */
+/**
+ * `npm run sim`: see docs/advanced/proof.md.
+ *
+ * What is simulated:
+ *
+ * - **Servers**: a primary and its standbys. A write-ahead log with pages, segments and timelines;
+ *   replay, flush, asynchronous commits, row locks. Writes become visible before the replay position
+ *   includes them.
+ * - **Servers like MySQL's**, in one seed of five: GTID sets, gaps, replicas that keep lost rows,
+ *   and GTIDs that are used twice.
+ * - **Faults** of the network, servers, clocks, stores and routers, and failovers that go wrong, up to a
+ *   split brain. They come in storms, with quiet times between. `proof/sim/schedule.ts` lists them.
+ * - **Clients** with several devices, cookies and headers, forged tokens and parallel work. Requests and
+ *   responses are lost, late or doubled.
+ * - **Routers** with every preset, random ladders, write policies and balanced addresses.
+ * - **`latest`**, in three seeds of ten, also by table and beside outside writers.
+ * - **Commit wait**, in every fourth seed, with drifting clocks, stopped processes and
+ *   rebuilt replicas.
+ * - **Several regions**, in every fourth seed. Users travel while links fail and primaries are replaced.
+ *   A user must see his writes everywhere or be told, and all regions must end with the same rows
+ *   (`proof/sim/regions/rules.ts`).
+ *
+ * With `--mutants`:
+ *
+ * - A seed catches a mutant only if the same seed breaks no rule without the mutant.
+ * - A mutant with a *focus*, such as a token store, runs only on seeds that have it.
+ * - The run fails if a mutant survives 1,000 seeds, or its line no longer exists.
+ */
 import { constants } from 'node:os'
 import { EXIT } from '../../src/cli/command.js'
 import { describeError, UsageError } from '../../src/cli/errors.js'

@@ -27,7 +27,26 @@ export interface SessionCacheOptions {
 /**
  * Serves a user's own values to that user's sessions. `session.put` and the option `{ cache: key }` store them.
  *
+ * ```ts
+ * import { primary, replica, sessionCache } from 'tidemark'
+ *
+ * const session = db.session(token, { user: userId, ladder: [replica(), sessionCache(), primary()] })
+ * await session.query("INSERT INTO photos VALUES (1, 'low tide') RETURNING *", [], { cache: 'photo 1' })
+ * await session.query('SELECT * FROM photos WHERE id = 1', [], { cache: 'photo 1' })
+ *
+ * // Or give the value yourself. It must be what a read with this key would return.
+ * session.put('photo 1', { id: 1, caption: 'low tide' })
+ * ```
+ *
  * A value is used until a replica has the write and can serve the read, or until `ttlMs` has passed.
+ *
+ * - **Nobody else gets the value.** Values are kept for each user, or for each session without a user.
+ * - **A later write of the same user makes the value useless**, unless that write had another
+ *   scope.
+ * - **In a transaction**, use the transaction's own `put` and `cache`. The value is kept if the
+ *   transaction commits.
+ * - **The cache lives in one process.** `sessionCache: { maxSessions, maxEntries }` limits it. In
+ *   another process the read goes on down the ladder.
  */
 export function sessionCache(options: SessionCacheOptions = {}): Rung {
   checkOptions('sessionCache()', options, { ttlMs: number({ min: 1 }) })

@@ -112,7 +112,8 @@ export class Tidemark extends SqlDatabase<Types> {
    * as with a plain pool, and a warning is logged.
    *
    * With a `primary` and no other node, statements do not wait. Then Tidemark asks the server only after the first
-   * statements, or when `ready`, `wake()` or `status()` is used.
+   * statements, or when `ready`, `wake()` or `status()` is used. Until then it resets a connection after most
+   * statements, and `explain()` does not work.
    *
    * Throws {@link ConfigurationError} when the configuration cannot work. Some errors show only when the servers
    * answer: too few different servers for a quorum, for example. Then `ready` and all statements reject.
