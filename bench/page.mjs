@@ -26,7 +26,8 @@ const OUTAGE_IMAGE = '![The time of a write in each second, while a replica dies
 
 /** Each name is that of a file in docs/data, and of a block in docs/performance.md. */
 const TABLES = {
-  relief: reliefTables,
+  // The picture has the results without lag.
+  relief: ({ rows }) => reliefTables({ rows: rows.filter(({ lagMs }) => lagMs > 0) }),
   outage: result => `${OUTAGE_IMAGE}\n\n${outageTables(result)}`,
   overhead,
   'overhead-mysql': overhead,

@@ -27,7 +27,7 @@ export function tables({ rows }) {
   const titles = ["Primary's CPU", 'Reads on the replica', 'Page, ms', 'Write, ms', 'Stale pages']
   const lineOf = row => [
     row.option,
-    withRange(percent, row.primaryToPlain, row.primaryToPlainRange),
+    `${withRange(share => count(share * 100), row.primaryToPlain, row.primaryToPlainRange)} %`,
     percent(row.replicaShare),
     ...times(row),
     missed(row),
