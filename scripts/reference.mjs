@@ -26,6 +26,9 @@ const PAGES = {
   engine: { title: 'For authors of engines', subpaths: ['engine'] },
 }
 
+/** The options of the manual's first pages come first in their tables. */
+const FIRST_OPTIONS = ['primary', 'replicas', 'url', 'secret', 'user', 'guarantee', 'useReplicas', 'pool', 'store', 'deferBegin']
+
 const project = new Project({ tsConfigFilePath: `${ROOT}tsconfig.json`, skipAddingFilesFromTsConfig: true })
 const { paths } = project.getCompilerOptions()
 const entryOf = subpath => ROOT + paths[subpath === '.' ? 'tidemark' : `tidemark/${subpath}`][0].replace('./', '')
@@ -310,8 +313,7 @@ function isOurs(symbol) {
 }
 
 function tableOf(properties, page) {
-  // The addresses come first, although a configuration inherits them.
-  const rank = ({ declarations }) => Number(declarations[0].parent.name?.text !== 'SqlConfig')
+  const rank = ({ name }) => (FIRST_OPTIONS.includes(name) ? FIRST_OPTIONS.indexOf(name) : FIRST_OPTIONS.length)
   const sorted = properties.toSorted((a, b) => rank(a) - rank(b))
   const rows = sorted.map(property => {
     const text = commentOf(property)
@@ -332,7 +334,7 @@ function tableOf(properties, page) {
     const shownDefault = !isOptional ? '**required**' : isShort ? byDefault : byDefault === undefined ? 'not set' : 'see text'
     const fullType = declaration.type ? textOf(declaration.type) : checker.typeToString(checker.getTypeOfSymbol(property))
     const type = codeOf(fullType.replace(/ \| undefined$/, '').replaceAll('readonly ', ''))
-    return `| \`${property.name}\` | ${inline(shownDefault, page)} | ${[cell(inline(about, page)), cell(type)].filter(Boolean).join(' ')} |`
+    return `| \`${property.name}\` | ${inline(shownDefault, page)} | ${[cell(inline(about, page)), cell(type)].filter(Boolean).join('<br>')} |`
   })
   return ['| option | default | meaning and type |', '|---|---|---|', ...rows].join('\n')
 }
@@ -394,7 +396,8 @@ function proseOf(symbol, page) {
 /** On one line, for lists and tables. */
 function inline(text, page) {
   return linked(text, page)
-    .replaceAll(/\n+ *- /g, ' · ')
+    .replaceAll(/\n+ *- /g, '<br>• ')
+    .replaceAll(/\n\n|\n(?=\d\. )/g, '<br>')
     .replaceAll(/\s*\n\s*/g, ' ')
 }
 

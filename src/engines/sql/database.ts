@@ -52,7 +52,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
    * or `commit-wait`.
    *
    * ```ts
-   * const result = await db.pool.query('SELECT * FROM photos')
+   * const result = await db.pool.query('SELECT * FROM photos') // MySQL: db.pool.promise().query(…)
    * ```
    */
   readonly pool: T['pool']
@@ -71,6 +71,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
    * library. The primary serves its reads, unless the option `guarantee` is `latest` or `commit-wait`.
    *
    * ```ts
+   * // With MySQL, call promise() on each pool.
    * await db.background.run(() => db.pool.query('SELECT * FROM api_keys'))
    * await db.background.pool.query('DELETE FROM expired_logins')
    * ```

@@ -14,8 +14,9 @@ type ConnectCallback = (error: Error | undefined, client: unknown, release: Rele
 
 /**
  * Takes the place of a `pg.Pool`, with `instanceof`, promises and callbacks, events and counts. For the main differences,
- * such as the reset of a connection at its release, see docs/limits.md#the-pool. It has no
- * connections of its own: each node has a pool behind it. Its counts and events are those of these pools together,
+ * such as the reset of a connection at its release, see docs/limits.md#the-pool.
+ *
+ * It has no connections of its own: each node has a pool behind it. Its counts and events are those of these pools together,
  * and its `options` are those of the primary's pool.
  *
  * `connect()` gives one of two kinds of clients:
