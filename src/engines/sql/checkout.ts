@@ -33,7 +33,7 @@ import { MovableTransaction } from './movable-transaction.js'
 import { NeedsPrimaryError } from './needs-primary-error.js'
 import { asksForPrimary, PlainTransaction } from './plain-transaction.js'
 import { primaryReasonOf } from './primary-reason-of.js'
-import type { CallersOptions, QueryOptions } from './query-options.js'
+import { type CallersOptions, type QueryOptions, WAIT_SIGNAL } from './query-options.js'
 import type { Input, SqlTypes, Values } from './sql-types.js'
 import { StatementQueue } from './statement-queue.js'
 import type { SqlStatements } from './statements.js'
@@ -182,7 +182,10 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   protected runUntied(statement: ClientStatement<T>): Promise<T['result']> | undefined {
     const { scope, input, values, classified, options } = statement
     if (!runsAnywhere(classified)) return undefined
-    return this.queue.untilAborted(this.#options.statements.run(scope, input, values, options))
+    return this.queue.untilAborted(wait => {
+      const own: CallersOptions = { ...options, [WAIT_SIGNAL]: wait }
+      return this.#options.statements.run(scope, input, values, own)
+    })
   }
 
   /** Runs a statement whose turn has come. */
@@ -272,7 +275,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   }
 
   protected async tie(scope: Scope, options: TieOptions = {}): Promise<C> {
-    const tied = await this.connectFor(scope, this.#asCaller(scope, options))
+    const signal = options.signal ?? this.queue.beginWait()
+    const tied = await this.connectFor(scope, this.#asCaller(scope, { ...options, signal }))
     const telling = this.#keep(tied)
     if (telling !== undefined) await telling
     return tied

@@ -35,5 +35,8 @@ export interface QueryOptions {
   readonly writePolicy?: WritePolicy | undefined
 }
 
+/** Ends a statement's waits, and leaves a running one alone. A symbol, since another region checks the names of the options. */
+export const WAIT_SIGNAL = Symbol('ends the waits')
+
 /** The options of a checked-out client's statement: see `RouteOptions.bookmark`. */
-export type CallersOptions = QueryOptions & { readonly bookmark?: Bookmark | undefined }
+export type CallersOptions = QueryOptions & { readonly bookmark?: Bookmark | undefined; readonly [WAIT_SIGNAL]?: AbortSignal }

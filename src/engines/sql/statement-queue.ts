@@ -4,6 +4,7 @@ export class StatementQueue {
   #tail: Promise<unknown> = Promise.resolve()
   #length = 0
   #isAborted = false
+  #wait: AbortController | undefined
   #rejectRead: ((error: Error) => void) | undefined
   readonly #isClosed: () => boolean
   readonly #onDrain: (() => void) | undefined
@@ -37,6 +38,13 @@ export class StatementQueue {
   abort(): void {
     this.#isAborted = true
     this.#rejectRead?.(terminated())
+    this.#wait?.abort(terminated())
+  }
+
+  /** Begins a statement's wait for a connection. The signal aborts when this queue fails the statement. */
+  beginWait(): AbortSignal {
+    this.#wait = new AbortController()
+    return this.#wait.signal
   }
 
   /** Fails the read that {@link untilAborted} waits for now, and no later one. */
@@ -49,10 +57,14 @@ export class StatementQueue {
   }
 
   /** Waits for a read that has no connection of its own. Its connection cannot be cut, since other reads may share it. */
-  untilAborted<T>(read: Promise<T>): Promise<T> {
+  untilAborted<T>(read: (wait: AbortSignal) => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      this.#rejectRead = reject
-      read.then(resolve, reject)
+      const wait = new AbortController()
+      this.#rejectRead = error => {
+        reject(error)
+        wait.abort(error)
+      }
+      read(wait.signal).then(resolve, reject)
     })
   }
 

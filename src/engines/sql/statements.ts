@@ -20,7 +20,7 @@ import type { BeginDeferral } from './begin-deferral.js'
 import type { Classifier } from './classified.js'
 import type { Opening } from './opening.js'
 import { primaryReasonOf } from './primary-reason-of.js'
-import type { CallersOptions, QueryOptions } from './query-options.js'
+import { type CallersOptions, type QueryOptions, WAIT_SIGNAL } from './query-options.js'
 import { tellOfLongRead } from './skim.js'
 import type { Input, NodeOf, SqlTypes, Values } from './sql-types.js'
 
@@ -231,7 +231,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
       on: options.on ?? classified.statement.hint,
       bookmark: (options as CallersOptions).bookmark,
       isStream: isStream(statement.input),
-      signal: options.signal,
+      signal: options.signal ?? (options as CallersOptions)[WAIT_SIGNAL],
       scopes: this.scopesOf(classified, options),
       tables: () => this.classifier.classify(text).scopes,
       own: options.cache === undefined ? undefined : this.ownRows(options.cache),
@@ -253,7 +253,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
     const isRead = classified.statement.kind === 'read'
     return this.write(scope, statement, {
       on,
-      signal: options.signal,
+      signal: options.signal ?? (options as CallersOptions)[WAIT_SIGNAL],
       writePolicy: classified.statement.onlyChangesSession && fallback === undefined ? COMMITTED : options.writePolicy,
       bookmark: (options as CallersOptions).bookmark,
       isStream: isStream(statement.input),

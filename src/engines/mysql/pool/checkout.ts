@@ -59,6 +59,11 @@ export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
     else this.#reading?.abort(Object.assign(new Error('Query execution was interrupted'), interrupted))
   }
 
+  override giveBack(discard = false): void {
+    super.giveBack(discard)
+    if (discard) this.#reading?.abort()
+  }
+
   /** Rolls back, and clears the state of the kept connection. */
   reset(): Promise<void> {
     return this.enqueue(async () => {

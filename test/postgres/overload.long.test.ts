@@ -1,0 +1,93 @@
+/** Full pools and a slow replica, on real servers. `src/engines/simulated/overload.test.ts` has the times and the shares. */
+import { setImmediate as tick } from 'node:timers/promises'
+import pg from 'pg'
+import { startProxy } from 'tidemark/proxy'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import type { Tidemark, TransactionOptions } from '../../src/engines/postgres/index.js'
+import { primary } from '../../src/index.js'
+import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { openDatabase, warm } from '../support/database.js'
+
+const READ = 'SELECT body FROM pages'
+const PATIENT = { pollTimeoutMs: 60_000, connectTimeoutMs: 60_000 }
+
+let cluster: Cluster
+beforeAll(async () => {
+  cluster = await startCluster({ replicas: 1, links: true })
+  await cluster.query('primary', "CREATE TABLE pages AS SELECT repeat('x', 20000) AS body")
+  await cluster.caughtUp()
+})
+afterAll(() => cluster?.close())
+
+/** Keeps a transaction open after `sql`. Resolves to the function that ends it. */
+function hold(db: Tidemark, sql: string, options?: TransactionOptions): Promise<() => Promise<unknown>> {
+  return new Promise((resolve, reject) => {
+    const wait = () => new Promise<void>(end => resolve(() => Promise.all([end(), ended])))
+    const ended: Promise<unknown> = db.session().transaction(each => each.query(sql).then(wait), options)
+    ended.catch(reject)
+  })
+}
+
+async function withFullReplica() {
+  const db = await warm(await openDatabase(cluster, { ...PATIENT, pool: { max: 2 } }), READ)
+  onTestFinished(() => db.close())
+  const ends = await Promise.all([1, 2].map(() => hold(db, READ, { readOnly: true })))
+  return { db, release: () => Promise.all(ends.map(end => end())) }
+}
+
+test('a read leaves the queue of a full replica, unless a hint or an option has sent it there', async () => {
+  const { db, release } = await withFullReplica()
+  const [hinted, sent, page] = [db.session(), db.session(), db.session()]
+  const reports = [hinted.query(`/* tidemark: replica */ ${READ}`), sent.query(READ, [], { on: 'replica' })]
+  await expect.poll(() => db.pool.waitingCount).toBe(2)
+  await page.query(READ)
+  expect([page.lastOutcome?.reason, db.pool.waitingCount]).toEqual(['replica-overloaded', 2])
+  await Promise.all([release(), ...reports])
+  expect([hinted.lastOutcome?.node, sent.lastOutcome?.node]).toEqual(['replica-1', 'replica-1'])
+})
+
+test.each([READ, 'BEGIN READ ONLY'])('a client that is destroyed leaves the queue: %s', async sql => {
+  const { db, release } = await withFullReplica()
+  const client = await db.session().pool.connect()
+  const read = client.query(`/* tidemark: replica */ ${sql}`)
+  await expect.poll(() => db.pool.waitingCount).toBe(1)
+  client.release(true)
+  await expect(read).rejects.toThrow('Connection terminated')
+  await tick()
+  expect(db.pool.waitingCount).toBe(0)
+  await release()
+})
+
+test("connectionTimeoutMillis ends a read's wait for a slot on the primary", async () => {
+  await using db = await warm(
+    await openDatabase(cluster, { pollTimeoutMs: 60_000, pool: { max: 2, connectionTimeoutMillis: 3_000 } }),
+    READ,
+  )
+  const unlock = await hold(db, 'LOCK pages')
+  const read = (rung = primary()) => db.session().query(READ, [], { ladder: [rung] })
+  const blocked = read()
+  const [byDefault, withLimits] = await Promise.all(
+    [read(), read(primary({ turnMs: 3_600_000 }))].map(each => each.catch(error => error)),
+  )
+  expect(byDefault.message).toContain('timeout exceeded when trying to connect')
+  expect([withLimits.code, db.pool.waitingCount]).toEqual(['TIDEMARK_NOT_SERVED', 0])
+  await Promise.all([unlock(), blocked])
+  await cluster.caughtUp()
+})
+
+test("the proxy sends a slow replica's reads to the primary, and says so once", async () => {
+  const log: string[] = []
+  const servers = { primary: cluster.url('primary'), replicas: [cluster.url('replica-1')] }
+  const proxy = await startProxy({ ...servers, logger: { warn: line => log.push(line) } })
+  const pool = new pg.Pool({ connectionString: proxy.url })
+  onTestFinished(() => pool.end().then(() => proxy.close()))
+  await cluster.slow('replica-1', 30_000)
+  onTestFinished(() => cluster.heal('replica-1'))
+  const lines = () => log.filter(line => line.includes('is overloaded'))
+  const visit = async () => {
+    while (lines().length === 0) await pool.query(READ)
+  }
+  await Promise.all(Array.from({ length: 6 }, visit))
+  expect(lines()).toHaveLength(1)
+  expect(proxy.db.stats().reads.onPrimary['replica-overloaded']).toBeGreaterThan(0)
+})
