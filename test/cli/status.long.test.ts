@@ -97,6 +97,8 @@ describe('findings', () => {
     ],
     ['the default delay', standby({ settings: { hot_standby_feedback: 'off' } }), 'note', /with hot_standby_feedback = off/],
     ['another timeline', standby({ settings: { recovery_target_timeline: '3' } }), 'note', /timeline = 3/],
+    ['a stuck standby', standby({}, { isStuck: true }), 'warning', /is stuck/],
+    ['the cause of a stuck standby', standby({ replayPaused: true }, { isStuck: true }), 'warning', /replay is paused/],
     ['a long lag', standby({}, { stalenessMs: 90_000 }), 'note', /as it was 2 min ago/],
     ['an old server', standby({ version: '12.3', versionNumber: 120_003 }, { usable: false }), 'warning', /12\.3 is too old/],
     ['whatever else', standby({}, { usable: false, problem: 'it sulks' }), 'warning', /is not used: it sulks/],

@@ -18,7 +18,7 @@ let second: string
 beforeAll(async () => {
   cluster = await startCluster({ replicas: 1 })
   await cluster.query('primary', 'CREATE TABLE notes (body text)')
-  db = await openDatabase(cluster, { ladder: [replica(), primary()] })
+  db = await openDatabase(cluster, { ladder: [replica({ maxLagMs: 600_000 }), primary()] })
   first = await write('first')
   await cluster.caughtUp()
   await warm(db, READ)

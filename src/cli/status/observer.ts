@@ -114,8 +114,7 @@ export class Observer {
       return servers.map(({ name }) => unheard(name, error.message))
     }
     // A replica's staleness is known only after it has applied a position that Tidemark saw on the primary before.
-    const isOpen = ({ usable, role, stalenessMs, isStuck }: ServerStatus) =>
-      usable && role === 'replica' && stalenessMs === undefined && !isStuck
+    const isOpen = ({ usable, role, stalenessMs }: ServerStatus) => usable && role === 'replica' && stalenessMs === undefined
     // If a second server takes writes, the primary is asked again whether it still is one.
     const isContested = (nodes: readonly ServerStatus[]) => nodes.filter(({ role }) => role === 'primary').length > 1
     const deadline = performance.now() + SETTLE_MS

@@ -101,11 +101,12 @@ const POSITION = `(SELECT pg_catalog.pg_is_in_recovery() AS recovering,
 
 /**
  * For `Observation.replayAgeMs`, in seconds. If a standby has replayed no commit since its start, the start counts. Without
- * any WAL from its primary since then, the age is not known.
+ * a WAL receiver as well, the age is not known.
  */
-const REPLAY_AGE = `CASE WHEN p.recovering THEN extract(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-)
+const replayAge = (received: string) =>
+  `CASE WHEN p.recovering THEN extract(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-)
          coalesce(pg_catalog.pg_last_xact_replay_timestamp(),
-           CASE WHEN p.received OPERATOR(pg_catalog.>=) p.applied THEN pg_catalog.pg_postmaster_start_time() END))::text END`
+           CASE WHEN (${received}) IS NOT NULL THEN pg_catalog.pg_postmaster_start_time() END))::text END`
 
 const WHERE_COLUMNS = [
   { name: 'recovering', dataTypeID: BOOL },
@@ -154,7 +155,7 @@ function questionsOf({ received, checkpointer, record, maySee }: RestrictedFacts
        pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_segment_size'))::text AS segment_size,
        pg_catalog.current_setting('wal_block_size') AS block_size,
        ${maySee} AS may_see,
-       ${REPLAY_AGE} AS replay_age,
+       ${replayAge(received)} AS replay_age,
        ${FUNCTION_SCHEMA} AS function_schema,
        ${searchPath("pg_catalog.current_setting('search_path')")} AS search_path,
        ${VIEW},
