@@ -74,6 +74,11 @@ export class InFlight<L extends Lease> {
     return this.#uses.length + this.#arriving.size
   }
 
+  /** Whether any connection to the node is in use. */
+  isUsed(node: Node): boolean {
+    return this.#uses.some(use => use.node === node)
+  }
+
   /** The uses of the node's connections by reads that another node can serve as well. */
   readsOn(node: Node): Use<L>[] {
     return this.#uses.filter(use => use.movesOn && use.node === node)

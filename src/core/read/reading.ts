@@ -252,7 +252,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       moved = this.#moveTo(stop, stop.to as Node)
       return true
     }
-    const unwatch = mayMove ? context.router.overload.watch(node, tryMove) : undefined
+    const unwatch = mayMove ? context.router.overload.watch(node, tryMove, inFlight) : undefined
     const acquire = (own: AbortSignal) => target.acquired(undefined, own, caller, walk.leftMsOn(node))
     let lease: L | undefined
     try {

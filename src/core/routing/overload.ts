@@ -4,7 +4,8 @@
  * **The rules.**
  *
  * 1. A read leaves when it has waited a second for one of the replica's connections. The time in which the queue shrinks
- *    quickly does not count: that is a burst, and it will soon be over.
+ *    quickly does not count: that is a burst, and it will soon be over. Nor does the time in which the first
+ *    connections open.
  * 2. A read does not begin to wait for a replica that is slow (`node/read-times.ts`). The proxy has only this rule. Its
  *    reads queue in the application's pool, where the proxy cannot see them.
  *
@@ -36,6 +37,7 @@ type TryMove = () => boolean
 interface Queue {
   /** The oldest read is first. Each has the queue's age at its arrival. */
   readonly reads: Map<TryMove, number>
+  readonly connections: { isUsed(replica: Node): boolean }
   age: number
   lastSize: number
 }
@@ -59,8 +61,8 @@ export class Overload {
   }
 
   /** Follows a read that waits for a connection to `replica`. Call the result when the wait ends. */
-  watch(replica: Node, tryMove: TryMove): () => void {
-    const queue = this.#queues.get(replica) ?? { reads: new Map(), age: 0, lastSize: 0 }
+  watch(replica: Node, tryMove: TryMove, connections: Queue['connections']): () => void {
+    const queue = this.#queues.get(replica) ?? { reads: new Map(), connections, age: 0, lastSize: 0 }
     this.#queues.set(replica, queue)
     queue.reads.set(tryMove, queue.age)
     this.#timer ??= inBackground(() => this.#clock.setTimer(this.#step, STEP_MS))
@@ -104,7 +106,7 @@ export class Overload {
     for (const [replica, queue] of this.#queues) {
       const { size } = queue.reads
       if (size === 0) this.#queues.delete(replica)
-      else if (size > queue.lastSize * (1 - BURST_SHARE)) queue.age++
+      else if (size > queue.lastSize * (1 - BURST_SHARE) && queue.connections.isUsed(replica)) queue.age++
       queue.lastSize = size
     }
     this.#timer = this.#queues.size === 0 ? undefined : this.#clock.setTimer(this.#step, STEP_MS)

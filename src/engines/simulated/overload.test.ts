@@ -116,3 +116,11 @@ test('a read that has given up on a full replica is served there after its promo
   cluster.promote('b')
   expect(shareOf('b', await during(() => all))).toBe(1)
 })
+
+test('a burst stays on a distant replica while the first connections open', async () => {
+  const { cluster, reads, log } = await opened({ a: 0, b: 0 })
+  cluster.delay('b', 'router', 280)
+  const all = await reads(20, 0)
+  expect(longest(all)).toBeGreaterThan(2_000)
+  expect([shareOf('b', all), log]).toEqual([1, []])
+})
