@@ -34,7 +34,8 @@ export function testMysqlOrms(installed: () => InstalledExample): void {
       expect(through).toMatchObject({ created: { views: '4611686018427387905n' }, updated: { count: 1 }, twice: 'P2002' })
       expect(others).toEqual([{ title: 'old' }])
       // The server does not answer the closing of a statement, so the last one of a connection may still count.
-      expect(prepared).toBeLessThan(5)
+      // One more is Tidemark's list of views and triggers.
+      expect(prepared).toBeLessThan(6)
     })
 
     test('MikroORM migrates, inspects and reads its write, and others read from the replica', () => {

@@ -42,6 +42,8 @@ export class CodeWatch {
   readonly #context: CodeWatchContext
   readonly #names = new Set<string>()
   #verdicts = new WeakMap<Statement, boolean>()
+  /** By the check of a connection: whether it has the list as a prepared statement. */
+  readonly #isPrepared = new WeakMap<Row, boolean>()
   #seesTriggers = false
   #hasListed = false
   #dueAt = Number.NEGATIVE_INFINITY
@@ -93,6 +95,19 @@ export class CodeWatch {
     })
   }
 
+  /** Preparing halves the list's cost. A server may refuse that, as at `max_prepared_stmt_count`. */
+  async #list(ask: Ask, check: Row): Promise<readonly Row[]> {
+    if (this.#isPrepared.get(check) === false) return ask(NAMES_WITH_CODE)
+    try {
+      if (!this.#isPrepared.has(check)) await ask(`PREPARE tidemark_code FROM '${NAMES_WITH_CODE.replaceAll("'", "''")}'`)
+      this.#isPrepared.set(check, true)
+      return await ask('EXECUTE tidemark_code')
+    } catch {
+      this.#isPrepared.set(check, false)
+      return ask(NAMES_WITH_CODE)
+    }
+  }
+
   async #read(): Promise<void> {
     const { clock, onPrimary, onNewCode, warn } = this.#context
     const tookMs = stopwatch(clock)
@@ -101,7 +116,7 @@ export class CodeWatch {
         const askedAt = clock.now()
         const sees = isMariadb(row) || seesTriggers(await ask('SHOW GRANTS'))
         const known = this.#names.size
-        const objects = await ask(NAMES_WITH_CODE)
+        const objects = await this.#list(ask, row)
         const counting = objects.some(({ kind }) => kind === 'SEQUENCE') ? await ask(NAMES_WITH_SEQUENCE) : []
         // A stored function shows in the text, unless it has the name of one that other versions have built in.
         for (const { name, kind } of [...objects, ...counting])
