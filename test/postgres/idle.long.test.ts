@@ -1,7 +1,7 @@
 /** An idle process: what it costs the servers, and how it handles a request after the servers have changed. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Clock, systemClock } from '../../src/core/support/clock.js'
-import type { Tidemark } from '../../src/engines/postgres/index.js'
+import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openWaiting, until } from '../support/database.js'
 import { failure, settled } from '../support/failover.js'
@@ -75,8 +75,7 @@ test("Tidemark's own connections end with the pool's idle time", async () => {
   for (const guarantee of ['latest', 'commit-wait'] as const) {
     await db.close()
     await expectOwnConnectionsToEnd(
-      async clock =>
-        (db = await openWaiting(cluster, { nodes: [cluster.url('primary'), cluster.url('replica-1')], guarantee, clock, pool })),
+      async clock => (db = await tidemark({ nodes: cluster.urls.slice(0, 2), waitForCatalog: true, guarantee, clock, pool })),
       COUNT,
       async () => (await cluster.query('primary', OWN)).map(({ pid }) => pid),
     )

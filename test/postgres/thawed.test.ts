@@ -1,5 +1,5 @@
 /** A serverless platform freezes the process between requests. Meanwhile a gateway forgets the idle connections. */
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { listen } from '../core/kit.js'
 import { openWaiting, portOf, withPort } from '../support/database.js'
@@ -35,6 +35,18 @@ async function behindGateway() {
   const write = async () => (await db.session().query('INSERT INTO notes SELECT pg_backend_pid() RETURNING pid')).rows[0]!.pid
   return { gateway, clock, log, db, write }
 }
+
+test("the pool's idle timer counts from a connection's last use", async () => {
+  const { clock, write } = await behindGateway()
+  const timers = vi.spyOn(globalThis, 'setTimeout')
+  onTestFinished(() => timers.mockRestore())
+  const isShortened = async () => {
+    await write()
+    clock.freeze(200)
+    return timers.mock.calls.some(([, ms = 0]) => ms > 9 * MINUTE && ms <= 10 * MINUTE - 200)
+  }
+  await expect.poll(isShortened).toBe(true)
+})
 
 test.each([[[60]], [[6, 6]]])('a connection expires during freezes of %j minutes', async minutes => {
   const { gateway, clock, write } = await behindGateway()

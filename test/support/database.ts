@@ -29,6 +29,8 @@ export function configOf(cluster: Cluster, config: Partial<TidemarkConfig> = {})
   return {
     nodes: cluster.nodes.map(name => ({ name, url: cluster.url(name) })),
     secret: SECRET,
+    // Tests restart and promote servers between two requests, and expect the monitor to watch meanwhile.
+    idleAfterMs: 15_000,
     logger: { warn: () => {} },
     ...config,
   }
