@@ -1,11 +1,12 @@
 /** Draws an ending in which all replicas get stuck. Requests come while routers leave them, and while they catch up. */
 import { STUCK_MS } from '../../src/core/node/backlog.js'
+import { REPLICA_FIRST } from './final-reads.js'
 import type { Random } from './random.js'
 import type { RequestStep, Step, World } from './schedule.js'
 
-/** Earlier faults are repaired by then, as a rule. */
-const CALM_MS = 2_000
-const BUSY_MS = 4_000
+/** The devices' earlier requests have ended by then, as a rule. */
+const CALM_MS = 30_000
+const BUSY_MS = 8_000
 const REQUESTS = 40
 
 /** Repeats some of the earlier `requests`. Most only read: a stuck replica would not serve a recent author anyway. */
@@ -21,11 +22,17 @@ export function drawStuck(
   const at = fromMs + CALM_MS
   const stuckAt = at + STUCK_MS
   const steps: Step[] = [
-    { kind: 'fault', at, fault: { name: 'stuck-replicas', ms: STUCK_MS + random.int(BUSY_MS / 2, BUSY_MS) } },
+    { kind: 'fault', at, fault: { name: 'stuck-replicas', ms: STUCK_MS + random.int(0.75 * BUSY_MS, BUSY_MS) } },
     { ...random.pick(writes), at: at + 1 },
     { kind: 'fault', at: stuckAt, fault: { name: 'router-restart', router: random.int(0, world.routers.length - 1) } },
   ]
-  for (let i = 0; i < REQUESTS; i++)
-    steps.push({ ...random.pick(random.chance(0.1) ? writes : reads), at: stuckAt + random.int(0, BUSY_MS) })
+  for (let i = 0; i < REQUESTS; i++) {
+    const afterMs = random.int(0, BUSY_MS)
+    const request = random.pick(afterMs > BUSY_MS / 2 && random.chance(0.2) ? writes : reads)
+    const actions = request.actions.map(each =>
+      each.action === 'read' && random.chance(0.5) ? { ...each, ladder: REPLICA_FIRST } : each,
+    )
+    steps.push({ ...request, actions, at: stuckAt + afterMs })
+  }
   return { steps, endMs: stuckAt + BUSY_MS }
 }
