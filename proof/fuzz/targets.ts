@@ -1,6 +1,7 @@
 import { commandLineTarget } from './command-line-target.js'
 import { configurationTarget } from './configuration-target.js'
 import { openDifferentialTarget } from './differential/differential-target.js'
+import { openLibraryTarget } from './differential/library-target.js'
 import { historyTarget } from './history-target.js'
 import { httpTarget } from './http-target.js'
 import { openNodeTarget } from './node-target.js'
@@ -23,4 +24,5 @@ export const TARGETS: readonly TargetSource[] = [
   { name: 'proxy', open: () => openProxyTarget() },
   { name: 'differential', open: () => openDifferentialTarget() },
   { name: 'differential-commit-wait', open: () => openDifferentialTarget(true) },
+  { name: 'differential-library', open: () => openLibraryTarget() },
 ]

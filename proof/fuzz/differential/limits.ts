@@ -5,6 +5,7 @@
 export const LIMITS = Object.freeze({
   endedSetting: "limit: a custom setting that has ended is NULL or ''",
   restart: 'limit: an error where a direct client has lost its connection',
+  pinnedReadOnly: 'limit: a read-only transaction of the library cannot leave its replica',
   lateBegin: 'limit: a deferred BEGIN takes its defaults at its first statement',
   reload: 'limit: a reload takes up to a second',
   migration: 'limit: changed code is noticed within a second',
