@@ -18,6 +18,9 @@
  * `differential` also makes the statements fail that the proxy adds. It counts the reads that the
  * replica has served, and each use of a stated limit. `proof/fuzz/differential/limits.ts` names those
  * limits.
+ *
+ * The run fails if forged input was `accepted`, or if there are `crashes` or `waits`. A failing case is reduced, and
+ * printed with the command that repeats it.
  */
 import { randomInt } from 'node:crypto'
 import { parse, refusePositionals, wholeNumber } from '../../src/cli/command.js'

@@ -49,7 +49,7 @@ export interface HttpDatabase<S extends HttpSession = HttpSession> {
 export interface ExchangeOptions extends Pick<SessionOptions, 'ladder'> {
   /**
    * The guarantee of these requests, whatever their method. Default: the database's, but methods other than GET, HEAD and
-   * OPTIONS read `latest` unless the database has commit wait. Name `read-your-writes` only for routes that never write
+   * OPTIONS read from the primary, unless the database has commit wait. Name `read-your-writes` only for routes that never write
    * what they have read.
    */
   readonly guarantee?: SessionOptions['guarantee']
@@ -92,7 +92,7 @@ export interface Client {
   readonly overTls?: boolean
   /** The client's address. See `SessionOptions`. */
   readonly address?: SessionOptions['address']
-  /** The request's method. All but GET, HEAD and OPTIONS may write, and so read `latest`. Default: one that may write. */
+  /** The request's method. All but GET, HEAD and OPTIONS may write, and so read from the primary. Default: one that may write. */
   readonly method?: string | undefined
   /** The request's URL, or its path and query: for credentials, and for lines in the log. Default: none. */
   readonly url?: string | undefined
@@ -182,7 +182,8 @@ export interface Exchange<S extends HttpSession = HttpSession> {
  *
  * const open = tokenExchange(db)
  * async function handle(request: Request): Promise<Response> {
- *   const exchange = open(request.headers, { user: await userOf(request), method: request.method, url: request.url })
+ *   const { headers, method, url } = request
+ *   const exchange = open(headers, { user: await userOf(request), method, url, overTls: true })
  *   return exchange.handle(() => route(request))
  * }
  * ```

@@ -145,7 +145,23 @@ const OPTIONS: Kinds<FencedCacheOptions> = {
 }
 const READ_OPTIONS: Kinds<CacheReadOptions> = { scope: SCOPE }
 
-/** A cache for all users that never hides a session's own write. See docs/advanced/strategies.md#shared-cache. */
+/**
+ * A cache for all users that never hides a session's own write. See docs/advanced/strategies.md#shared-cache.
+ *
+ * ```ts
+ * import { fencedCache, memoryCacheStore } from 'tidemark'
+ *
+ * const cache = fencedCache(memoryCacheStore())
+ *
+ * await session.query("INSERT INTO photos VALUES (1, 'low tide')")
+ * await cache.invalidate(session, 'photo 1') // after the commit
+ *
+ * const photo = await cache.get(session, 'photo 1', async reader => {
+ *   const { rows } = await reader.query('SELECT caption FROM photos WHERE id = 1')
+ *   return rows[0]
+ * })
+ * ```
+ */
 export function fencedCache(store: CacheStore, options: FencedCacheOptions = {}): FencedCache {
   checkOptions('fencedCache()', options, OPTIONS)
   const cache = new StoredCache(store, withDefaults(DEFAULTS, options))

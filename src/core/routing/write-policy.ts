@@ -73,6 +73,14 @@ export const ACKNOWLEDGE_OPTIONS: Kinds<AcknowledgeOptions> = {
 /**
  * Acknowledges a write when other nodes have applied it. `where` is one of:
  *
+ * ```ts
+ * import { appliedOn } from 'tidemark'
+ *
+ * const writePolicy = appliedOn('eu', { timeoutMs: 300, onTimeout: 'return' })
+ * await session.query("UPDATE photos SET caption = 'high tide'", [], { writePolicy })
+ * if (!session.lastWrite?.acknowledged) console.log('committed, but not yet in all of eu')
+ * ```
+ *
  * - the name of a node
  * - the name of a region, for all of its nodes
  * - `any`, for any one replica

@@ -61,11 +61,11 @@ type ConnectCallback = (error: Error | undefined, client: unknown, release: Rele
  * - A commit belongs to the sessions that were current when its statements were sent.
  * - `release(true)` and `end()` fail a client's unfinished statements. If the client keeps no
  *   connection yet, its read goes on running on the server. With replicas, `end()` on a member of the
- *   private `pool._clients` lets a statement of `pool.query()` finish.
+ *   pool's private list of clients lets a statement of `pool.query()` finish.
  * - `setTypeParser` of a client works until its release.
  * - The driver's pipeline mode refuses the option `rows` of a query (portals in parts). Use a cursor.
  * - `query_timeout` also cancels the statement on the server. Roll an open
- *   transaction back. The time-out of a cursor, a stream or a `pg.Query` closes the connection.
+ *   transaction back. The time-out of a cursor, a stream or a `Query` object closes the connection.
  */
 export type RoutedPool = pg.Pool
 
