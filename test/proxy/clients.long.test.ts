@@ -60,8 +60,7 @@ test.for(CLIENTS as string[])('%s misses no write, and the replica serves it onc
 
 test('the Django example of docs/proxy.md runs', async ({ skip }) => {
   skip(!existsSync(PYTHON), 'SKIPPED: missing: Django; run: npm run setup:servers')
-  const page = readFileSync(join(import.meta.dirname, '..', '..', 'docs', 'proxy.md'), 'utf8')
-  const [, program] = /^```python\n(.*?)^```$/ms.exec(page)!
-  const { stdout } = await promisify(execFile)(PYTHON, ['-c', program!], { env: { DATABASE_URL: reader.url } })
+  const program = readFileSync(join(import.meta.dirname, '..', '..', 'examples', 'photos.py'), 'utf8')
+  const { stdout } = await promisify(execFile)(PYTHON, ['-c', program], { env: { DATABASE_URL: reader.url } })
   expect(stdout).toMatch(/^Sunset\n.*127\.0\.0\.1:\d+/)
 })

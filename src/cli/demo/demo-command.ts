@@ -43,6 +43,11 @@ Options:
       --json         With --once: print one JSON object
   -h, --help         Show this
 
+In the JSON, "policies" has one element for each policy:
+  always          name, reads, violations (reads that missed the author's newest photo), p50Ms, p99Ms
+  in one region   writes, replicaReads, primaryReads, cacheReads, lostWritesReported, failedRequests
+  with --regions  localReads, the reads that the reader's own region answered
+
 Exit codes of --once:
   0  reads from any replica missed some of the author's writes, reads through Tidemark missed none
   1  a read through Tidemark missed a write, or the run failed
