@@ -66,7 +66,8 @@ test('with floodPerSecond a client that floods is slowed down, and the operator 
   const keepAsking = async (address: string) => {
     while (!stop.signal.aborted) await open(new Headers(), { address }).session.query('SELECT pg_sleep(0.002)')
   }
-  const asking = Array.from({ length: 100 }, (_, i) => keepAsking(i < 20 ? `visitor ${i}` : 'flood'))
+  // With more visitors than connections, the turns at the pool would already hold the flood below its limit.
+  const asking = Array.from({ length: 100 }, (_, i) => keepAsking(i < 4 ? `visitor ${i}` : 'flood'))
   try {
     await until(() => warnings.length > 0, 'a caller is slowed down')
   } finally {
