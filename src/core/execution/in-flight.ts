@@ -2,6 +2,7 @@
 
 import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../node/node.js'
+import { returnController, takeController } from '../support/spare-controllers.js'
 import type { Lease } from './engine.js'
 import { OutcomeUnknownError } from './errors.js'
 
@@ -107,16 +108,17 @@ export class InFlight<L extends Lease> {
    * - `node` was not the primary, and cannot be reached any more.
    *
    * Then, and when `signal` aborts, the signal that `acquire` has got aborts. So the request leaves the pool's queue.
-   * `wait` lets the caller end the wait, too.
+   * `given` lets the caller end the wait, too.
    */
   arrival(
     node: Node,
     acquire: (signal: AbortSignal) => Promise<L>,
     signal?: AbortSignal,
-    wait = new AbortController(),
+    given?: AbortController,
   ): Promise<L | undefined> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted()
+      const wait = given ?? takeController()
       const abort = () => wait.abort(signal?.reason)
       const giveUp = () => {
         resolve(undefined)
@@ -124,6 +126,7 @@ export class InFlight<L extends Lease> {
       }
       const end = () => {
         signal?.removeEventListener('abort', abort)
+        if (given === undefined) returnController(wait)
         return this.#arriving.delete(giveUp)
       }
       signal?.addEventListener('abort', abort)

@@ -52,6 +52,7 @@ import { type ReadRequest, Walk } from '../routing/walk.js'
 import { type Bookmark, type Source, sourceOf } from '../session/bookmark.js'
 import type { ReadNeeds } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
+import { returnController, takeController } from '../support/spare-controllers.js'
 import { untilAborted } from '../support/until-aborted.js'
 import { askServerIfDue, leaveIfUnfit } from './balanced-connection.js'
 import { gatherFreshest } from './gather.js'
@@ -243,7 +244,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const { signal } = this.#read.options
     const { rung, caller, mayMove } = this.#stop!
     const walk = this.#walk!
-    const wait = new AbortController()
+    const wait = takeController()
     let moved: Promise<void> | undefined
     const tryMove = () => {
       const stop = wait.signal.aborted ? undefined : context.router.moveFrom(walk, rung, node)
@@ -261,6 +262,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       if (moved === undefined) throw signal?.aborted ? error : rerouted(error, node, true, context)
     } finally {
       unwatch?.()
+      returnController(wait)
     }
     if (moved !== undefined) {
       lease?.release()

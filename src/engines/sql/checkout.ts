@@ -183,7 +183,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     const { scope, input, values, classified, options } = statement
     if (!runsAnywhere(classified)) return undefined
     return this.queue.untilAborted(wait => {
-      const own: CallersOptions = { ...options, [WAIT_SIGNAL]: wait }
+      const own: CallersOptions = { [WAIT_SIGNAL]: wait, ...options }
       return this.#options.statements.run(scope, input, values, own)
     })
   }
@@ -275,8 +275,9 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   }
 
   protected async tie(scope: Scope, options: TieOptions = {}): Promise<C> {
-    const signal = options.signal ?? this.queue.beginWait()
-    const tied = await this.connectFor(scope, this.#asCaller(scope, { ...options, signal }))
+    const tied = await this.queue.waitFor(wait =>
+      this.connectFor(scope, this.#asCaller(scope, { ...options, signal: options.signal ?? wait })),
+    )
     const telling = this.#keep(tied)
     if (telling !== undefined) await telling
     return tied

@@ -1,3 +1,5 @@
+import { returnController, takeController } from '../../core/support/spare-controllers.js'
+
 /** Runs the statements of one client one after the other, as a connection does. */
 export class StatementQueue {
   /** Settles when the last statement has ended. */
@@ -41,10 +43,17 @@ export class StatementQueue {
     this.#wait?.abort(terminated())
   }
 
-  /** Begins a statement's wait for a connection. The signal aborts when this queue fails the statement. */
-  beginWait(): AbortSignal {
-    this.#wait = new AbortController()
-    return this.#wait.signal
+  /** Runs `work`, which may wait for a connection. The signal aborts when this queue fails the statement. */
+  waitFor<T>(work: (wait: AbortSignal) => Promise<T>): Promise<T> {
+    const wait = takeController()
+    const end = () => {
+      if (this.#wait === wait) this.#wait = this.#rejectRead = undefined
+      returnController(wait)
+    }
+    this.#wait = wait
+    const working = work(wait.signal)
+    working.then(end, end)
+    return working
   }
 
   /** Fails the read that {@link untilAborted} waits for now, and no later one. */
@@ -59,12 +68,12 @@ export class StatementQueue {
   /** Waits for a read that has no connection of its own. Its connection cannot be cut, since other reads may share it. */
   untilAborted<T>(read: (wait: AbortSignal) => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      const wait = new AbortController()
-      this.#rejectRead = error => {
+      const rejectRead = (error: Error) => {
         reject(error)
-        wait.abort(error)
+        if (this.#rejectRead === rejectRead) this.#wait?.abort(error)
       }
-      read(wait.signal).then(resolve, reject)
+      this.#rejectRead = rejectRead
+      this.waitFor(read).then(resolve, reject)
     })
   }
 
