@@ -16,6 +16,8 @@ const [UTC, TOKYO] = ['1970-01-02 00:00:00+00', '1970-01-02 09:00:00+09']
 let cluster: Cluster
 beforeAll(async () => {
   cluster = await startTenants({ timezone: 'UTC' })
+  await cluster.query('primary', "create function guarded() returns int stable language sql as 'select 1'")
+  await cluster.caughtUp()
 }, 120_000)
 afterAll(() => cluster?.close())
 
@@ -49,7 +51,7 @@ test('every kind of statement gets the settings, and the next client does not', 
       const snapshot = ['begin read only', 'set transaction isolation level repeatable read', READ, 'commit']
       for (const text of [
         `${READ}; ${READ}`,
-        `${READ} from notes limit 1`,
+        `${READ} from guarded()`,
         ...snapshot,
         `${READ} /* tidemark: primary */`,
         write,

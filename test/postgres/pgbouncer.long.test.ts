@@ -95,6 +95,27 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
     await Promise.all(cluster.replicas.map(name => cluster.lag(name, 0)))
   })
 
+  test("a client's set-up reaches its statements and its deferred transaction, and no other client of the pooler", async () => {
+    await open({ deferBegin: true }, { default_pool_size: 1 })
+    // PgBouncer itself would carry TimeZone and DateStyle.
+    const BYTES = "'a'::bytea::text AS bytes, pg_is_in_recovery() AS replica"
+    const read = `SELECT ${BYTES}`
+    const write = `INSERT INTO counters VALUES ('set-up', 1) RETURNING ${BYTES}`
+    const client = await db.session().pool.connect()
+    const rows: unknown[] = []
+    try {
+      for (const text of ['SET bytea_output = escape', read, 'BEGIN', read, 'COMMIT', write])
+        rows.push(...(await client.query(text)).rows)
+    } finally {
+      client.release()
+    }
+    expect(rows).toEqual([true, true, false].map(replica => ({ bytes: 'a', replica })))
+    for (const { url } of poolers) {
+      const other = new pg.Pool({ connectionString: url })
+      expect((await other.query(read).finally(() => other.end())).rows[0].bytes).toBe('\\x61')
+    }
+  })
+
   test('authors see every write on the very next read, however they write and read', async () => {
     // Thirty authors share three sessions of each pooler with the monitor.
     await open({ pollTimeoutMs: 60_000, connectTimeoutMs: 60_000 })
