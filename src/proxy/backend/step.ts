@@ -43,6 +43,8 @@ export class WireStep {
   isGuard = false
   /** Set if it runs more than a plain read: whether the commit that follows is to wait for the replicas. */
   write: 'waits' | 'skips-wait' | undefined
+  /** Whether the metrics count it as a write. A SELECT that only might write is counted as a read. */
+  countsAsWrite = false
   /** For the first step of a request that was one chunk: the request, and that chunk. It can be sent without a copy. */
   arrived: { readonly steps: readonly WireStep[]; readonly bytes: Buffer } | undefined
 

@@ -41,6 +41,7 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
     state.noteText(shape)
     pins ||= shape.pins
     let writes = shape.writes || why.writes === true
+    step.countsAsWrite = writes && shape.longRead === undefined
     if (shape.longRead !== undefined) {
       countPrimaryRead(context.database.cluster, primary.node, why.reason, shape.longRead, onPrimary, guarantee)
       tellOfLongRead(context.database.executor)
@@ -54,7 +55,10 @@ export function noteOnPrimary(request: Request, why: Fallback, client: Client): 
       pins ||= isMore
       // Only a migration can have made such a read a write. Its own client would see that write, and nobody waits.
       if (classified.wasPlain && classified.onlyReads) step.write = 'skips-wait'
-      else writes ||= isMore && !onlyChangesSession && (kind !== 'session' || takesSnapshot)
+      else if (isMore && !onlyChangesSession && (kind !== 'session' || takesSnapshot)) {
+        writes = true
+        step.countsAsWrite ||= kind !== 'read' && !declaresCursor
+      }
       showsData ||= takesSnapshot && !onlyChangesSession && !readsNoTable(classified)
       if ((kind !== 'read' && !declaresCursor) || !takesSnapshot || (sets.length > 0 && relations.length === 0)) continue
       if (classified.statement.isSkimmed) tellOfLongRead(context.database.executor)

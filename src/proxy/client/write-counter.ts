@@ -8,7 +8,7 @@ const ROLLBACK = 'ROLLBACK'
 
 export class WriteCounter {
   readonly #counts: Context['writes']
-  /** Whether a statement that may write has run since the session was last idle. */
+  /** Whether a write has run since the session was last idle. */
   #hasWritten = false
   /** Whether the last statement has failed, or has rolled back. */
   #isUndone = false
@@ -19,7 +19,7 @@ export class WriteCounter {
 
   /** Call it for each message of the primary but rows, with the step that the message answers. */
   note(bytes: Buffer, at: number, step: WireStep | undefined): void {
-    this.#hasWritten ||= step?.write !== undefined
+    this.#hasWritten ||= step?.countsAsWrite === true
     if (!this.#hasWritten) return
     const [type, body] = [bytes[at], at + HEADER_BYTES]
     if (type === BACK.error) this.#isUndone = true
@@ -32,7 +32,7 @@ export class WriteCounter {
 
   /** The connection was lost. A write is in doubt only if the server had been asked to commit it. */
   noteLoss({ expected: { unanswered }, status }: ServerConnection): void {
-    const writes = this.#hasWritten || unanswered.some(step => step.write !== undefined)
+    const writes = this.#hasWritten || unanswered.some(step => step.countsAsWrite)
     if (writes && (status === STATUS.idle || unanswered.some(step => step.shape?.commits))) this.#counts.uncertain++
     this.#hasWritten = this.#isUndone = false
   }
