@@ -94,11 +94,11 @@ export class Walk {
     this.restartAt(this.request.ladder.indexOf(rung))
     this.primaryReason = reason
   }
-  /** The age of the oldest write that this read would miss on `node`. */
+  /** @internal The age of the oldest write that this read would miss on `node`. */
   behindMsOn({ balanced, servers }: Node): number {
     return (balanced ? this.serverBehindMs : undefined) ?? servers.behindMs
   }
-  /** What the wait for a slot has left of the user's time limit for a connection to `node`. `undefined`: all of it. */
+  /** @internal What the wait for a slot has left of the user's time limit for a connection to `node`. `undefined`: all of it. */
   leftMsOn({ role, waitLimitMs }: Node): number | undefined {
     return role === 'primary' && waitLimitMs && this.slotWaitMs > 0 ? Math.max(1, waitLimitMs - this.slotWaitMs) : undefined
   }
