@@ -6,7 +6,8 @@ from django.db import ProgrammingError, connection
 from django.utils.cache import patch_cache_control
 
 TOKEN = re.compile(r"[\w-]{8,256}", re.ASCII)
-CREDENTIAL = re.compile(r"(?i)auth(?!or(?!i[sz]))|token(?!s)|key(?!s|word)|secret|passw|credential|signature|session|bearer|jwt")
+CREDENTIAL = re.compile(r"(?i)auth(?!or(?!i[sz]))|token(?!s)|key(?!s|word)|secret|passw|credential|signature|session|bearer|jwt"
+                        r"|(forwarded|remote)-(user|email)$|-user-?(id|info)$|-oidc-|client-principal")
 NO_LOGIN = re.compile(r"(?i)^(sec|tidemark|x-vercel)-|[cx]srf|captcha|idempoten|(\b|_)(next|prev|(next|prev)?page"
                       r"|pagination|continuation|cursor|sync|start|sort|cache)[-_]?(token|key)")
 FOR_CDN = ["CDN-Cache-Control", "Surrogate-Control"]

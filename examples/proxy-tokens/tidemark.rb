@@ -1,7 +1,8 @@
 # Rails middleware that carries tokens to Tidemark's proxy. See docs/recipes/proxy-tokens.md.
 class TidemarkTokens
   TOKEN = /\A[\w-]{8,256}\z/
-  CREDENTIAL = /auth(?!or(?!i[sz]))|token(?!s)|key(?!s|word)|secret|passw|credential|signature|session|bearer|jwt/i
+  CREDENTIAL = /auth(?!or(?!i[sz]))|token(?!s)|key(?!s|word)|secret|passw|credential|signature|session|bearer|jwt
+                |(forwarded|remote)-(user|email)$|-user-?(id|info)$|-oidc-|client-principal/ix
   NO_LOGIN = /^(sec|tidemark|x-vercel)-|[cx]srf|captcha|idempoten|(\b|_)(next|prev|(next|prev)?page
               |pagination|continuation|cursor|sync|start|sort|cache)[-_]?(token|key)/ix
   FOR_CDN = /\A(cdn-cache|surrogate)-control\z/i

@@ -1,6 +1,7 @@
 /**
  * Finds a request's credentials by the pattern of their names, in its headers and its query. Many APIs have a name of
- * their own, such as `X-Redmine-API-Key`, `PRIVATE-TOKEN` or `?key=`.
+ * their own, such as `X-Redmine-API-Key`, `PRIVATE-TOKEN` or `?key=`. A gateway may check the login itself, and pass on only
+ * the user, as in `X-Forwarded-User`. Those names need their hyphen, since `?user=` and `?user_id=` are mostly filters.
  *
  * The two mistakes differ in cost. A credential that is overlooked lets a client miss its write. A name that is taken for
  * a credential costs one read on the primary. So the pattern is wide, and its exceptions are narrow.
@@ -9,7 +10,8 @@
  */
 import type { HeaderReader } from './headers.js'
 
-const CREDENTIAL = /auth(?!or(?!i[sz]))|token(?!s)|key(?!s|word)|secret|passw|credential|signature|session|bearer|jwt/i
+const CREDENTIAL =
+  /auth(?!or(?!i[sz]))|token(?!s)|key(?!s|word)|secret|passw|credential|signature|session|bearer|jwt|(forwarded|remote)-(user|email)$|-user-?(id|info)$|-oidc-|client-principal/i
 /** Names of browsers and platforms, guards against forgery, cursors, and keys of data. */
 const NO_LOGIN =
   /^(sec|tidemark|x-vercel)-|[cx]srf|captcha|idempoten|(\b|_)(next|prev|(next|prev)?page|pagination|continuation|cursor|sync|start|sort|cache)[-_]?(token|key)/i
