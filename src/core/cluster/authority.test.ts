@@ -85,9 +85,10 @@ test('when the primary falls silent, the authority is asked at once, then at mos
   ])
 })
 
-test('a server that begins and ceases to take writes, again and again, causes no flood of questions', async () => {
+test.each([10, 3_000])('a server whose role keeps changing causes no flood of questions that take %i ms', async answerMs => {
   const world = new World()
   await world.start()
+  world.answerMs = answerMs
   const before = world.asked.length
   for (let i = 0; i < 1_000; i++) {
     const at = world.clock.now()
@@ -97,7 +98,7 @@ test('a server that begins and ceases to take writes, again and again, causes no
   expect(world.asked.length - before).toBeLessThanOrEqual(11)
 })
 
-test('if servers change during a question, the authority is asked again', async () => {
+test('if servers change during a question, the authority is asked again before that question times out', async () => {
   const world = new World()
   await world.start()
   await world.askedWithin(MINUTE_MS)
@@ -106,7 +107,7 @@ test('if servers change during a question, the authority is asked again', async 
   await world.clock.advance(1)
   world.says = 'r1'
   world.cluster.observe(world.cluster.node('r1'), answer('primary', 100, world.clock.now(), { epoch: 2 }))
-  await world.clock.advance(1_200)
+  await world.clock.advance(200)
   expect(world.cluster.primary?.id).toBe('r1')
 })
 

@@ -105,6 +105,8 @@ export class AuthorityFollower {
   #signal: AbortSignal | undefined
   /** Ends the last question to the authority, if it is still open. */
   #endQuestion = () => {}
+  /** Set while a question has no outcome. Sends it again after the shortest pause. */
+  #repeatSoon: (() => void) | undefined
   #pauseMs = SHORTEST_PAUSE_MS
   #answeredAt = Number.NEGATIVE_INFINITY
 
@@ -167,6 +169,8 @@ export class AuthorityFollower {
     if (writes === this.#writers.get(node)) return
     this.#writers.set(node, writes)
     this.#pauseMs = SHORTEST_PAUSE_MS
+    // The open request may have got "no leader" from every live member, and wait only for a silent one.
+    this.#repeatSoon?.()
     if (this.#isAsking) this.#isOutdated = true
     // Not before the start, and never more often than the shortest pause allows.
     else if (this.#timer !== undefined && !this.#isStopped)
@@ -208,16 +212,21 @@ export class AuthorityFollower {
     this.#askIn(this.#isOutdated ? SHORTEST_PAUSE_MS : this.#nextPause())
   }
 
-  /** Sends the question every `timeoutMs`, until one request has ended or `signal` aborts. */
+  /** Sends the question every `timeoutMs`, and after a change of the servers, until one request has ended or `signal` aborts. */
   async #firstOutcome(signal: AbortSignal, onLate?: () => void): Promise<Settled<ChosenServer>> {
     const { clock, timeoutMs } = this.#context
     let timer: Timer | undefined
+    let repeat: Timer | undefined
     const request = async () => this.#authority.ask(signal)
     const first = new Promise<ChosenServer>((resolve, reject) => {
       const send = () => {
         if (timer !== undefined) onLate?.()
         timer = clock.setTimer(send, timeoutMs, { keepAlive: true })
         request().then(resolve, reject)
+      }
+      this.#repeatSoon = () => {
+        repeat?.cancel()
+        repeat = clock.setTimer(() => request().then(resolve, reject), SHORTEST_PAUSE_MS)
       }
       send()
     })
@@ -227,6 +236,8 @@ export class AuthorityFollower {
       return { cause }
     } finally {
       timer?.cancel()
+      repeat?.cancel()
+      if (signal === this.#signal) this.#repeatSoon = undefined
     }
   }
 
