@@ -94,7 +94,7 @@ export async function ask<R extends pg.QueryResultRow>(url: string, text: string
 export class PatroniCluster {
   readonly nodes = NODES
   readonly #workspace: Workspace
-  readonly #ports: ReadonlyMap<NodeName, Ports>
+  readonly #ports = new Map<NodeName, Ports>()
   readonly #etcd: { readonly client: number; readonly peer: number }
   /** Everything that was started here and runs; each leads a process group. */
   readonly #processes: Map<string, ChildProcess>
@@ -105,22 +105,19 @@ export class PatroniCluster {
 
   private constructor(workspace: Workspace, ports: readonly number[], processes: Map<string, ChildProcess>, killAll: () => void) {
     this.#workspace = workspace
-    this.#ports = new Map(NODES.map((node, i) => [node, { postgres: ports[2 * i]!, api: ports[2 * i + 1]! }]))
-    this.#etcd = { client: ports[6]!, peer: ports[7]! }
+    this.#etcd = { client: ports[0]!, peer: ports[1]! }
     this.#processes = processes
     this.#killAll = killAll
   }
 
   static async create(): Promise<PatroniCluster> {
-    const ports = new Set<number>()
-    while (ports.size < 2 * NODES.length + 2) ports.add(await freePort())
     const processes = new Map<string, ChildProcess>()
     const killAll = () => {
       for (const { pid } of processes.values()) if (pid !== undefined) killGroup(pid)
     }
     // Before the workspace's own handler, which ends the PostgreSQL servers: nobody is to start them again.
     process.on('exit', killAll)
-    return new PatroniCluster(await createWorkspace(), [...ports], processes, killAll)
+    return new PatroniCluster(await createWorkspace(), await freePorts(2), processes, killAll)
   }
 
   async startAll({ members = NODES, times = TIMES, lagMs = 0 }: PatroniOptions): Promise<void> {
@@ -133,7 +130,10 @@ export class PatroniCluster {
   /** Starts nodes that have never run, and waits until every standby streams. */
   async join(nodes: readonly NodeName[]): Promise<void> {
     this.#size += nodes.length
+    // A port that was free at the cluster's start may belong to another test by now.
+    const ports = await freePorts(2 * nodes.length)
     for (const node of nodes) {
+      this.#ports.set(node, { postgres: ports.pop()!, api: ports.pop()! })
       this.#makeDirectory(node)
       this.start(node)
     }
@@ -337,6 +337,12 @@ export class PatroniCluster {
     const logs = ['etcd', ...NODES].map(name => [name, this.#logFile(name)] as const).filter(([, file]) => existsSync(file))
     return logs.map(([name, file]) => `--- ${name}\n${readFileSync(file, 'utf8').slice(-LOG_TAIL)}`).join('\n')
   }
+}
+
+async function freePorts(count: number): Promise<number[]> {
+  const ports = new Set<number>()
+  while (ports.size < count) ports.add(await freePort())
+  return [...ports]
 }
 
 /** Newer Patronis say `primary` and `streaming`. */
