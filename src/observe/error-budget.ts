@@ -17,7 +17,7 @@ export interface Objective {
   readonly addedLatencyP99Ms?: number
   /** No usable node of a region is further behind than this. Default 1 000. */
   readonly regionLagMs?: number
-  /** Share of reads that may be served by a later rung of their ladder, or by none. Default 0.05. */
+  /** Share of reads that may fall back, as from a replica to the primary, or be refused. Default 0.05. */
   readonly fallbackShare?: number
 }
 

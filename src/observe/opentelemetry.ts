@@ -20,7 +20,7 @@ const exported = new Exported<Meter>('meter')
 
 /**
  * Exports all metrics of a database through OpenTelemetry. Also adds attributes to the active span of each read: `tidemark.node`,
- * `tidemark.rung`, `tidemark.guarantee`, `tidemark.waited_ms` and `tidemark.possibly_lost`.
+ * `tidemark.rung` (how the read was served), `tidemark.guarantee`, `tidemark.waited_ms` and `tidemark.possibly_lost`.
  *
  * Each metric has the attribute `db.system.name`, from the semantic conventions. The database's `name` is in `tidemark.db`, and
  * in `db`, by which the alert rules and the Grafana dashboard tell databases apart.

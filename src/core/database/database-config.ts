@@ -54,7 +54,7 @@ export interface DatabaseConfig {
    * - `error`: the next read rejects with `LostWriteError`, once.
    */
   readonly lostWrites?: LostWrites
-  /** Limits the size of the session cache: users' own recent values, which `sessionCache` rungs serve. */
+  /** Limits the size of the session cache: users' own recent values, which a ladder with `sessionCache()` serves. */
   readonly sessionCache?: SessionCacheLimits
   /**
    * The guarantee of sessions that choose none. Default `read-your-writes`. `latest` and `commit-wait` also hold for
@@ -62,8 +62,8 @@ export interface DatabaseConfig {
    */
   readonly guarantee?: Guarantee
   /**
-   * The bound of commit wait: a write is acknowledged when every in-sync replica has it, or after this many milliseconds,
-   * from 10 to 10 000. Reads use the least bound of all processes. Beside another `guarantee` it only makes the writes wait.
+   * Limits commit wait: a write is acknowledged when every in-sync replica has it, or after this many milliseconds,
+   * from 10 to 10 000. Reads use the least value of all processes. Beside another `guarantee` it only makes the writes wait.
    * Default 100 with the guarantee `commit-wait`; otherwise writes do not wait.
    */
   readonly commitWaitMs?: number | undefined

@@ -409,7 +409,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
 
   /**
    * Closes the database: stops polling the servers, and closes what the engine has opened. Reads that wait for a
-   * replica go on down their ladders. Writes that commit wait holds are acknowledged first, after the bound. May be called again.
+   * replica go on down their ladders. Writes in commit wait are acknowledged first, after `commitWaitMs`. May be called again.
    */
   close(): Promise<void> {
     this.#closed ??= this.#shutDown()

@@ -135,7 +135,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   /**
    * Runs one read. `scope` is the session that reads, or the guarantee of a read without a session. The ladder chooses
    * the node, and `send` sends the read there. Rejects with the error of `send`, the signal's reason or `LostWriteError`.
-   * If no rung serves, it rejects with `NotServedError` or `NotReadyError`.
+   * If the ladder cannot serve the read, it rejects with `NotServedError` or `NotReadyError`.
    */
   read<R>(scope: ReadScope, options: ReadOptions<R>, send: SendRead<L, R>, hasWaited = false): Promise<R> {
     const session = typeof scope === 'object' ? scope : undefined

@@ -5,6 +5,7 @@
  * position. It returns an {@link Observation}.
  */
 
+/** A server's role in replication. */
 export type Role = 'primary' | 'replica'
 
 /** One node's answer to a position query: its role, timeline and position. */

@@ -348,7 +348,7 @@ export class Session {
    * nothing.
    *
    * Every token counts, whichever user it is bound to. So do not pass tokens of clients here: pass them to
-   * `db.session(tokens)`. A token that cannot be read may stand for a write. So it makes the session uncertain, and the
+   * `db.session(tokens)`. A token that cannot be read may stand for a write. So the session's
    * next read goes to the primary.
    */
   merge(...others: readonly (Session | ConsistencyToken | null | undefined)[]): this {

@@ -46,7 +46,7 @@ export function takesSnapshot({ kind, takesSnapshot }: StatementFacts): boolean 
   return takesSnapshot ?? (kind === 'read' || kind === 'unknown')
 }
 
-/** One statement on a kept connection, before it is sent. (The `Step` of a ladder is another type: a rung's decision.) */
+/** One statement on a kept connection, before it is sent. (The `Step` of a ladder is another type.) */
 export interface Step {
   /** @internal Rows reach the caller before the answer is whole. */
   readonly isStream?: boolean | undefined

@@ -36,7 +36,7 @@ export interface TidemarkConfig extends Omit<SqlConfig<NodeAddress>, 'scopes' | 
    */
   readonly authority?: string | PoolOptions | AuthorityFunction
   /**
-   * The database user who asks the servers for their positions. With the right REPLICATION CLIENT (MariaDB: REPLICA
+   * The database user who asks the servers for their positions. With the privilege REPLICATION CLIENT (MariaDB: REPLICA
    * MONITOR) it also sees which server each replica follows. Default: the user of each node.
    */
   readonly monitor?: MonitorOptions

@@ -36,7 +36,7 @@ export class MysqlSession extends SqlSession<MysqlSessionTypes> {
   /**
    * Runs one statement, and resolves to `[rows, fields]` as mysql2 does. A read goes down the session's ladder.
    * Everything else runs once, on the primary. Rejects with the driver's error, with the signal's reason, or with
-   * `NotServedError` or `NotReadyError` when no rung serves the read.
+   * `NotServedError` or `NotReadyError` when the ladder cannot serve the read.
    */
   query<R extends QueryResult = QueryResult>(
     input: string | DriverOptions,

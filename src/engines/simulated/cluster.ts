@@ -35,7 +35,7 @@ interface RebuildOptions {
 }
 
 export class SimulatedCluster extends ServerCluster {
-  /** Ids of servers that were promoted by mistake. Tests add them, so that {@link primary} ignores these servers. */
+  /** Ids of servers that were promoted by mistake. Tests add them, so that `primary` ignores these servers. */
   readonly strays = new Set<string>()
   readonly #geometry: Geometry
   readonly #numbered: NumberingOptions | undefined

@@ -22,7 +22,7 @@ export interface ReadOptions {
   readonly scope?: string | readonly string[] | undefined
   /** The name under which the session cache keeps the statement's rows, for the same user. Default: they are not kept. */
   readonly cache?: string | undefined
-  /** The rungs for this read. Default: those of the session. */
+  /** The ladder for this read. Default: the session's. */
   readonly ladder?: Ladder | undefined
   /** `latest`: this read sees every commit that was acknowledged before it began. Default: the session's guarantee. */
   readonly guarantee?: 'latest' | undefined

@@ -66,7 +66,7 @@ export interface SqlConfig<NodeAddress> extends DatabaseConfig {
   readonly scopes?: 'tables'
   /**
    * What happens when `db.pool` gets a write outside of any session. No token covers such a write. `db.background` says
-   * that this is meant. With `guarantee: 'latest'` nothing happens. Default `warn`.
+   * that this is meant. With the guarantee `latest` or `commit-wait`, nothing happens. Default `warn`.
    *
    * - `warn`: once the process has opened a session, one line in the log for each place in the code.
    * - `error`: the write rejects with `NoSessionError`, and is not sent. For tests.

@@ -311,7 +311,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   }
 
   /**
-   * Closes all connections and pools that Tidemark opened. Waiting reads try the remaining rungs of their ladders.
+   * Closes all connections and pools that Tidemark opened. Waiting reads try the rest of their ladders.
    * Idempotent.
    *
    * ```ts

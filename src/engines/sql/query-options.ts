@@ -22,13 +22,13 @@ export interface QueryOptions {
    * - After a write, only reads with the same scope, and reads without a scope, need a server with that write.
    * - A read needs only the writes with the same scope, and the writes without a scope.
    *
-   * Default: the statement may touch everything; with `scopes: 'tables'` in the configuration, only its tables.
+   * Default: the statement may touch everything; with `scopes: 'tables'` on PostgreSQL, only its tables.
    */
   readonly scope?: string | readonly string[] | undefined
   /**
    * A key in the session cache, which keeps a user's own rows in memory. A write keeps the rows that it returns under
-   * this key. A read with the same key may get them from a `sessionCache` rung until a replica has applied the write.
-   * For sessions only.
+   * this key. A read with the same key may get them from the ladder's `sessionCache()` until a replica has applied
+   * the write. For sessions only.
    */
   readonly cache?: string | undefined
   /** The write policy for this write, in place of the database's. `COMMITTED` also skips commit wait. */

@@ -87,7 +87,7 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
 
   /**
    * Keeps a value in the session cache: a memory for the user's own data. Reads of the same user with
-   * `{ cache: key }` may get it from a `sessionCache` rung, until a replica has applied all that this session has
+   * `{ cache: key }` may get it from the ladder's `sessionCache()`, until a replica has applied all that this session has
    * written so far.
    *
    * While a transaction of this session is open, the value is kept only if that transaction commits. No other user
