@@ -233,7 +233,7 @@ export function tokenExchange<S extends HttpSession>(
       // uncertain before. A concurrent request may make the session certain without knowing of that write.
       const changed = session.changed || session.causal.doubts !== doubts
       if ((changed || received.tokens.length > 1) && !owesToken() && isForSharedCaches(response)) return []
-      const token = changed ? session.token() : combinedToken(session, received.tokens)
+      const token = changed ? session.clientToken() : combinedToken(session, received.tokens)
       return token === undefined ? [] : linesFor(token, carriersOf(carrier, received, status), reply)
     }
 

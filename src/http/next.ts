@@ -85,7 +85,7 @@ function inSession(db: HttpDatabase, options: NodeOptions<IncomingMessage>, work
     session.onWrite = isWrite => {
       onWrite?.(isWrite)
       const others = (req.headers.cookie ?? '').replace(added, '')
-      added = `${others === '' ? '' : '; '}${cookies.pair(session.token())}`
+      added = `${others === '' ? '' : '; '}${cookies.pair(session.clientToken())}`
       req.headers.cookie = others + added
     }
     return session

@@ -24,7 +24,7 @@ export function combinedToken(session: Session, received: readonly string[]): st
   // the user's next request, it would not prove that all of the user's writes are known. These tokens wait for
   // that request.
   if (received.length < 2 || session.isOfSomebody || sameHistory(session.history, EMPTY_HISTORY)) return undefined
-  const issued = session.token()
+  const issued = session.clientToken()
   const wanted = readToken(issued)
   // An uncertain session always issues a new token. A received token may look the same, but stand for another write of
   // unknown position. A concurrent response may find the position of only one of the two writes.

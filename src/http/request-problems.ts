@@ -84,7 +84,7 @@ export class RequestProblems {
     const key = fingerprintOf(request)
     const writer = this.#writers.get(key) ?? { points: 0, owesToken: false, lastRequest: 0 }
     this.#writers.set(key, writer)
-    this.#issuedTo.set(tokenName(request.session.token()), writer)
+    this.#issuedTo.set(tokenName(request.session.clientToken()), writer)
     if (writer.owesToken || request.number <= writer.lastRequest) return
     writer.owesToken = true
     writer.lastRequest = this.#requests

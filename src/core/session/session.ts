@@ -98,6 +98,8 @@ export class Session {
   #unknown = false
   /** Whether this session has fetched the primary's position. That position includes all earlier writes of the user. */
   #settled = false
+  /** Whether a write without scopes has given the session a position that includes the store's. */
+  #coversStored = false
   #ended = false
   /** The session of the request that has made this session's request, in the same process. */
   #outer: Session | undefined
@@ -130,13 +132,7 @@ export class Session {
       this.#brought = origin.#brought
       this.#received = origin.history
       this.causal.grewAt = origin.causal.grewAt
-      // The origin may still wait for the token store. Its answer is for the fork as well.
-      if ((origin.#ask ?? origin.#arriving) !== undefined)
-        this.#ask = async () => {
-          await origin.arriving
-          this.causal.joinAsOf(origin.causal.grewAt, origin.history)
-          this.#arriving = undefined
-        }
+      this.#shareLookUp(origin)
       if (origin.#ask === undefined) void this.arriving
     }
     if (origin !== undefined) this.causal.isUnsureAbroad = origin.causal.isUnsureAbroad
@@ -277,14 +273,14 @@ export class Session {
     this.causal.history = this.#withDoubt(isAsBegun ? left.history : this.history, left.ofUser || this.#settled)
     if (isAsBegun) this.#received = this.history
     this.#noteUnsure(left.history, this.#isOnNewDevice)
+    if (this.#outer !== undefined) this.merge(this.#outer).#shareLookUp(this.#outer)
   }
 
   /** @internal This session's request runs inside that of `outer`. It sees the writes of `outer`, and gives its own back. */
   nestIn(outer: Session): void {
     this.#outer = outer
     this.merge(outer)
-    // The token store has not answered yet. The primary's position includes that answer.
-    if ((outer.#ask ?? outer.#arriving) !== undefined && outer.user !== this.user) this.causal.doubt()
+    this.#shareLookUp(outer)
     if (outer.guarantee === 'latest' && this.needs.chosen === undefined) this.choose('latest', undefined)
     this.onWrite = isWrite => outer.merge(this).onWrite?.(isWrite)
   }
@@ -334,7 +330,13 @@ export class Session {
    * token that is taken inside a transaction covers that transaction, for sessions that first read after its commit.
    */
   token(): ConsistencyToken {
-    const history = this.causal.forToken
+    // A job may not know the user, so it cannot make up for a look-up that this request has put off.
+    const lacksStored = this.#ask !== undefined && !this.#coversStored
+    return this.clientToken(lacksStored ? joinHistories(this.history, UNCERTAIN_HISTORY) : undefined)
+  }
+
+  /** @internal The token for the user's next request, which asks the token store itself. */
+  clientToken(history = this.causal.forToken): ConsistencyToken {
     if (this.#token?.of !== history) {
       this.#token = { of: history, text: this.#context.codec.encode(history, { boundTo: this.user }) }
       publish('tidemark:token', () => ({ db: this.db, issued: 1, accepted: 0, merged: 0 }))
@@ -398,6 +400,7 @@ export class Session {
    */
   wrote(position: Position, scopes?: readonly ScopeId[], isWrite = true): Promise<void> | undefined {
     this.causal.wrote(position, scopes)
+    this.#coversStored ||= !scopes?.length
     this.onWrite?.(isWrite)
     return this.#storeWrite(position)
   }
@@ -486,6 +489,17 @@ export class Session {
       return history
     }
     return isCertain ? history : joinHistories(history, UNCERTAIN_HISTORY)
+  }
+
+  /** The store's answer to `other` is for this session, too. Beside another user's look-up, the primary's position stands in. */
+  #shareLookUp(other: Session): void {
+    if ((other.#ask ?? other.#arriving) === undefined) return
+    if (this.#ask !== undefined && other.user !== this.user) this.causal.doubt()
+    this.#ask ??= async () => {
+      await other.arriving
+      this.causal.joinAsOf(other.causal.grewAt, other.history)
+      this.#arriving = undefined
+    }
   }
 
   async #lookUp(stored: StoredPositions, user: string): Promise<void> {
