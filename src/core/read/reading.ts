@@ -254,14 +254,21 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       return true
     }
     const unwatch = mayMove ? context.router.overload.watch(node, tryMove, inFlight) : undefined
-    const acquire = (own: AbortSignal) => target.acquired(undefined, own, caller, walk.leftMsOn(node))
+    const acquire = (own: AbortSignal): Promise<L> => {
+      const askedAt = context.clock.now()
+      return target.acquired(undefined, own, caller, walk.leftMsOn(node)).catch(error => {
+        const isBusy = mayMove && !own.aborted && context.engine.rerouteReasonOf(error, true) === 'busy'
+        if (isBusy && context.router.overload.asksAgain(node, askedAt, walk.request.ladder)) return acquire(own)
+        throw error
+      })
+    }
     let lease: L | undefined
     try {
       lease = await inFlight.arrival(node, acquire, signal, wait)
     } catch (error) {
       if (moved === undefined) throw signal?.aborted ? error : rerouted(error, node, true, context)
     } finally {
-      unwatch?.()
+      unwatch?.(lease !== undefined)
       returnController(wait)
     }
     if (moved !== undefined) {

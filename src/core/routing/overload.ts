@@ -13,11 +13,13 @@
  * front of the writes. Here a read keeps its place in the replica's queue until it has a free slot (`free-slot.ts`), and
  * changes over within one tick. So it never queues for the primary, and the replica keeps all the reads that it has room for.
  *
- * The limit for connecting still ends a wait for a replica. Its connections may be held by transactions that wait for this read.
+ * For the same reason, a read outwaits the default limit for connecting. The limit still ends the wait if the user wants
+ * waits limited, or if the queue stands still: transactions that wait for this read may hold all connections.
  */
 import type { Node } from '../node/node.js'
 import type { Clock, Timer } from '../support/clock.js'
 import { inBackground } from '../support/in-background.js'
+import type { Ladder } from './ladder.js'
 
 /** A queue ages in steps. So a blocked event loop counts as one step, however long it is. */
 const STEP_MS = 100
@@ -40,6 +42,8 @@ interface Queue {
   readonly connections: { isUsed(replica: Node): boolean }
   age: number
   lastSize: number
+  /** When one of the reads last got its connection. */
+  servedAt?: number
 }
 
 /** Whether the replica can begin one more read now. */
@@ -61,12 +65,21 @@ export class Overload {
   }
 
   /** Follows a read that waits for a connection to `replica`. Call the result when the wait ends. */
-  watch(replica: Node, tryMove: TryMove, connections: Queue['connections']): () => void {
-    const queue = this.#queues.get(replica) ?? { reads: new Map(), connections, age: 0, lastSize: 0 }
+  watch(replica: Node, tryMove: TryMove, connections: Queue['connections']): (isServed: boolean) => void {
+    const queue: Queue = this.#queues.get(replica) ?? { reads: new Map(), connections, age: 0, lastSize: 0 }
     this.#queues.set(replica, queue)
     queue.reads.set(tryMove, queue.age)
     this.#timer ??= inBackground(() => this.#clock.setTimer(this.#step, STEP_MS))
-    return () => queue.reads.delete(tryMove)
+    return isServed => {
+      queue.reads.delete(tryMove)
+      if (isServed) queue.servedAt = this.#clock.now()
+    }
+  }
+
+  /** Whether a watched read asks `replica` again, which has been busy since `askedAt`. A quick refusal is final. */
+  asksAgain(replica: Node, askedAt: number, ladder: Ladder): boolean {
+    if (replica.waitLimitMs !== undefined || ladder.at(-1)?.hasDefaultLimits !== true) return false
+    return (this.#queues.get(replica)?.servedAt ?? askedAt) - askedAt > PATIENCE_STEPS * STEP_MS
   }
 
   /** Times a read that is sent to `node` now. `left`: the overloaded replica that it has left. Call the result at its end. */

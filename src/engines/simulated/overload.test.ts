@@ -1,6 +1,7 @@
 /** An overloaded replica, in virtual time. `a` is the primary. Each pool has ten connections. */
 import { expect, test } from 'vitest'
 import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { fastest } from '../../core/routing/fastest.js'
 import { replica } from '../../core/routing/replica.js'
 import { SimulatedCluster } from './cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from './simulated-database.js'
@@ -86,6 +87,21 @@ test('moved reads never queue for the primary, and leave a connection to writes'
   const all = await during(() => flood)
   expect(shareOf('a', all)).toBeGreaterThan(0.5)
   expect(all.filter(({ waitedMs }) => waitedMs > 0)).toEqual([])
+})
+
+test('reads outwait the limit for connecting while the replica serves, rather than queue for a full primary', async () => {
+  const { reads } = await opened({ a: 1_000, b: 1_000 }, { connectTimeoutMs: 5_000 })
+  const all = await reads(400, 10)
+  expect(longest(all)).toBeGreaterThan(15_000)
+  expect(new Set(all.map(({ reason }) => reason))).toEqual(new Set([undefined, 'replica-overloaded']))
+  expect(shareOf('b', all)).toBeGreaterThan(0.5)
+})
+
+test('the limit for connecting ends the wait if the replica frees no connection, or if the ladder sheds load', async () => {
+  const standing = await opened({ a: 1_000, b: 20_000 }, { connectTimeoutMs: 5_000, statementTimeoutMs: 50_000 })
+  expect((await standing.reads(70, 0)).at(-1)).toMatchObject({ node: 'a', reason: 'replica-failed' })
+  const shedding = await opened({ a: 1_000, b: 1_000 }, { connectTimeoutMs: 5_000, ladder: [fastest({ turnMs: 0 })] })
+  await expect(shedding.reads(400, 10)).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
 })
 
 test.each([
