@@ -40,6 +40,23 @@ async function withConnection<T>(db: Tidemark, work: (connection: Connection) =>
 describeEachFlavor('the pool', flavor => {
   const kit = useLabelledCluster(flavor, SCHEMA)
 
+  test('reads leave a full replica for free slots, unless a hint has sent them there, and come back', async () => {
+    const db = await kit.open({ pool: { connectionLimit: 2 } })
+    const read = (session = db.session(), hint = '') => one(session.pool.promise(), hint + WHERE)
+    await expect.poll(() => read()).toBe('replica')
+    const holders = [await checkOut(db), await checkOut(db)]
+    for (const holder of holders) {
+      await holder.query('START TRANSACTION READ ONLY')
+      expect(await one(holder, WHERE)).toBe('replica')
+    }
+    const report = read(db.session(), '/* tidemark: replica */ ')
+    const pages = [db.session(), db.session(), db.session()]
+    expect(await Promise.all(pages.map(page => read(page)))).toEqual(['primary', 'primary', 'primary'])
+    for (const { lastOutcome } of pages) expect(lastOutcome).toMatchObject({ reason: 'replica-overloaded', waitedMs: 0 })
+    for (const holder of holders) await holder.commit().then(() => holder.release())
+    expect([await report, await read()]).toEqual(['replica', 'replica'])
+  })
+
   test('a read that is too long to parse is counted as a read, and runs in a snapshot', async () => {
     const db = await kit.open()
     const long = WHERE + ' '.repeat(300_000)
