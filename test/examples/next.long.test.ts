@@ -207,7 +207,8 @@ describe.skipIf(chromiumMissing !== undefined)(`Next.js${chromiumMissing === und
     // The control must miss from its first read on, and a busy machine must not make a replica unusable.
     await appendFile(
       join(example.directory, 'config.ts'),
-      'Object.assign(config, { waitForCatalog: true, pollTimeoutMs: 30_000 })',
+      `import { fastest } from 'tidemark'
+      Object.assign(config, { waitForCatalog: true, pollTimeoutMs: 30_000, ladder: [fastest({ maxLagMs: 3_600_000 })] })`,
     )
     // The dependencies lie one folder above the copy.
     const root = JSON.stringify(join(example.modules, '..'))

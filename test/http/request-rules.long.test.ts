@@ -1,4 +1,4 @@
-/** What a request's reads see, through each adapter, with default options and a paused replica. */
+/** What a request's reads see, through each adapter, with a paused replica. */
 import { createServer } from 'node:http'
 import express from 'express'
 import Fastify from 'fastify'
@@ -13,7 +13,7 @@ import { TOKEN_HEADER } from '../../src/http/index.js'
 import { memoryTokenStore, notReady, replica } from '../../src/index.js'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
 import { chromiumMissing, launch } from '../dashboard/kit.js'
-import { configOf, openDatabase, warm } from '../support/database.js'
+import { configOf, NEVER_STUCK, openDatabase, warm } from '../support/database.js'
 import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { closing, listening, type RunningApp, running } from './apps/app.js'
 import { fetchHandler, nodeHandler, RULES_APPS } from './apps/rules-apps.js'
@@ -41,7 +41,7 @@ describe.each([false, true])('with a store: %s', hasStore => {
   describe.each(Object.keys(RULES_APPS))('%s', name => {
     let app: RunningApp
     beforeAll(async () => {
-      const db = await openDatabase(cluster, hasStore ? { store: memoryTokenStore() } : {})
+      const db = await openDatabase(cluster, { ...NEVER_STUCK, ...(hasStore && { store: memoryTokenStore() }) })
       app = await serve(RULES_APPS[name](db))
       return () => app.close().then(() => db.close())
     })
@@ -55,7 +55,7 @@ describeFlavor('mysql', 'Express', flavor => {
     const cluster = await startMysqlCluster({ flavor, replicas: 1 })
     await cluster.query('primary', TABLE)
     await cluster.caughtUp()
-    const db = await mysql.tidemark(configOf(cluster))
+    const db = await mysql.tidemark(configOf(cluster, NEVER_STUCK))
     const promised = {
       pool: db.pool.promise(),
       get currentSession() {
@@ -72,7 +72,7 @@ describeFlavor('mysql', 'Express', flavor => {
 /** A database whose replica lacks the note `id`. */
 async function lagging(config = {}) {
   const log = []
-  const db = await openDatabase(cluster, { logger: { warn: line => log.push(line) }, ...config })
+  const db = await openDatabase(cluster, { ...NEVER_STUCK, logger: { warn: line => log.push(line) }, ...config })
   onTestFinished(() => db.close())
   await warm(db, 'select id from rule_notes where id = 0')
   await cluster.pause('replica-1')

@@ -32,7 +32,7 @@ export async function open(cluster: Cluster, config: TidemarkConfig = {}, user?:
     primary: first!,
     replicas: others,
     secret: SECRET,
-    ladder: [replica(), primary()],
+    ladder: [replica({ maxLagMs: 600_000 }), primary()],
     pollIntervalMs: 50,
     pollTimeoutMs: PATIENCE_MS,
     connectTimeoutMs: PATIENCE_MS,

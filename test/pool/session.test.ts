@@ -4,6 +4,7 @@ import { singleReplica } from '../../src/core/routing/single-replica.js'
 import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
 import { type Guarantee, primary, replica } from '../../src/index.js'
 import { until } from '../../src/testing/until.js'
+import { NEVER_STUCK } from '../support/database.js'
 import { createNotes, type Setup, setUp, withClient } from './setup.js'
 
 // Writes and reads of clients from a session's pool belong to that session.
@@ -89,6 +90,7 @@ describe('what replicas have shown', () => {
 
   test('an address that hides several servers does not get a transaction that needs a position', async () => {
     const balanced = await tidemark({
+      ...NEVER_STUCK,
       primary: setup.cluster.url('primary'),
       replicas: [{ url: setup.cluster.url('replica-2'), balanced: true }],
       secret: 'only for tests, sixteen bytes and more',

@@ -60,7 +60,9 @@ test('a client that floods the primary delays only itself', async () => {
 
 test('with floodPerSecond a client that floods is slowed down, and the operator is told', async () => {
   const warnings: string[] = []
-  await using own = await openWaiting(cluster, { floodPerSecond: 200, logger: { warn: line => warnings.push(line) } })
+  // On a busy machine, the flood also overloads the replicas.
+  const warn = (line: string) => line.includes('is overloaded') || warnings.push(line)
+  await using own = await openWaiting(cluster, { floodPerSecond: 200, logger: { warn } })
   const open = tokenExchange(own)
   const stop = new AbortController()
   const keepAsking = async (address: string) => {

@@ -31,8 +31,8 @@ test('a replica that joins is used, and one that leaves is not; an impossible ch
       await session.query(LATEST)
       served.add(session.lastOutcome!.node)
     }
-    // At the same time, so that both nodes are needed.
-    await Promise.all(Array.from({ length: 40 }, read))
+    // At the same time, so that both nodes are needed. More reads would wait, and might move to the primary.
+    await Promise.all(Array.from({ length: 20 }, read))
     expect([...served].sort()).toEqual(['replica-1', 'replica-2'])
 
     await expect(db.addNode(addressOf('replica-2'))).rejects.toThrow('already')

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { QueryOptions, Tidemark } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openWaiting } from '../support/database.js'
+import { NEVER_STUCK, openWaiting } from '../support/database.js'
 
 let cluster: Cluster
 let db: Tidemark
@@ -13,7 +13,7 @@ beforeAll(async () => {
   await cluster.query('primary', 'INSERT INTO profiles SELECT n FROM generate_series(1, 9) n')
   await cluster.caughtUp()
   await cluster.pause('replica-1')
-  db = await openWaiting(cluster, { scopes: 'tables' })
+  db = await openWaiting(cluster, { ...NEVER_STUCK, scopes: 'tables' })
 })
 afterAll(async () => {
   await db?.close()

@@ -1,7 +1,11 @@
 import { type Tidemark, type TidemarkConfig, tidemark } from '../../src/engines/postgres/index.js'
+import { fastest } from '../../src/index.js'
 import type { Cluster } from '../../src/testing/index.js'
 
 export const SECRET = 'a secret that only the tests know'
+
+/** For a replica that stays paused over several tests. By default, the primary takes its reads after 30 s. */
+export const NEVER_STUCK = { ladder: [fastest({ maxLagMs: 3_600_000 })] }
 
 /** A database on all nodes of a test cluster, named as the cluster names them. */
 export function openDatabase(cluster: Cluster, config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {

@@ -1,11 +1,13 @@
 // What the package is for, with nothing but `pg` installed. Arguments: the URLs of a primary, and of a replica that has the empty
 // table `photos` and replays nothing.
 import assert from 'node:assert/strict'
-import { ConfigurationError, Session } from 'tidemark'
+import { ConfigurationError, fastest, Session } from 'tidemark'
 import { tidemark } from 'tidemark/postgres'
 
 const [primary, ...replicas] = process.argv.slice(2)
-const config = { primary, replicas, secret: 'of this check only' }
+// However long this check takes, the replica does not count as stuck.
+const ladder = [fastest({ maxLagMs: 3_600_000 })]
+const config = { primary, replicas, ladder, secret: 'of this check only' }
 const [one, other] = await Promise.all([tidemark(config), tidemark(config)])
 try {
   const caption = process.cwd()

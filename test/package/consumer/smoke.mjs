@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
+import { fastest } from 'tidemark'
 import { tidemark } from 'tidemark/postgres'
 import { startCluster } from 'tidemark/testing'
 
@@ -9,7 +10,9 @@ const cluster = await startCluster({ replicas: 1 })
 await cluster.query('primary', 'create table photos (caption text)')
 await cluster.caughtUp()
 await cluster.lag('replica-1', 600_000)
-const db = await tidemark({ nodes: [...cluster.urls], secret: 'of this check only', waitForCatalog: true })
+// However long this check takes, the replica does not count as stuck.
+const ladder = [fastest({ maxLagMs: 3_600_000 })]
+const db = await tidemark({ nodes: [...cluster.urls], ladder, secret: 'of this check only', waitForCatalog: true })
 
 const post = async caption => {
   await db.pool.query('insert into photos values ($1)', [caption])
