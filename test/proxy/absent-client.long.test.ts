@@ -211,8 +211,8 @@ test('idle time-outs spare a busy client, and end an idle one', async () => {
   }
   const ends = await Promise.all([
     live('idle_in_transaction_session_timeout', ['begin', 'savepoint a'], 1),
-    live('idle_in_transaction_session_timeout', ['begin', 'savepoint a'], 30),
-    live('idle_session_timeout', [], 30),
+    live('idle_in_transaction_session_timeout', ['begin', 'savepoint a'], 60),
+    live('idle_session_timeout', [], 60),
   ])
   expect(ends).toEqual(['25P03', '25P03', '57P05'].map(code => [`E FATAL ${code}`, 'closed']))
 })
