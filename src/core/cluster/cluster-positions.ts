@@ -142,7 +142,7 @@ export class ClusterPositions extends NodeList {
   }
 
   /** @internal How far the server that gave this answer has applied the primary's logs. `undefined`: that cannot be told. */
-  protected progressOf({ role, system, epoch, applied, executed }: Observation): Progress[] | undefined {
+  protected progressOf({ role, system, epoch, applied, executed, tornAt }: Observation): Progress[] | undefined {
     const { term, log, lineage, flushed } = this
     if (role === 'primary') return []
     if (lineage === undefined || log.newest === undefined) return undefined
@@ -152,7 +152,8 @@ export class ClusterPositions extends NodeList {
     // A standby without a WAL receiver names no timeline. On whichever it is, it lacks what lies beyond its LSN.
     const followed = epoch === undefined ? lineage : lineageOf(system, epoch)
     if (followed !== lineage) return isLater(lineage, followed) ? [[log, -1n]] : undefined
-    // A quiet primary keeps records without a commit to itself for seconds.
+    // A quiet primary keeps records without a commit to itself for seconds. It may also keep the second half of one.
+    if (tornAt !== undefined && tornAt === flushed && tornAt < log.newest) return undefined
     return flushed !== undefined && applied >= flushed ? [] : [[log, applied]]
   }
 

@@ -9,6 +9,9 @@ test.each<[string, Partial<Observation>, Partial<Observation>, number]>([
   ['tells nothing', {}, {}, 0],
   ['has everything of a quiet primary', {}, { replayAgeMs: 90_000, applied: 100n }, 0],
   ['lacks only unflushed WAL', { flushed: 50n }, { replayAgeMs: 90_000 }, 0],
+  ['awaits the rest of a record', { flushed: 60n }, { replayAgeMs: 90_000, tornAt: 60n }, 0],
+  ['has not got the flushed rest of a record', { flushed: 70n }, { replayAgeMs: 90_000, tornAt: 60n }, 90_000],
+  ['has not applied a record that ends with its page', { flushed: 100n }, { replayAgeMs: 90_000, tornAt: 100n }, 90_000],
 ])('a new process judges a replica that %s', (_, ofPrimary, ofReplica, behindMs) => {
   const cluster = newCluster(1)
   cluster.resume(() => {

@@ -51,6 +51,8 @@ export interface Observation {
   readonly applied: bigint | undefined
   /** @internal Up to which offset replicas can have a primary's log. Default: `applied`. */
   readonly flushed?: bigint | undefined
+  /** @internal Where a replica's log ends, if that may be within the next record to apply. */
+  readonly tornAt?: bigint | undefined
   /**
    * @internal By a replica's own clock, the age of the last commit that it has applied. Infinity: it does not know, and its
    * replication has stopped. Default: not told.

@@ -31,6 +31,12 @@ test('a server that is too old is refused, and the error says what to do', () =>
   expect(() => identityOf({ ...row, version: 120_015 })).toThrow(/PostgreSQL 12 is too old.*Upgrade/)
 })
 
+test('a standby may await the rest of a record only just before the end of a received page', () => {
+  expect(seen({ received: '0/200E000', applied: '0/200DFF8' }).tornAt).toBe(0x200e000n)
+  expect(seen({ received: '0/200E040', applied: '0/200DFF8' }).tornAt).toBeUndefined()
+  expect(seen({ received: '0/200E000', applied: '0/2000028' }).tornAt).toBeUndefined()
+})
+
 test('a standby is refused if the role may not see its history; on a primary every role may', () => {
   expect(() => identityOf({ ...row, may_see: false })).toThrow(/tidemark grants/)
   expect(identityOf({ ...row, may_see: false, recovering: false }).system).toBe('7')

@@ -145,10 +145,19 @@ export function observationOf(
       row.timeline === null ? undefined : epochOf(identity.incarnation, parseTimeline(row.timeline, row.recovering ? 10 : 16)),
     applied: applied !== undefined && !row.recovering ? endOfLastRecord(applied, identity) : applied,
     flushed: row.flushed ? parseLsn(row.flushed) : undefined,
+    tornAt: row.recovering && row.received && applied ? tornAt(parseLsn(row.received), applied, identity) : undefined,
     replayAgeMs: row.recovering && row.replay_age !== undefined ? Number(row.replay_age ?? 'Infinity') * 1_000 : undefined,
     decided: row.stored === undefined ? undefined : newestDecision(row.stored),
     stored: row.stored,
   }
+}
+
+/** Few records are longer: this is room for the images of three pages. */
+const RECORD_PAGES = 4n
+
+/** Until the next commit, a primary flushes only full pages. A standby cannot apply the record that goes on in the next page. */
+function tornAt(received: bigint, applied: bigint, { blockSize }: WalGeometry): bigint | undefined {
+  return received % blockSize === 0n && applied < received && received - applied < RECORD_PAGES * blockSize ? received : undefined
 }
 
 function parseTimeline(text: string, radix: number): number {
