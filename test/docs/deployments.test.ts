@@ -84,6 +84,26 @@ describe('adding a token store', () => {
   })
 })
 
+test('a session misses a write under commit wait, unless its replicas are off or have caught up', async () => {
+  const [on, off] = [await deploy(), await deploy({ useReplicas: false })]
+  const waiting = await deploy({ guarantee: 'commit-wait', useReplicas: false })
+  const browser = on.session()
+  await browser.query("INSERT INTO notes VALUES ('eve', 1)")
+  async function lookWithOldToken(db: Tidemark) {
+    const session = db.session(browser.token())
+    const { rows } = await session.query<{ n: number }>("SELECT max(n) AS n FROM notes WHERE author = 'eve'")
+    return { n: rows[0]!.n, node: session.lastOutcome!.node }
+  }
+
+  await catchUpAndPause()
+  await save(waiting, 'eve', 2)
+  await expect.poll(() => lookWithOldToken(on)).toEqual({ n: 1, node: REPLICA })
+  expect(await lookWithOldToken(off)).toEqual({ n: 2, node: 'primary' })
+
+  await catchUpAndPause()
+  await expect.poll(() => lookWithOldToken(on)).toEqual({ n: 2, node: REPLICA })
+})
+
 test("a rotated user name keeps the replica and the store's table, and the old user can be dropped", async () => {
   const page = readFileSync(join(PROJECT, 'docs', 'operation', 'deployments.md'), 'utf8')
   const creation = /## Rotate a user name.*?```sql\n(.*?)```/s.exec(page)![1]!
