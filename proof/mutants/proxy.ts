@@ -252,8 +252,8 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
     ['lock-does-not-pin', 'if (pins) transaction.leave()', '', pinned('with a table lock')],
     [
       'writing-select-not-held',
-      "writes ||= isMore && !onlyChangesSession && (kind !== 'session' || takesSnapshot)",
-      "writes ||= kind === 'write'",
+      "else if (isMore && !onlyChangesSession && (kind !== 'session' || takesSnapshot)) {",
+      "else if (kind === 'write') {",
       held('a function in a SELECT'),
     ],
   ]),
