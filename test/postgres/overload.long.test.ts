@@ -5,8 +5,9 @@ import { startProxy } from 'tidemark/proxy'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import type { Tidemark, TransactionOptions } from '../../src/engines/postgres/index.js'
 import { primary } from '../../src/index.js'
+import { openProxy } from '../../src/proxy/open-proxy.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openDatabase, warm } from '../support/database.js'
+import { openDatabase, portOf, warm } from '../support/database.js'
 
 const READ = 'SELECT body FROM pages'
 const PATIENT = { pollTimeoutMs: 60_000, connectTimeoutMs: 60_000 }
@@ -90,4 +91,28 @@ test("the proxy sends a slow replica's reads to the primary, and says so once", 
   await Promise.all(Array.from({ length: 6 }, visit))
   expect(lines()).toHaveLength(1)
   expect(proxy.db.stats().reads.onPrimary['replica-overloaded']).toBeGreaterThan(0)
+})
+
+test('the proxy times a moved read by its own answer, and not by that of its BEGIN', async () => {
+  const log: string[] = []
+  const options = { ...PATIENT, nodes: cluster.urls, port: 0, waitForCatalog: true }
+  const proxy = await openProxy({ ...options, logger: { warn: line => log.push(line) } })
+  const pool = new pg.Pool({ connectionString: proxy.url, max: 20, options: '-c tidemark.guarantee=eventual' })
+  pool.on('error', () => {})
+  onTestFinished(() => pool.end().then(() => proxy.close()))
+  const isPrimary = `inet_server_port() = ${portOf(cluster.url('primary', { direct: true }))}`
+  const report = `SELECT ${isPrimary} AS moved, pg_sleep(CASE WHEN ${isPrimary} THEN 3 ELSE 0.25 END) FROM pages`
+  let moved = 0
+  const visit = async () => {
+    const client = await pool.connect()
+    // So many moved reads show whether leaving the replica pays.
+    while (moved < 16) {
+      await client.query('BEGIN READ ONLY')
+      if ((await client.query(report)).rows[0].moved) moved++
+      await client.query('COMMIT')
+    }
+    client.release()
+  }
+  await Promise.all(Array.from({ length: 20 }, visit))
+  expect(log.filter(line => line.includes('is overloaded'))).toEqual([])
 })

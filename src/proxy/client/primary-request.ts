@@ -19,6 +19,8 @@ export interface Fallback extends Obstacle {
   readonly isCounted?: boolean
   /** Whether a replica has refused it because it writes, whatever the catalog says. */
   readonly writes?: boolean
+  /** Ends the read's timing. It waits for the request itself: the answer to a deferred BEGIN would make any read look quick. */
+  readonly onAnswered?: (() => void) | undefined
 }
 
 export const startsStatement = ({ type }: WireStep): boolean =>

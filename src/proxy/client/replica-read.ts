@@ -163,8 +163,7 @@ export class ReplicaRead {
   async #decline({ form }: Pass<Ticket>): Promise<void> {
     // This position includes every write of the tokens that is not lost.
     const captured = await (form === 'settling' ? this.client.context.database.executor.latestPosition() : undefined)
-    const { primary } = this.client.servers
-    if (primary !== undefined && !this.isCancelled) primary.onAnswered = this.#reading.time()
+    this.#onAnswered = this.#reading.time()
     this.#accept({ result: undefined, captured })
   }
 
@@ -282,12 +281,14 @@ export class ReplicaRead {
     const isStricter = this.#scope !== askedGuarantee(this.client)
     const { reason, words } = because(outcome?.reason ?? 'no-replica')
     const note = isStricter && reason === 'behind' ? ', since its transaction needs a stronger guarantee than the client' : ''
-    return { reason, words: this.#failure ?? words + note, isCounted: outcome !== undefined, writes: this.#writes }
+    const isCounted = outcome !== undefined
+    return { reason, words: this.#failure ?? words + note, isCounted, writes: this.#writes, onAnswered: this.#onAnswered }
   }
 
   #leave(): void {
-    if (this.#answer !== undefined) this.#onAnswered?.()
-    this.#answer?.leave()
-    this.#answer = undefined
+    if (this.#answer === undefined) return
+    this.#onAnswered?.()
+    this.#answer.leave()
+    this.#answer = this.#onAnswered = undefined
   }
 }

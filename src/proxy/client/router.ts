@@ -325,6 +325,7 @@ export class Router {
     const endsPrepared =
       statements.mayOutlive(request, primary) || request.some(({ shape }) => shape?.endsPrepared || shape?.namesPrepared)
     if (this.#flow === 'pipelined' && (mayBeSkipped || endsPrepared)) this.#flow = 'barrier'
+    primary.onAnswered ??= why.onAnswered
     primary.send(steps)
   }
 }
