@@ -255,9 +255,13 @@ tests:
               summary: 'All processes of shop are idle at times, and alerts on its servers cannot fire then. Run db.canary() in one process'
               runbook: docs/operation/runbook.md#tidemarknobodywatches
 
-  - name: reads that keep the reason replica-overloaded; not those of one minute, nor other reasons
+  - name: reads that keep the reason replica-overloaded; not those of one minute, a small share, nor other reasons
     interval: 1m
     input_series:
+      - { series: 'tidemark_reads_total{db="shop",rung="replica"}', values: '0+300x30' }
+      - { series: 'tidemark_reads_total{db="blog",rung="replica"}', values: '0+900x30' }
+      - { series: 'tidemark_reads_total{db="reports",rung="replica"}', values: '0+600x30' }
+      - { series: 'tidemark_primary_reads_total{db="reports",reason="replica-overloaded"}', values: '0+40x30' }
       - { series: 'tidemark_primary_reads_total{db="shop",reason="replica-overloaded"}', values: '0x9 0+60x20' }
       - { series: 'tidemark_primary_reads_total{db="blog",reason="replica-overloaded"}', values: '0x13 900x16' }
       - { series: 'tidemark_primary_reads_total{db="blog",reason="behind"}', values: '0+60x30' }

@@ -109,8 +109,11 @@ groups:
           summary: 'Replicas of {{ $labels.db }} in {{ if $labels.region }}{{ $labels.region }}{{ else }}no region{{ end }} are {{ $value | humanizeDuration }} behind'
           runbook: docs/operation/runbook.md#tidemarkregionlag
 
+      # Reads that are slow on every server try the primary now and then. So a small share is no overload.
       - alert: TidemarkReplicaOverloaded
-        expr: sum by (db) (rate(tidemark_primary_reads_total{reason="replica-overloaded"}[2m])) > 0
+        expr: |
+          sum by (db) (rate(tidemark_primary_reads_total{reason="replica-overloaded"}[2m]))
+            / sum by (db) (rate(tidemark_reads_total[2m])) > 0.1
         for: 5m
         labels: { severity: ticket }
         annotations:
