@@ -12,6 +12,7 @@ import { singleReplica } from '../../src/core/routing/single-replica.js'
 import { destroy } from '../../src/engines/postgres/driver/driver.js'
 import { type PostgresSession, postgresTokenStore, type Tidemark, type TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { grantsFor } from '../../src/engines/postgres/server/grants.js'
+import { tokenExchange } from '../../src/http/index.js'
 import type { Events } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openWaiting, until } from '../support/database.js'
@@ -198,6 +199,18 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
     expect((await db.pool.query('INSERT INTO once VALUES (2) RETURNING n')).rows).toEqual([{ n: 2 }])
     const left = "SELECT FROM pg_stat_activity WHERE state LIKE 'idle in transaction%'"
     expect(await cluster.query('primary', left)).toEqual([])
+  })
+
+  test("the primary restarts while its pooler pauses: a POST's read completes", async () => {
+    await open({ pollTimeoutMs: 60_000, connectTimeoutMs: 60_000 })
+    const post = () => tokenExchange(db)(new Headers(), { method: 'POST' }).session
+    await post().query(SAVE, ['poster', 1])
+    await latest(post(), 'poster')
+    await poolers[0]!.command('PAUSE')
+    const read = latest(post(), 'poster')
+    await cluster.restart('primary')
+    await poolers[0]!.command('RESUME')
+    expect(await read).toBe(1)
   })
 
   test('the servers restart while the poolers pause: all statements complete, and no read misses a write', async () => {

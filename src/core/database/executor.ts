@@ -147,7 +147,9 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     const needs = needsOf(scope, options)
     if (needs.primary !== 'only') return this.#reads.run({ session, needs, options, send })
     const { signal, onServed, bookmark, isStream } = options
-    return this.write(scope, { isRead: true, needs, signal, onServed, bookmark, isStream }, asWrite(send))
+    const run = () => this.write(scope, { isRead: true, needs, signal, onServed, bookmark, isStream }, asWrite(send))
+    // After a restart behind a pooler, only our own check has failed the read. The next connection is checked anew.
+    return run().catch(error => (this.rerouteReasonOf(error, false) === 'new-incarnation' ? run() : Promise.reject(error)))
   }
 
   /** @internal As {@link read}, for an engine that calls the two halves itself. Returns a promise only if the read must wait. */
