@@ -168,6 +168,14 @@ describe('it stays', () => {
     expect(await notes()).toEqual(ON_REPLICA)
   }, 60_000)
 
+  test('ended, once the application has heard that its connection broke', async () => {
+    const { client, notes } = await begun(undefined, 'begin isolation level repeatable read read only')
+    client.on('error', () => {})
+    await cluster.query('replica-1', `select pg_terminate_backend(pid, 20000) ${IN_TRANSACTION}`)
+    await expect(notes()).rejects.toThrow()
+    await expect(client.query('commit')).rejects.toThrow()
+  })
+
   test('ended, if the application has terminated it', async () => {
     const { client, notes } = await begun()
     await db.pool.query('select pg_terminate_backend($1)', [(client as unknown as { processID: number }).processID])

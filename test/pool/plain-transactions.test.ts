@@ -15,6 +15,8 @@ const WRITE = 'insert into log values (1)'
 const READ_ONLY = 'set transaction read only'
 const REPEATABLE = 'set transaction isolation level repeatable read'
 
+type Input = string | pg.QueryConfig
+
 let cluster: Cluster
 let usual: Tidemark
 let deferring: Tidemark
@@ -32,7 +34,7 @@ afterAll(async () => {
 })
 
 /** The values of the column `answer`, and the codes of errors. */
-async function answersOf(client: pg.PoolClient, texts: readonly string[]): Promise<string> {
+async function answersOf(client: pg.PoolClient, texts: readonly Input[]): Promise<string> {
   const answers: unknown[] = []
   for (const text of texts)
     answers.push(
@@ -44,7 +46,7 @@ async function answersOf(client: pg.PoolClient, texts: readonly string[]): Promi
   return answers.filter(each => each !== undefined).join(' ')
 }
 
-const play = (session: PostgresSession, ...texts: string[]) =>
+const play = (session: PostgresSession, ...texts: Input[]) =>
   withClient(session.pool, client => answersOf(client, [...texts, 'commit']))
 
 const request = (db: Tidemark, method: string, url = '/') =>
@@ -115,6 +117,13 @@ describe('deferBegin', () => {
     ['22012 primary', ['select 1 / 0', 'rollback and chain', WRITE, READ]],
   ])('fails nothing that works on the primary: %s: %j', async (answers, texts) => {
     expect(await play(deferring.session(), 'begin', ...texts)).toBe(answers)
+  })
+
+  test.each<[string, Input]>([
+    ['a value that cannot be encoded', { text: 'select $1::json', values: [{ id: 1n }] }],
+    ['a type parser that throws', { text: READ, types: { getTypeParser: () => JSON.parse } as never }],
+  ])('can write after an error of the driver: %s', async (_, failing) => {
+    expect(await play(deferring.session(), 'begin', READ, failing, WRITE, READ)).toBe('replica error primary')
   })
 
   test('does not hold if the primary has another default isolation level', async () => {

@@ -89,7 +89,7 @@ export class MovableTransaction<T extends SqlTypes> {
   failed(statement: ClientStatement<T>, effect: Effect): void {
     this.#hasRead ||= readsData(statement)
     this.#isAborted = this.#replica.transaction.hasFailed
-    this.#isBroken ||= this.#replica.transaction.isLost
+    this.#isBroken ||= this.#replica.isBroken
     const isUndone = this.#replica.transaction.hasFailed && !statement.classified.statement.isMulti
     this.#isPinned ||= this.#isBroken || (effect !== 'none' && !isUndone)
   }

@@ -104,6 +104,11 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
     return this.transaction.kept.isSpoiled || this.transaction.isLost
   }
 
+  /** Whether a statement has failed because the connection has ended, and its transaction with it. */
+  get isBroken(): boolean {
+    return this.transaction.isLost
+  }
+
   /** Whether the application has ended the connection on purpose. No other server takes its transaction over then. */
   get isEnded(): boolean {
     return this.transaction.kept.isSpoiled

@@ -6,8 +6,8 @@ import { type ClientStatement, type Effect, SqlTiedConnection, type StatementRes
 import type { Lease } from '../connections/lease.js'
 import type { PooledRow } from '../connections/pooler.js'
 import { settleOnFailure } from '../driver/cursor-failure.js'
-import { hasAllAnswers, isPipelined, type QueryInput, send, sendAndWait } from '../driver/driver.js'
-import { breaksConnection, isDriverTimeout, isServerError } from '../driver/driver-errors.js'
+import { hasAllAnswers, isDestroyed, isPipelined, type QueryInput, send, sendAndWait } from '../driver/driver.js'
+import { breaksConnection, isDriverTimeout, isServerError, rerouteReasonOf } from '../driver/driver-errors.js'
 import type { Reply } from '../driver/steps.js'
 import { holdRows, type Submittable, sendSubmittable, whenSettled } from '../driver/submittable.js'
 import { withSettings } from '../driver/with-settings.js'
@@ -47,6 +47,8 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
   readonly #statements: Statements
   #mayHoldLock = false
   #isTerminated = false
+  /** An error has told that the connection ends. Its socket may still be open. */
+  #hasToldEnd = false
   /** Whether a statement may have left any state, and the lease has not been told yet. */
   #leavesAny = false
   /** The error of one of our own statements, which has aborted the application's transaction. */
@@ -93,6 +95,11 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
     // A failed transaction refuses every single statement but its end.
     const isRefused = this.transaction.hasFailed && !statement.isMulti && statement.kind !== 'end' && statement.kind !== 'unknown'
     return isRefused || (statement.showsSettings && state === 'none' && statement.hint !== 'primary')
+  }
+
+  /** The driver has errors of its own, as from a type parser. The server's transaction goes on after those. */
+  override get isBroken(): boolean {
+    return super.isBroken && (this.#hasToldEnd || isDestroyed(this.lease.connection))
   }
 
   override get isEnded(): boolean {
@@ -288,6 +295,7 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
 
   #answerOf(result: pg.QueryResult | undefined, error: unknown, asked?: Reply): StepAnswer<pg.QueryResult> {
     this.#hasToldError ||= error !== undefined
+    this.#hasToldEnd ||= isServerError(error) ? breaksConnection(error) : rerouteReasonOf(error, true) !== undefined
     return {
       result,
       error,
