@@ -126,6 +126,21 @@ describe('deferBegin', () => {
     expect(await play(deferring.session(), 'begin', READ, failing, WRITE, READ)).toBe('replica error primary')
   })
 
+  test("leaves the primary's queue if its client is destroyed during a move", async () => {
+    const db = await openFor(cluster, { deferBegin: true, pool: { max: 2 } })
+    const holders = await Promise.all([db.pool.connect(), db.pool.connect()])
+    try {
+      const client = await db.session().pool.connect()
+      expect(await answersOf(client, ['begin', READ])).toBe('replica')
+      const write = client.query(WRITE).catch(error => error.message)
+      await expect.poll(() => db.pool.waitingCount).toBe(1)
+      client.release(true)
+      expect([await write, db.pool.waitingCount]).toEqual(['Connection terminated', 0])
+    } finally {
+      for (const holder of holders) holder.release()
+    }
+  })
+
   test('does not hold if the primary has another default isolation level', async () => {
     const primary = {
       config: { connectionString: cluster.url('primary'), options: '-c default_transaction_isolation=serializable' },

@@ -426,7 +426,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     const { input, scope, options } = statement
     const replica = this.tied!
     this.queue.throwIfAborted()
-    const primary = await this.connectFor(scope, { signal: options.signal })
+    const primary = await this.queue.waitFor(wait => this.connectFor(scope, { signal: options.signal ?? wait }))
     try {
       // The other reasons are of one statement. The later reads are only pinned.
       const isReplicas = reason === 'behind' || reason === 'replica-failed'
