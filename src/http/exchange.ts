@@ -187,6 +187,8 @@ export interface Exchange<S extends HttpSession = HttpSession> {
  *   return exchange.handle(() => route(request))
  * }
  * ```
+ *
+ * Leave `own` out. Tidemark's adapters name their further options there, so that the check of `options` accepts them.
  */
 export function tokenExchange<S extends HttpSession>(
   db: HttpDatabase<S>,

@@ -53,8 +53,8 @@ export interface Services {
 /**
  * Carries tokens to the named services and back. Each service reads them by its own middleware.
  *
- * If the answer to a request that may have written is lost, the session becomes uncertain, and its next read
- * asks the primary. Throws `ConfigurationError` when the options cannot work. A call returns the client's own
+ * If the answer to a request that may have written is lost, the session's next read asks the primary for its
+ * position. Throws `ConfigurationError` when the options cannot work. A call returns the client's own
  * answer or error.
  */
 export function betweenServices(db: { readonly currentSession: Session | undefined }, options: ServicesOptions): Services {

@@ -64,7 +64,7 @@ test('a token store that fails again and again causes one line, and one more whe
   notices.storeProblem = () => 'no answer within 100 ms'
   await pass(600)
   expect(lines).toEqual([
-    'warn: the token store has been failing for 30 s: reads of known users ask the primary where it is first. Reason: no answer within 100 ms',
+    'warn: the token store has been failing for 30 s: reads of known users first ask the primary for its position. In other processes, clients without a token can miss their writes. Reason: no answer within 100 ms',
   ])
   notices.storeProblem = () => undefined
   await pass(60)

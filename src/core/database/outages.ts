@@ -154,7 +154,7 @@ export class Outages {
     if (problem === undefined) this.#log.info('the token store works again')
     else {
       this.#log.warn(
-        `the token store has been failing for ${HELD}: reads of known users ask the primary where it is first. Reason: ${problem}`,
+        `the token store has been failing for ${HELD}: reads of known users first ask the primary for its position. In other processes, clients without a token can miss their writes. Reason: ${problem}`,
       )
     }
   }

@@ -71,7 +71,7 @@ export const ACKNOWLEDGE_OPTIONS: Kinds<AcknowledgeOptions> = {
 }
 
 /**
- * Acknowledges a write when other nodes have applied it. `where` is one of:
+ * Acknowledges a write when other nodes have applied it.
  *
  * ```ts
  * import { appliedOn } from 'tidemark'
@@ -80,6 +80,8 @@ export const ACKNOWLEDGE_OPTIONS: Kinds<AcknowledgeOptions> = {
  * await session.query("UPDATE photos SET caption = 'high tide'", [], { writePolicy })
  * if (!session.lastWrite?.acknowledged) console.log('committed, but not yet in all of eu')
  * ```
+ *
+ * `where` is one of:
  *
  * - the name of a node
  * - the name of a region, for all of its nodes

@@ -37,6 +37,7 @@ export interface CanaryOptions {
   readonly create?: boolean
 }
 
+/** The defaults of `db.canary()`. */
 export const CANARY_DEFAULTS = Object.freeze({ everyMs: 10_000, timeoutMs: 5_000, table: 'tidemark_canary', create: true })
 
 const OPTIONS: Kinds<CanaryOptions> = {

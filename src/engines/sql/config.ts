@@ -75,7 +75,7 @@ export interface SqlConfig<NodeAddress> extends DatabaseConfig {
   readonly writesWithoutSession?: WritesWithoutSession
   /**
    * How long to wait for a connection, in milliseconds. Default: no limit for the primary, as in the driver's pool, and
-   * 5 000 for any other server.
+   * 5 000 for any other server. A read waits beyond that default while a replica's queue moves.
    */
   readonly connectTimeoutMs?: number
 }

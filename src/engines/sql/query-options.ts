@@ -10,9 +10,9 @@ export interface QueryOptions {
    * option counts more than a hint in the text. Default: Tidemark decides by the text.
    */
   readonly on?: 'primary' | 'replica' | undefined
-  /** `latest`: this read sees every commit that was acknowledged before it began. Default: the session's guarantee. */
+  /** `latest`: a read sees every commit that was acknowledged before it began. Default: the session's guarantee. */
   readonly guarantee?: 'latest' | undefined
-  /** The ladder for this read, in place of the session's. */
+  /** The ladder for the read or the read-only transaction, in place of the session's. */
   readonly ladder?: Ladder | undefined
   /** Stops waiting when it aborts, and asks the server to cancel a running statement. */
   readonly signal?: AbortSignal | undefined

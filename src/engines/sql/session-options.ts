@@ -4,7 +4,7 @@ import { checkOptions, type Kinds } from '../../core/support/options.js'
 import type { QueryOptions as StatementOptions } from './query-options.js'
 
 export interface QueryOptions extends StatementOptions {
-  /** Ends the query after this many milliseconds. Combines with `signal`. Default: no limit. */
+  /** Ends the call after this many milliseconds. Combines with `signal`. Default: no limit. */
   readonly timeoutMs?: number | undefined
 }
 

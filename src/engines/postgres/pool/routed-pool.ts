@@ -21,8 +21,8 @@ type ConnectCallback = (error: Error | undefined, client: unknown, release: Rele
  *
  * `connect()` gives one of two kinds of clients:
  *
- * - With one node only, or with neither a session nor the guarantee `latest`: a connection to the primary, as a plain
- *   pool does. All reads go there in any case.
+ * - With one node only, or where `db.pool` sends every read to the primary: a connection to the primary, as a plain
+ *   pool does.
  * - Otherwise: a client that gets a connection of its own only when a statement needs that. So its reads can go to
  *   replicas. Except with `latest`, they work while there is no primary. If no node at all can be used, it tries the
  *   primary at once.

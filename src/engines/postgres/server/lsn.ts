@@ -21,6 +21,7 @@ export function parseLsn(text: string): bigint {
   return (BigInt(Number.parseInt(match[1]!, 16)) << 32n) | BigInt(Number.parseInt(match[2]!, 16))
 }
 
+/** Writes an LSN as PostgreSQL does, such as `16/B374D848`. */
 export function formatLsn(lsn: bigint): string {
   return `${(lsn >> 32n).toString(16).toUpperCase()}/${(lsn & 0xffff_ffffn).toString(16).toUpperCase()}`
 }

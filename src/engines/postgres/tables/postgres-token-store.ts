@@ -39,9 +39,9 @@ const CREATED_BY_ANOTHER = new Set([
 ])
 
 /**
- * A token store in a table of the database itself, for all processes of the application. It creates its table at
- * first use, and again if the table is gone, which takes the privilege to create tables. A row has a hash of the user id,
- * the user's positions, and a time.
+ * A token store in a table of the database itself, for all processes of the application. A row has a hash of the user
+ * id, the user's positions, and a time. A second table lists the processes that could not store a position. The store
+ * creates both at first use, and again if they are gone, which takes the privilege to create tables.
  *
  * ```ts
  * import { postgresTokenStore, tidemark } from 'tidemark/postgres'
