@@ -67,26 +67,11 @@ test('a primary that takes no more connections: writes fail with its error, read
   await cluster.caughtUp()
   await until(() => db.status().every(({ behindBytes }) => behindBytes === 0), 'the replica is known to have caught up')
 
-  const crowd: pg.Client[] = []
-  const crowdIn = async () => {
-    for (;;) {
-      const client = new pg.Client(urlOf('primary'))
-      client.on('error', () => {})
-      const refused = await failure(client.connect())
-      if (refused !== undefined) {
-        expect(refused).toMatchObject({ code: '53300' })
-        return
-      }
-      crowd.push(client)
-    }
-  }
+  // Superusers take all fifteen, whoever else is connected. So a backend that ends later makes no room for the application.
+  const crowd = Array.from({ length: 15 }, () => new pg.Client(cluster.url('primary')).on('error', () => {}))
   try {
-    // Other clients take the connections that the pool releases.
-    await until(async () => {
-      await crowdIn()
-      const error = await settled(failure(db.session().query(SAVE, ['x'])), 'a write')
-      return (error as { code?: string } | undefined)?.code === '53300'
-    }, 'a write fails')
+    for (const client of crowd) await client.connect()
+    await until(() => db.pool.totalCount === 0, 'the pools have closed their idle connections')
     for (let i = 0; i < 10; i++) {
       expect(await settled(failure(db.session().query(SAVE, ['x'])), 'a write')).toMatchObject({ code: '53300' })
       expect((await settled(session.query(`SELECT count(*)::int AS n FROM notes WHERE body = 'kept'`), 'a read')).rows).toEqual([
@@ -94,7 +79,6 @@ test('a primary that takes no more connections: writes fail with its error, read
       ])
       expect(session.lastOutcome).toMatchObject({ node: 'replica-1', guarantee: 'read-your-writes' })
     }
-    expect(crowd.length).toBeGreaterThan(0)
   } finally {
     await Promise.all(crowd.map(client => client.end()))
   }
