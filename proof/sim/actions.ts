@@ -45,6 +45,7 @@ export interface ActionContext {
   readonly tally: Tally
   /** The replicas that a pin waits for, and those of them that lack the position. `undefined` if a pin is not possible now. */
   readonly replicas: (needed: Position) => { readonly who: string; readonly lacking: readonly string[] } | undefined
+  readonly pinOverflows: () => number
   readonly watchNewest: (brought: Position) => Overlooked
   /** Whether a read with the guarantee `latest` needs only the commits to its own keys. */
   readonly byTable: boolean
@@ -108,6 +109,7 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
   const needed = allWrites(session.history)
   const strategy = plan.ladder ?? context.strategy
   const before = certain && pinsFirst(strategy) ? context.replicas(needed) : undefined
+  const overflowsBefore = context.pinOverflows()
   const options = { scope: plan.scoped ? plan.keys : undefined, ladder, signal }
   const snapshot = (transaction: SimulatedTransaction) => transaction.read(plan.keys)
   const rows =
@@ -130,6 +132,7 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
     outcome.rung !== 'primary' &&
     // A replica can never get a write that is lost. So a read with possibly lost positions is not pinned.
     !outcome.possiblyLost &&
+    context.pinOverflows() === overflowsBefore &&
     outcome.reroutes === 0
   // The replicas are the same as before, and positions only grow. So a replica that lacks the write now also lacked it when the
   // pin ended.

@@ -69,6 +69,7 @@ test.each([
   [6047263, 'a standby is removed while the primary is asked for its history, and would be asked next'],
   [7000253, 'a waking process shows its entry of commit wait while it is due to ask its authority again'],
   [6078905, 'a replica shows the rows of two primaries, and is rebuilt before its answer arrives'],
+  [99000739, 'a burst fills the slots of `sticky()`, so pinned reads go to the next rung'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])

@@ -84,6 +84,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     lives: world.lives,
     look: world.look,
     replicas: (needed: Position) => router.replicas(running, needed),
+    pinOverflows: running.pinOverflows,
     session,
     cache,
     strategy: router.plan.strategy,

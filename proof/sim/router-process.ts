@@ -15,6 +15,7 @@ import { type HttpDatabase, tokenExchange } from '../../src/http/exchange.js'
 import type { AppSession } from './app-session.js'
 import type { FailoverManager } from './failover-manager.js'
 import type { Sleep } from './flaky-stores.js'
+import { countPinOverflows } from './pin-overflows.js'
 import { watchPrimary } from './primary-watch.js'
 import type { RouterPlan } from './schedule.js'
 import { ladderOf, policyOf } from './strategies.js'
@@ -63,6 +64,7 @@ export interface Running {
   readonly cache: FencedCache
   /** The incarnations that the process has taken for the primary, in order. */
   readonly primaries: readonly string[]
+  readonly pinOverflows: () => number
 }
 
 export class RouterProcess {
@@ -134,6 +136,7 @@ export class RouterProcess {
       exchanges,
       cache: fencedCache(cacheStore, { clock: this.clock }),
       primaries: primariesOf(db.core.cluster),
+      pinOverflows: countPinOverflows(db.core.executor.context.router),
     }
   }
 
