@@ -11,11 +11,14 @@ import type { Observation } from '../../../core/position/lineage.js'
 import type { Clock, Timer } from '../../../core/support/clock.js'
 import { keepAliveFor } from '../../../core/support/keep-alive.js'
 import type { PostgresNodeSpec } from '../config.js'
-import { type Driver, destroy, OWN_TYPES, processIdOf, send, sendAndWait } from '../driver/driver.js'
+import { type Driver, destroy, OWN_TYPES, processIdOf, sendAndWait } from '../driver/driver.js'
 import { connectTimedOut } from '../driver/driver-errors.js'
 import { type OwnQueryOptions, onOwnConnection } from '../driver/own-connection.js'
 import { requestCancel } from '../driver/request-cancel.js'
+import { sendPlan } from '../driver/send-plan.js'
 import { SharedConnection } from '../driver/shared-connection.js'
+import type { Reply } from '../driver/steps.js'
+import { planQuestion } from '../send/plan.js'
 import { isFlushed } from '../server/flushed-lsn.js'
 import { observationOf, type PositionRow } from '../server/position-query.js'
 import type { AskCatalog, CatalogQuery } from '../statement/index.js'
@@ -282,18 +285,14 @@ export class PostgresNode implements EngineNode<Lease> {
   }
 
   /** Asks the server for its position, on the given connection and after all statements that were sent there before. */
-  locate({ connection, identity, questions }: Lease): Promise<Observation> {
+  async locate({ connection, identity, questions }: Lease): Promise<Observation> {
     const sentAt = this.#clock.now()
-    return new Promise((resolve, reject) => {
-      send(connection, { ...questions.position }, undefined, (error, result) => {
-        try {
-          if (error) throw error
-          resolve(observationOf(result.rows[0] as PositionRow, identity, sentAt, this.#clock.now()))
-        } catch (problem) {
-          reject(problem)
-        }
-      })
-    })
+    // Other plans prepare this query, too. With a tracer's comment, the driver would refuse it as a different statement.
+    const plan = planQuestion(questions.position)
+    const { position, positionError } = await new Promise<Reply>(resolve => sendPlan(connection, plan, undefined, resolve))
+    if (position === undefined) throw positionError
+
+    return observationOf(position as PositionRow, identity, sentAt, this.#clock.now())
   }
 
   /**

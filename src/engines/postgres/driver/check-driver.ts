@@ -11,7 +11,7 @@ import { ConfigurationError } from '../../../core/support/errors.js'
 
 /** The members by their owner. `readyForQuery` is missing: it exists only after an answer. */
 const MEMBERS = {
-  Client: 'getTransactionStatus pipeline processID secretKey connection connectionParameters unref',
+  Client: 'getTransactionStatus pipeline processID secretKey connection connectionParameters unref _queryQueue _pulseQueryQueue',
   Connection: `stream parsedStatements submittedNamedStatements close parse bind describe execute sync cancel requestSsl
     _ending`,
   Query: `submit requiresPreparation queryMode handleRowDescription handleDataRow handleCommandComplete handleEmptyQuery

@@ -44,6 +44,9 @@ export interface DriverQuery {
   name: string | undefined
   text: string
   query_timeout?: number | undefined
+  queryMode: unknown
+  /** See {@link rowModeOf}. */
+  rowMode?: string | undefined
   /** Whether the driver would use the extended protocol. */
   requiresPreparation(): boolean
   /** Returns an error instead of sending the query when it is not valid. */
@@ -68,8 +71,22 @@ export interface Wire {
   sync(): void
 }
 
-/** `undefined` for a client that is not of the driver's own class. */
+/** A query keeps this option under a private name. Without the public one, a tracer's copy of it would return objects. */
+export function rowModeOf(input: QueryInput): string | undefined {
+  return (input as Partial<pg.QueryArrayConfig>).rowMode
+}
+
+/** Wrappers of `client.query` that have dropped Tidemark's statements from a request. */
+const lossyWrappers = new WeakSet<object>()
+
+/** From now on, connections with this one's `query` method get ordinary queries only. */
+export function avoidQueryClass(connection: Connection): void {
+  lossyWrappers.add(connection.query)
+}
+
+/** `undefined` for a client that is not of the driver's own class, and after {@link avoidQueryClass}. */
 export function queryClassOf(connection: Connection): QueryClass | undefined {
+  if (lossyWrappers.has(connection.query)) return undefined
   return (connection.constructor as unknown as { readonly Query?: QueryClass }).Query
 }
 

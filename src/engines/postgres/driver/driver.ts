@@ -2,7 +2,7 @@
 import { createRequire } from 'node:module'
 import type pg from 'pg'
 import { builtInPeers, requirePeer } from '../../../core/support/require-peer.js'
-import { type Connection, type QueryInput, queryClassOf } from './driver-query.js'
+import { type Connection, type QueryInput, queryClassOf, rowModeOf } from './driver-query.js'
 import { timeoutOf } from './query-timeout.js'
 import { withSettings } from './with-settings.js'
 
@@ -82,8 +82,12 @@ export function send(
     const input = prepareInput(connection, statement)
     name = typeof input === 'string' ? undefined : input.name
     const Query = timeoutMs === undefined ? undefined : queryClassOf(connection)
-    if (Query !== undefined) query.call(connection, Object.assign(new Query(input, values, once), { query_timeout: timeoutMs }))
-    else query.call(connection, timeoutMs === undefined ? input : withSettings(input, { query_timeout: timeoutMs }), values, once)
+    if (Query !== undefined) {
+      const settings = { query_timeout: timeoutMs, rowMode: rowModeOf(input) }
+      query.call(connection, Object.assign(new Query(input, values, once), settings))
+    } else {
+      query.call(connection, timeoutMs === undefined ? input : withSettings(input, { query_timeout: timeoutMs }), values, once)
+    }
   } catch (error) {
     process.nextTick(once, error as Error)
   }
@@ -93,16 +97,17 @@ export function send(
 /** Returns the application's statement as the driver can take it. Call it directly before the statement is sent. */
 export function prepareInput(connection: Connection, statement: QueryInput): QueryInput {
   if (typeof statement === 'string') return statement
-  const input = withWritableValues(withSafeName(statement)) as pg.QueryConfig
+  const input = writableCopyOf(withSafeName(statement)) as pg.QueryConfig
   if (input.name) prepareUnlessPrepared(connection, input.name, input)
   return input
 }
 
-/** The driver assigns the values to its copy of a statement. That would fail for a frozen object, or for a getter. */
-function withWritableValues(input: QueryInput): QueryInput {
-  if (typeof input !== 'object' || !('values' in input) || Object.getOwnPropertyDescriptor(input, 'values')?.writable)
-    return input
-  return withSettings(input, { values: input.values })
+/**
+ * The driver assigns the values to its copy of a statement, which would fail for a frozen object or a getter. And a tracer
+ * may write its comment into the text. In the caller's object, that would hide a hint from the next call.
+ */
+function writableCopyOf(input: QueryInput): QueryInput {
+  return typeof input === 'object' ? withSettings(input, { text: input.text, values: input.values }) : input
 }
 
 /** The server keeps only so many bytes of a prepared statement's name. */

@@ -2,9 +2,9 @@
 import type pg from 'pg'
 import { OWN_TYPES } from '../server/own-types.js'
 import { type Connection, prepareInput, type QueryCallback, type QueryInput, send, setPipelined } from './driver.js'
-import { queryClassOf } from './driver-query.js'
+import { avoidQueryClass, queryClassOf } from './driver-query.js'
 import type { TimedQuery } from './query-timeout.js'
-import { requestClassOf } from './request.js'
+import { Progress, requestClassOf, restoreCopies } from './request.js'
 import { type DriverStep, type Plan, Reply } from './steps.js'
 
 /** The application's statement. */
@@ -74,16 +74,36 @@ function sendRequest(
     sendByDriver(connection, steps, timeoutMs, reply, callback)
     return
   }
+
   const Request = requestClassOf(Query)
+  const progress = new Progress(steps, reply)
+  const onAnswer: QueryCallback = (error, result) => {
+    if (!error && progress.at < steps.length) failUnanswered(connection, progress)
+    callback(error, result)
+  }
   try {
+    restoreCopies(connection, Query)
     const request = steps.some(isStatement)
-      ? new Request(prepareInput(connection, given!.input), given!.values, callback, steps, reply)
-      : new Request(first.sql!.text, undefined, callback, steps, reply)
+      ? new Request(prepareInput(connection, given!.input), given!.values, onAnswer, progress)
+      : new Request(first.sql!.text, undefined, onAnswer, progress)
     request.query_timeout = timeoutMs
     connection.query(request as unknown as pg.Submittable)
   } catch (error) {
     process.nextTick(callback, error as Error)
   }
+}
+
+const UNANSWERED =
+  "Tidemark's own statements got no answer, so this statement may have run without its settings or checks. If a tracer or another wrapper of client.query() rebuilds the query object, make it keep all properties: { ...query, text }"
+
+/** A step without an answer never counts as done, even if the driver reports success. */
+function failUnanswered(connection: Connection, progress: Progress): void {
+  const wasSent = progress.at >= 0
+  if (!wasSent) avoidQueryClass(connection)
+
+  // The driver's result is the answer to the application's statement.
+  const ownSteps = progress.unanswered.filter(step => !isStatement(step))
+  progress.reply.fail(ownSteps, new Error(UNANSWERED))
 }
 
 /** Sends our statements as one simple query. A client that lacks the driver's class `Query` can take no other. */
@@ -99,6 +119,7 @@ function sendByDriver(
     const results: readonly (pg.QueryResult | undefined)[] = error ? [] : [answer].flat()
     for (const [at, step] of steps.entries())
       if (step.sql!.columns?.length !== 0) for (const row of results[at]?.rows ?? []) reply.take(step, row)
+    if (!error && results.length < steps.length) reply.fail(steps.slice(results.length), new Error(UNANSWERED))
     callback(error, answer)
   })
 }

@@ -43,7 +43,7 @@ export class Reply {
     for (const step of steps) {
       if (decides(step)) this.error ??= error
       else if (step.role === 'clean-up') this.cleanUp = undefined
-      else if (step.role === 'position' && this.position === undefined) this.positionError = error
+      else if (step.role === 'position' && this.position === undefined) this.positionError ??= error
     }
   }
 }
