@@ -6,7 +6,7 @@ export {
   type FencedCacheOptions,
   fencedCache,
 } from './core/cache/fenced-cache.js'
-export type { CanaryResult, Events, RerouteReason } from './core/events/events.js'
+export type { CanaryResult, Events, FailoverWaitState, RerouteReason } from './core/events/events.js'
 export type { HistogramSnapshot } from './core/events/histogram.js'
 export type { Logger } from './core/events/operator-log.js'
 export type { Outcome } from './core/events/outcome.js'

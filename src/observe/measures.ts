@@ -178,6 +178,20 @@ export const MEASURES: readonly Measure[] = Object.freeze([
     each({ 'possibly-lost': 0, unknown: 0, foreign: 0, ...lostWrites }, 'verdict'),
   ),
   counter('failovers', '{failover}', 'Changes of the primary.', [], ({ failovers }) => [[failovers]]),
+  {
+    name: 'tidemark.failover.waiting',
+    kind: 'gauge',
+    unit: '{request}',
+    help: 'Requests that are waiting for the next primary.',
+    labels: [],
+    samples: ({ stats }) => [[stats.failoverWaits?.waiting ?? 0]],
+  },
+  counter('failover.waits', '{wait}', 'Waits for the next primary, by result.', ['result'], ({ failoverWaits }) =>
+    each({ resumed: 0, 'timed-out': 0, cancelled: 0, refused: 0, ...failoverWaits?.byResult }, 'result'),
+  ),
+  counter('failover.waited', 's', 'Time that requests waited for the next primary.', [], ({ failoverWaits }) => [
+    [(failoverWaits?.waitedMs ?? 0) / 1_000],
+  ]),
   ...(['reads', 'violations', 'failures'] as const).map(what =>
     counter(`canary.${what}`, '{read}', `Canary reads by path: ${what}.`, ['path'], ({ canary }) =>
       Object.entries(canary).map(([path, counts]): Sample => [counts[what], { path }]),

@@ -82,6 +82,7 @@ type Shared =
   | 'latestByTable'
   | 'waitForCatalog'
   | 'commitWaitMs'
+  | 'failoverWaitMs'
   | 'useReplicas'
   | 'secret'
 type Limits = 'pollIntervalMs' | 'pollTimeoutMs' | 'connectTimeoutMs' | 'idleAfterMs'

@@ -28,6 +28,11 @@ export interface ProxyConfig extends Pick<DatabaseConfig, 'name' | 'commitWaitMs
   readonly authority?: string
   /** Whether a table's first read waits until it can use a replica. For scripts and tests. Default false. */
   readonly waitForCatalog?: boolean
+  /**
+   * How long clients wait for the next primary, counted from the start of an outage. Later clients are refused at once.
+   * Milliseconds. Default: each client waits five seconds.
+   */
+  readonly failoverWaitMs?: number | undefined
 }
 
 /** A proxy that runs in this process. Without clients, it does not keep the process alive. */
@@ -59,6 +64,7 @@ const OPTIONS: Kinds<ProxyConfig> = {
   name: DATABASE_OPTIONS.name,
   useReplicas: DATABASE_OPTIONS.useReplicas,
   commitWaitMs: DATABASE_OPTIONS.commitWaitMs,
+  failoverWaitMs: DATABASE_OPTIONS.failoverWaitMs,
   logger: DATABASE_OPTIONS.logger,
 }
 

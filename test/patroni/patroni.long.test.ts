@@ -1,8 +1,9 @@
 /** Rules 4 and 8 with the failover manager that people use: Patroni moves the primary, nobody tells Tidemark. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
+import { type Tidemark, type TidemarkConfig, tidemark } from '../../src/engines/postgres/index.js'
 import { portOf, SECRET, until } from '../support/database.js'
+import { ORDERS, PATIENT_MS, PacedOrders } from '../support/paced-orders.js'
 import { ask, type NodeName, type PatroniCluster, patroniMissing, startPatroni } from '../support/patroni.js'
 import { type Acknowledged, Application, read, readAll, TABLE } from './application.js'
 
@@ -17,11 +18,12 @@ describe.skipIf(patroniMissing !== undefined)(`with Patroni${patroniMissing === 
   let db: Tidemark
   let application: Application
   const lost: unknown[] = []
-  const listener = (message: unknown) => lost.push(message)
+  // An order that was in flight at the switchover may be in doubt.
+  const listener = (message: unknown) => (message as { db: string }).db !== 'patient' && lost.push(message)
 
   beforeAll(async () => {
     patroni = await startPatroni()
-    await ask(patroni.url(await patroni.leader()), TABLE)
+    await ask(patroni.url(await patroni.leader()), `${TABLE}; ${ORDERS}`)
     // Not made anew for as long as the tests run.
     db = await open()
     subscribe('tidemark:possibly-lost', listener)
@@ -35,9 +37,9 @@ describe.skipIf(patroniMissing !== undefined)(`with Patroni${patroniMissing === 
   }, TIMEOUT_MS)
 
   /** Nobody is declared the primary. */
-  function open(): Promise<Tidemark> {
+  function open(options: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
     const nodes = patroni.nodes.map(name => ({ name, url: patroni.url(name) }))
-    return tidemark({ waitForCatalog: true, nodes, secret: SECRET, pollIntervalMs: 50, logger: { warn: () => {} } })
+    return tidemark({ waitForCatalog: true, nodes, secret: SECRET, pollIntervalMs: 50, logger: { warn: () => {} }, ...options })
   }
 
   /** The same reads in another process, which has not seen the change itself and has only the primary's record to go by. */
@@ -96,6 +98,10 @@ describe.skipIf(patroniMissing !== undefined)(`with Patroni${patroniMissing === 
   }, async () => {
     const old = await patroni.leader()
     const candidate = patroni.nodes.find(node => node !== old)!
+    await replicated(old)
+    await using patient = await open({ name: 'patient', failoverWaitMs: PATIENT_MS, pollIntervalMs: 500 })
+    using orders = new PacedOrders(patient)
+    await orders.goesOn()
     await application.goesOn()
     const timeline = primary()!.timeline!
     const from = application.acknowledged.length - 1
@@ -105,6 +111,8 @@ describe.skipIf(patroniMissing !== undefined)(`with Patroni${patroniMissing === 
     await application.goesOn()
     expect(application.acknowledged.at(-1)!.note.port).toBe(portOf(patroni.url(candidate)))
     tellGap('switchover', from)
+    await orders.goesOn()
+    await orders.expectOnlyInFlightFailures(sql => ask(patroni.url(candidate), sql))
 
     // Control: it is another history that the tokens of before are read in.
     const before = application.acknowledged.filter(({ note }) => note.timeline === timeline)

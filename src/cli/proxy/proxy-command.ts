@@ -29,6 +29,7 @@ Options:
       --authority URL          Who names the primary: Patroni's REST API, or an address that leads to it (default: nobody)
       --guarantee NAME         latest: each read asks the primary. commit-wait: writes wait for replicas (default: latest)
       --commit-wait-ms N       How long a write waits for replicas at most (default: 100 with commit-wait, else not at all)
+      --failover-wait-ms N     How long clients wait for a primary, from the start of an outage (default: 5 s for each client)
       --no-replicas            Send every read to the primary, and count those that a replica could have served
       --wait-ms N              How long a read may wait for a replica to catch up (default: 10, and longer while the primary is busy)
       --by-table               A read waits only for writes to its own tables. Needs: tidemark grants --tables

@@ -54,6 +54,13 @@ export interface DatabaseConfig {
    * - `error`: the next read rejects with `LostWriteError`, once.
    */
   readonly lostWrites?: LostWrites
+  /**
+   * How long requests wait for the next primary during a switchover or a restart, instead of failing. Only unsent statements
+   * and unanswered reads wait; a write that may have run is never sent again. The time counts from the start of the outage,
+   * for the whole process, so later requests fail at once. A connection timeout, a signal or `close()` ends a wait sooner.
+   * Milliseconds, default 0. 10 000 suits most applications.
+   */
+  readonly failoverWaitMs?: number | undefined
   /** Limits the size of the session cache: users' own recent values, which a ladder with `sessionCache()` serves. */
   readonly sessionCache?: SessionCacheLimits
   /**
@@ -137,6 +144,7 @@ export const DATABASE_OPTIONS: Kinds<DatabaseConfig> = {
   ladder: LADDER,
   writePolicy: WRITE_POLICY,
   lostWrites: oneOf('error', 'reissue'),
+  failoverWaitMs: number({ min: 0, max: MAX_TIMER_MS }),
   sessionCache: object('an object of limits'),
   guarantee: GUARANTEE,
   commitWaitMs: COMMIT_WAIT_MS,

@@ -181,6 +181,8 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
         return usesReplicas()
       },
       lostWrites: this.#config.lostWrites ?? 'reissue',
+      // A read in a remote region has the local one to fall back on.
+      failoverWaitMs: isAbroad ? 0 : this.#config.failoverWaitMs,
       pollTimeoutMs: this.#config.pollTimeoutMs ?? DATABASE_DEFAULTS.pollTimeoutMs,
       latestByTable: this.#config.latestByTable,
       onLostWrite: (session, position) => this.#notices.lostWrites.add(session, position),
@@ -430,6 +432,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#expiry?.stop()
     this.#authority?.stop()
     this.#waitingRoom.close()
+    this.executor.failover.close()
     const admitting = this.executor.admitAll()
     if (admitting !== undefined) await admitting
     await Promise.all(this.nodes.map(node => node.close()))

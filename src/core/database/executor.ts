@@ -7,6 +7,8 @@ import type { RerouteReason } from '../events/events.js'
 import type { Served } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import { type ExecutionContext, type NodeLease, needsOf, type ReadScope, type Scope } from '../execution/execution-context.js'
+import { FailoverRetry } from '../execution/failover-retry.js'
+import type { FailoverWait } from '../execution/failover-wait.js'
 import { Fences } from '../execution/fences.js'
 import { InFlight } from '../execution/in-flight.js'
 import { LogFlusher } from '../execution/log-flusher.js'
@@ -71,9 +73,21 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     this.commitWait = inSync && new CommitWait(inSync, context, () => this.latestPosition())
     this.callers = this.#latest.callers
     this.#commits = new Commits(context)
-    this.#reads = new Reads({ context, fences: this.#fences, latest: this.#latest, inFlight: this.inFlight })
+    this.#reads = new Reads({
+      context,
+      fences: this.#fences,
+      latest: this.#latest,
+      inFlight: this.inFlight,
+      failover: this.failover,
+      whenReady: (session, signal, work) => this.#whenReady(session, signal, work),
+    })
     context.router.waitingRoom.onWanted = new LogFlusher(context).want
     this.#writes = new Writes(context, this.#fences, this.#primary, this.inFlight, this.#commits, this.commitWait, this.callers)
+  }
+
+  /** @internal Holds requests while there is no primary. */
+  get failover(): FailoverWait {
+    return this.#primary.failover
   }
 
   get clock(): Clock {
@@ -147,9 +161,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     const needs = needsOf(scope, options)
     if (needs.primary !== 'only') return this.#reads.run({ session, needs, options, send })
     const { signal, onServed, bookmark, isStream } = options
-    const run = () => this.write(scope, { isRead: true, needs, signal, onServed, bookmark, isStream }, asWrite(send))
-    // After a restart behind a pooler, only our own check has failed the read. The next connection is checked anew.
-    return run().catch(error => (this.rerouteReasonOf(error, false) === 'new-incarnation' ? run() : Promise.reject(error)))
+    return this.write(scope, { isRead: true, needs, signal, onServed, bookmark, isStream }, asWrite(send))
   }
 
   /** @internal As {@link read}, for an engine that calls the two halves itself. Returns a promise only if the read must wait. */
@@ -162,7 +174,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   }
 
   /**
-   * Runs one write, or any other statement that must run on the primary. `send` is called only once for a write.
+   * Runs one write, or any other statement that must run on the primary. A write that may have run is not sent again.
    * Rejects with the error of `send`, the signal's reason, or `NotAppliedError` (the write policy was not met in time).
    * `NoPrimaryError`, `LostWriteError` and `NotArrivedError` mean that the write was not sent.
    */
@@ -204,10 +216,13 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
 
   /** A connection for a read-only transaction. The primary needs no fence, but computing it reports a lost write. */
   #primaryToRead(session: Session, signal: AbortSignal | undefined): Promise<NodeLease<L>> {
-    return this.#whenReady(session, signal, async () => {
+    const retry = new FailoverRetry(this.failover)
+    const attempt = async (): Promise<NodeLease<L>> => {
       await untilAborted(Promise.resolve(this.#fences.onPrimary(session, signal)), signal)
-      return checkArrived(session, await this.#primary.acquire(signal, session))
-    })
+      const leased = await this.#primary.acquireOrWait({ need: 'read', retry, signal, session })
+      return leased === undefined ? attempt() : checkArrived(session, leased)
+    }
+    return this.#whenReady(session, signal, attempt)
   }
 
   /** Runs a read-only transaction. Chooses the node; `attempt` sends the reads, and must release the connection. */
@@ -226,7 +241,12 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    * `LostWriteError` or `NotArrivedError`.
    */
   acquirePrimary(signal?: AbortSignal, session?: Session): Promise<NodeLease<L>> {
-    return this.#whenReady(session, signal, async () => checkArrived(session, await this.#primary.acquire(signal, session)), true)
+    const retry = new FailoverRetry(this.failover)
+    const attempt = async (): Promise<NodeLease<L>> => {
+      const leased = await this.#primary.acquireOrWait({ need: 'write', retry, signal, session })
+      return leased === undefined ? attempt() : checkArrived(session, leased)
+    }
+    return this.#whenReady(session, signal, attempt, true)
   }
 
   /**
@@ -272,9 +292,9 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     return this.#whenReady(undefined, undefined, () => this.#fences.keptOf(position))
   }
 
-  /** Whether a statement is running, or a read waits for the primary's position. */
+  /** Whether a statement is running, or waits for a primary or for the primary's position. */
   get isBusy(): boolean {
-    return this.inFlight.size > 0 || this.#latest.isAsking
+    return this.inFlight.size > 0 || this.failover.size > 0 || this.#latest.isAsking
   }
 
   /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */

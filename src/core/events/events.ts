@@ -45,6 +45,8 @@ export interface Events {
    * promoted server.
    */
   'tidemark:stray': About & { readonly node: string; readonly primary: string; readonly lineage: string }
+  /** A request begins or ends its wait for the next primary (`failoverWaitMs`). */
+  'tidemark:failover-wait': About & { readonly state: FailoverWaitState; readonly waitedMs: number }
   /** Tokens were issued or accepted. `merged` counts the accepted tokens beyond the first one of a request. */
   'tidemark:token': About & { readonly issued: number; readonly accepted: number; readonly merged: number }
   /** A token was refused. The request continues as if it had brought no token. */
@@ -96,6 +98,12 @@ export interface Events {
   /** A problem that an operator should fix. */
   'tidemark:warning': About & { readonly message: string; readonly cause?: unknown }
 }
+
+/**
+ * A wait begins with `waiting`. It ends with `resumed`, `timed-out`, or `cancelled` by a signal or `close()`. `refused`: the
+ * request did not wait, because the budget was spent or too many others were waiting.
+ */
+export type FailoverWaitState = 'waiting' | 'resumed' | 'timed-out' | 'cancelled' | 'refused'
 
 /** One run of the canary, a built-in test that writes a row and reads it back. */
 export interface CanaryResult {

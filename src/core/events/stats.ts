@@ -4,7 +4,7 @@
  * The counts come from published events, so the code that serves queries does not know about them. The number
  * of different names is limited. So rungs or policies with ever new names cannot use up the memory.
  */
-import { type Listeners, listen } from './events.js'
+import { type Events, type Listeners, listen } from './events.js'
 import { Histogram, type HistogramSnapshot } from './histogram.js'
 import type { Outcome } from './outcome.js'
 
@@ -76,6 +76,8 @@ export interface Stats {
   readonly lostWrites: Counts
   /** How often another server became the primary. */
   readonly failovers: number
+  /** Waits for the next primary: how many are in progress, and the results and total time of the others. Absent before the first. */
+  readonly failoverWaits?: { readonly waiting: number; readonly byResult: Counts; readonly waitedMs: number }
   /** The results of `db.canary()`, for each way in which it reads. */
   readonly canary: Readonly<Record<string, CanaryStats>>
   /** The number of events `tidemark:warning`. */
@@ -146,6 +148,7 @@ export class StatsCollector {
   readonly #quorums = new Counter()
   readonly #caches = { fenced: new Counter(), session: new Counter() }
   readonly #lost = new Counter()
+  #failoverWaits: Stats['failoverWaits']
   readonly #canaryReads = new Counter()
   readonly #canaryViolations = new Counter()
   readonly #canaryFailures = new Counter()
@@ -208,6 +211,7 @@ export class StatsCollector {
       cache: { fenced: this.#caches.fenced.snapshot(), session: this.#caches.session.snapshot() },
       lostWrites: this.#lost.snapshot(),
       failovers: plain.failovers,
+      ...(this.#failoverWaits && { failoverWaits: this.#failoverWaits }),
       canary: this.#canary(),
       warnings: plain.warnings,
     }
@@ -225,6 +229,20 @@ export class StatsCollector {
         },
       ]),
     )
+  }
+
+  #countFailoverWait({ state, waitedMs }: Events['tidemark:failover-wait']): void {
+    const before: Stats['failoverWaits'] = this.#failoverWaits ?? { waiting: 0, byResult: {}, waitedMs: 0 }
+    if (state === 'waiting') {
+      this.#failoverWaits = { ...before, waiting: before.waiting + 1 }
+      return
+    }
+
+    this.#failoverWaits = {
+      waiting: state === 'refused' ? before.waiting : before.waiting - 1,
+      byResult: { ...before.byResult, [state]: (before.byResult[state] ?? 0) + 1 },
+      waitedMs: before.waitedMs + waitedMs,
+    }
   }
 
   #counting(): Listeners {
@@ -268,6 +286,7 @@ export class StatsCollector {
       'tidemark:primary': ({ node, previous }) => {
         if (previous !== undefined && previous !== node) plain.failovers++
       },
+      'tidemark:failover-wait': event => this.#countFailoverWait(event),
       'tidemark:canary': ({ path, violated, failed }) => {
         if (failed !== undefined) this.#canaryFailures.add(path)
         else this.#canaryReads.add(path)

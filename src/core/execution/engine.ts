@@ -14,6 +14,7 @@
  * 2. `fences.ts`: the fence of a session's read. `settle-by-primary.ts` finds a position for an uncertain session.
  * 3. `judge.ts`, `cut-off-writes.ts`: which writes a failover or a crash has lost.
  * 4. `primary-access.ts` finds a connection to the primary. `in-flight.ts` cuts the work on a replaced server.
+ *    `failover-wait.ts` and `failover-retry.ts` let requests wait for the next primary.
  * 5. `log-flusher.ts`: has the primary flush a position that replicas would otherwise get late.
  *
  * Engines call `database/executor.ts`. It leads to `read/reading.ts`, `write/writes.ts` and `transaction/transaction.ts`.
@@ -175,6 +176,8 @@ export interface Engine<S extends NodeSpec = NodeSpec, N extends EngineNode = En
   connect(spec: S, cluster: Cluster): N
   /** Why another node may run a *read* that failed with this error. `undefined`: the caller gets the error. */
   rerouteReasonOf(error: unknown, onReplica: boolean): RerouteReason | undefined
+  /** Whether a running server has refused the user, the password or the database. No request waits for a failover then. */
+  isLoginRefused?(error: unknown): boolean
   /**
    * Reads a node's timeline history: its record of failovers. For each timeline with an ID below `epoch`, the record says how
    * much of it the present one includes. So Tidemark can tell which writes are lost. Resolves to `undefined` when the record

@@ -39,7 +39,7 @@ export function needsOf(scope: Scope, read?: ReadFacts): ReadNeeds {
 }
 
 export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> extends AdmissionOptions {
-  readonly engine: Pick<Engine<NodeSpec, N>, 'rerouteReasonOf' | 'readLog'>
+  readonly engine: Pick<Engine<NodeSpec, N>, 'rerouteReasonOf' | 'isLoginRefused' | 'readLog'>
   readonly cluster: Cluster
   readonly router: Router
   readonly monitor: Monitor
@@ -61,6 +61,8 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   /** @internal The ladder while replicas are on. */
   readonly configuredLadder?: Ladder
   readonly lostWrites: LostWrites
+  /** See the option of this name. Default 0. */
+  readonly failoverWaitMs?: number | undefined
   /** How long a server may take to tell its position. Milliseconds. */
   readonly pollTimeoutMs: number
   /** See the option of this name. Default false. */

@@ -12,20 +12,33 @@ import { untilAborted } from '../support/until-aborted.js'
 import type { EngineNode, Lease } from './engine.js'
 import { NoPrimaryError } from './errors.js'
 import type { ExecutionContext, NodeLease } from './execution-context.js'
+import type { FailoverRetry } from './failover-retry.js'
+import { FailoverWait, type PrimaryNeed } from './failover-wait.js'
 import type { InFlight } from './in-flight.js'
 import { noteError } from './node-errors.js'
 
 /** The search for the primary fails after this many connections that lead to another server. */
 const MAX_TRIES = 3
 
+export interface PrimaryRequest {
+  readonly need: PrimaryNeed
+  readonly retry: FailoverRetry
+  readonly signal: AbortSignal | undefined
+  /** See {@link PrimaryAccess.acquire}. */
+  readonly session?: Session | undefined
+  readonly caller?: Session['caller'] | undefined
+}
+
 export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
   readonly #inFlight: InFlight<L>
+  readonly failover: FailoverWait
   #renumbering: Promise<unknown> | undefined
 
   constructor(context: ExecutionContext<L, N>, inFlight: InFlight<L>) {
     this.#context = context
     this.#inFlight = inFlight
+    this.failover = new FailoverWait(context)
   }
 
   /** Returns a free connection to the primary, if there is one now. */
@@ -41,9 +54,9 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
   /**
    * Waits for a connection to the primary. If `session` knows of a newer primary than this process, that one is looked
    * for first. Rejects with the driver's error, or {@link NoPrimaryError}. While all connections are in use, `caller`
-   * takes turns with other callers.
+   * takes turns with other callers. `spentMs`: the part of the user's connection timeout that the request has used already.
    */
-  async acquire(signal?: AbortSignal, session?: Session, caller = session?.caller): Promise<NodeLease<L>> {
+  async acquire(signal?: AbortSignal, session?: Session, caller = session?.caller, spentMs = 0): Promise<NodeLease<L>> {
     const { cluster, nodes, monitor, judge } = this.#context
     const finding = session === undefined ? undefined : judge.findLaterPrimary(session)
     if (finding !== undefined) await untilAborted(finding, signal)
@@ -66,7 +79,8 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
         continue
       }
       if (node === undefined) break
-      const acquire = (wait: AbortSignal) => nodes.get(node)!.acquired(undefined, wait, caller)
+      const leftMs = spentMs > 0 && node.waitLimitMs !== undefined ? Math.max(1, node.waitLimitMs - spentMs) : undefined
+      const acquire = (wait: AbortSignal) => nodes.get(node)!.acquired(undefined, wait, caller, leftMs)
       const lease = await this.#inFlight.arrival(node, acquire, signal).catch(error => {
         if (!signal?.aborted) noteError(error, node, true, this.#context)
         throw error
@@ -80,6 +94,23 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
     }
     monitor.nudge()
     throw new NoPrimaryError(cluster)
+  }
+
+  /** As {@link acquire}, but waits out a failover. `undefined`: there is a primary again, and the request must start over. */
+  async acquireOrWait({ need, retry, signal, session, caller }: PrimaryRequest): Promise<NodeLease<L> | undefined> {
+    // If the primary stays read-only, the statement is sent all the same, and the server decides.
+    const isHeld = need === 'write' && this.failover.holdsWrites
+    if (isHeld && (await retry.waitForPrimary(need, signal))) return undefined
+
+    try {
+      const leased = await this.acquire(signal, session, caller, retry.spentMs)
+      const hasBecomeReadOnly = !isHeld && need === 'write' && this.failover.holdsWrites
+      if (!hasBecomeReadOnly) return leased
+      leased.lease.release()
+    } catch (error) {
+      if (!(await retry.afterError(error, signal))) throw error
+    }
+    return undefined
   }
 
   /**

@@ -36,6 +36,7 @@ import type { CallerRead } from '../commit-wait/callers.js'
 import type { Outcome } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import type { ExecutionContext, NodeLease } from '../execution/execution-context.js'
+import type { FailoverRetry } from '../execution/failover-retry.js'
 import type { Fences } from '../execution/fences.js'
 import type { InFlight, Use } from '../execution/in-flight.js'
 import { rerouted } from '../execution/node-errors.js'
@@ -44,7 +45,8 @@ import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
 import { type Fence, isOvertaken, isReplaced, NO_FENCE } from '../routing/fence.js'
 import type { Cached, CacheEntry, Gather, Ladder } from '../routing/ladder.js'
-import { primary } from '../routing/primary.js'
+import { NotServedError } from '../routing/not-served-error.js'
+import { primary, usesPrimary } from '../routing/primary.js'
 import { reasonWithoutReplicas } from '../routing/replicas-off.js'
 import { Reroute } from '../routing/reroute.js'
 import type { Stop } from '../routing/router.js'
@@ -77,6 +79,8 @@ export interface WantedRead {
   readonly isTransaction?: boolean
   /** See `ReadRequest.isUncounted`. */
   readonly isUncounted?: boolean
+  /** @internal Set if the read may wait for the next primary. */
+  retry?: FailoverRetry
   /** Set when the read has been served. */
   outcome?: Outcome
 }
@@ -176,6 +180,21 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     else this.#moveOn(new Reroute(use.successor === use.node.id ? 'new-incarnation' : 'unreachable', error))
   }
 
+  /** @internal After an error that has ended the read: resolves when it may start over on the next primary, or else rejects. */
+  async waitForPrimary(error: unknown, retry: FailoverRetry): Promise<void> {
+    const { cluster, router } = this.#parts.context
+    const { needs, options } = this.#read
+    const walk = this.#walk
+    if (walk === undefined || !(error instanceof NotServedError)) throw error
+
+    const fallsBack = needs.fallsBack && !cluster.writable
+    const mayWait = !fallsBack && walk.request.ladder.some(usesPrimary)
+    if (mayWait && (await retry.afterError(error, options.signal))) return
+
+    router.publishRefusal(walk, error)
+    throw error
+  }
+
   /** See `balanced-connection.ts`. A caller with sockets of its own calls this before it sends. */
   leaveIfUnfit(node: Node, connection: Pick<Lease, 'incarnation' | 'release'>): void {
     leaveIfUnfit(this.#walk!, this.#stop!.rung, node, connection, this.#parts.context)
@@ -208,6 +227,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       by: session,
       prefers: this.#callerRead?.bookmark,
       quiet: session?.quiet,
+      mayRetry: read.retry !== undefined,
       isUncounted: read.isUncounted ?? options.isUncounted,
       cached: this.#cached,
     }
@@ -217,6 +237,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const { router, useReplicas, commitWaitMs } = this.#parts.context
     if (this.#callerRead !== undefined) this.#parts.latest.callers.prepare(this.#callerRead, fence)
     const walk = new Walk(this.#requestOf(this.#read, fence))
+    walk.slotWaitMs = this.#read.retry?.spentMs ?? 0
     this.#walk = walk
     if (useReplicas !== false) return
     const ladder = this.#ladderOf(this.#read, true)

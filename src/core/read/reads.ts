@@ -2,6 +2,8 @@
 
 import type { EngineNode, Lease } from '../execution/engine.js'
 import { needsOf } from '../execution/execution-context.js'
+import { FailoverRetry } from '../execution/failover-retry.js'
+import type { FailoverWait } from '../execution/failover-wait.js'
 import type { Node } from '../node/node.js'
 import type { Fence } from '../routing/fence.js'
 import type { CacheEntry } from '../routing/ladder.js'
@@ -35,10 +37,16 @@ export interface Read<L extends Lease, R> extends WantedRead {
   readonly attempt?: ReadAttempt<L, R>
 }
 
-export class Reads<L extends Lease, N extends EngineNode<L>> {
-  readonly #parts: ReadingParts<L, N>
+export interface ReadsParts<L extends Lease, N extends EngineNode<L>> extends ReadingParts<L, N> {
+  readonly failover: FailoverWait
+  /** Runs `work` when a request may start. A new primary may still lack the session's writes from other regions. */
+  whenReady<T>(session: Session | undefined, signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T>
+}
 
-  constructor(parts: ReadingParts<L, N>) {
+export class Reads<L extends Lease, N extends EngineNode<L>> {
+  readonly #parts: ReadsParts<L, N>
+
+  constructor(parts: ReadsParts<L, N>) {
     this.#parts = parts
   }
 
@@ -61,16 +69,20 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     }
     const fail = (error: unknown) => {
       onEnd?.()
-      reading.fail(error)
+      try {
+        reading.fail(error)
+      } catch (final) {
+        return this.#retry(read, reading, final)
+      }
       return goOn()
     }
     let to: ReturnType<typeof reading.choose>
     try {
       to = reading.choose()
-      if (to instanceof Promise) return to.then(goOn)
+      if (to instanceof Promise) return to.then(goOn, error => this.#retry(read, reading, error))
       if (to.kind === 'cached') return Promise.resolve(accept({ result: ownResult(options.own!, to.entry) }))
     } catch (error) {
-      return Promise.reject(error)
+      return this.#retry(read, reading, error)
     }
     try {
       if (send === undefined)
@@ -86,10 +98,21 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
   /** Runs a read by its needs: from the session cache, or from any replica while there is no primary, where they allow it. */
   run<R>(read: Read<L, R>): Promise<R> {
     const { session, options, needs } = read
+    const { failover } = this.#parts
+    if (failover.limitMs > 0) read.retry ??= new FailoverRetry(failover)
+
     // No value in the session cache is known to show the commits of others.
     const isOwn = session !== undefined && options.own !== undefined && !isTokenless(needs.guarantee)
     const reading = isOwn ? this.#readOwn(session, options.own!, read) : this.read(read)
     return needs.fallsBack ? reading.catch(error => this.#fallBack(read, error)) : reading
+  }
+
+  /** Starts a read over on the next primary, with a new fence and without its cached value. Otherwise rejects with `error`. */
+  async #retry<R>(read: Read<L, R>, reading: Reading<L, N>, error: unknown): Promise<R> {
+    if (read.retry === undefined) throw error
+
+    await reading.waitForPrimary(error, read.retry)
+    return this.#parts.whenReady(read.session, read.options.signal, () => this.read(read))
   }
 
   #readOwn<R>(session: Session, own: OwnValue<R>, read: Read<L, R>): Promise<R> {

@@ -17,7 +17,7 @@ import type { TidemarkError } from '../support/errors.js'
 import { entriesOf } from './fence.js'
 import { rungWithFreeSlot } from './free-slot.js'
 import type { Cached, Gather, Rung, Situation, Step, Turn, Vain, Wait } from './ladder.js'
-import { notServed } from './not-served-error.js'
+import { NotServedError, notServed } from './not-served-error.js'
 import { outcomeOf, readEventOf } from './outcome-of.js'
 import { hasRoom, Overload } from './overload.js'
 import { isTooOld } from './pick-replica.js'
@@ -315,9 +315,14 @@ export class Router {
 
   #refused(walk: Walk, error: TidemarkError): TidemarkError {
     walk.leavePlace()
-    const { wait, waitedMs, request } = walk
-    if (request.quiet !== true) publish('tidemark:refused', () => ({ db: this.cluster.name, code: error.code, wait, waitedMs }))
+    const isFinal = !(walk.request.mayRetry && error instanceof NotServedError)
+    if (isFinal) this.publishRefusal(walk, error)
     return error
+  }
+
+  /** @internal */
+  publishRefusal({ wait, waitedMs, request }: Walk, error: TidemarkError): void {
+    if (request.quiet !== true) publish('tidemark:refused', () => ({ db: this.cluster.name, code: error.code, wait, waitedMs }))
   }
 }
 

@@ -25,6 +25,8 @@ export interface ReadRequest {
   readonly staysOnReplicas?: boolean | undefined
   /** Publish no event for this read. See `Session.quiet`. */
   readonly quiet?: boolean | undefined
+  /** @internal The read may start over after a `NotServedError`. If it does not, its caller publishes the refusal. */
+  readonly mayRetry?: boolean | undefined
   /** The request only chooses the node of a transaction. Each read in it is counted when it has run. */
   readonly isUncounted?: boolean | undefined
   /** The user's own value from the session cache, if it is new enough for the fence. */
@@ -49,7 +51,7 @@ export class Walk {
    */
   wakes = 0
   waitedMs = 0
-  /** How long the read has waited for a slot on the primary. */
+  /** How long the read has waited for a slot on the primary, or for a failover. */
   slotWaitMs = 0
   /** When each rung's budget for waiting ends, by the kind of wait. */
   #deadlines: Readonly<Record<'wait' | 'turn', Map<Rung, number>>> | undefined

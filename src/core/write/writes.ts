@@ -28,6 +28,7 @@ import type { PrimaryReason } from '../events/primary-reason.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import { NoPrimaryError, OutcomeUnknownError } from '../execution/errors.js'
 import { type ExecutionContext, type NodeLease, needsOf, policyOf, type Scope } from '../execution/execution-context.js'
+import { FailoverRetry } from '../execution/failover-retry.js'
 import type { Fences } from '../execution/fences.js'
 import type { InFlight } from '../execution/in-flight.js'
 import { noteError } from '../execution/node-errors.js'
@@ -115,6 +116,16 @@ export function asWrite<L extends Lease, R>(send: SendRead<L, R>): SendWrite<L, 
     )
 }
 
+/** Whether a statement that has failed after it was sent may run again, on the next primary. It must have changed nothing. */
+async function mayStartOver<R>(options: WriteOptions<R>, sent: Sent<R>, retry: FailoverRetry): Promise<boolean> {
+  const { on, isStream, signal, isRead = false, mayWrite = !isRead } = options
+  // A caller's own connection has state that a new one would lack, and a stream may have delivered rows.
+  if (on !== undefined || isStream) return false
+
+  if (sent.isRefused) return retry.afterRefusal(signal)
+  return !mayWrite && retry.afterError(sent.error, signal)
+}
+
 export class Writes<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
   readonly #fences: Fences<L, N>
@@ -142,7 +153,12 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     this.#callers = callers
   }
 
-  async write<R>(scope: Scope, options: WriteOptions<R, L>, send: SendWrite<L, R>): Promise<R> {
+  async write<R>(
+    scope: Scope,
+    options: WriteOptions<R, L>,
+    send: SendWrite<L, R>,
+    retry = new FailoverRetry(this.#primary.failover),
+  ): Promise<R> {
     const { own, signal, isRead = false, mayWrite = !isRead } = options
     signal?.throwIfAborted()
     const { caches, clock, cluster } = this.#context
@@ -153,8 +169,10 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     const ownPolicy = options.writePolicy ?? session?.writePolicy
     const policy = mayWrite ? policyOf(ownPolicy, this.#context) : undefined
     const commitWait = mayWrite && waitsWith(ownPolicy) ? this.#commitWait : undefined
-    const { lease, node } =
-      options.on ?? checkArrived(session, this.#primary.take() ?? (await this.#acquire(isRead, signal, session)))
+
+    const leased = options.on ?? this.#primary.take() ?? (await this.#acquire(isRead, signal, session, retry))
+    if (leased === undefined) return this.write(scope, options, send, retry)
+    const { lease, node } = options.on ?? checkArrived(session, leased)
     // The session has written in a later timeline. So this server is not the primary any more, and lacks that write.
     if (fence.kind === 'at' && isLater(fence.lineage, cluster.lineage)) {
       lease.release()
@@ -171,7 +189,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     const source = sourceOf(node, lease)
     const sending = this.#send(send, { lease, node }, { capture, policy }, !mayWrite && options.on === undefined, signal)
     const sent = await (options.isStream ? this.#callers.stream(bookmark, source, sending) : sending)
-    if (sent === undefined) return this.write(scope, options, send)
+    if (sent === undefined) return this.write(scope, options, send, retry)
 
     const { captured, error } = sent
     if (mayWrite && !isRead && waitsWith(ownPolicy)) this.#context.onUnheldWrite?.()
@@ -207,6 +225,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     if (callerError !== undefined) {
       // The statement may have committed before it failed, or its error may reveal another user's row.
       await held
+      if (await mayStartOver(options, sent, retry)) return this.write(scope, options, send, retry)
       throw callerError
     }
     const sessions = session === undefined ? [] : [session]
@@ -254,8 +273,14 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     return undefined
   }
 
-  #acquire(isRead: boolean, signal: AbortSignal | undefined, session: Session | undefined): Promise<NodeLease<L>> {
-    return this.#primary.acquire(signal, undefined, session?.caller).catch(error => {
+  #acquire(
+    isRead: boolean,
+    signal: AbortSignal | undefined,
+    session: Session | undefined,
+    retry: FailoverRetry,
+  ): Promise<NodeLease<L> | undefined> {
+    const need = isRead ? 'read' : 'write'
+    return this.#primary.acquireOrWait({ need, retry, signal, caller: session?.caller }).catch(error => {
       throw isRead && error instanceof NoPrimaryError ? this.#refused(error, session) : error
     })
   }

@@ -63,8 +63,8 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
     return this.#pool.take()
   }
 
-  acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller): Promise<SimulatedLease> {
-    return this.#pool.turns.acquire(signal, caller)
+  acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller, leftMs?: number): Promise<SimulatedLease> {
+    return this.#pool.turns.acquire(signal, caller, leftMs)
   }
 
   async probe(timeoutMs: number): Promise<Observation> {

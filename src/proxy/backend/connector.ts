@@ -3,6 +3,7 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import type { ConnectLimit } from '../../core/cluster/connect-deadlines.js'
 import type { Database } from '../../core/database/database.js'
+import { FailoverRetry } from '../../core/execution/failover-retry.js'
 import type { Node } from '../../core/node/node.js'
 import type { Observation } from '../../core/position/lineage.js'
 import { type Fence, NO_FENCE } from '../../core/routing/fence.js'
@@ -22,6 +23,11 @@ export type ProxyDatabase = Database<SocketLease, PostgresNodeSpec, ProxyNode>
 const TOO_MANY_CONNECTIONS = '53300'
 const RETIRE_MS = 1_000
 const RETRY_MS = 100
+
+/** One client's wait for the next primary. Without the option `failoverWaitMs`, each client has the time limit for connecting. */
+export function failoverRetryOf({ executor }: ProxyDatabase, timeoutMs: number): FailoverRetry {
+  return new FailoverRetry(executor.failover, executor.context.failoverWaitMs === undefined ? timeoutMs : undefined)
+}
 
 export class Connector {
   readonly timeoutMs: number
@@ -106,16 +112,18 @@ export class Connector {
   }
 
   /**
-   * Opens a connection to the primary. If there is none, or it refuses, tries until the time limit: a failover may be under
-   * way. A primary that is only silent is awaited, as by a client without the proxy. Rejects with a {@link Refusal}.
+   * Opens a connection to the primary. If there is none, or it refuses, waits for the next one: see
+   * {@link failoverRetryOf}. A primary that is only silent is awaited, as by a client without the proxy. Rejects with a {@link Refusal}.
    */
   async openPrimary(login: Login, outer: AbortSignal): Promise<ServerConnection> {
     const { cluster, monitor } = this.#database.executor.context
     let reason = 'no server is known to be the primary'
+    const retry = failoverRetryOf(this.#database, this.timeoutMs)
     let refusals = 0
     const isSilent = () => cluster.primary !== undefined && refusals === 0
+    const waitsOn = () => isSilent() || retry.hasTimeLeft
     const search = async (signal: AbortSignal) => {
-      for (; ; await pause(RETRY_MS, undefined, { signal })) {
+      do {
         await untilAborted(this.#database.wake(), signal)
         const node = cluster.primary
         try {
@@ -129,9 +137,12 @@ export class Connector {
         }
         if (node === cluster.primary) refusals++
         monitor.nudge()
-      }
+        // The monitor may not have noticed the failure yet.
+        if (cluster.writable) await pause(RETRY_MS, undefined, { signal })
+      } while (await retry.waitForPrimary('read', signal))
+      throw new Error(reason)
     }
-    return this.within(outer, search, isSilent).catch(error => {
+    return this.within(outer, search, waitsOn).catch(error => {
       if (error instanceof Refusal) throw error
       throw new Refusal({ code: '57P03', message: wireText(`the proxy cannot reach a primary (${reason})`) })
     })

@@ -188,6 +188,7 @@ export function proxyEngine(engine: Postgres, parts: ProxyEngineParts): Engine<P
   return {
     authority: engine.authority,
     rerouteReasonOf: engine.rerouteReasonOf,
+    isLoginRefused: error => engine.isLoginRefused?.(error) === true,
     history: ({ own }, ...rest) => engine.history!(own, ...rest),
     async readLog({ own, isInRefuge }, ...rest) {
       if (isInRefuge) throw new Error('the database is being dropped or copied')

@@ -13,7 +13,7 @@ import { LateError } from '../../engines/postgres/driver/dialer.js'
 import { OWN_TYPES } from '../../engines/postgres/driver/driver.js'
 import { codeOf } from '../../engines/postgres/driver/driver-errors.js'
 import type { OwnConnection } from '../../engines/postgres/driver/own-connection.js'
-import type { ProxyDatabase } from './connector.js'
+import { failoverRetryOf, type ProxyDatabase } from './connector.js'
 
 const RETRY_MS = 100
 const LOGIN_REFUSED = new Set(['28000', '28P01', '53300'])
@@ -33,8 +33,7 @@ export class Secrets {
 
   /** Resolves to the second column of the first row. Waits for a primary, as a login does. One call at a time. */
   async ask(text: string, user: string): Promise<string | undefined> {
-    const { clock } = this.#database
-    const deadline = clock.now() + this.#timeoutMs
+    const retry = failoverRetryOf(this.#database, this.#timeoutMs)
     for (; ; await pause(RETRY_MS)) {
       await this.#database.wake()
       try {
@@ -46,7 +45,8 @@ export class Secrets {
         if (codeOf(error) === '22P05') return undefined
         const isFinal = error instanceof RangeError || /^(?!57)\d[\dA-Z]{4}$/.test(codeOf(error))
         const waitsOn = !this.#isStrict && error instanceof LateError && this.#primary?.node.reachable === false
-        if (isFinal || this.#isClosed || (clock.now() >= deadline && !waitsOn)) throw error
+        if (isFinal || this.#isClosed) throw error
+        if (!waitsOn && !(await retry.waitForPrimary('read', undefined))) throw error
       }
     }
   }

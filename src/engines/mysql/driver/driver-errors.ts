@@ -10,6 +10,8 @@ interface DriverError {
 
 /** Too many connections: of the server, or of this user. */
 const FULL = new Set([1040, 1203, 1226])
+/** Access is denied, or the database is unknown. */
+const LOGIN_REFUSED = new Set([1044, 1045, 1049, 1698])
 /** The server shuts down, or ends the connection. */
 const ENDING = new Set([1053, 1152, 1184, 1927, 4031])
 /** The statement, or its sort, was interrupted: by KILL QUERY, or because the server shuts down. */
@@ -39,6 +41,7 @@ export function errnoOf(error: unknown): number {
 export const isServerError = (error: unknown): boolean => errnoOf(error) > 0
 export const isMissingTable = (error: unknown): boolean => errnoOf(error) === 1146
 export const isInterrupted = (error: unknown): boolean => INTERRUPTED.has(errnoOf(error))
+export const isLoginRefused = (error: unknown): boolean => LOGIN_REFUSED.has(errnoOf(error))
 export const isFull = (error: unknown): boolean => FULL.has(errnoOf(error))
 export const isReadOnlyError = (error: unknown): boolean => READ_ONLY.has(errnoOf(error))
 export const isReadOnlyServer = (error: unknown): boolean => isReadOnlyError(error) && errnoOf(error) !== 1792

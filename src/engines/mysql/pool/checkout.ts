@@ -5,7 +5,7 @@ import { runsAnywhere, SqlCheckout, type SqlCheckoutOptions, type TieOptions } f
 import type { QueryOptions } from '../../sql/query-options.js'
 import type { Input } from '../../sql/sql-types.js'
 import type { ClientStatement, StatementResult } from '../../sql/tied-connection.js'
-import { isCatalogError, isReadOnlyError, rerouteReasonOf } from '../driver/driver-errors.js'
+import { isCatalogError, isReadOnlyError, isReadOnlyServer, rerouteReasonOf } from '../driver/driver-errors.js'
 import { type Request, type Result, toRequest } from '../driver/request.js'
 import type { MysqlTypes } from '../mysql-types.js'
 import type { Statements } from '../send/statements.js'
@@ -147,6 +147,7 @@ export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
   }
 
   protected override failed(error: unknown): unknown {
+    if (isReadOnlyServer(error)) void this.#options.statements.executor.failover.confirmReadOnly()
     if (this.isOnPrimary && this.isClosed) this.#options.onLoss?.(error)
     return error
   }

@@ -16,7 +16,7 @@ import { CodeWatch, type CodeWatchContext } from '../connections/code-watch.js'
 import type { Lease } from '../connections/lease.js'
 import type { MysqlNode } from '../connections/mysql-node.js'
 import { UnreplicatedTables } from '../connections/unreplicated-tables.js'
-import { isCatalogError, isDriverTimeout, isReadOnlyError, isServerError } from '../driver/driver-errors.js'
+import { isCatalogError, isDriverTimeout, isReadOnlyError, isReadOnlyServer, isServerError } from '../driver/driver-errors.js'
 import { type Answer, type Request, type Result, toRequest } from '../driver/request.js'
 import type { MysqlTypes } from '../mysql-types.js'
 import { isMariadb } from '../server/questions.js'
@@ -214,10 +214,16 @@ export class Statements extends SqlStatements<MysqlTypes> {
     return {
       result: [answer.rows, answer.fields] as Result,
       error,
+      isRefused: isReadOnlyServer(error) && isSingleRowChange(statement),
       captured: position instanceof Promise ? await position : position,
       release: () => finish(lease, target, interrupt, error),
     }
   }
+}
+
+/** Such a statement commits as a whole or not at all. A procedure or a list of statements may have committed a part. */
+function isSingleRowChange({ isMulti, words }: Statement): boolean {
+  return !isMulti && /^(insert|update|delete|replace)$/.test(words?.[0] ?? '')
 }
 
 /** Gives the connection back. Returns the error for the caller, or a promise of it while a KILL may be under way. */

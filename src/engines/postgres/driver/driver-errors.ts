@@ -86,6 +86,11 @@ export function isServerError(error: unknown): boolean {
   return error instanceof Error && typeof (error as CodedError).severity === 'string'
 }
 
+/** Whether a running server has refused the user or the password (class 28), or lacks the database. */
+export function isLoginRefused(error: unknown): boolean {
+  return isServerError(error) && /^(28|3D)/.test(codeOf(error))
+}
+
 /** Whether PgBouncer sent this error because it could not reach its server: class 08, "connection exception". */
 function isFromPooler({ code, severity }: CodedError): boolean {
   return severity === 'FATAL' && String(code).startsWith('08')

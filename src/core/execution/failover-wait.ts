@@ -1,0 +1,150 @@
+/**
+ * Holds requests while there is no primary, as during a switchover or a restart (the option `failoverWaitMs`).
+ *
+ * **The budget belongs to the process.** If each request had its own, a real outage would delay every request by the whole
+ * time, and fill the process with waiting requests. So one budget runs down while no server takes writes, and grows back
+ * at the same rate while one does. When it is spent, all waits end, and later requests fail at once.
+ *
+ * A waiting request holds no connection and no slot. `failover-retry.ts` decides which requests may wait.
+ */
+
+import { type FailoverWaitState, publish } from '../events/events.js'
+import type { Node } from '../node/node.js'
+import type { EngineNode, Lease } from './engine.js'
+import type { ExecutionContext } from './execution-context.js'
+
+/** Further requests fail at once. */
+export const MAX_FAILOVER_WAITERS = 5_000
+
+type Context = Pick<
+  ExecutionContext<Lease, EngineNode>,
+  'clock' | 'cluster' | 'engine' | 'failoverWaitMs' | 'monitor' | 'watched'
+>
+
+/** A read-only MySQL primary serves reads, but no writes. */
+export type PrimaryNeed = 'read' | 'write'
+
+interface Waiter {
+  readonly need: PrimaryNeed
+  end(state: FailoverWaitState): void
+}
+
+export class FailoverWait {
+  readonly context: Context
+  /** The option `failoverWaitMs`. */
+  readonly limitMs: number
+  /** How often the primary has gone, come back, restarted or been replaced. */
+  changes = 0
+  readonly #waiters = new Set<Waiter>()
+  /** `undefined` until a server has answered, so that a wrong address fails at once. */
+  #budgetMs: number | undefined
+  #countedAt = 0
+  /** The incarnation that took writes at the last change of the cluster. */
+  #writer: string | undefined
+  #wasUsable = false
+
+  constructor(context: Context) {
+    this.context = context
+    this.limitMs = context.failoverWaitMs ?? 0
+    context.cluster.onChange(node => this.#onChange(node))
+  }
+
+  /** The number of waiting requests. */
+  get size(): number {
+    return this.#waiters.size
+  }
+
+  /** How long a request may wait that begins to wait now. */
+  get allowedMs(): number {
+    return this.size < MAX_FAILOVER_WAITERS ? this.#budgetAt(this.context.clock.now()) : 0
+  }
+
+  /** Whether a write should wait although the primary answers. A MySQL switchover begins by making the primary read-only. */
+  get holdsWrites(): boolean {
+    return this.limitMs > 0 && this.hasPrimaryFor('read') && !this.hasPrimaryFor('write') && this.allowedMs > 0
+  }
+
+  hasPrimaryFor(need: PrimaryNeed): boolean {
+    const { cluster, monitor } = this.context
+    if (cluster.primary?.usable !== true) return false
+    return need === 'read' || monitor.lastAnswerOf(cluster.primary)?.isReadOnly !== true
+  }
+
+  /** Call this when the primary has refused a write as read-only. Later writes then wait before the next poll is due. */
+  async confirmReadOnly(): Promise<void> {
+    const { cluster, monitor } = this.context
+    if (this.limitMs > 0 && cluster.primary !== undefined && this.hasPrimaryFor('write')) await monitor.ask(cluster.primary)
+  }
+
+  /** Resolves to whether a primary has come within `timeoutMs`. `false` also after {@link close}, or when `signal` aborts. */
+  async wait(need: PrimaryNeed, timeoutMs: number, signal: AbortSignal | undefined): Promise<boolean> {
+    const { clock } = this.context
+    if (timeoutMs <= 0) {
+      this.#publish('refused', 0)
+      return false
+    }
+
+    const startedAt = clock.now()
+    const state = await new Promise<FailoverWaitState>(resolve => {
+      const end = (reached: FailoverWaitState) => {
+        timer.cancel()
+        signal?.removeEventListener('abort', cancel)
+        this.#waiters.delete(waiter)
+        this.#publish(reached, clock.now() - startedAt)
+        resolve(reached)
+      }
+      const cancel = () => end('cancelled')
+      const timer = clock.setTimer(() => end('timed-out'), timeoutMs, { keepAlive: true })
+      const waiter = { need, end }
+
+      signal?.addEventListener('abort', cancel)
+      this.#waiters.add(waiter)
+      this.#publish('waiting', 0)
+    })
+    return state === 'resumed'
+  }
+
+  close(): void {
+    for (const waiter of this.#waiters) waiter.end('cancelled')
+  }
+
+  #onChange(node: Node): void {
+    const { cluster, engine } = this.context
+    if (cluster.isIncomplete) return
+    if (this.limitMs > 0) this.#notePrimary()
+    if (this.size === 0) return
+
+    // A primary that refuses the monitor's login is running, and may accept the application's.
+    const isRunning = node === cluster.primary && engine.isLoginRefused?.(node.problem?.cause) === true
+    if (!isRunning && !cluster.writable) return
+    for (const waiter of this.#waiters) {
+      if (isRunning || this.hasPrimaryFor(waiter.need)) waiter.end('resumed')
+    }
+  }
+
+  #notePrimary(): void {
+    const { clock, cluster } = this.context
+    if (this.#budgetMs === undefined && !cluster.nodes.some(node => node.reachable)) return
+
+    const now = clock.now()
+    this.#budgetMs = this.#budgetMs === undefined ? this.limitMs : this.#budgetAt(now)
+    this.#countedAt = now
+
+    const writer = this.hasPrimaryFor('write') ? cluster.primary?.incarnation : undefined
+    if (writer !== this.#writer || cluster.writable !== this.#wasUsable) this.changes++
+    this.#writer = writer
+    this.#wasUsable = cluster.writable
+  }
+
+  #budgetAt(now: number): number {
+    if (this.#budgetMs === undefined) return 0
+
+    const passedMs = now - this.#countedAt
+    if (this.#writer === undefined) return Math.max(0, this.#budgetMs - passedMs)
+    return Math.min(this.limitMs, this.#budgetMs + passedMs)
+  }
+
+  #publish(state: FailoverWaitState, waitedMs: number): void {
+    publish('tidemark:failover-wait', () => ({ db: this.context.cluster.name, state, waitedMs }))
+  }
+}

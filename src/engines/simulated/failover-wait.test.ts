@@ -1,0 +1,213 @@
+/** The option `failoverWaitMs`, on the virtual clock. The primary is `a`. */
+import { getEventListeners, setMaxListeners } from 'node:events'
+import { expect, test } from 'vitest'
+import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { MAX_FAILOVER_WAITERS } from '../../core/execution/failover-wait.js'
+import { replica } from '../../core/routing/replica.js'
+import { SimulatedCluster } from './cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from './simulated-database.js'
+
+const WAIT_MS = 10_000
+/** The virtual time of a failed attempt to connect is far below this. */
+const AT_ONCE_MS = 100
+
+let databases = 0
+
+async function opened(options: Partial<SimulatedDatabaseConfig> = {}) {
+  const world = simulatedWorld(simulation => new SimulatedCluster(simulation))
+  const { cluster, simulation, during, pass } = world
+  const db = await during(() =>
+    simulatedDatabase(cluster, {
+      name: `failover wait ${++databases}`,
+      from: 'app',
+      clock: simulation.clock('app'),
+      secret: 'a secret for simulated tokens',
+      logger: { warn: () => {} },
+      failoverWaitMs: WAIT_MS,
+      ...options,
+    }),
+  )
+
+  async function timed(request: Promise<unknown>): Promise<{ value?: unknown; error?: unknown; ms: number }> {
+    const startedAt = simulation.now()
+    const ended = await request.then(
+      value => ({ value }),
+      error => ({ error }),
+    )
+    return { ...ended, ms: simulation.now() - startedAt }
+  }
+
+  async function crash(): Promise<void> {
+    cluster.crash('a')
+    await pass(10)
+  }
+
+  const write = (key = 'k', signal?: AbortSignal) => timed(db.session().write([[key, '1']], { signal }))
+  const readLatest = () => timed(db.session(undefined, { guarantee: 'latest' }).read(['k']))
+  const waits = () => db.core.stats().failoverWaits
+  return { ...world, db, timed, crash, write, readLatest, waits }
+}
+
+test.each(['restart', 'promotion'])('writes, transactions and reads wait for a %s', async way => {
+  const { db, cluster, during, pass, timed, crash, write, readLatest, waits } = await opened({ idleAfterMs: 100 })
+  await crash()
+
+  const requests = [write(), timed(db.session().transaction(each => each.write([['t', '1']]))), readLatest()]
+  await pass(5_000)
+  expect(waits()?.waiting).toBe(3)
+  if (way === 'restart') cluster.restart('a')
+  else cluster.promote('b')
+
+  for (const { error } of await during(() => Promise.all(requests))) expect(error).toBeUndefined()
+  expect(waits()).toMatchObject({ waiting: 0, byResult: { resumed: 3 } })
+  expect(db.core.stats().reads.refused).toEqual({})
+})
+
+test('by default nothing waits', async () => {
+  const { during, crash, write, waits } = await opened({ failoverWaitMs: undefined })
+  await crash()
+
+  expect((await during(write)).error).toBeInstanceOf(Error)
+  expect(waits()).toBeUndefined()
+})
+
+test('an outage of 30 s leaves no waiter behind, and fails fast after the budget', async () => {
+  const { db, cluster, during, pass, crash, write, readLatest, waits } = await opened()
+  const { signal } = new AbortController()
+  setMaxListeners(1_000, signal)
+  await crash()
+
+  const requests = []
+  for (let at = 0; at < 30_000; at += 100) {
+    requests.push({ at, ended: write(`k${at}`, signal) }, { at, ended: readLatest() })
+    await pass(100)
+    expect(waits()?.waiting === 0).toBe(at >= WAIT_MS)
+  }
+
+  for (const { at, ended } of requests) {
+    const { error, ms } = await ended
+    expect(error).toBeInstanceOf(Error)
+    expect(ms).toBeLessThan(Math.max(0, WAIT_MS - at) + AT_ONCE_MS)
+  }
+  expect(db.core.executor.isBusy).toBe(false)
+  expect(getEventListeners(signal, 'abort')).toEqual([])
+  expect(db.core.stats().reads.refused).toEqual({ TIDEMARK_NOT_SERVED: 300 })
+
+  cluster.restart('a')
+  await pass(1_000)
+  await during(() => write('after'))
+  expect([...cluster.finalValues().keys()]).toEqual(['after'])
+})
+
+test('the budget grows back while there is a primary', async () => {
+  const { cluster, during, pass, crash, write } = await opened()
+  await crash()
+  await during(write)
+  cluster.restart('a')
+  await pass(4_000)
+
+  await crash()
+  const { ms } = await during(write)
+  expect(ms).toBeGreaterThan(3_000)
+  expect(ms).toBeLessThan(5_000)
+})
+
+test('the number of waiters is limited', async () => {
+  const { db, during, pass, crash, write, waits } = await opened()
+  await crash()
+
+  await pass(1_000)
+  for (let i = 0; i < MAX_FAILOVER_WAITERS; i++) void db.core.executor.failover.wait('write', WAIT_MS, undefined)
+
+  expect((await during(write)).ms).toBeLessThan(AT_ONCE_MS)
+  expect(waits()).toMatchObject({ waiting: MAX_FAILOVER_WAITERS, byResult: { refused: 1 } })
+})
+
+test('a write whose answer is lost is not sent again', async () => {
+  const { cluster, during, pass, crash, write, waits } = await opened()
+  await during(() => write('warm'))
+  cluster.delay('a', 'app', 200, { oneWay: true })
+  const sent = write()
+  await pass(50)
+  cluster.reset('app')
+  await crash()
+  await pass(2_000)
+  cluster.restart('a')
+
+  expect((await during(() => sent)).error).toBeInstanceOf(Error)
+  expect(cluster.finalValues().get('k')).toBe('1')
+  expect(waits()).toBeUndefined()
+})
+
+test('a read that has waited reports a write that the new primary lacks', async () => {
+  const { db, cluster, during, pass, timed, crash, waits } = await opened({ lostWrites: 'error' })
+  const session = db.session()
+  for (const id of ['b', 'c']) cluster.cut('a', id)
+  await during(() => session.write([['k', '1']]))
+  await crash()
+
+  const read = timed(session.read(['k']))
+  await pass(3_000)
+  expect(waits()?.waiting).toBe(1)
+  cluster.promote('b')
+  expect((await during(() => read)).error).toMatchObject({ code: 'TIDEMARK_LOST_WRITE' })
+})
+
+test('a read does not wait if a replica serves it, or if its ladder has no primary', async () => {
+  const { db, cluster, during, crash, waits } = await opened()
+  const writer = db.session()
+  for (const id of ['b', 'c']) cluster.cut('a', id)
+  await during(() => writer.write([['k', '1']]))
+  await crash()
+
+  await during(() => db.session().read(['k']))
+  await expect(during(() => writer.read(['k'], { ladder: [replica()] }))).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
+  expect(waits()).toBeUndefined()
+})
+
+test('a signal ends the wait, and the write never runs', async () => {
+  const { cluster, pass, crash, write, waits } = await opened()
+  const caller = new AbortController()
+  await crash()
+  const waiting = write('k', caller.signal)
+  await pass(1_000)
+
+  caller.abort('given up')
+  expect(waits()).toMatchObject({ waiting: 0, byResult: { cancelled: 1 } })
+  expect((await waiting).error).toBe('given up')
+
+  cluster.restart('a')
+  await pass(2_000)
+  expect(cluster.finalValues().size).toBe(0)
+})
+
+test('close() ends the wait', async () => {
+  const { db, during, pass, crash, write, waits } = await opened()
+  await crash()
+  const waiting = write()
+  await pass(1_000)
+
+  await during(() => db.close())
+  expect(waits()).toMatchObject({ waiting: 0, byResult: { cancelled: 1 } })
+  expect((await waiting).error).toBeInstanceOf(Error)
+})
+
+test.each(['stays away', 'has no free connection'])('the connection timeout holds if the primary %s', async fate => {
+  const { db, cluster, during, pass, crash, write, readLatest } = await opened({ maxConnections: 1, connectTimeoutMs: 3_000 })
+  for (const node of db.core.cluster.nodes) node.waitLimitMs = 3_000
+  for (const id of ['b', 'c']) cluster.crash(id)
+  await crash()
+
+  db.session()
+    .transaction(() => new Promise(() => {}))
+    .catch(() => {})
+  await pass(100)
+  const requests = [write(), readLatest()]
+  await pass(1_500)
+  if (fate !== 'stays away') cluster.restart('a')
+
+  for (const { error, ms } of await during(() => Promise.all(requests))) {
+    expect(error).toBeInstanceOf(Error)
+    expect(Math.abs(ms - 3_000)).toBeLessThan(AT_ONCE_MS)
+  }
+})
