@@ -6,6 +6,7 @@
  */
 import { ConfigurationError } from '../../../core/support/errors.js'
 import { loadModule, parseSync, SqlError, scanSync } from './libpg-query.js'
+import { withoutOptimizer } from './without-optimizer.js'
 
 /** A node of the parse tree, or the fields of one. Keys that begin with a capital letter are node types. */
 export type Fields = Readonly<Record<string, unknown>>
@@ -14,7 +15,7 @@ export type Fields = Readonly<Record<string, unknown>>
 export async function loadParser(): Promise<void> {
   await loadModule()
   // V8 compiles the parser at its first use, in about 30 ms. No request should wait for that.
-  if (!loaded) parse('SELECT 1')
+  if (!loaded) withoutOptimizer(() => parse('SELECT 1'))
   loaded = true
 }
 
