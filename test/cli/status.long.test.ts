@@ -8,6 +8,8 @@ import { ADVICE, examined } from '../../src/engines/postgres/admin/server-proble
 import type { NodeStatus } from '../../src/engines/postgres/index.js'
 import { type Finding, findingsOf as findingsOfCluster } from '../../src/engines/sql/admin/findings.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { pgBouncerMissing } from '../support/pgbouncer.js'
+import { tlsMissing, tlsOnly } from '../support/tls-only.js'
 import { CompiledCli, type Finished } from './compiled-cli.js'
 
 const FACTS: ServerFacts = {
@@ -275,6 +277,22 @@ describe('tidemark status', () => {
     expect([code, stderr]).toEqual([1, ''])
     expect(stdout).toMatch(/does not answer: .*ECONNREFUSED/)
     expect(stdout).not.toContain(password)
+  })
+
+  test.skipIf(tlsMissing || pgBouncerMissing)('says how to reach a server with a certificate of its own', async context => {
+    const server = await tlsOnly(cluster.url('primary'))
+    context.onTestFinished(() => server.close())
+    const statusWith = (options: string) => cli.run(['status', `${server.url}?${options}`])
+
+    const refused = await statusWith('sslmode=require')
+    expect(refused.stdout).toContain('sslrootcert=FILE')
+    expect(refused.stdout).toContain('sslmode=no-verify')
+
+    const withSystemRoots = await statusWith('sslrootcert=system')
+    expect(withSystemRoots.stdout).toContain('replace sslrootcert=system')
+
+    const asAdvised = await statusWith('sslmode=no-verify')
+    expect(asAdvised.code).toBe(0)
   })
 
   test('nodes of two systems are not used together', async () => {

@@ -6,6 +6,7 @@ import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/ad
 import { isPrimary, longLag, otherBounds, secondWriter, silent, unusable } from '../../sql/admin/findings.js'
 import type { Inspection, ServerFacts } from './inspect.js'
 import { regionProblems } from './region-problems.js'
+import { tlsAdvice } from './tls-advice.js'
 
 const MIN_VERSION = 130_000
 
@@ -55,9 +56,10 @@ function nodeProblems(inspection: Inspection, status: ServerStatus, hasPrimary: 
   if (status.usable && status.role === 'primary' && !status.balanced && status.applied === undefined) return [WITHOUT_POSITIONS]
   if ('failure' in inspection) {
     const { message, hotStandbyOff } = inspection.failure
-    if (!hotStandbyOff) return [silent(message, 'that pg_hba.conf lets this user in')]
+    const problem = silent(message, 'that pg_hba.conf lets this user in')
+    if (!hotStandbyOff) return [{ ...problem, advice: tlsAdvice(message) ?? problem.advice }]
     const why = 'a standby with hot_standby = off refuses every query'
-    return [{ ...silent(message, ''), why, advice: 'set hot_standby = on and restart the standby' }]
+    return [{ ...problem, why, advice: 'set hot_standby = on and restart the standby' }]
   }
   const { facts } = inspection
   if (facts.versionNumber < MIN_VERSION) {
