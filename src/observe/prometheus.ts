@@ -5,6 +5,7 @@ import { BUCKETS_MS } from '../core/events/histogram.js'
 import { having } from '../core/support/kinds.js'
 import { checkOptions } from '../core/support/options.js'
 import { builtInPeers, oldPeerError, requirePeer } from '../core/support/require-peer.js'
+import { queueMicrotask } from '../core/support/timers.js'
 import { Exported } from './exported.js'
 import { ADDED_LATENCY, MEASURES, type Measure, type Snapshot, snapshotOf } from './measures.js'
 

@@ -10,6 +10,7 @@
  * A request that stops waiting leaves both queues at once, so a long queue costs only time.
  */
 import type { Clock, Timer } from '../support/clock.js'
+import { queueMicrotask } from '../support/timers.js'
 import { type Caller, FairQueue, type HasRoom, type Leave } from './fair-queue.js'
 
 /** Takes a request out of its queue, so that it is never answered. Does nothing after the answer. */

@@ -5,3 +5,8 @@
 import * as timers from 'node:timers'
 
 export const { setTimeout, clearTimeout, setImmediate } = timers
+
+/** Like the global `queueMicrotask`, which Jest's fake timers replace too. */
+export function queueMicrotask(callback: () => void): void {
+  void Promise.resolve().then(callback)
+}

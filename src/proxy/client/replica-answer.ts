@@ -9,6 +9,7 @@
  * request, and a new one would have another snapshot. So the replica is asked for one more row, and serves only if it has none.
  */
 import { Reroute } from '../../core/routing/reroute.js'
+import { queueMicrotask } from '../../core/support/timers.js'
 import type { Receiver, ServerConnection } from '../backend/server-connection.js'
 import { ownQuestion, type Question, WireStep } from '../backend/step.js'
 import * as wire from '../wire/index.js'

@@ -8,6 +8,7 @@
  */
 import type pg from 'pg'
 import type { Withdraw } from '../../../core/fairness/pool-turns.js'
+import { queueMicrotask } from '../../../core/support/timers.js'
 import type { Connection } from './driver.js'
 
 interface Pending {
