@@ -14,7 +14,7 @@ import type { Clock } from '../support/clock.js'
 /** Who a statement runs for: a user, a client's address or a session. Objects are compared by identity. */
 export type Caller = object | string
 
-/** Gives a place back. Call it once. */
+/** Frees the slot. Further calls do nothing. */
 export type Leave = () => void
 
 /** Whether a request may have a place now. `own` of the `taken` places are its caller's. It must change nothing. */
@@ -65,7 +65,10 @@ export class FairQueue {
   enter(caller: Caller): Leave {
     this.taken++
     this.#places.set(caller, this.takenBy(caller) + 1)
+    let hasLeft = false
     return () => {
+      if (hasLeft) return
+      hasLeft = true
       this.taken--
       const left = this.takenBy(caller) - 1
       if (left > 0) this.#places.set(caller, left)

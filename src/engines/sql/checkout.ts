@@ -49,6 +49,11 @@ export interface SqlCheckoutOptions<T extends SqlTypes> {
   readonly scope: (text?: string) => Scope
   /** Called when all statements so far have ended. */
   readonly onDrain?: () => void
+  /**
+   * Called when the client has failed to get a connection. A plain pool would have failed at the checkout, so the caller
+   * may never release this client: Drizzle does not after a failed BEGIN. It must block no other caller from then on.
+   */
+  readonly onConnectFailed?: (() => void) | undefined
 }
 
 /** Where a client needs a connection. `readOnly`: on any node that has the session's writes. Otherwise on the primary. */
@@ -208,7 +213,12 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     if (this.tied === undefined) {
       const running = this.runUntied(statement)
       if (running !== undefined) return { result: await running }
-      await this.#tieFor(statement, PlainTransaction.of(statement, statements.deferral))
+      try {
+        await this.#tieFor(statement, PlainTransaction.of(statement, statements.deferral))
+      } catch (error) {
+        this.#options.onConnectFailed?.()
+        throw error
+      }
     } else {
       const leading = this.#plain?.add(statement)
       if (leading !== undefined && this.#mayLeavePrimary(statement)) await this.#beginReadOnly(leading)

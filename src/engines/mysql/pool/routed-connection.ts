@@ -22,7 +22,7 @@ export interface RoutedConnectionOptions extends Pick<CheckoutOptions, 'statemen
   readonly config: ConnectionOptions
   /** The pool's list of the connections that keep one of a server. */
   readonly tied: Set<RoutedConnection>
-  /** Called when the connection is released and its statements have ended. */
+  /** Called when the connection is released and its statements have ended, and earlier if it fails to reach a server. */
   readonly onEnd?: (() => void) | undefined
 }
 
@@ -53,7 +53,7 @@ export class RoutedConnection extends EventEmitter {
     this.#options = options
     this.config = copyOf(options.config)
     const onTie = (isTied: boolean) => (isTied ? tied.add(this) : tied.delete(this))
-    this.checkout = new Checkout({ statements, scope, onTie, onLoss: error => this.#lose(error) })
+    this.checkout = new Checkout({ statements, scope, onTie, onLoss: error => this.#lose(error), onConnectFailed: options.onEnd })
     // As with mysql2's pool, the error of a connection does not end the process.
     this.on('error', nothing)
   }
