@@ -6,6 +6,7 @@ import { FairQueue, type Leave } from '../../../core/fairness/fair-queue.js'
 import { MAX_TIMER_MS } from '../../../core/support/kinds.js'
 import { type Callback, callBack } from '../../sql/callback.js'
 import type { PoolParts } from '../../sql/dialect.js'
+import { timedOut } from '../connections/connections.js'
 import type { MysqlNode } from '../connections/mysql-node.js'
 import type { Driver } from '../driver/driver.js'
 import type { Request, Result } from '../driver/request.js'
@@ -154,7 +155,8 @@ export class RoutedPool extends EventEmitter {
       throw error
     }
     this.#turns ??= new FairQueue(statements.executor.clock)
-    return this.#turns.wait(this, taken => taken === 0, MAX_TIMER_MS)
+    const limitMs = nodes()[0]?.node.waitLimitMs ?? MAX_TIMER_MS
+    return this.#turns.wait(this, taken => taken === 0, limitMs).then(leave => leave ?? Promise.reject(timedOut()))
   }
 
   async #checkOut(): Promise<RoutedConnection> {
