@@ -3,6 +3,7 @@ import type { Cluster } from '../cluster/cluster.js'
 import type { Monitor } from '../cluster/monitor.js'
 import type { Node } from '../node/node.js'
 import { Reroute } from '../routing/reroute.js'
+import { markConnectError } from './connect-errors.js'
 import type { Engine } from './engine.js'
 
 export interface NodeErrorsContext {
@@ -22,6 +23,7 @@ export function noteError(
   connecting: boolean,
   { engine, cluster, monitor, onFullPool }: NodeErrorsContext,
 ): void {
+  if (connecting) markConnectError(error)
   const reason = engine.rerouteReasonOf(error, false)
   if (reason === 'busy' && connecting && node === cluster.primary) onFullPool?.(error)
   if (reason !== 'unreachable') return

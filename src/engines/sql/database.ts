@@ -13,6 +13,7 @@ import { ConfigurationError } from '../../core/support/errors.js'
 import { inBackground } from '../../core/support/in-background.js'
 import { keepAliveFor } from '../../core/support/keep-alive.js'
 import { isTokenless } from '../../core/token/history.js'
+import { BluebirdWatch } from './bluebird-watch.js'
 import { type Canary, type CanaryOptions, RunningCanary } from './canary.js'
 import { hasUndefinedPrimary, type SqlConfig, UNDEFINED_PRIMARY } from './config.js'
 import type { Core, DatabaseTypes, SqlDialect, StatementsOf } from './dialect.js'
@@ -85,6 +86,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   readonly #context: SqlSessionContext<T>
   readonly #scope = new AsyncLocalStorage<T['session'] | 'background'>()
   readonly #writeGuard: WriteGuard
+  readonly #bluebird = new BluebirdWatch(message => this.#database.warn(message))
   readonly #canaries = new Set<Canary>()
   #closed: Promise<void> | undefined
 
@@ -150,7 +152,10 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
    */
   session(tokens?: Tokens, options: SessionOptions = {}): T['session'] {
     const session = new this.#dialect.Session(this.#context, tokens, options)
-    this.#writeGuard.usesSessions ||= !session.quiet && !isTokenless(session.guarantee)
+    if (!session.quiet && !isTokenless(session.guarantee)) {
+      this.#writeGuard.usesSessions = true
+      this.#bluebird.onSession()
+    }
     return session
   }
 
@@ -336,6 +341,11 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
       if (this.core.cluster.primary === undefined && hasUndefinedPrimary(this.#config)) this.core.warn(UNDEFINED_PRIMARY)
       await this.afterStart()
     })
+  }
+
+  /** @internal What the adapters in `src/orm` need beyond the public members. */
+  partsForAdapter(): { readonly core: Core<T>; readonly bluebird: BluebirdWatch } {
+    return { core: this.#database, bluebird: this.#bluebird }
   }
 
   protected get core(): Core<T> {

@@ -12,6 +12,7 @@ import { CHECK, isOn, LOCATE, PLAIN_CHECK, READ_ONLY, type Row } from '../server
 import { askSettings, assignment, type LoginSettings } from '../server/session-settings.js'
 import { sessionQuestion, setUp } from '../server/set-up.js'
 import type { Observer } from './observer.js'
+import { pendingSetups } from './pending-setups.js'
 import type { NodeSettings } from './primary-settings.js'
 
 /** What is known of a connection. It leads to one life of one server. */
@@ -83,6 +84,7 @@ async function forApplication(wire: Wire, own: Omit<SetUp, 'reset'>, context: Ch
   const given = own.isReadOnly ? await context.settings.forReads(ask, own.settings) : undefined
   const values = given?.values ?? own.settings?.values
   context.onConnection!(wire.connection)
+  await pendingSetups.get(wire.connection)
   const session = (await ask(sessionQuestion(own.row)).catch(unlessRefused))?.[0]
   const setUpText = session && setUp(own.row, session, own.isReadOnly)
   // A server that tracks nothing still serves: positions are asked for, and a connection with state is closed.
@@ -93,6 +95,7 @@ async function forApplication(wire: Wire, own: Omit<SetUp, 'reset'>, context: Ch
     // The server forgets the mode that the driver has asked for, and MySQL also the character set.
     if (values !== undefined) await ask(assignment(values))
     context.onConnection!(wire.connection)
+    await pendingSetups.get(wire.connection)
     if (isSetUp || own.isReadOnly) await ask(isSetUp ? setUpText : READ_ONLY)
   }
   return {

@@ -37,6 +37,7 @@ export class Wire {
     // Statements get the error by their callbacks. Without a listener, an idle connection's error would end the process.
     this.connection.on('error', () => this.#drop()).on('end', () => this.#drop())
     this.closed = new Promise(resolve => this.#socket.once('close', () => resolve(this.#drop())))
+    if (typeof options.password === 'function') void this.#awaitPassword(options.password)
   }
 
   /** Resolves after the login. Rejects with the driver's error. */
@@ -67,6 +68,18 @@ export class Wire {
     if (!this.isBroken) this.connection.end(() => {})
     this.isBroken = true
     setImmediate(() => this.cut())
+  }
+
+  /** For an ORM whose password expires. mysql2 takes no function, but reads the password only when it answers the greeting. */
+  async #awaitPassword(passwordFor: (server: ConnectionOptions) => Promise<string>): Promise<void> {
+    const { connection } = this
+    connection.pause()
+    try {
+      connection.config.password = await passwordFor(connection.config)
+      if (!this.isBroken) connection.resume()
+    } catch (error) {
+      this.cut(error instanceof Error ? error : new Error(String(error)))
+    }
   }
 
   #drop(): void {

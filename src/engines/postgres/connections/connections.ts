@@ -28,7 +28,7 @@ import { inBackground } from '../../../core/support/in-background.js'
 import type { PostgresNodeSpec } from '../config.js'
 import { type Connection, type Driver, destroy } from '../driver/driver.js'
 import { connectTimedOut } from '../driver/driver-errors.js'
-import { limitLogins } from '../driver/limit-logins.js'
+import { LOGIN_TIMEOUT_MS, limitLogins } from '../driver/limit-logins.js'
 import { requestClient } from '../driver/request-client.js'
 import type { ServerIdentity } from '../server/position-query.js'
 import { ConnectionCheck } from './connection-check.js'
@@ -98,6 +98,8 @@ export class Connections {
     const limit = { timeoutMs: Math.max(timeoutMs, ofPoolMs), isStrict: isStrict || ofPoolMs > 0 }
     this.deadlines = new ConnectDeadlines(node, cluster, clock, limit)
     if (this.#owned && ofPoolMs === 0) limitLogins(this.pool, onLate => this.deadlines.forOpening(onLate))
+    const loginMs: number | undefined = Reflect.get(this.pool.options, LOGIN_TIMEOUT_MS)
+    if (loginMs) limitLogins(this.pool, onLate => clock.setTimer(onLate, loginMs))
     this.#setUps = new SetUps(this.pool)
     this.#resets = new Resets(this.#setUps, clock, timeoutMs)
     this.#check = new ConnectionCheck(clock, this.deadlines, identify, (seen, identity) => {

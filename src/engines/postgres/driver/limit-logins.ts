@@ -2,6 +2,9 @@ import type pg from 'pg'
 import type { Timer } from '../../../core/support/clock.js'
 import { destroy } from './driver.js'
 
+/** An option of the pool for adapters: an ORM limits the login separately from the wait for a free connection. */
+export const LOGIN_TIMEOUT_MS = Symbol('login timeout')
+
 type ClientClass = new (config: pg.ClientConfig) => pg.Client
 
 /**

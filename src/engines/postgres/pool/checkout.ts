@@ -59,7 +59,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
    */
   get processID(): number {
     if (this.pinIfOnPrimary()) return processIdOf(this.connection!)!
-    this.#standIn ??= newStandIn(terminate => this.#cancel(terminate))
+    this.#standIn ??= newStandIn(terminate => this.cancel(terminate))
     if (this.isReleased) this.#dropStandIn()
     return this.#standIn
   }
@@ -224,7 +224,8 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
     return result
   }
 
-  async #cancel(terminate: boolean): Promise<void> {
+  /** Asks the server to end the running statement. `terminate`: and the connection that the client keeps. */
+  async cancel(terminate: boolean): Promise<void> {
     if (this.tied !== undefined) return this.tied.cancel(terminate)
     const { rejectRead } = this.queue
     await this.#untied?.cancel()

@@ -6,6 +6,7 @@ import { secretKeyOf, showFields, unconnectedClient, unconnectedWire, wireOf } f
 import { type Connection, type Driver, isDestroyed } from '../driver/driver.js'
 import { Checkout } from './checkout.js'
 import type { CheckoutOptions } from './checkout-options.js'
+import { clientCheckouts } from './client-checkouts.js'
 
 const FORWARDED = ['notification', 'notice', 'end', 'error']
 
@@ -39,6 +40,7 @@ export class RoutedClient extends EventEmitter {
     this.#primary = primary
     const onTie = (connection: Connection | undefined) => this.#events.listenTo(this.#isEnded ? undefined : connection)
     this.#checkout = new Checkout({ ...options, onTie, onDrain: () => this.#events.emit('drain') })
+    clientCheckouts.set(this, this.#checkout)
     this.#events.checkedOut(this.#checkout.notified)
     const { query, release, setTypeParser, getTypeParser } = this.#checkout
     this.query = query
