@@ -9,8 +9,9 @@ export const PRIMARY_REASONS = Object.freeze({
   'replica-stuck': 'every replica is far behind, and the primary had a free slot',
   'replica-promoted': 'the balanced address of the replicas leads to the primary',
   'may-write': 'its request may write back what it reads',
-  'no-token': 'its client has credentials or a user, and has brought no token',
+  'no-token': 'its client has credentials or a user, and has brought no token, or its token cookie has expired',
   'outlives-request': 'it runs in a WebSocket, in an event stream or after the response, so it must see every commit',
+  'late-writes': 'a WebSocket, a stream or a burst of its client may still write, so it must see every commit',
   transaction: 'its transaction may write, or is pinned to the primary. With deferBegin, its first reads may use a replica',
   isolation: 'its isolation level needs the primary',
   'primary-only': 'it locks, calls a volatile function, or uses an object that only the primary has',
@@ -27,4 +28,4 @@ export const PRIMARY_REASONS = Object.freeze({
 export type PrimaryReason = keyof typeof PRIMARY_REASONS
 
 /** Why a request's read must see more than the request's tokens: see `session/request-needs.ts`. */
-export type Precaution = Extract<PrimaryReason, 'may-write' | 'no-token' | 'outlives-request'>
+export type Precaution = Extract<PrimaryReason, 'may-write' | 'no-token' | 'outlives-request' | 'late-writes'>

@@ -33,6 +33,7 @@ const TABLE = [
   [OVER, 'latest', 'outlives-request', 'last-rung', false, true],
   [{ ...POST, read: 'plain' }, 'latest', 'may-write', 'only', false, true],
   [POST, 'latest', 'may-write', 'last-rung', false, true],
+  [{ hasLateWrites: true }, 'latest', 'late-writes', 'last-rung', false, false],
   [{ isStored: true }, OWN, undefined, 'by-ladder', false, true],
   [{ hasToken: true }, OWN, undefined, 'by-ladder', false, true],
   [{ hasUser: true }, OWN, 'no-token', 'by-ladder', false, true],
@@ -45,8 +46,8 @@ const rowOf = facts => TABLE.find(([when]) => Object.entries(when).every(([name,
 
 function expected(facts) {
   const [, guarantee, reason, primary, fallsBack, mayLeaveRegion] = rowOf(facts)
-  // Both ask for `latest` in so many words, so they get no help beyond the ladder.
-  if (facts.read === 'latest' || facts.hasLateWrites)
+  // The read asks for `latest` in so many words, so it gets no help beyond the ladder.
+  if (facts.read === 'latest')
     return {
       guarantee: 'latest',
       reason,
@@ -54,6 +55,7 @@ function expected(facts) {
       fallsBack: false,
       mayLeaveRegion: false,
     }
+  if (facts.hasLateWrites) return { guarantee: 'latest', reason, primary, fallsBack, mayLeaveRegion: false }
   return { guarantee: guarantee === OWN ? facts.guarantee : guarantee, reason, primary, fallsBack, mayLeaveRegion }
 }
 
@@ -71,6 +73,6 @@ test("the manual's table has the same reasons in the same order", () => {
   const manual = readFileSync(new URL('../../../docs/recipes/http.md', import.meta.url), 'utf8')
   const section = manual.split('\n## ').find(each => each.startsWith('What a request sees'))
   const reasons = [...section.matchAll(/\| `([a-z-]+)` \|$/gm)].map(([, reason]) => reason)
-  expect(new Set(reasons).size).toBe(4)
+  expect(new Set(reasons).size).toBe(5)
   expect([...new Set(reasons)]).toEqual([...new Set(TABLE.slice(1).map(([, , reason = 'behind']) => reason))])
 })
