@@ -23,14 +23,19 @@ export async function startSite({ serve, middleware = handler => handler, dropsT
   const cookies = new Map()
   return {
     async visit(user, writes) {
-      const headers = dropsTokens ? { authorization: `Bearer ${user}` } : { cookie: cookies.get(user) ?? '' }
+      const jar = cookies.get(user) ?? new Map()
+      cookies.set(user, jar)
+      const headers = dropsTokens ? { authorization: `Bearer ${user}` } : { cookie: [...jar.values()].join('; ') }
       const sent = request({ ...target, method: writes ? 'POST' : 'GET', path: `/${user}`, headers })
       const [response] = await once(sent.end(), 'response')
       const body = await text(response)
       if (response.statusCode !== 200) throw new Error(body)
-      // A user has one page in flight, so a new token replaces the last one. The other lines remove cookies.
-      const cookie = response.headers['set-cookie']?.map(line => line.split(';')[0]).find(pair => !pair.endsWith('='))
-      if (cookie !== undefined) cookies.set(user, cookie)
+      for (const line of response.headers['set-cookie'] ?? []) {
+        const [pair] = line.split(';')
+        const [name, value] = pair.split('=')
+        if (value === '') jar.delete(name)
+        else jar.set(name, pair)
+      }
       return JSON.parse(body)
     },
     close() {

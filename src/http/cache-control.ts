@@ -28,6 +28,17 @@ export function isForSharedCaches(response: HeaderReader): boolean {
   return allows('Cache-Control', INVITES) || TARGETED.some(([name]) => allows(name, INVITES_TARGET))
 }
 
+/**
+ * Whether a shared cache may store the response for a time, even without an invitation (RFC 9111, sections 3.5 and 4.2.1).
+ */
+export function isCacheable(request: HeaderReader, response: HeaderReader): boolean {
+  const directives = response.get('Cache-Control')?.match(DIRECTIVE) ?? []
+  if (request.get('Authorization') !== null || directives.some(each => FORBIDS.test(each))) return false
+
+  const lifetime = directives.find(each => /^s-maxage\b/i.test(each)) ?? directives.find(each => /^max-age\b/i.test(each))
+  return lifetime === undefined ? Date.parse(response.get('Expires') ?? '') > Date.now() : /[1-9]/.test(lifetime)
+}
+
 const FORBIDS = /^(private|no-store)$/i
 const INVITES = /^(public$|s-maxage\W+0*[1-9])/i
 /** `X-Accel-Expires` has only a number. */

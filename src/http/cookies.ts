@@ -2,13 +2,13 @@
 
 import { describeValue } from '../core/support/describe-value.js'
 import { ConfigurationError } from '../core/support/errors.js'
-import { ANYTHING, oneOf } from '../core/support/kinds.js'
+import { ANYTHING, FLAG, oneOf } from '../core/support/kinds.js'
 import { checkOptions, type Kinds } from '../core/support/options.js'
-import { TOKEN_PATTERN, tokenName } from './carrier.js'
+import { tokenName } from './carrier.js'
 
 export interface CookieOptions {
   /**
-   * The beginning of the cookies' names: `<name>.<8 characters>`. Each database needs its own. Default
+   * The beginning of the cookies' names: `<name>.<suffix>`. Each database needs its own. Default
    * `tidemark`.
    *
    * Browsers keep a cookie whose name begins with `__Host-` only if it is `Secure`, has the path `/` and no
@@ -30,9 +30,14 @@ export interface CookieOptions {
    */
   readonly secure?: 'auto' | boolean
   /**
-   * How long browsers keep the cookies, in seconds. Default 34 560 000 (400 days), the longest that browsers allow.
+   * Whether the cookies get the attribute `Partitioned`, which lets a page in another site's iframe keep them where
+   * third-party cookies are blocked. It needs `sameSite: 'none'` there, and implies `Secure`. Default false.
+   */
+  readonly partitioned?: boolean
+  /**
+   * How long browsers keep the lasting cookies, in seconds. Default 34 560 000 (400 days), the longest that browsers allow.
    *
-   * A token is needed until all replicas have applied its position, however long that takes. So the cookie should
+   * A token is needed until all replicas have applied its position, however long that takes. So these cookies should
    * live longer than any replica can be behind.
    */
   readonly maxAgeSeconds?: number
@@ -50,6 +55,8 @@ export type SetCookie = (
     httpOnly: boolean
     sameSite: 'strict' | 'lax' | 'none'
     secure: boolean
+    partitioned?: boolean
+    priority?: 'low'
   },
 ) => void
 
@@ -58,7 +65,11 @@ export function cookieParts(line: string): Parameters<SetCookie> {
   const [pair, ...attributes] = line.split('; ').map(part => part.split('='))
   const { Path: path, Domain: domain, SameSite: sameSite, ...others } = Object.fromEntries(attributes)
   const maxAge = Number(others['Max-Age'])
-  return [pair![0]!, pair![1]!, { path, domain, maxAge, httpOnly: true, sameSite, secure: 'Secure' in others }]
+  const optional = {
+    ...('Partitioned' in others && { partitioned: true }),
+    ...('Priority' in others && { priority: 'low' as const }),
+  }
+  return [pair![0]!, pair![1]!, { path, domain, maxAge, httpOnly: true, sameSite, secure: 'Secure' in others, ...optional }]
 }
 
 /** The first checks of the cookie options. Options marked `ANYTHING` are checked in the constructor below. */
@@ -68,24 +79,34 @@ const OPTIONS: Kinds<CookieOptions> = {
   path: ANYTHING,
   sameSite: oneOf('strict', 'lax', 'none'),
   secure: ANYTHING,
+  partitioned: FLAG,
   maxAgeSeconds: ANYTHING,
 }
 
 const LONGEST_MAX_AGE_SECONDS = 400 * 24 * 60 * 60
 
-/** Reads and writes the cookies that hold one token each. It leaves all other cookies alone. */
+/** How long a cookie lives that is named after its token: see `lasting-cookies.ts`. */
+export const TOKEN_COOKIE_SECONDS = 60
+
+/** One of our cookies. `name` is the part after `<cookie.name>.`. */
+export interface Cookie {
+  readonly name: string
+  readonly value: string
+}
+
+/** Reads and writes our cookies. It leaves all other cookies alone. */
 export class TokenCookies {
   readonly #prefix: string
-  /** Finds our next cookie in a header: the end of its name, and its token. */
+  /** Finds our next cookie in a header: the end of its name, and its value. */
   readonly #cookie: RegExp
   readonly #secure: 'auto' | boolean
-  readonly #maxAge: string
+  readonly #maxAgeSeconds: number
   readonly #attributes: string
 
   constructor(options: CookieOptions = {}) {
     checkOptions('cookie', options, OPTIONS)
     const { name = 'tidemark', domain, path = '/', sameSite = 'lax', secure = 'auto' } = options
-    const { maxAgeSeconds = LONGEST_MAX_AGE_SECONDS } = options
+    const { maxAgeSeconds = LONGEST_MAX_AGE_SECONDS, partitioned = false } = options
     if (typeof name !== 'string' || !/^[\w-]{1,32}$/.test(name)) {
       throw new ConfigurationError(`cookie.name must be 1 to 32 letters, digits, "_" or "-", not ${describeValue(name)}`)
     }
@@ -100,7 +121,10 @@ export class TokenCookies {
     if (secure !== 'auto' && typeof secure !== 'boolean') {
       throw new ConfigurationError(`cookie.secure must be 'auto', true or false, not ${describeValue(secure)}`)
     }
-    const mustBeSecure = sameSite === 'none' || /^__(host|secure)-/i.test(name)
+    if (partitioned && secure === false) {
+      throw new ConfigurationError('cookie.partitioned needs secure: browsers drop such cookies otherwise')
+    }
+    const mustBeSecure = partitioned || sameSite === 'none' || /^__(host|secure)-/i.test(name)
     if (mustBeSecure && secure === false) {
       const option = sameSite === 'none' ? 'cookie.sameSite "none"' : `cookie.name ${describeValue(name)}`
       throw new ConfigurationError(`${option} needs secure: browsers drop such cookies otherwise`)
@@ -111,22 +135,27 @@ export class TokenCookies {
       )
     }
     this.#prefix = `${name}.`
-    this.#cookie = new RegExp(String.raw`(?:^|;)\s*${name}\.([\w-]+)=(${TOKEN_PATTERN})\s*(?=;|$)`, 'g')
+    this.#cookie = new RegExp(String.raw`(?:^|;)\s*${name}\.([\w-]+)=([\w.-]{1,400})\s*(?=;|$)`, 'g')
     this.#secure = mustBeSecure || secure
-    this.#maxAge = `Max-Age=${maxAgeSeconds}`
+    this.#maxAgeSeconds = maxAgeSeconds
     this.#attributes = `Path=${path}; HttpOnly; SameSite=${sameSite}${domain === undefined ? '' : `; Domain=${domain}`}`
+    if (partitioned) this.#attributes += '; Partitioned'
   }
 
-  /** The tokens in a `Cookie` header, in the order of the header. */
-  read(header: string | null): string[] {
-    const tokens: string[] = []
-    if (header === null) return tokens
+  /** Our cookies in a `Cookie` header, in the order of the header. */
+  read(header: string | null): Cookie[] {
+    const cookies: Cookie[] = []
+    if (header === null) return cookies
     for (let found = this.#cookie.exec(header); found !== null; found = this.#cookie.exec(header)) {
-      const token = found[2]!
-      // The cookie's name must fit its token. So the content under a name can never change.
-      if (tokenName(token) === found[1]) tokens.push(token)
+      const [, name = '', value = ''] = found
+      cookies.push({ name, value })
     }
-    return tokens
+    return cookies
+  }
+
+  /** The application's cookies in a `Cookie` header. */
+  withoutOurs(header: string): string {
+    return header.replace(this.#cookie, '').replace(/^;\s*/, '')
   }
 
   /** A token as a browser sends it, in a `Cookie` header. */
@@ -136,16 +165,23 @@ export class TokenCookies {
 
   /** The `Set-Cookie` value that adds a token to the tokens in the browser. */
   add(token: string, overTls: boolean): string {
-    return this.#line(token, token, this.#maxAge, overTls)
+    const seconds = Math.min(TOKEN_COOKIE_SECONDS, this.#maxAgeSeconds)
+    // When a site has too many cookies, Chromium evicts those of low priority before the login's.
+    return this.#line(`${tokenName(token)}=${token}; Max-Age=${seconds}; Priority=Low`, overTls)
   }
 
-  /** The `Set-Cookie` value that removes a token from the browser. */
-  remove(token: string, overTls: boolean): string {
-    return this.#line(token, '', 'Max-Age=0', overTls)
+  /** The `Set-Cookie` value of a lasting cookie. */
+  keep({ name, value }: Cookie, overTls: boolean): string {
+    return this.#line(`${name}=${value}; Max-Age=${this.#maxAgeSeconds}`, overTls)
   }
 
-  #line(token: string, value: string, maxAge: string, overTls: boolean): string {
+  /** The `Set-Cookie` value that removes a cookie from the browser. */
+  remove(name: Cookie['name'], overTls: boolean): string {
+    return this.#line(`${name}=; Max-Age=0`, overTls)
+  }
+
+  #line(start: string, overTls: boolean): string {
     const secure = this.#secure === 'auto' ? overTls : this.#secure
-    return `${this.#prefix}${tokenName(token)}=${value}; ${maxAge}; ${this.#attributes}${secure ? '; Secure' : ''}`
+    return `${this.#prefix}${start}; ${this.#attributes}${secure ? '; Secure' : ''}`
   }
 }

@@ -4,7 +4,8 @@
  *
  * **Example.** A POST writes at LSN 90. Its response sets a cookie with that LSN, and the next GET brings it back.
  *
- * **Read in this order:** this file, `request-facts.ts`, `carrier.ts`, `late-writes.ts`, then an adapter such as `express.ts`.
+ * **Read in this order:** this file, `request-facts.ts`, `carrier.ts`, `late-writes.ts`, `lasting-cookies.ts`, then an
+ * adapter such as `express.ts`.
  *
  * - **A missing token proves nothing.** One pure function says what a request needs
  *   (`core/session/request-needs.ts`).
@@ -22,12 +23,15 @@ import { ConfigurationError } from '../core/support/errors.js'
 import { ANYTHING, FLAG, GUARANTEE, HEADER, LADDER, number, oneOf, TEXT } from '../core/support/kinds.js'
 import { checkOptions, type Kind, type Kinds } from '../core/support/options.js'
 import { allWrites, EMPTY_HISTORY, sameHistory } from '../core/token/history.js'
-import { isForSharedCaches, keepFromSharedCaches } from './cache-control.js'
+import { burstsOf } from './bursts.js'
+import { isCacheable, isForSharedCaches, keepFromSharedCaches } from './cache-control.js'
 import { TOKEN_HEADER } from './carrier.js'
+import { CookieExchange } from './cookie-exchange.js'
 import { type CookieOptions, cookieParts, type SetCookie, TokenCookies } from './cookies.js'
 import { credentialFinder } from './credentials.js'
 import { afterBody, isStreamed, withMutableHeaders } from './fetch-response.js'
 import type { HeaderReader, HeaderWriter } from './headers.js'
+import { fallbackCookie } from './lasting-cookies.js'
 import { LateWrites } from './late-writes.js'
 import { combinedToken } from './replaced-tokens.js'
 import { HttpRequestFacts, isEventStream, mayWrite } from './request-facts.js'
@@ -202,6 +206,7 @@ export function tokenExchange<S extends HttpSession>(
   const carriers = [`cookie ${options.cookie?.name ?? 'tidemark'}`, header.toLowerCase()]
   const credentialsOf = credentialFinder(options.credentials, header)
   const problems = requestProblemsOf(db)
+  const bursts = burstsOf(db)
 
   return (request, client = {}) => {
     checkOptions('the client of a request', client, CLIENT)
@@ -214,8 +219,11 @@ export function tokenExchange<S extends HttpSession>(
     // by sending garbage.
     const lacksTokens = received.incomplete && !sameHistory(session.history, EMPTY_HISTORY)
     if (lacksTokens) session.causal.doubt()
+    const browser = new CookieExchange({ session, request, received, cookies, bursts, overTls: client.overTls ?? false })
+    facts.hasExpiredTokens = browser.hasLapsed
+    if (browser.hasLapsed) session.merge(fallbackCookie(session.codec).value)
     const { doubts, history: brought } = session.causal
-    const reply: Reply = { session, received, lacksTokens, header, cookies, overTls: client.overTls ?? false }
+    const reply: Reply = { session, received, lacksTokens, header }
     const late = new LateWrites(session, client)
     const outer = client.isFromNetwork ? undefined : db.currentSession
     if (outer !== undefined) session.nestIn(outer)
@@ -234,13 +242,24 @@ export function tokenExchange<S extends HttpSession>(
       // A new reason to be uncertain, such as a write of unknown position, needs a new token even if the session was
       // uncertain before. A concurrent request may make the session certain without knowing of that write.
       const changed = session.changed || session.causal.doubts !== doubts
-      if ((changed || received.tokens.length > 1) && !owesToken() && isForSharedCaches(response)) return []
+      if (!changed && received.tokens.length === 0) return []
+
+      const isOwed = changed && owesToken()
+      const canWait = !isOwed && !(changed && session.guarantee === 'monotonic-reads')
+      if ((!isOwed && isForSharedCaches(response)) || (canWait && isCacheable(request, response))) return []
+
       const token = changed ? session.clientToken() : combinedToken(session, received.tokens)
-      return token === undefined ? [] : linesFor(token, carriersOf(carrier, received, status), reply)
+      if (token === undefined) return browser.confirm()
+
+      const by = carriersOf(carrier, received, status)
+      const inHeader = by.header ? linesFor(token, reply) : []
+      // A new token cookie would lapse in its turn, and a rare visitor would never return to the replicas.
+      const onlyConfirms = !by.cookie || (browser.hasLapsed && canWait && received.cookies.length <= 1)
+      return [...(onlyConfirms ? browser.confirm() : browser.issue(token, canWait)), ...inHeader]
     }
 
     function draft(response: HeaderWriter, status: number): void {
-      const lines = session.ended ? logoutLines(reply) : tokenLines(response, status)
+      const lines = session.ended ? [...browser.logOut(), ...logoutLines(reply)] : tokenLines(response, status)
       if (lines.length > 0) keepFromSharedCaches(response)
       for (const [name, value] of lines) response.append(name, value)
     }

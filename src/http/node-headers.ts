@@ -111,7 +111,11 @@ export function headersOf(res: ServerResponse): HeaderWriter {
   return {
     get: name => textOf(res.getHeader(lowerCase(name))),
     set: (name, value) => res.setHeader(name, value),
-    append: (name, value) => res.appendHeader(name, value),
+    append(name, value) {
+      // `appendHeader` would push onto the application's own array, which it may use for every response.
+      const present = res.getHeader(lowerCase(name))
+      res.setHeader(name, present === undefined ? value : [present, value].flat().map(String))
+    },
   }
 }
 

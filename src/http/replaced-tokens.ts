@@ -76,8 +76,20 @@ export function tokensReplacedBy(session: Session, issued: string, received: rea
   return replaced.filter(text => !staying.has(text))
 }
 
+/**
+ * The tokens to remove when the session's user logs out: all that could include a write of that user. Only tokens that are
+ * bound to another user, and those of another database, stay.
+ */
+export function tokensEndedBy(session: Session, received: readonly string[]): readonly string[] {
+  const own = readToken(session.token())
+  return received.filter(text => {
+    const old = readToken(text)
+    return old === undefined || own === undefined || !(isOfAnotherUser(old, own) || isOfAnotherKey(session, old))
+  })
+}
+
 /** Whether a token is signed with a secret that the session's database does not have. */
-export function isOfAnotherKey(session: Session, { keyId }: TokenContent): boolean {
+function isOfAnotherKey(session: Session, { keyId }: TokenContent): boolean {
   return !session.codec.hasKey(keyId)
 }
 

@@ -1,10 +1,11 @@
 /** Reads the tokens in a request's headers, and writes the headers that give a client a new one. */
 import type { Session } from '../core/session/session.js'
 import { tokensInBaggage } from './baggage.js'
-import { isMark, isOfAnotherUser, isTokenText, listItems, MAX_TOKENS, REPLACES_SUFFIX, readToken, tokenName } from './carrier.js'
-import type { TokenCookies } from './cookies.js'
+import { isMark, isTokenText, listItems, MAX_TOKENS, REPLACES_SUFFIX, tokenName } from './carrier.js'
+import type { Cookie, TokenCookies } from './cookies.js'
 import type { HeaderReader } from './headers.js'
-import { isOfAnotherKey, tokensReplacedBy } from './replaced-tokens.js'
+import { isLasting, LastingCookies } from './lasting-cookies.js'
+import { tokensEndedBy, tokensReplacedBy } from './replaced-tokens.js'
 
 /** Everything that the token headers of one response depend on. */
 export interface Reply {
@@ -13,36 +14,17 @@ export interface Reply {
   /** The session has become uncertain, because some of the client's tokens were not read. */
   readonly lacksTokens: boolean
   readonly header: string
-  readonly cookies: TokenCookies
-  readonly overTls: boolean
 }
 
-/** The headers that give `token` to the client, and remove the tokens that it replaces. */
-export function linesFor(token: string, by: ReturnType<typeof carriersOf>, reply: Reply): readonly Line[] {
-  const { session, received, lacksTokens, header, cookies, overTls } = reply
-  const lines: Line[] = []
-  if (by.cookie) {
-    if (!received.cookies.includes(token)) lines.push(['Set-Cookie', cookies.add(token, overTls)])
-    for (const old of tokensReplacedBy(session, token, received.cookies)) lines.push(['Set-Cookie', cookies.remove(old, overTls)])
-  }
-  if (by.header) {
-    const old = [...tokensReplacedBy(session, token, received.header), ...(lacksTokens ? received.marks : [])]
-    lines.push([header, token], ...replaces(header, old))
-  }
-  return lines
+/** The token headers that give `token` to the client, and remove the tokens that it replaces. */
+export function linesFor(token: string, { session, received, lacksTokens, header }: Reply): readonly Line[] {
+  const old = [...tokensReplacedBy(session, token, received.header), ...(lacksTokens ? received.marks : [])]
+  return [[header, token], ...replaces(header, old)]
 }
 
-/** The headers for a user who logs out: they remove the user's tokens from the client. Tokens of other users stay. */
-export function logoutLines({ session, received, header, cookies, overTls }: Reply): readonly Line[] {
-  const own = readToken(session.token())
-  // A token must go if it could include a write of the user who logs out. So only tokens that are bound to
-  // another user, and those of another database, stay.
-  const mustGo = (text: string) => {
-    const old = readToken(text)
-    return old === undefined || own === undefined || !(isOfAnotherUser(old, own) || isOfAnotherKey(session, old))
-  }
-  const removed = received.cookies.filter(mustGo).map((old): Line => ['Set-Cookie', cookies.remove(old, overTls)])
-  return [...removed, ...replaces(header, received.header.filter(mustGo))]
+/** The token headers for a user who logs out: they remove the user's tokens from the client. */
+export function logoutLines({ session, received, header }: Reply): readonly Line[] {
+  return replaces(header, tokensEndedBy(session, received.header))
 }
 
 function replaces(header: string, tokens: readonly string[]): readonly Line[] {
@@ -53,10 +35,11 @@ function replaces(header: string, tokens: readonly string[]): readonly Line[] {
 export type Line = readonly [name: string, value: string]
 
 /** The tokens that came with a request. */
-interface Received {
+export interface Received {
   /** The request has the token header, so the response should have it, too. */
   readonly hasTokenHeader: boolean
   readonly cookies: readonly string[]
+  readonly lasting: LastingCookies
   readonly header: readonly string[]
   /** All tokens of the request, each once. */
   readonly tokens: readonly string[]
@@ -66,14 +49,24 @@ interface Received {
   readonly incomplete: boolean
 }
 
-const NO_TOKENS: Received = { hasTokenHeader: false, cookies: [], header: [], tokens: [], marks: [], incomplete: false }
+const NO_TOKENS: Received = {
+  hasTokenHeader: false,
+  cookies: [],
+  lasting: new LastingCookies([]),
+  header: [],
+  tokens: [],
+  marks: [],
+  incomplete: false,
+}
 
 export function readTokens(request: HeaderReader, headerName: string, tokenCookies: TokenCookies): Received {
   const listed = request.get(headerName)
   const baggage = request.get('Baggage')
-  const inCookies = tokenCookies.read(request.get('Cookie'))
-  // Most requests have one cookie, or none.
-  if (listed === null && baggage === null && inCookies.length <= 1) return { ...NO_TOKENS, cookies: inCookies, tokens: inCookies }
+  const ours = tokenCookies.read(request.get('Cookie'))
+  if (listed === null && baggage === null && ours.length === 0) return NO_TOKENS
+
+  const inCookies = ours.filter(isTokenCookie).map(({ value }) => value)
+  const lasting = new LastingCookies(ours)
   const items = listItems(listed).filter(isTokenText)
   const inHeader = items.filter(item => !isMark(item))
   // If there are too many, the newest count. Browsers and Tidemark's own client send the oldest first.
@@ -86,11 +79,17 @@ export function readTokens(request: HeaderReader, headerName: string, tokenCooki
   return {
     hasTokenHeader: listed !== null,
     cookies,
+    lasting,
     header,
-    tokens: [...new Set([...cookies, ...header, ...inBaggage])],
+    tokens: [...new Set([...cookies, ...lasting.tokens, ...header, ...inBaggage])],
     marks,
     incomplete: marks.length > 0 || inHeader.length > MAX_TOKENS || inCookies.length > MAX_TOKENS,
   }
+}
+
+/** The cookie's name must fit its token, so that the content under a name can never change. */
+function isTokenCookie(cookie: Cookie): boolean {
+  return cookie.name === tokenName(cookie.value) && isTokenText(cookie.value) && !isLasting(cookie)
 }
 
 /** Whether to send new tokens by cookie, by header, or both. */
@@ -99,5 +98,6 @@ export function carriersOf(option: 'auto' | 'cookie' | 'header' | 'both', receiv
   // `fetch` follows a redirect by itself and does not show its headers to the client's code. A cookie arrives
   // all the same.
   const isRedirect = status >= 300 && status < 400
-  return { cookie: !received.hasTokenHeader || isRedirect || received.cookies.length > 0, header: received.hasTokenHeader }
+  const hasCookies = received.cookies.length > 0 || received.lasting.tokens.length > 0
+  return { cookie: !received.hasTokenHeader || isRedirect || hasCookies, header: received.hasTokenHeader }
 }

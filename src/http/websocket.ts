@@ -147,7 +147,7 @@ function attachToEngine(engine: EventEmitter, handshakeOf: HandshakeOf): void {
 
 /**
  * For an upgrade, Engine.IO writes one line for each key, and would join several cookies into one. Header names ignore
- * case, so each cookie gets a key of its own. The new token comes first. If keys run out, only old tokens stay longer.
+ * case, so each cookie gets a key of its own. The new cookies come first. If keys run out, only old tokens stay longer.
  */
 function unusedSpelling(name: string, headers: object): string {
   const spellings = [...name].map((_, n) => name.slice(0, n).toUpperCase() + name.slice(n).toLowerCase())

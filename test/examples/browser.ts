@@ -1,3 +1,5 @@
+import { isLastingLine } from '../http/kit.js'
+
 /** As much of a browser as the examples need: a cookie jar, and forms that are followed by what they redirect to. */
 export class Browser {
   readonly #origins: string[]
@@ -23,6 +25,11 @@ export class Browser {
   get headers(): Readonly<Record<string, string>> {
     const cookie = [...this.#cookies].map(([name, value]) => `${name}=${value}`).join('; ')
     return cookie === '' ? this.#headers : { ...this.#headers, cookie }
+  }
+
+  /** The cookies, without Tidemark's lasting ones. */
+  get tokenCookies(): readonly string[] {
+    return [...this.#cookies].map(pair => pair.join('=')).filter(pair => !isLastingLine(pair))
   }
 
   /** Sends one request with the cookies, and keeps those of the response. */

@@ -297,7 +297,7 @@ describe.skipIf(chromiumMissing !== undefined)(`Next.js${chromiumMissing === und
       const isLate = async (page: Page) => {
         const cookies = await page.context().cookies()
         expect(cookies).not.toEqual([])
-        return cookies.some(({ value }) => readToken(value)!.history.lateUntil !== undefined)
+        return cookies.some(({ value }) => readToken(value)?.history.lateUntil !== undefined)
       }
       const visitor = await newPage()
       for (const [name, way] of Object.entries(WAYS)) {

@@ -174,7 +174,7 @@ test('two databases do not get into each other’s way', async () => {
   })
   const answer = await send(await listen(createServer(app)), 'GET', '/')
   expect(answer.body).toBe('[false,true]')
-  expect(answer.all('set-cookie').map(line => line.split('.')[0])).toEqual(['tidemark'])
+  expect(answer.all('set-cookie').map(line => line.split('.')[0])).toEqual(['tidemark', 'tidemark', 'tidemark'])
 })
 
 test('fastify: with the hook preHandler, who has signed in on the route itself is known', async () => {

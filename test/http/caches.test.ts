@@ -104,6 +104,8 @@ describe('a client with an API key and without a token', () => {
   test.each<Record<string, string>>([
     PUBLIC,
     { 'Cache-Control': 's-maxage=60' },
+    { 'Cache-Control': 'max-age=60' },
+    { Expires: 'Fri, 01 Jan 2100 00:00:00 GMT' },
     { 'Cache-Control': 'no-store', 'CDN-Cache-Control': 'max-age=60' },
     { 'X-Accel-Expires': '60' },
   ])('leaves a response with %j to shared caches', async says => {
@@ -119,8 +121,16 @@ describe('a client with an API key and without a token', () => {
     { 'Cache-Control': 'max-age=60, s-maxage=0' },
     { 'Cache-Control': 'private, s-maxage=60' },
     { 'X-Accel-Expires': '0' },
+    { 'Cache-Control': 'max-age=0' },
+    { 'Cache-Control': 'private, max-age=60' },
+    { Expires: '0' },
   ])('gets a token with %j', async says => {
     expect((await ask('ask', says)).tokenCookies).toHaveLength(1)
+  })
+
+  test('gets a token with max-age and Authorization, which no shared cache may store', async () => {
+    const answer = await ask('ask', { 'Cache-Control': 'max-age=60' }, 'GET', { authorization: 'Bearer a' })
+    expect(answer.tokenCookies).toHaveLength(1)
   })
 
   test.each(['write', 'doubt', 'maybe'])('gets a token on a public page that may have written: %s', async what => {

@@ -9,7 +9,7 @@ import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '.
 import { MAX_TOKENS } from '../../src/http/carrier.js'
 import { type Client, type ExchangeOptions, tokenExchange } from '../../src/http/exchange.js'
 import { TokenSet } from '../../src/http/token-set.js'
-import { cookieOf, TestDatabase, warningsDuring } from './kit.js'
+import { cookieOf, isLastingLine, TestDatabase, warningsDuring } from './kit.js'
 
 const at = (offset: number, lineage = '7000000000000000001/1') => Position.at(lineage, BigInt(offset))
 const written = (position: Position): History => ({ ...EMPTY_HISTORY, writes: position })
@@ -32,7 +32,8 @@ function begin(options: ExchangeOptions = {}, db = new TestDatabase()) {
 }
 
 const nothing = () => {}
-const names = (response: Headers) => response.getSetCookie().map(line => line.split(';')[0]!)
+const pairs = (response: Headers) => response.getSetCookie().map(line => line.split(';')[0]!)
+const names = (response: Headers) => pairs(response).filter(pair => !isLastingLine(pair))
 const removal = (token: string) => `tidemark.${token.slice(-8)}=`
 
 describe('which way the answer goes', () => {
@@ -60,7 +61,14 @@ describe('which way the answer goes', () => {
   })
 
   test('the attributes of a cookie, also of one that is removed', () => {
-    const cookie = { name: 'orders', domain: 'example.com', path: '/shop', sameSite: 'none', maxAgeSeconds: 60 } as const
+    const cookie = {
+      name: 'orders',
+      domain: 'example.com',
+      path: '/shop',
+      sameSite: 'none',
+      maxAgeSeconds: 600,
+      partitioned: true,
+    } as const
     const { db, token } = begin()
     const old = token(at(1))
     const exchange = tokenExchange(db, { cookie })(new Headers({ cookie: `orders.${old.slice(-8)}=${old}` }), { overTls: true })
@@ -68,9 +76,11 @@ describe('which way the answer goes', () => {
     const response = new Headers()
     exchange.apply(response)
     const issued = exchange.session.token()
-    const common = 'Path=/shop; HttpOnly; SameSite=none; Domain=example.com; Secure'
+    const common = 'Path=/shop; HttpOnly; SameSite=none; Domain=example.com; Partitioned; Secure'
     expect(response.getSetCookie()).toEqual([
-      `orders.${issued.slice(-8)}=${issued}; Max-Age=60; ${common}`,
+      `orders.${issued.slice(-8)}=${issued}; Max-Age=60; Priority=Low; ${common}`,
+      expect.stringMatching(`^orders.last-.*${issued}; Max-Age=600; ${common}$`),
+      expect.stringMatching(`^orders.*; Max-Age=600; ${common}$`),
       `orders.${old.slice(-8)}=; Max-Age=0; ${common}`,
     ])
   })
@@ -79,6 +89,7 @@ describe('which way the answer goes', () => {
     { name: '__Host-tidemark' },
     { name: '__Secure-tidemark', domain: 'example.com' },
     { sameSite: 'none' },
+    { partitioned: true },
   ])('browsers would drop the cookie if it were not Secure, so it always is: %j', cookie => {
     const [line] = begin({ cookie }).answer({}, write).getSetCookie()
     expect(line).toMatch(/; Secure$/)
@@ -87,6 +98,7 @@ describe('which way the answer goes', () => {
   test.each<readonly [NonNullable<ExchangeOptions['cookie']>, RegExp]>([
     [{ name: '__Host-tidemark', secure: false }, /cookie.name "__Host-tidemark" needs secure/],
     [{ name: '__Secure-tidemark', secure: false }, /cookie.name "__Secure-tidemark" needs secure/],
+    [{ partitioned: true, secure: false }, /cookie.partitioned needs secure/],
     [{ name: '__Host-tidemark', domain: 'example.com' }, /allows no cookie.domain/],
     [{ name: '__host-tidemark', path: '/shop' }, /no cookie.path but "\/"/],
   ])('cookies that browsers would drop are refused in words: %j', (cookie, message) => {
@@ -109,7 +121,7 @@ describe('several tokens', () => {
     const { answer, token } = begin()
     const tokens = [token(at(2)), token(at(3)), token(at(1))]
     const response = answer({ cookie: tokens.map(cookieOf).join('; ') }, nothing)
-    expect(names(response)).toEqual([removal(tokens[0]!), removal(tokens[2]!)])
+    expect(names(response)).toEqual([cookieOf(tokens[1]!), removal(tokens[0]!), removal(tokens[2]!)])
   })
 
   test('if no token covers all others, a new one replaces them', () => {
@@ -170,7 +182,10 @@ describe('several tokens', () => {
     for (const char of ['-', '0', 'A', 'Z', 'z']) {
       const copy = `${accepted.slice(0, -6)}${char}${accepted.slice(-5)}`
       if (copy === accepted) continue
-      expect(names(answer({ cookie: [accepted, copy].map(cookieOf).join('; ') }, nothing))).toEqual([removal(copy)])
+      expect(names(answer({ cookie: [accepted, copy].map(cookieOf).join('; ') }, nothing))).toEqual([
+        cookieOf(accepted),
+        removal(copy),
+      ])
     }
   })
 
@@ -232,7 +247,7 @@ describe('more tokens than are read', () => {
     const { open, token } = begin()
     let held = many(token, MAX_TOKENS * 2 + 5).reverse()
     const sizes = [held.length]
-    for (let request = 0; held.length > 1 && request < 5; request++) {
+    for (let request = 0; held.length > 1 && request < 20; request++) {
       const { session, apply } = open({ cookie: held.map(cookieOf).join('; ') })
       expect(session.history.uncertain).toBe(held.length > MAX_TOKENS)
       session.settle(at(1_000), session.causal.doubts)
@@ -240,11 +255,11 @@ describe('more tokens than are read', () => {
       apply(response)
       for (const pair of names(response)) {
         if (pair.endsWith('=')) held = held.filter(text => removal(text) !== pair)
-        else held.push(pair.split('=')[1]!)
+        else held = [...new Set([...held, pair.split('=')[1]!])]
       }
       sizes.push(held.length)
     }
-    expect(sizes).toEqual([69, 38, 7, 1])
+    expect(sizes).toEqual([69, 62, 54, 46, 38, 30, 22, 14, 6, 1])
   })
 
   test('a heap of garbage sends nobody to the primary', () => {
@@ -289,7 +304,7 @@ describe('any interleaving of requests and answers', () => {
     return {
       request: () => ({ cookie: [...jar].map(([name, value]) => `${name}=${value}`).join('; ') }),
       take(response) {
-        for (const pair of names(response)) {
+        for (const pair of pairs(response)) {
           const [name, value] = pair.split('=')
           if (value === '') jar.delete(name!)
           else jar.set(name!, value!)
@@ -499,12 +514,14 @@ describe('a handler that writes, and then throws', () => {
   test('a redirect of the framework: the framework sets the new cookie, and removes the old one', async () => {
     const redirect = { status: 303, location: '/next' }
     const old = begin().token(at(50))
-    const cookie = { path: '/app', domain: 'example.com', sameSite: 'strict', maxAgeSeconds: 60 } as const
+    const cookie = { path: '/app', domain: 'example.com', sameSite: 'strict', maxAgeSeconds: 600, partitioned: true } as const
     const { caught, cookies, warnings } = await thrownBy(redirect, { cookie }, { cookie: cookieOf(old) })
-    const options = { path: '/app', domain: 'example.com', sameSite: 'strict', httpOnly: true, secure: true }
+    const options = { path: '/app', domain: 'example.com', sameSite: 'strict', httpOnly: true, secure: true, partitioned: true }
     expect(caught).toBe(redirect)
     expect(cookies).toEqual([
-      [expect.stringMatching(/^tidemark\./), expect.stringMatching(/^[\w-]+$/), { ...options, maxAge: 60 }],
+      [expect.stringMatching(/^tidemark\./), expect.stringMatching(/^[\w-]+$/), { ...options, maxAge: 60, priority: 'low' }],
+      [expect.stringMatching(/^tidemark\.last-/), expect.any(String), { ...options, maxAge: 600 }],
+      [expect.stringMatching(/^tidemark\./), expect.any(String), { ...options, maxAge: 600 }],
       [removal(old).slice(0, -1), '', { ...options, maxAge: 0 }],
     ])
     expect(warnings).toEqual([])

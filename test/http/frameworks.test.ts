@@ -39,7 +39,7 @@ describe.each(APPS)('%s', (name, start) => {
     const answer = await send(origin, 'POST', '/write', { 'content-type': 'application/json' }, '{"text":"x"}')
     expect([answer.status, answer.body]).toEqual([200, '{"text":"x"}'])
     const token = tokenIn(answer)
-    expect(answer.tokenCookies[0]).toBe(`${cookieOf(token)}; Max-Age=34560000; Path=/; HttpOnly; SameSite=lax`)
+    expect(answer.tokenCookies[0]).toBe(`${cookieOf(token)}; Max-Age=60; Priority=Low; Path=/; HttpOnly; SameSite=lax`)
     expect(answer.all('tidemark-token')).toEqual([])
 
     const next = await send(origin, 'GET', '/session', { cookie: cookieOf(token) })
@@ -57,7 +57,7 @@ describe.each(APPS)('%s', (name, start) => {
       outgoing.on('error', reject)
       outgoing.write('{"text":', () => setImmediate(() => outgoing.end('"x"}')))
     })
-    expect(answer).toBe(1)
+    expect(answer).toBe(3)
   })
 
   test('a redirect after a write carries the token', async () => {

@@ -7,9 +7,10 @@ import { Position } from '../../src/core/position/position.js'
 import { Session, type SessionContext, type SessionOptions, type Tokens } from '../../src/core/session/session.js'
 import { StoredPositions } from '../../src/core/session/stored-positions.js'
 import type { TokenStore } from '../../src/core/session/token-store.js'
-import { systemClock } from '../../src/core/support/clock.js'
+import { type Clock, systemClock } from '../../src/core/support/clock.js'
 import { TokenCodec } from '../../src/core/token/codec.js'
 import type { HttpDatabase, HttpSession } from '../../src/http/exchange.js'
+import { isLasting } from '../../src/http/lasting-cookies.js'
 
 export const SECRET = 'a secret for tests only'
 const LINEAGE = '7000000000000000001/1'
@@ -44,10 +45,15 @@ export class TestDatabase implements HttpDatabase<TestSession> {
   /** Handlers of `/gated` say that they have written, and wait. */
   readonly gates = new Map<string, { readonly written: ReturnType<typeof gate>; readonly release: ReturnType<typeof gate> }>()
 
-  constructor(options: { readonly store?: TokenStore; readonly secret?: string | readonly string[] } = {}) {
-    this.codec = new TokenCodec({ secret: options.secret ?? SECRET, clock: { ...systemClock, wallNow: () => this.#tick() } })
+  constructor(
+    options: { readonly store?: TokenStore; readonly secret?: string | readonly string[]; readonly clock?: Clock } = {},
+  ) {
+    this.codec = new TokenCodec({
+      secret: options.secret ?? SECRET,
+      clock: options.clock ?? { ...systemClock, wallNow: () => this.#tick() },
+    })
     const stored = options.store && new StoredPositions(options.store, systemClock, 100)
-    this.#context = { codec: this.codec, clock: systemClock, stored }
+    this.#context = { codec: this.codec, clock: options.clock ?? systemClock, stored }
   }
 
   /** No two tokens are issued in the same millisecond: answers that cross the network are further apart than calls in a test. */
@@ -109,7 +115,7 @@ export interface Answer {
   readonly headers: readonly (readonly [string, string])[]
   readonly body: string
   all(name: string): readonly string[]
-  /** `Set-Cookie` lines that are ours. */
+  /** `Set-Cookie` lines that add or remove a token cookie. */
   readonly tokenCookies: readonly string[]
   readonly described: Described
 }
@@ -131,7 +137,7 @@ export function send(origin: string, method: string, path: string, headers: Outg
           headers: pairs,
           body: text,
           all,
-          tokenCookies: all('set-cookie').filter(line => line.startsWith('tidemark.')),
+          tokenCookies: all('set-cookie').filter(line => line.startsWith('tidemark.') && !isLastingLine(line)),
           get described() {
             return JSON.parse(text) as Described
           },
@@ -163,17 +169,25 @@ export class Jar {
   }
 
   get tokens(): string[] {
-    return [...this.cookies].flatMap(([name, value]) => (name.startsWith('tidemark.') ? [value] : []))
+    return [...this.cookies].flatMap(([name, value]) =>
+      name.startsWith('tidemark.') && !isLastingLine(`${name}=${value}`) ? [value] : [],
+    )
   }
 }
 
 /** The control: what becomes of the same answers when there is one cookie of a fixed name. The last to arrive wins. */
 export class OneSlotJar extends Jar {
   protected override store(name: string, value: string, expired: boolean): void {
-    if (expired) return
+    if (expired || isLastingLine(`${name}=${value}`)) return
     this.cookies.clear()
     this.cookies.set(name, value)
   }
+}
+
+/** Whether a `Set-Cookie` value, or a pair of a `Cookie` header, is one of the lasting cookies. */
+export function isLastingLine(line: string): boolean {
+  const [, name = '', value = ''] = /^[\w-]+\.([^=]+)=([^;]*)/.exec(line) ?? []
+  return isLasting({ name, value })
 }
 
 export function cookieOf(token: string): string {

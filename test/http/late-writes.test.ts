@@ -8,7 +8,7 @@ import { EMPTY_HISTORY } from '../../src/core/token/history.js'
 import { type ExchangeOptions, tokenExchange } from '../../src/http/exchange.js'
 import { readYourWrites } from '../../src/http/node.js'
 import { closing, listening, pause, running } from './apps/app.js'
-import { cookieOf, gate, Jar, send, TestDatabase, until, warningsDuring } from './kit.js'
+import { cookieOf, gate, isLastingLine, Jar, send, TestDatabase, until, warningsDuring } from './kit.js'
 
 const closers: (() => unknown)[] = []
 afterEach(async () => {
@@ -26,7 +26,11 @@ async function serve(
   return app.origin
 }
 
-const tokensSet = (lines: readonly string[]) => lines.map(line => /=([\w-]*);/.exec(line)![1]!).filter(token => token !== '')
+const tokensSet = (lines: readonly string[]) =>
+  lines
+    .filter(line => !isLastingLine(line))
+    .map(line => /=([\w-]*);/.exec(line)![1]!)
+    .filter(token => token !== '')
 const messages = async (work: Parameters<typeof warningsDuring>[0]) => (await warningsDuring(work)).map(({ message }) => message)
 
 describe('the token of a response that may still write', () => {

@@ -51,6 +51,8 @@ export interface TokenOptions {
   readonly forAnybody?: boolean
   /** @internal Accepts tokens that were issued in the future. Default false. */
   readonly evenFromFuture?: boolean
+  /** @internal The issue time, for a token that must be the same in all processes. Default: now. */
+  readonly issuedAt?: number
 }
 
 /** @internal Checks the type of the option `secret`. Error messages show only the type of a wrong secret, never its value. */
@@ -134,7 +136,7 @@ export class TokenCodec {
     const key = this.#keys[0]!
     const bytes = encodeLayout({
       history,
-      issuedAt: this.#clock.wallNow(),
+      issuedAt: options.issuedAt ?? this.now(),
       keyId: key.id,
       binding: options.boundTo === undefined ? undefined : bind(key, options.boundTo),
     })
@@ -152,6 +154,11 @@ export class TokenCodec {
    */
   decode(token: ConsistencyToken, options: TokenOptions = {}): History {
     return this.open(token, options).history
+  }
+
+  /** @internal The time by which tokens are issued, in milliseconds since 1970. */
+  now(): number {
+    return this.#clock.wallNow()
   }
 
   /** @internal The id of the secret that signs new tokens. */

@@ -152,7 +152,7 @@ const rendering: Story = {
     await pause(() => author.get(`/photos/${photo}`))
     const { id, preview } = (await author.post('/photos', { caption: 'Low tide' })) as { id: number; preview: unknown }
     const nextPage = await author.get(`/photos/${id}`)
-    return { samePage: preview !== null, nextPage: nextPage !== null, cookies: author.headers.cookie?.split('; ').length ?? 0 }
+    return { samePage: preview !== null, nextPage: nextPage !== null, cookies: author.tokenCookies.length }
   },
   right: { samePage: true, nextPage: true, cookies: 1 },
   control: ['answer.headers.getSetCookie()', '[]'],

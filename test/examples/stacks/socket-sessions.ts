@@ -11,7 +11,7 @@ import { load, openSocketIo, openWs } from './clients.js'
 
 const user = ({ headers }: IncomingMessage) => headers['x-user']?.toString()
 const browserOf = (name: string) => new Browser([], { 'x-user': name })
-const cookieNames = ({ headers }: Browser) => headers.cookie?.split('; ').map(cookie => cookie.split(/[.=]/)[0]) ?? []
+const cookieNames = ({ tokenCookies }: Browser) => tokenCookies.map(cookie => cookie.split(/[.=]/)[0])
 
 export function testSocketSessions(given: () => { example: InstalledExample; primary: string }): void {
   async function setUp() {

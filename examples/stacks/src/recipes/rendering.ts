@@ -16,14 +16,16 @@ await once(apiServer, 'listening')
 const API_URL = `http://127.0.0.1:${(apiServer.address() as AddressInfo).port}`
 
 function apiFor(req: Request, res: Response) {
-  const cookies = req.headers.cookie?.split('; ') ?? []
+  const nameOf = (cookie: string) => cookie.split('=')[0]
+  const cookies = new Map(req.headers.cookie?.split('; ').map(pair => [nameOf(pair), pair]))
   return async (path: string, init: RequestInit = {}) => {
     const headers = new Headers(init.headers)
-    headers.set('Cookie', cookies.join('; '))
+    headers.set('Cookie', [...cookies.values()].join('; '))
     const answer = await fetch(API_URL + path, { ...init, headers })
     for (const line of answer.headers.getSetCookie()) {
-      res.append('Set-Cookie', line).set('Cache-Control', 'private') // for the next page
-      cookies.push(line.split(';')[0]) // for this page's next call
+      const others = [res.get('Set-Cookie') ?? []].flat().filter(old => nameOf(old) !== nameOf(line))
+      res.set('Set-Cookie', [...others, line]).set('Cache-Control', 'private') // for the next page
+      cookies.set(nameOf(line), line.split(';')[0]) // for this page's next call
     }
     return answer.json()
   }

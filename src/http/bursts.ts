@@ -1,0 +1,86 @@
+/**
+ * Limits the token cookies that one process adds to a browser that sends many requests at once.
+ *
+ * A browser takes its cookies when a request is made, even if the request then queues. So no response of a burst can
+ * remove the token of another. After {@link MAX_CONCURRENT_TOKENS}, responses bring the *shared token*, which is the
+ * same text, and so the same cookie, in all processes for {@link PERIOD_MS}.
+ *
+ * **Why "uncertain" is not enough.** A read in the middle of the burst settles the shared token and removes it. That
+ * removal may arrive after the response of a later write.
+ *
+ * **What is sound.** The shared token announces late writes until its period is over, and every token that replaces it
+ * inherits that time (`late-writes.ts`), also in 0.5.0. It names the timelines too, so a failover reports a possible loss.
+ *
+ * No guarantee depends on recognising the browser. Two browsers that look alike read `latest` for a few seconds, and the
+ * cookies of a browser that is not recognised expire (`lasting-cookies.ts`).
+ */
+import { hash } from 'node:crypto'
+import type { Position } from '../core/position/position.js'
+import type { Session } from '../core/session/session.js'
+import { RecentMap } from '../core/support/recent-map.js'
+import { allWrites } from '../core/token/history.js'
+import { placeholdersFor } from '../core/token/overflow.js'
+import { TOKEN_COOKIE_SECONDS, type TokenCookies } from './cookies.js'
+import type { HeaderReader } from './headers.js'
+
+/** A token cookie has about 100 bytes, so 16 processes stay below nginx's 8 kB. */
+export const MAX_CONCURRENT_TOKENS = 4
+const PERIOD_MS = 5_000
+const MAX_BROWSERS = 10_000
+const MAX_TIMELINES = 2
+
+export class Bursts {
+  /** For each browser, when the last requests began that got a token of their own. Milliseconds since 1970. */
+  readonly #issued = new RecentMap<string, readonly number[]>(MAX_BROWSERS)
+
+  /**
+   * Whether a request that began at `beganAt` may add a token cookie. If so, it is counted. The browser had received the
+   * response to a request of `receivedUntil`, so earlier tokens are not concurrent with this one.
+   */
+  admit(browser: string, beganAt: number, receivedUntil: number): boolean {
+    const since = Math.max(receivedUntil, beganAt - TOKEN_COOKIE_SECONDS * 1_000)
+    const concurrent = this.#issued.get(browser)?.filter(time => time > since) ?? []
+    if (concurrent.length >= MAX_CONCURRENT_TOKENS) return false
+
+    this.#issued.set(browser, [...concurrent, beganAt])
+    return true
+  }
+}
+
+const ofDatabases = new WeakMap<object, Bursts>()
+
+/** All mounts of one database count together. */
+export function burstsOf(db: object): Bursts {
+  const bursts = ofDatabases.get(db) ?? new Bursts()
+  ofDatabases.set(db, bursts)
+  return bursts
+}
+
+/** A hash of what distinguishes this browser from others. `undefined`: nothing suggests that the client keeps cookies. */
+export function browserOf(request: HeaderReader, { user }: Session, cookies: TokenCookies): string | undefined {
+  const all = request.get('Cookie') ?? ''
+  const agent = request.get('User-Agent') ?? ''
+  if (all === '' && !agent.startsWith('Mozilla/')) return undefined
+
+  // Our own cookies change in the middle of a burst, so they are the last resort.
+  const login = cookies.withoutOurs(all) || request.get('Authorization')
+  const person = login ? (user ?? login) : `${user} ${all}`
+  return hash('sha256', `${person}\n${agent}\n${request.get('X-Forwarded-For')}`, 'base64')
+}
+
+/** A token that covers everything that the session's user writes or reads until the present period ends. */
+export function sharedToken({ codec, history, user }: Session): string {
+  const issuedAt = Math.floor(codec.now() / PERIOD_MS) * PERIOD_MS
+  const announced = Math.ceil((history.lateUntil ?? 0) / PERIOD_MS) * PERIOD_MS
+  // The second period allows for a host whose clock is ahead.
+  const lateUntil = Math.max(issuedAt + 2 * PERIOD_MS, announced)
+
+  const writes = somewhereIn(allWrites(history))
+  const reads = somewhereIn(history.reads)
+  return codec.encode({ writes, reads, uncertain: true, lateUntil }, { boundTo: user, issuedAt })
+}
+
+function somewhereIn({ entries }: Position): Position {
+  const timelines = entries.map(({ lineage }) => lineage)
+  return placeholdersFor(timelines, MAX_TIMELINES)
+}
