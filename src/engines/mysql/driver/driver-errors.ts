@@ -14,6 +14,8 @@ const FULL = new Set([1040, 1203, 1226])
 const LOGIN_REFUSED = new Set([1044, 1045, 1049, 1698])
 /** The server shuts down, or ends the connection. */
 const ENDING = new Set([1053, 1152, 1184, 1927, 4031])
+/** A pooler has no connection to its server. It passes on the error of its client library, or sends ProxySQL's own. */
+const NO_SERVER = new Set([2002, 2003, 2006, 2013, 9001])
 /** The statement, or its sort, was interrupted: by KILL QUERY, or because the server shuts down. */
 const INTERRUPTED = new Set([1028, 1317])
 /** The server, or this connection, takes no writes. */
@@ -61,6 +63,7 @@ export function rerouteReasonOf(error: unknown, onReplica: boolean): RerouteReas
   if (ENDING.has(errnoOf(error))) return 'unreachable'
   if (!isServerError(error)) return (error as DriverError)?.fatal === true ? 'unreachable' : undefined
   if (!onReplica) return undefined
+  if (NO_SERVER.has(errnoOf(error))) return 'unreachable'
   if (isReadOnlyError(error)) return 'needs-primary'
   return BLOCKED.has(errnoOf(error)) ? 'recovery-conflict' : undefined
 }

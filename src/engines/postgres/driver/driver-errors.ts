@@ -96,6 +96,23 @@ function isFromPooler({ code, severity }: CodedError): boolean {
   return severity === 'FATAL' && String(code).startsWith('08')
 }
 
+const TIMEOUTS = new Set([
+  QUERY_CANCELED,
+  '25P03', // idle_in_transaction_session_timeout
+  '25P04', // transaction_timeout
+])
+
+/**
+ * PgBouncer and PgCat use one code for all their errors, so only the message shows a timeout. PgBouncer's `query_timeout`
+ * and `query_wait_timeout`, with underscores, end a wait for a server connection: that statement has not run.
+ */
+const POOLER_TIMEOUT = /\b(query|statement|transaction) timeout\b/i
+
+/** Whether a limit on the application's statement or transaction has ended the connection. */
+function isFatalTimeout(error: Error): boolean {
+  return TIMEOUTS.has(codeOf(error)) || POOLER_TIMEOUT.test(error.message)
+}
+
 /** Whether the connection cannot be used any more after this error. */
 export function breaksConnection(error: unknown): boolean {
   return !isServerError(error) || (error as CodedError).severity === 'FATAL' || (error as CodedError).severity === 'PANIC'
@@ -154,22 +171,28 @@ export function rerouteReasonOf(error: unknown, onStandby: boolean): RerouteReas
   if (error instanceof BlockedReadError) return 'recovery-conflict'
   if (!(error instanceof Error)) return undefined
   const code = String((error as CodedError).code ?? '')
-  if (isServerError(error)) {
-    const isFatal = endsConnection(error as CodedError)
-    if ((isFatal && UNREACHABLE.has(code)) || isFromPooler(error as CodedError)) return 'unreachable'
-    if (isFatal && BUSY.has(code)) return 'busy'
-    // With 25006, a function may say that it needs the primary.
-    if (!onStandby || (isRaised(error as CodedError) && code !== '25006')) return undefined
-    if (NEEDS_PRIMARY.has(code)) return 'needs-primary'
-    if (RECOVERY_CONFLICT.has(code)) return 'recovery-conflict'
-    return undefined
-  }
+  if (isServerError(error)) return reasonOfServerError(error, code, onStandby)
   if (SYSTEM_ERRORS.has(code)) return 'unreachable'
   // These errors of the driver have no code.
   if (/^Connection terminated|not queryable|^Client was closed|server closed the connection/.test(error.message))
     return 'unreachable'
   if (/^timeout exceeded when trying to connect/.test(error.message)) return 'busy'
   return undefined
+}
+
+function reasonOfServerError(error: Error & CodedError, code: string, onStandby: boolean): RerouteReason | undefined {
+  const isFatal = endsConnection(error)
+  if (isFatal && isFatalTimeout(error)) return undefined
+  if ((isFatal && UNREACHABLE.has(code)) || isFromPooler(error)) return 'unreachable'
+  if (isFatal && BUSY.has(code)) return 'busy'
+
+  // With 25006, a function may say that it needs the primary.
+  if (!onStandby || (isRaised(error) && code !== '25006')) return undefined
+  if (NEEDS_PRIMARY.has(code)) return 'needs-primary'
+  if (RECOVERY_CONFLICT.has(code)) return 'recovery-conflict'
+
+  // Each pooler has its own codes for its failures: Supavisor sends XX000, and PgCat 58000.
+  return isFatal ? 'unreachable' : undefined
 }
 
 /**
