@@ -20,6 +20,8 @@ export interface Plan {
    * last one is sent then, since it ends the transaction.
    */
   readonly isPipelined: boolean
+  /** Must show the expected server before the requests are sent (`send/checked-begin.ts`). Default: none. */
+  readonly check?: Plan
 }
 
 /** The answers to a plan. */

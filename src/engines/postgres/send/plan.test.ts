@@ -1,5 +1,6 @@
 /** Rules whose loss does harm only in a race, which no test on real servers can arrange. */
 import { expect, test } from 'vitest'
+import type { DriverStep } from '../driver/steps.js'
 import type { Questions } from '../server/questions.js'
 import { type Facts, planFor } from './plan.js'
 
@@ -44,4 +45,48 @@ test("behind a pooler, the position query takes no snapshot in the application's
 
 test('behind a pooler, a statement that may not run in a transaction goes alone', () => {
   expect(requestsFor('commit', { isPooled: true, statement: { ...WRITE, targets: [] } })).toEqual(['STATEMENT'])
+})
+
+/** Every combination of facts, including those that no caller produces today. */
+function allFacts(): Facts[] {
+  const kinds = ['read', 'write', 'begin', 'end', 'session', 'unknown'] as const
+  const shapes = [READ, WRITE, { ...READ, isMulti: true }]
+  const choices: { [Name in keyof Facts]-?: readonly Facts[Name][] } = {
+    asks: ['nothing', 'commit', 'bound', 'server', 'which-server', 'fence', 'begin'],
+    statement: kinds.flatMap(kind => shapes.map(shape => ({ ...shape, kind }))),
+    questions: [questions],
+    isPooled: [false, true],
+    isIdle: [false, true, undefined],
+    standsAlone: [false, true],
+    hasValues: [false, true],
+    isGuarded: [false, true],
+    needs: ['reset', 'remote-apply', undefined],
+    settings: [undefined, ['SET LOCAL jit = off']],
+  }
+
+  let all: object[] = [{}]
+  for (const [name, values] of Object.entries(choices))
+    all = all.flatMap(facts => values.map(value => ({ ...facts, [name]: value })))
+  return all as Facts[]
+}
+
+const isStatement = ({ role }: DriverStep) => role === 'statement'
+
+test('for all facts, the statement is sent exactly once', () => {
+  const isSentOnce = (facts: Facts) => planFor(facts).requests.flat().filter(isStatement).length === 1
+  expect(allFacts().find(facts => !isSentOnce(facts))).toBeUndefined()
+})
+
+test('for all facts, a statement that must be a whole request shares it with nothing', () => {
+  const shares = (facts: Facts) => planFor(facts).requests.some(steps => steps.some(isStatement) && steps.length > 1)
+  const sharing = allFacts().filter(shares)
+
+  expect(sharing).not.toHaveLength(0)
+  expect(sharing.find(facts => facts.standsAlone)).toBeUndefined()
+})
+
+test('behind a pooler, an open transaction keeps the checked session for a BEGIN that must be a whole request', () => {
+  const facts = { ...USUAL, isPooled: true, standsAlone: true, hasValues: false, settings: ['SET LOCAL jit = off'] }
+  const { check } = planFor({ ...facts, asks: 'begin', questions, statement: { ...READ, kind: 'begin' } })
+  expect(check?.requests.map(steps => steps.map(({ sql }) => sql?.text))).toEqual([['BEGIN', '<position>']])
 })

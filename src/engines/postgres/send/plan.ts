@@ -66,7 +66,7 @@ export const RESET_ALONE = inTurn(RESET)
 
 export function planFor(facts: Facts): Plan {
   const plan = planStatement(facts)
-  return facts.settings === undefined ? plan : addSettings(plan, facts.settings.map(required), facts)
+  return facts.settings === undefined ? plan : { ...plan, ...addSettings(plan, facts.settings.map(required), facts) }
 }
 
 /** Puts the settings into the statement's transaction: behind a BEGIN, and in front of any other statement. */
@@ -91,14 +91,22 @@ function planStatement(facts: Facts): Plan {
       // Behind a pooler this is asked only inside a transaction, which keeps its session.
       return pipelined([STATEMENT], [position(questions.position)])
     case 'begin':
-      // Inside the transaction, the query would take the snapshot before the application's first statement.
-      return inTurn([BEGIN, position(questions.position), COMMIT, STATEMENT])
+      return planPooledBegin(facts)
     default: {
       // One request or one transaction reaches one server. Behind a balanced address, that may be the primary.
       const steps = [...(asks === 'fence' ? [READ_ONLY] : []), ...around(facts, [STATEMENT])]
       return standsAlone ? inTurn([BEGIN], ...steps.map(step => [step]), [COMMIT]) : inTurn(steps)
     }
   }
+}
+
+/** Inside the application's transaction, the position query would take the snapshot before the first statement. */
+function planPooledBegin({ statement, questions, standsAlone, hasValues }: Facts): Plan {
+  if (!standsAlone) return inTurn([BEGIN, position(questions.position), COMMIT, STATEMENT])
+
+  // The server refuses several statements with values, so no transaction begins.
+  if (statement.isMulti && hasValues) return ALONE
+  return { ...ALONE, check: inTurn([BEGIN, position(questions.position)]) }
 }
 
 /** Puts the position queries around a read. Each statement takes its own snapshot, so the read sees what `before` says. */

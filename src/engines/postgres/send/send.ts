@@ -15,6 +15,7 @@ import { endOfLastRecord, parseLsn } from '../server/lsn.js'
 import { type CheckRow, identityOf, observationOf, type PositionRow } from '../server/position-query.js'
 import { boundIn } from '../server/read-bound.js'
 import type { Statement } from '../statement/index.js'
+import { sendCheckedBegin } from './checked-begin.js'
 import { type Facts, ownBeginOf, planFor, planQuestion } from './plan.js'
 
 export interface Sendable extends Given, Pick<Facts, 'asks'>, Partial<Pick<Facts, 'isGuarded' | 'needs' | 'settings'>> {
@@ -27,6 +28,11 @@ type Done = (reply: Reply) => void
 export function sendStatement(lease: Lease, sendable: Sendable, done: Done): void {
   const { asks, isGuarded } = sendable
   const plan = planFor(factsOf(lease, sendable))
+  if (plan.check !== undefined) {
+    sendCheckedBegin(lease, plan.check, plan, sendable, done)
+    return
+  }
+
   sendPlan(lease.connection, plan, sendable, reply => {
     if (isGuarded && reply.error !== undefined) lease.uses('any')
     if (asks !== 'commit') done(reply)

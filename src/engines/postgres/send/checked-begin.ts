@@ -1,0 +1,57 @@
+/**
+ * Behind a pooler, begins a transaction with a text that must be a whole request, such as `BEGIN; SET LOCAL …`.
+ *
+ * Tidemark must know which server runs the transaction, and cannot ask in the request of such a text. An earlier request may
+ * reach another server. A later one would take the transaction's snapshot too soon, and by then the text may have committed
+ * something, so it could not be retried.
+ *
+ * So Tidemark asks in a transaction of its own and leaves that open, which makes the pooler keep the session. The text then
+ * goes with a COMMIT in front. The session is never idle in between.
+ */
+import type pg from 'pg'
+import type { Lease } from '../connections/lease.js'
+import type { PooledRow } from '../connections/pooler.js'
+import { hasAllAnswers, type QueryInput, statementText } from '../driver/driver.js'
+import { type Given, sendPlan } from '../driver/send-plan.js'
+import type { Plan, Reply } from '../driver/steps.js'
+import { whenSettled } from '../driver/submittable.js'
+import { withSettings } from '../driver/with-settings.js'
+import { ServerReplacedError } from '../server/answerer.js'
+
+const PREFIX = 'COMMIT; '
+
+/** Sends `check`, and then `plan` if the expected server has answered. Calls back once, when the transaction's state is known. */
+export function sendCheckedBegin(lease: Lease, check: Plan, plan: Plan, given: Given, done: (reply: Reply) => void): void {
+  const { connection, pooler, identity } = lease
+  const end = (reply: Reply) => {
+    if (hasAllAnswers(connection)) done(reply)
+    else whenSettled(connection, reply.error, () => done(reply))
+  }
+
+  sendPlan(connection, check, given, checked => {
+    const isExpected = pooler?.noteAnswer(checked.position as PooledRow | undefined, identity)
+    if (!isExpected) checked.error ??= checked.positionError ?? new ServerReplacedError()
+    if (checked.error !== undefined) return end(checked)
+
+    sendPlan(connection, plan, { ...given, input: withPrefix(given.input) }, reply => {
+      reply.position = checked.position
+      hidePrefix(reply)
+      end(reply)
+    })
+  })
+}
+
+/** Only a simple query may hold several statements, so the options that ask for the extended protocol are removed. */
+function withPrefix(input: QueryInput): QueryInput {
+  return withSettings(input, { text: PREFIX + statementText(input), name: undefined, rows: undefined, queryMode: undefined })
+}
+
+function hidePrefix(reply: Reply): void {
+  if (Array.isArray(reply.result)) {
+    const results = reply.result.slice(1)
+    reply.result = results.length === 1 ? results[0] : results
+  }
+
+  const error = reply.error as pg.DatabaseError | undefined
+  if (error?.position !== undefined) error.position = String(Number(error.position) - PREFIX.length)
+}
