@@ -12,6 +12,7 @@ import type { StateUse } from '../statement/index.js'
 import type { Identify } from './identifier.js'
 import type { Tag } from './lease.js'
 import { Pooler } from './pooler.js'
+import { TrackedParameters } from './tracked-parameters.js'
 
 export class ConnectionCheck {
   /** The pooler in front of the server, such as PgBouncer. `undefined` until a connection has revealed one. */
@@ -57,6 +58,7 @@ export class ConnectionCheck {
       const pooler = isPooled ? this.pooler : undefined
       const found = { identity, role: seen.role, writes, questions, pooler, broken: false }
       const known = this.#tags.get(connection) ?? {
+        parameters: isPooled ? await TrackedParameters.of(connection) : undefined,
         leftState: 'none' as StateUse,
         hasOldSequences: false,
         openedAt: sentAt,

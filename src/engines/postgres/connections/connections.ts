@@ -29,11 +29,13 @@ import type { PostgresNodeSpec } from '../config.js'
 import { type Connection, type Driver, destroy } from '../driver/driver.js'
 import { connectTimedOut } from '../driver/driver-errors.js'
 import { LOGIN_TIMEOUT_MS, limitLogins } from '../driver/limit-logins.js'
+import { onOwnConnection } from '../driver/own-connection.js'
 import { requestClient } from '../driver/request-client.js'
 import type { ServerIdentity } from '../server/position-query.js'
 import { ConnectionCheck } from './connection-check.js'
 import type { Identify } from './identifier.js'
 import { type LeaseCallback, PooledLease, type Tag } from './lease.js'
+import { probePoolMode } from './pool-mode.js'
 import { Pooler } from './pooler.js'
 import { KEEP_MS, RecentLeases } from './recent-leases.js'
 import { Resets } from './resets.js'
@@ -101,7 +103,10 @@ export class Connections {
     const loginMs: number | undefined = Reflect.get(this.pool.options, LOGIN_TIMEOUT_MS)
     if (loginMs) limitLogins(this.pool, onLate => clock.setTimer(onLate, loginMs))
     this.#setUps = new SetUps(this.pool)
-    this.#resets = new Resets(this.#setUps, clock, timeoutMs)
+    this.#resets = new Resets(this.#setUps, clock, timeoutMs, first => {
+      const config = { ...spec.clientConfig, pipeline: false }
+      return onOwnConnection(driver, config, timeoutMs, clock, second => probePoolMode(first, second, clock))
+    })
     this.#check = new ConnectionCheck(clock, this.deadlines, identify, (seen, identity) => {
       this.keepThroughRestart(seen, identity)
       cluster.observe(node, seen)
@@ -288,10 +293,10 @@ export class Connections {
 
   /**
    * Whether a pooler gives the next caller another database session anyway. Then the state that the last caller left
-   * needs no reset.
+   * needs no reset, unless the pooler itself keeps some of it.
    */
-  #losesState({ connection, pooler }: PooledLease): boolean {
-    return pooler?.switchesSessions === true && connection.getTransactionStatus?.() === 'I'
+  #losesState({ connection, pooler, tag }: PooledLease): boolean {
+    return pooler?.mode === 'transaction' && !tag.parameters?.areChanged && connection.getTransactionStatus?.() === 'I'
   }
 
   #reset(lease: PooledLease): void {

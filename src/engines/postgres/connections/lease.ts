@@ -8,6 +8,7 @@ import type { Questions } from '../server/questions.js'
 import type { SearchPath, StateUse } from '../statement/index.js'
 import type { Pooler } from './pooler.js'
 import { forgetSequences, noteReset } from './reset-connection.js'
+import type { TrackedParameters } from './tracked-parameters.js'
 
 /** A checked connection. `release` gives it back. */
 export interface Lease extends EngineLease {
@@ -46,6 +47,8 @@ export interface Tag {
   writes: string | undefined
   questions: Questions
   pooler: Pooler | undefined
+  /** Only through a pooler. */
+  readonly parameters: TrackedParameters | undefined
   broken: boolean
   /** As long as this promise is pending, the connection stays open and does not go back to the pool. */
   ending?: Promise<void>

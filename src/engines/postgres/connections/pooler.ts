@@ -31,27 +31,44 @@ import type { Clock } from '../../../core/support/clock.js'
 import { RecentMap } from '../../../core/support/recent-map.js'
 import { type Answerer, isSameLife } from '../server/answerer.js'
 import type { PositionRow, ServerIdentity } from '../server/position-query.js'
+import type { PoolMode } from './pool-mode.js'
 
 const QUICK_MS = 5
 const MAX_TEXTS = 2_000
+const PROBE_AGAIN_MS = 10_000
 
 /** What Tidemark has learned about the pooler in front of one server. */
 export class Pooler {
   /** Whether the last answer came from an unexpected server, and no connection has been checked since. */
   isMoved = false
   /**
-   * Whether the pooler has given one connection several sessions. Then the state that a user leaves (settings, locks)
-   * does not stay with his connection. A pooler in session mode never does so.
+   * In transaction mode, the state that a user leaves (settings, locks) does not stay with the connection, except for
+   * `TrackedParameters`. `undefined`: not known yet.
    */
-  switchesSessions = false
+  mode: PoolMode | undefined
   /** The newest answer from the expected server. */
   lastAnswer: { readonly row: PooledRow; readonly identity: ServerIdentity; readonly at: number } | undefined
   /** Whether the last read of each text was quick. */
   readonly #quick = new RecentMap<string, boolean>(MAX_TEXTS)
   readonly #clock: Clock
+  #probing: Promise<void> | undefined
+  #probedAt = Number.NEGATIVE_INFINITY
 
   constructor(clock: Clock) {
     this.#clock = clock
+  }
+
+  /** Resolves when {@link mode} is known. Callers share one probe. If that fails, they all reject for some seconds. */
+  async learnMode(probe: () => Promise<PoolMode>): Promise<void> {
+    if (this.mode !== undefined) return
+
+    if (this.#clock.now() - this.#probedAt > PROBE_AGAIN_MS) {
+      this.#probedAt = this.#clock.now()
+      this.#probing = probe().then(mode => {
+        this.mode ??= mode
+      })
+    }
+    await this.#probing
   }
 
   /** Tells whether the last read of this text was quick, and measures this one until `end`. */
@@ -65,7 +82,7 @@ export class Pooler {
    * restarted since the connection was checked.
    */
   noteAnswer(row: PooledRow | undefined, meant: ServerIdentity): boolean {
-    if (row !== undefined) this.switchesSessions ||= row.pid !== meant.pid
+    if (row !== undefined && row.pid !== meant.pid) this.mode = 'transaction'
     const isMeant = row !== undefined && isSameLife(row.incarnation, meant.incarnation)
     if (isMeant) this.lastAnswer = { row, identity: meant, at: this.#clock.now() }
     else this.isMoved = true

@@ -9,24 +9,29 @@ import { settleWithin } from '../../../core/support/settle-within.js'
 import { type Connection, destroy } from '../driver/driver.js'
 import type { PooledLease } from './lease.js'
 import { renewClient } from './lent-client.js'
+import type { PoolMode } from './pool-mode.js'
 import { resetConnection } from './reset-connection.js'
 import type { SetUps } from './set-up.js'
 
 /** A caller waits at most this long for a reset. It may hang on a lock, and that is not his trouble (rule 11). */
 const WAIT_MS = 50
 
+type ProbeMode = (connection: Connection) => Promise<PoolMode>
+
 export class Resets {
   readonly #setUps: SetUps
   readonly #clock: Clock
   readonly #timeoutMs: number
+  readonly #probeMode: ProbeMode
   readonly #running = new Set<Promise<void>>()
   /** Lets the waiting caller go on. */
   #endWait: (() => void) | undefined
 
-  constructor(setUps: SetUps, clock: Clock, timeoutMs: number) {
+  constructor(setUps: SetUps, clock: Clock, timeoutMs: number, probeMode: ProbeMode) {
     this.#setUps = setUps
     this.#clock = clock
     this.#timeoutMs = timeoutMs
+    this.#probeMode = probeMode
   }
 
   /** How many connections are being reset. */
@@ -39,13 +44,14 @@ export class Resets {
    * `giveBack`, and lets the waiting caller go on.
    *
    * `giveBack` must close the connection if it was not reset. That is so if the reset fails or takes too long, or if
-   * the application's set-up cannot be repeated. It is also so through a pooler, which itself resets the database
-   * session behind it.
+   * the application's set-up cannot be repeated. It is also so if a transaction is open through a pooler that is not
+   * known to be in session mode: the pooler then discards that session.
    */
   begin(lease: PooledLease, giveBack: (isReset: boolean) => void): void {
     const { connection, tag, isReset: hasTravelled } = lease
     lease.isReset = false
-    if (!this.#setUps.canRepeat || tag.pooler !== undefined) {
+    const mayShareSession = tag.pooler !== undefined && tag.pooler.mode !== 'session'
+    if (!this.#setUps.canRepeat || (mayShareSession && connection.getTransactionStatus?.() !== 'I')) {
       giveBack(false)
       return
     }
@@ -54,7 +60,7 @@ export class Resets {
       giveBack(true)
       return
     }
-    const reset = settleWithin(this.#clock, this.#timeoutMs, () => this.#renew(connection, hasTravelled)).then(result => {
+    const reset = settleWithin(this.#clock, this.#timeoutMs, () => this.#renew(lease, hasTravelled)).then(result => {
       const isReset = 'value' in result
       if (!isReset) destroy(connection)
       this.#running.delete(reset)
@@ -85,8 +91,16 @@ export class Resets {
     await Promise.all(this.#running)
   }
 
-  async #renew(connection: Connection, hasTravelled: boolean): Promise<void> {
-    if (!hasTravelled) await resetConnection(connection)
+  async #renew({ connection, tag }: PooledLease, hasTravelled: boolean): Promise<void> {
+    const { pooler, parameters } = tag
+    if (pooler !== undefined) await pooler.learnMode(() => this.#probeMode(connection))
+
+    const ownsSession = pooler?.mode !== 'transaction'
+    if (!ownsSession && !parameters?.areChanged) return
+
+    if (ownsSession && !hasTravelled) await resetConnection(connection)
+    if (parameters !== undefined) await parameters.restore()
+
     renewClient(connection)
     if (!this.#setUps.isEmpty) await this.#setUps.repeat(connection)
   }

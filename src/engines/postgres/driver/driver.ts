@@ -200,6 +200,11 @@ export function processIdOf(client: pg.ClientBase): number | undefined {
   return (client as Connection).processID
 }
 
+/** Calls `listener` whenever the server reports a new value of a setting (the message ParameterStatus). */
+export function onReportedSetting({ connection: wire }: Connection, listener: (name: string, value: string) => void): void {
+  wire?.on('parameterStatus', ({ parameterName, parameterValue }) => listener(parameterName, parameterValue))
+}
+
 /** Makes the driver prepare each of its named statements again, unless the server has it. `kept`: the names on the server. */
 export function forgetPrepared({ connection: wire }: Connection, kept: ReadonlySet<string>): void {
   const known = wire?.parsedStatements ?? {}
