@@ -1,20 +1,77 @@
-/** The rules for stuck and promoted replicas. */
+/** The rules for stuck, overloaded and promoted replicas. */
 import { mutantsOf, type SourceMutant } from './mutant.js'
 
 const simulated = (name: string) => ['src/engines/simulated/sick-replicas.test.ts', name] as const
 const real = (name: string) => ['test/engines/sick-replicas.long.test.ts', name] as const
+const overloaded = (name: string) => ['src/engines/simulated/overload.test.ts', name] as const
+const ONLY_GAINS = overloaded('timed reads: only the statement that gains leaves, and only until the replica has recovered')
+const HALF_POOL = simulated(
+  'a request finds no slot while moved transactions hold half of the pool, and then stays on the replicas',
+)
+const besideOwn = (held: string) => simulated(`a request reads beside its own transaction, which holds the only ${held}`)
 const NEW_PROCESS = real('PostgreSQL status warns, and a new process knows at once, but leaves the last connection to writes')
 
 export const SICK_REPLICA_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/core/routing/router.ts', [
+  ...mutantsOf('src/core/routing/moves.ts', [
+    [
+      'request-returns-to-stuck',
+      "this.#depart(walk, replica, 'replica-stuck', DECISION_MS)",
+      'void 0',
+      simulated('a request that has left waits for a slot, within half of the pool'),
+    ],
+    [
+      'request-returns-to-overloaded',
+      'return hasLeft ||',
+      'return',
+      overloaded('a request does not return to the overloaded replica that it has left'),
+    ],
+    ['request-leaves-halfway', 'staysUntil = now + DECISION_MS', 'staysUntil = now', HALF_POOL],
+    ['transaction-frees-slot-early', 'if (!isKept) slot()', 'slot()', HALF_POOL],
     [
       'stuck-replica-serves',
-      'stuckMs === undefined ||',
-      'true ||',
+      'stuckMs !== undefined &&',
+      'false &&',
       simulated('a stuck replica serves at once the reads for which the primary has no place'),
     ],
   ]),
+  ...mutantsOf('src/core/routing/walk.ts', [
+    ['read-awaits-own-connection', 'if (mayDeadlock)', 'if (false)', besideOwn('connection')],
+  ]),
+  ...mutantsOf('src/core/node/read-times.ts', [
+    ['report-moves-without-gain', 'tookMs >= slow.fastestMs / 2', 'false', ONLY_GAINS],
+    ['recovery-goes-unseen', '++slow.moves % MOVES_PER_RECHECK === 0', 'false', ONLY_GAINS],
+    ['probes-without-limit', 'this.#probes < 1', 'false', overloaded('timed reads: many different reports share a few probes')],
+  ]),
+  ...mutantsOf('src/core/database/node-status.ts', [
+    [
+      'status-has-own-lag-limit',
+      'cluster.lagLimits.stuckMs',
+      '30_000',
+      simulated('a stuck replica with maxLagMs 2000, routing, status and the log agree'),
+    ],
+  ]),
+  ...mutantsOf('src/engines/postgres/server/questions.ts', [
+    [
+      'quiet-time-counts-as-lag',
+      'WHEN pg_catalog.pg_is_wal_replay_paused()',
+      'WHEN true',
+      real('PostgreSQL a new process does not take a quiet time for lag'),
+    ],
+  ]),
+  ...mutantsOf('src/proxy/client/replica-read.ts', [
+    [
+      'proxy-frees-slot-early',
+      '(this.#releaseSlot = releaseSlot)',
+      'releaseSlot()',
+      [
+        'test/postgres/overload.long.test.ts',
+        'the proxy runs 16 moved reads at a time, and a client that has left a stuck replica waits for them',
+      ],
+    ],
+  ]),
   ...mutantsOf('src/core/routing/free-slot.ts', [
+    ['moved-reads-fill-pool', 'poolSizeOf(primary) / 2', 'poolSizeOf(primary)', HALF_POOL],
+    ['read-awaits-own-slot', 'return mayDeadlock &&', 'return false &&', besideOwn('slot')],
     [
       'read-takes-last-connection',
       '? 1 : 2',
@@ -23,12 +80,12 @@ export const SICK_REPLICA_MUTANTS: readonly SourceMutant[] = [
     ],
   ]),
   ...mutantsOf('src/engines/postgres/server/position-query.ts', [
-    ['standby-tells-no-lag', 'row.replay_age !== undefined', 'false', NEW_PROCESS],
+    ['standby-tells-no-lag', 'row.replay_age ?', 'false ?', NEW_PROCESS],
   ]),
   ...mutantsOf('src/core/cluster/renewal.ts', [
     [
       'monitor-stays-on-promoted',
-      'isUnfit(node.servers.get(last.incarnation), MAX_LAG_MS)',
+      'isUnfit(node.servers.get(last.incarnation), maxLagMs)',
       'false',
       simulated(
         'a balanced address is tried more and more rarely while it leads to the promoted server, and used when it has moved',

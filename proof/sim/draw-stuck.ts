@@ -1,5 +1,5 @@
 /** Draws an ending in which all replicas get stuck. Requests come while routers leave them, and while they catch up. */
-import { STUCK_MS } from '../../src/core/node/backlog.js'
+import { LAG_DEFAULTS } from '../../src/core/node/lag-limits.js'
 import { REPLICA_FIRST } from './final-reads.js'
 import type { Random } from './random.js'
 import type { RequestStep, Step, World } from './schedule.js'
@@ -20,9 +20,9 @@ export function drawStuck(
   const reads = requests.filter(request => !writes.includes(request))
   if (writes.length === 0 || reads.length === 0) return { steps: [], endMs: fromMs }
   const at = fromMs + CALM_MS
-  const stuckAt = at + STUCK_MS
+  const stuckAt = at + LAG_DEFAULTS.stuckMs
   const steps: Step[] = [
-    { kind: 'fault', at, fault: { name: 'stuck-replicas', ms: STUCK_MS + random.int(0.75 * BUSY_MS, BUSY_MS) } },
+    { kind: 'fault', at, fault: { name: 'stuck-replicas', ms: LAG_DEFAULTS.stuckMs + random.int(0.75 * BUSY_MS, BUSY_MS) } },
     { ...random.pick(writes), at: at + 1 },
     { kind: 'fault', at: stuckAt, fault: { name: 'router-restart', router: random.int(0, world.routers.length - 1) } },
   ]

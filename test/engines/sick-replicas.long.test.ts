@@ -1,4 +1,5 @@
 /** Stuck and promoted replicas on real servers. `src/engines/simulated/sick-replicas.test.ts` has the times and the back-off. */
+import { setTimeout as sleep } from 'node:timers/promises'
 import { createConnection } from 'mysql2/promise'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
@@ -19,6 +20,8 @@ const [SICK, HEALTHY] = ['replica-1', 'replica-2']
 const SHARED = { pollTimeoutMs: 20_000, waitForCatalog: true, logger: { warn() {} } }
 const SECRET = 'a secret for the sick replicas'
 const POOL_SIZE = 3
+/** MySQL reports its lag in whole seconds, so this must be a few. */
+const QUIET_MS = 4_000
 
 interface Config {
   readonly nodes: string[]
@@ -28,6 +31,10 @@ interface Config {
 interface Process {
   /** Resolves to the port of the server that has answered a visitor. */
   visit(hint?: string): Promise<number>
+  /** How far the process believes that its replica is behind. */
+  behindMs?(): number | undefined
+  /** One request: a read, and then ten in parallel. Resolves to the ports of the ten. */
+  page?(): Promise<number[]>
   /** Keeps a connection to the primary until the test ends. */
   hold?(): Promise<void>
 }
@@ -39,6 +46,8 @@ const configOf = ({ nodes, balanced = [], ladder }: Config) => ({
   secret: SECRET,
   nodes: [...nodes, ...balanced.map(url => ({ url, balanced: true }))],
 })
+
+const page = (read: () => Promise<number>) => read().then(() => Promise.all(Array.from({ length: 10 }, () => read())))
 
 let skippedMs = 0
 beforeAll(() => {
@@ -99,10 +108,24 @@ function testSickReplicas(start: () => Promise<Cluster>, pool: Open, proxy?: Ope
     expect(lines.at(-1)).toMatch(new RegExp(`^Warning: replication is stuck on \\S*${port(SICK)},`))
 
     // The report has watched a PostgreSQL standby for longer than this. A stopped MySQL replica counts as stuck anyway.
-    const { visit, hold } = await pool({ nodes: cluster.urls.slice(0, 2), ladder: [fastest({ maxLagMs: 2_000 })] })
+    const { visit, hold, page } = await pool({ nodes: cluster.urls.slice(0, 2), ladder: [fastest({ maxLagMs: 2_000 })] })
     expect(await visit()).toBe(port('primary'))
+    expect(new Set(await page?.())).toEqual(new Set([port('primary')]))
     for (let free = POOL_SIZE; free > 1; free--) await hold!()
     await untilOn(SICK, visit)
+  })
+
+  test('a new process does not take a quiet time for lag', async () => {
+    await cluster.query('primary', 'UPDATE prices SET cents = cents + 1')
+    await cluster.caughtUp()
+    await cluster.lag(SICK, 60_000)
+    onTestFinished(() => cluster.lag(SICK, 0).then(() => cluster.caughtUp()))
+    await sleep(QUIET_MS)
+    const writtenAt = performance.now()
+    await cluster.query('primary', 'UPDATE prices SET cents = cents + 1')
+
+    const { behindMs } = await pool({ nodes: cluster.urls.slice(0, 2) })
+    expect(behindMs?.()).toBeLessThan(performance.now() - writtenAt + QUIET_MS / 2)
   })
 
   test.each(ways)('%s: a connection leaves a stuck server that the monitor does not see', async (_, open) => {
@@ -145,6 +168,8 @@ describe('PostgreSQL', () => {
       onTestFinished(() => db.close())
       return {
         visit: async (hint = '') => (await db.session().query(hint + READ)).rows[0]!.port,
+        behindMs: () => db.core.cluster.nodes[1]?.servers.behindMs,
+        page: () => db.session().run(() => page(async () => (await db.pool.query(READ)).rows[0].port)),
         async hold() {
           const client = await db.pool.connect()
           onTestFinished(() => client.release(true))
@@ -183,11 +208,14 @@ describeEachFlavor('sick replicas', flavor =>
       const db = await mysql({ ...own, pool: { connectionLimit: POOL_SIZE } })
       const pool = db.pool.promise()
       onTestFinished(() => db.close())
+      async function read(hint = '') {
+        const [rows] = await pool.query(`${hint}SELECT port FROM here`)
+        return (rows as { port: number }[])[0]!.port
+      }
       return {
-        async visit(hint = '') {
-          const [rows] = await db.session().run(() => pool.query(`${hint}SELECT port FROM here`))
-          return (rows as { port: number }[])[0]!.port
-        },
+        visit: hint => db.session().run(() => read(hint)),
+        behindMs: () => db.core.cluster.nodes[1]?.servers.behindMs,
+        page: () => db.session().run(() => page(read)),
         async hold() {
           const connection = await pool.getConnection()
           onTestFinished(() => connection.release())

@@ -2,6 +2,8 @@
 import type { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import type { Connection } from '../../src/engines/simulated/connection.js'
 import type { Row } from '../../src/engines/simulated/protocol.js'
+import type { SimulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
+import type { SimulatedSession } from '../../src/engines/simulated/simulated-session.js'
 import { Simulation } from '../../src/engines/simulated/simulation.js'
 
 const LONG_MS = 60_000
@@ -64,4 +66,30 @@ export async function writeTo(
 ): Promise<Row> {
   const { rows } = await connection.request({ kind: 'write', values: [[key, value]], asyncCommit })
   return rows[0]!
+}
+
+/**
+ * Takes a read through both halves of the core, with `run` in place of the server's work. With a `statement`, the read is
+ * timed, as in the proxy. Resolves to the node that has served.
+ */
+export async function readInHalves(
+  db: SimulatedDatabase,
+  session: SimulatedSession,
+  run: (node: string) => Promise<unknown>,
+  statement?: string,
+): Promise<string> {
+  const reading = await db.core.executor.startRead(session, { statement: statement ? () => statement : undefined })
+  let pass = reading.choose()
+  while (pass instanceof Promise) {
+    await pass
+    pass = reading.choose()
+  }
+  if (pass.kind === 'cached') throw new Error('expected a ladder without a cache')
+
+  const onEnd = reading.time()
+  await run(pass.node.id)
+  onEnd?.()
+  pass.lease.release()
+  reading.accept({ result: undefined })
+  return pass.node.id
 }

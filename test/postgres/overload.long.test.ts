@@ -2,7 +2,8 @@
 import { setImmediate as tick } from 'node:timers/promises'
 import pg from 'pg'
 import { startProxy } from 'tidemark/proxy'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { systemClock } from '../../src/core/support/clock.js'
 import type { Tidemark, TransactionOptions } from '../../src/engines/postgres/index.js'
 import { primary } from '../../src/index.js'
 import { openProxy } from '../../src/proxy/open-proxy.js'
@@ -85,8 +86,9 @@ test("the proxy sends a slow replica's reads to the primary, and says so once", 
   await cluster.slow('replica-1', 30_000)
   onTestFinished(() => cluster.heal('replica-1'))
   const lines = () => log.filter(line => line.includes('is overloaded'))
+  let id = 0
   const visit = async () => {
-    while (lines().length === 0) await pool.query(READ)
+    while (lines().length === 0) await pool.query(`${READ} WHERE body <> '${id++}' LIMIT ${id}`)
   }
   await Promise.all(Array.from({ length: 6 }, visit))
   expect(lines()).toHaveLength(1)
@@ -105,8 +107,8 @@ test('the proxy times a moved read by its own answer, and not by that of its BEG
   let moved = 0
   const visit = async () => {
     const client = await pool.connect()
-    // So many moved reads show whether leaving the replica pays.
-    while (moved < 16) {
+    // So many probes would prove an overload, if they showed a gain.
+    while (moved < 4) {
       await client.query('BEGIN READ ONLY')
       if ((await client.query(report)).rows[0].moved) moved++
       await client.query('COMMIT')
@@ -115,4 +117,36 @@ test('the proxy times a moved read by its own answer, and not by that of its BEG
   }
   await Promise.all(Array.from({ length: 20 }, visit))
   expect(log.filter(line => line.includes('is overloaded'))).toEqual([])
+})
+
+test('the proxy runs 16 moved reads at a time, and a client that has left a stuck replica waits for them', async () => {
+  const proxy = await openProxy({ ...PATIENT, nodes: cluster.urls, port: 0, waitForCatalog: true, logger: { warn() {} } })
+  const config = { connectionString: proxy.url, options: '-c tidemark.guarantee=eventual' }
+  const clients = Array.from({ length: 18 }, () => new pg.Client(config))
+  const locker = new pg.Client(cluster.url('primary'))
+  onTestFinished(() => Promise.all([locker, ...clients].map(client => client.end())).then(() => proxy.close()))
+  await Promise.all([locker, ...clients].map(client => client.connect()))
+  const primaryPort = portOf(cluster.url('primary', { direct: true }))
+  const isMoved = async (client: pg.Client) =>
+    (await client.query('SELECT inet_server_port() AS port FROM pages')).rows[0].port === primaryPort
+
+  await cluster.pause('replica-1')
+  onTestFinished(() => cluster.resume('replica-1'))
+  await locker.query('UPDATE pages SET body = body')
+  const { now } = systemClock
+  let skippedMs = 0
+  const clock = vi.spyOn(systemClock, 'now').mockImplementation(() => now() + skippedMs)
+  onTestFinished(() => clock.mockRestore())
+  const [newcomer, ...moved] = clients as [pg.Client, ...pg.Client[]]
+  for (const client of moved) while (!(await isMoved(client))) skippedMs += 100
+
+  await locker.query('BEGIN; LOCK pages')
+  const reads = Promise.all(moved.map(isMoved))
+  const blocked = async () => (await locker.query("SELECT FROM pg_locks WHERE NOT granted AND mode = 'AccessShareLock'")).rowCount
+  await expect.poll(blocked).toBe(16)
+  expect(await isMoved(newcomer)).toBe(false)
+  expect(await blocked()).toBe(16)
+
+  await locker.query('COMMIT')
+  expect(await reads).not.toContain(false)
 })

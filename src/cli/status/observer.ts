@@ -1,7 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { AuthorityStatus } from '../../core/cluster/authority.js'
-import { STANDSTILL_MS } from '../../core/node/backlog.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { mysqlAdmin } from '../../engines/mysql/admin/mysql-admin.js'
 import { postgresAdmin } from '../../engines/postgres/admin/postgres-admin.js'
@@ -32,7 +31,7 @@ export interface StatusReport {
 }
 
 /** The longest time that a report waits for missing facts, such as how old the data of a replica are. */
-const SETTLE_MS = STANDSTILL_MS + 500
+const SETTLE_MS = 2_500
 const SETTLE_STEP_MS = 20
 const TIMEOUT_MS = 5_000
 

@@ -7,6 +7,7 @@ import { RivalTimelines } from '../failover/rival-timelines.js'
 import type { GtidTracker } from '../gtid/gtid-tracker.js'
 import { isGtidSnapshot, numberIn } from '../gtid/term.js'
 import type { Progress } from '../node/backlog.js'
+import { LAG_DEFAULTS } from '../node/lag-limits.js'
 import type { Node } from '../node/node.js'
 import { NodeList } from '../node/node-list.js'
 import { replayMs } from '../node/replay-lag.js'
@@ -19,6 +20,8 @@ import { PrimaryLog } from '../position/primary-log.js'
 export class ClusterPositions extends NodeList {
   /** Where the primary's log ended, and when. */
   readonly log = new PrimaryLog()
+  /** @internal The limits of the database's ladder. */
+  lagLimits = LAG_DEFAULTS
   /** Tracks the servers' GTID sets. `undefined`: the servers have no GTIDs. */
   numbering: GtidTracker | undefined
   /** The primary, even while it cannot be reached: its `usable` is then false. `undefined`: not known. */

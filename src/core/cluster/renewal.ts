@@ -15,7 +15,6 @@
  * While all is well, it keeps its connection. The pauses are partly random: all processes see a failover at once.
  */
 
-import { MAX_LAG_MS } from '../node/backlog.js'
 import { isUnfit } from '../node/known-servers.js'
 import type { Node } from '../node/node.js'
 import type { Observation } from '../position/lineage.js'
@@ -54,7 +53,8 @@ export class Renewal {
     // If another system answers at the primary's address, the other addresses may have moved with it.
     const isMissing = primary === undefined || (primary.reachable && !primary.usable)
     const takesNoWrites = !node.balanced && (isMissing || (node === primary && last.isReadOnly === true))
-    const isMisled = node.balanced ? isUnfit(node.servers.get(last.incarnation), MAX_LAG_MS) : isInDoubt(node, this.#cluster)
+    const { maxLagMs } = this.#cluster.lagLimits
+    const isMisled = node.balanced ? isUnfit(node.servers.get(last.incarnation), maxLagMs) : isInDoubt(node, this.#cluster)
     if (!takesNoWrites && !isMisled) {
       this.#since = undefined
       this.#pauseMs = SHORTEST_PAUSE_MS

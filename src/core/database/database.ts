@@ -18,6 +18,7 @@ import { type Stats, StatsCollector } from '../events/stats.js'
 import type { Engine, EngineNode, Lease, NodeSpec } from '../execution/engine.js'
 import { Judge } from '../execution/judge.js'
 import { SILENT_AFTER } from '../failover/choose-primary.js'
+import { lagLimitsOf } from '../node/lag-limits.js'
 import type { Node } from '../node/node.js'
 import { Position } from '../position/position.js'
 import type { RegionRows } from '../regions/region-rows.js'
@@ -102,6 +103,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#codec = new TokenCodec({ secret, clock })
     this.#missSecret = missSecret
     this.cluster = new Cluster(specs, { region: config.region, name: config.name })
+    this.cluster.lagLimits = lagLimitsOf(ladder)
     this.#warnOfRequest = recurringWarnings(this.cluster.name, this.#log, clock)
     this.#notices = new Notices(this.cluster, clock, this.#log, isAbroad)
     this.#stats = new StatsCollector(this.cluster.name)

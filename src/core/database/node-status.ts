@@ -2,7 +2,6 @@
 
 import type { Cluster } from '../cluster/cluster.js'
 import type { OutOfSync } from '../commit-wait/out-of-sync.js'
-import { STUCK_MS } from '../node/backlog.js'
 import type { Node } from '../node/node.js'
 import { parseLineage, type Role } from '../position/lineage.js'
 
@@ -23,7 +22,7 @@ export interface NodeStatus {
   readonly behind: number | undefined
   /** How old the node's data are at most, compared with the primary's. Milliseconds. */
   readonly stalenessMs: number | undefined
-  /** Set if the replica lacks a write from over 30 s ago, or has stopped at an unknown time. */
+  /** Set if the replica lacks a write from over 30 s ago (or the ladder's `maxLagMs`), or has stopped at an unknown time. */
   readonly isStuck?: true
   /** With commit wait: why this replica is out of sync. */
   readonly outOfSync?: OutOfSync | undefined
@@ -51,7 +50,7 @@ export function statusOf(node: Node, cluster: Cluster, now: number, ageMs: numbe
     applied: node.applied,
     behind: missing ?? (comparable ? Math.max(0, Number(newest - node.applied!)) : undefined),
     stalenessMs: cluster.stalenessMs(node, now),
-    ...(node.servers.behindMs > STUCK_MS && { isStuck: true as const }),
+    ...(node.servers.behindMs > cluster.lagLimits.stuckMs && { isStuck: true as const }),
     inFlight: node.inFlight,
     latencyMs: Number.isFinite(node.latencyMs) ? node.latencyMs : undefined,
     ageMs,

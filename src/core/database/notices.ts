@@ -62,9 +62,9 @@ export class Notices {
 
   /** Starts to log problems that begin or end from now on. Call it when every node was asked once, after `tellProblems`. */
   start(usesReplicas = () => true, ladder: Ladder = []): void {
-    const stuckMs = Math.min(...(ladder.some(usesPrimary) ? ladder : []).flatMap(rung => rung.stuckMs ?? []))
+    const fallsBack = ladder.some(usesPrimary) && ladder.some(rung => rung.stuckMs !== undefined)
     const primaries = new Primaries(this.#cluster, message => this.#log.warn(message))
-    const outages = new Outages(this.#cluster, this.#log, () => this.storeProblem(), this.#isAbroad, usesReplicas, stuckMs)
+    const outages = new Outages(this.#cluster, this.#log, () => this.storeProblem(), this.#isAbroad, usesReplicas, fallsBack)
     this.#outages = outages
     // No timer is needed. While requests run, nodes are asked at least every `pollIntervalMs`, and this is called after
     // each answer or failure.

@@ -15,7 +15,6 @@
  */
 import type { Cluster } from '../cluster/cluster.js'
 import type { OperatorLog } from '../events/operator-log.js'
-import { MAX_LAG_MS } from '../node/backlog.js'
 import { isUnfit, type KnownServer } from '../node/known-servers.js'
 import type { Node } from '../node/node.js'
 import { isTooOld } from '../routing/pick-replica.js'
@@ -38,7 +37,8 @@ export class Outages {
   readonly #unwritable: Hysteresis
   readonly #old = outage(false)
   readonly #stuck = new Hysteresis(0.5, { ...HYSTERESIS_DEFAULTS, holdMs: STUCK_HOLD_MS })
-  readonly #stuckMs: number
+  /** Whether the ladder moves the reads of stuck replicas to the primary. */
+  readonly #fallsBack: boolean
   readonly #unfit = new WeakMap<KnownServer, Hysteresis>()
   readonly #storeFails = outage(false)
   readonly #storeProblem: () => string | undefined
@@ -52,9 +52,9 @@ export class Outages {
     storeProblem: () => string | undefined,
     isAbroad: boolean,
     usesReplicas: () => boolean,
-    stuckMs: number,
+    fallsBack: boolean,
   ) {
-    this.#stuckMs = stuckMs
+    this.#fallsBack = fallsBack
     this.#usesReplicas = usesReplicas
     this.#effectOfNoPrimary = effectOfNoPrimary(isAbroad)
     this.#storeProblem = storeProblem
@@ -121,28 +121,30 @@ export class Outages {
       this.#stuck.skip()
       return
     }
-    const areStuck = replicas.every(({ servers }) => servers.behindMs > this.#stuckMs)
+    const { maxLagMs, stuckMs } = this.#cluster.lagLimits
+    const areStuck = this.#fallsBack && replicas.every(({ servers }) => servers.behindMs > stuckMs)
     if (!this.#stuck.raised && this.#stuck.update(Number(areStuck), now)) {
       this.#old.set(true)
       this.#log.warn(
-        `every replica is stuck, more than ${this.#stuckMs / 1_000} s behind: the primary serves their reads as far as it has room, and the other reads see old data. Run tidemark status.`,
+        `every replica is stuck, more than ${stuckMs / 1_000} s behind: the primary serves their reads as far as it has room, and the other reads see old data. Run tidemark status.`,
       )
-    } else if (this.#old.update(Number(areStuck || replicas.every(node => isTooOld(node, MAX_LAG_MS, this.#cluster))), now)) {
+    } else if (this.#old.update(Number(areStuck || replicas.every(node => isTooOld(node, maxLagMs, this.#cluster))), now)) {
       this.#stuck.set(false)
       if (!this.#old.raised) this.#log.info('readers see new data again')
       else
         this.#log.warn(
-          `every replica has been more than ${MAX_LAG_MS / 1_000} s behind for ${HELD}: sessions that have written nothing see data that is as old. With commit wait or latest, the primary serves instead.`,
+          `every replica has been more than ${maxLagMs / 1_000} s behind for ${HELD}: sessions that have written nothing see data that is as old. With commit wait or latest, the primary serves instead.`,
         )
     }
   }
 
   /** The line comes at once: when its connections are closed, the server may not be seen again. */
   #lookBehind(node: Node, server: KnownServer, now: number): void {
+    const { maxLagMs } = this.#cluster.lagLimits
     const unfit = this.#unfit.get(server) ?? outage(false)
     this.#unfit.set(server, unfit)
-    if (!isUnfit(server, MAX_LAG_MS)) return void unfit.update(0, now)
-    const where = server.role === 'primary' ? 'a primary' : `a server that is more than ${MAX_LAG_MS / 1_000} s behind`
+    if (!isUnfit(server, maxLagMs)) return void unfit.update(0, now)
+    const where = server.role === 'primary' ? 'a primary' : `a server that is more than ${maxLagMs / 1_000} s behind`
     if (!unfit.raised)
       this.#log.warn(`${node.id} has led to ${where}: Tidemark connects anew to find a better one. Check the balancer's servers.`)
     unfit.set(true)

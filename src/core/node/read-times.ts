@@ -1,69 +1,94 @@
 /**
- * Tells from the times of its reads whether a replica is slow. Polls cannot show that: an overloaded server answers them at
- * once. A time runs from sending a read to its answer, so the wait within a burst does not count.
+ * Tells the proxy whether a replica is overloaded. Polls cannot show that, because an overloaded server answers them at once.
  *
- * **The doubt.** A read may be slow on any server. Moving such reads would only load the primary. So the reads that have
- * left the replica are timed, too. If they gain little, the replica does not count as slow for a while.
+ * A slow read proves nothing: a report is slow on every server. So a statement is compared only with itself. After several
+ * slow runs in a row, one run goes to another server as a *probe*. It shows a gain if it takes less than half of the fastest
+ * of those runs. Only after several gains does the statement move. One quick run on the replica discards the evidence, since
+ * the time may depend on the parameters.
  */
+import { RecentMap } from '../support/recent-map.js'
 
 const SLOW_MS = 200
-/** A period is slow if this share of its reads is. Even a sick server answers small reads quickly. */
-const SLOW_SHARE = 1 / 4
-/** A period ends when it has both. */
-const PERIOD = Object.freeze({ ms: 1_000, reads: 4 })
-/** One lock, or one block of this process, can spoil a single period. */
-const SLOW_PERIODS = 2
-/** So many moved reads are judged together. */
-const TRIAL_READS = 16
-const EXCUSED_MS = 30_000
+const QUICK_MS = 100
+const RUNS_PER_PROBE = 4
+const RUNS_AFTER_NO_GAIN = 100
+const GAINS_NEEDED = 4
+/** One of so many runs stays, to show when the replica has recovered. */
+const MOVES_PER_RECHECK = 20
+/** All probes together are at most this share of the replica's reads. A few can be saved up. */
+const PROBE_SHARE = 1 / 100
+const SAVED_PROBES = 6
+/** An overload ends this long after the last gain. */
+const OVERLOAD_MS = 5_000
+/** Statements are forgotten this long after the replica's last slow read. */
+const MEMORY_MS = 60_000
+const MAX_STATEMENTS = 256
+
+/** Names a read's statement without its values. It is called only if the replica has had slow reads lately. */
+export type StatementKey = () => string
+
+interface SlowStatement {
+  fastestMs: number
+  runsUntilProbe: number
+  gains: number
+  moves: number
+}
 
 export class ReadTimes {
-  #period = periodFrom(0)
-  #answeredAt = Number.NEGATIVE_INFINITY
-  #slowPeriods = 0
-  #lastSlow = { share: 0, meanMs: 0 }
-  #trial = { reads: 0, slow: 0 }
-  #excusedUntil = Number.NEGATIVE_INFINITY
+  #slow: RecentMap<string, SlowStatement> | undefined
+  #slowAt = Number.NEGATIVE_INFINITY
+  #overloadedUntil = Number.NEGATIVE_INFINITY
+  #probes = SAVED_PROBES
 
-  /** The verdict lapses when no further answer comes, since the replica may have been idle. */
-  isSlow(now: number): boolean {
-    if (this.#slowPeriods < SLOW_PERIODS || now < this.#excusedUntil) return false
-    return now - this.#answeredAt < PERIOD.ms + 2 * this.#lastSlow.meanMs
+  isSlow(statement: StatementKey): boolean {
+    return this.#slow?.peek(statement()) !== undefined
+  }
+
+  /** Decides whether the statement's next run should go to another server, and counts a probe as spent. */
+  decide(statement: StatementKey, now: number): 'move' | 'probe' | 'stay' {
+    const slow = this.#slow?.peek(statement())
+    if (slow === undefined) return 'stay'
+
+    // Once one statement has proven the overload, one gain is enough for each of the others.
+    const isOverloaded = now < this.#overloadedUntil
+    if (isOverloaded && slow.gains > 0) return ++slow.moves % MOVES_PER_RECHECK === 0 ? 'stay' : 'move'
+    if (slow.runsUntilProbe > 0 || (!isOverloaded && this.#probes < 1)) return 'stay'
+
+    if (!isOverloaded) this.#probes--
+    slow.runsUntilProbe = RUNS_PER_PROBE
+    return 'probe'
   }
 
   /** A read has ended on this replica. */
-  note(sentAt: number, now: number): void {
-    if (sentAt - this.#answeredAt > PERIOD.ms) {
-      this.#period = periodFrom(sentAt)
-      this.#slowPeriods = 0
-    }
-    const period = this.#period
-    this.#answeredAt = now
-    period.reads++
-    if (now - sentAt > SLOW_MS) {
-      period.slow++
-      period.slowMs += now - sentAt
-    }
-    if (now - period.since < PERIOD.ms || period.reads < PERIOD.reads) return
-    const share = period.slow / period.reads
-    this.#slowPeriods = share < SLOW_SHARE ? 0 : this.#slowPeriods + 1
-    if (this.#slowPeriods > 0) this.#lastSlow = { share, meanMs: period.slowMs / period.slow }
-    this.#period = periodFrom(now)
+  note(statement: StatementKey, tookMs: number, now: number): void {
+    this.#probes = Math.min(SAVED_PROBES, this.#probes + PROBE_SHARE)
+    if (now - this.#slowAt > MEMORY_MS) this.#slow = undefined
+    if (tookMs < QUICK_MS) return void this.#slow?.delete(statement())
+
+    const slow = this.#slow?.get(statement()) ?? { fastestMs: tookMs, runsUntilProbe: RUNS_PER_PROBE, gains: 0, moves: 0 }
+    slow.fastestMs = Math.min(slow.fastestMs, tookMs)
+    if (tookMs < SLOW_MS) return
+
+    slow.runsUntilProbe--
+    this.#slowAt = now
+    this.#slow ??= new RecentMap(MAX_STATEMENTS)
+    this.#slow.set(statement(), slow)
   }
 
-  /** A read that has left this replica has ended elsewhere. Returns `true` when a trial has shown that leaving pays. */
-  noteMoved(sentAt: number, now: number): boolean {
-    if (!this.isSlow(now)) return false
-    const { share, meanMs } = this.#lastSlow
-    if (now - sentAt > meanMs / 2) this.#trial.slow++
-    if (++this.#trial.reads < TRIAL_READS) return false
-    const pays = this.#trial.slow / TRIAL_READS < share / 2
-    if (!pays) this.#excusedUntil = now + EXCUSED_MS
-    this.#trial = { reads: 0, slow: 0 }
-    return pays
-  }
-}
+  /** A read that has left this replica has ended elsewhere. Returns whether it proves an overload. */
+  noteMoved(statement: StatementKey, tookMs: number, now: number): boolean {
+    const slow = this.#slow?.peek(statement())
+    if (slow === undefined) return false
 
-function periodFrom(since: number) {
-  return { since, reads: 0, slow: 0, slowMs: 0 }
+    if (tookMs >= slow.fastestMs / 2) {
+      slow.gains = Math.max(0, slow.gains - 2)
+      if (slow.gains === 0) slow.runsUntilProbe = RUNS_AFTER_NO_GAIN
+      return false
+    }
+
+    slow.gains = Math.min(2 * GAINS_NEEDED, slow.gains + 1)
+    if (slow.gains < GAINS_NEEDED) return false
+    this.#overloadedUntil = now + OVERLOAD_MS
+    return true
+  }
 }

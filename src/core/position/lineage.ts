@@ -54,8 +54,8 @@ export interface Observation {
   /** @internal Where a replica's log ends, if that may be within the next record to apply. */
   readonly tornAt?: bigint | undefined
   /**
-   * @internal By a replica's own clock, the age of the last commit that it has applied. Infinity: it does not know, and its
-   * replication has stopped. Default: not told.
+   * @internal The lag that a replica reports. The age of its last commit counts only if replay has stopped, because a quiet
+   * primary makes that commit old, too. Infinity: replication has stopped at an unknown time. Default: not reported.
    */
   readonly replayAgeMs?: number | undefined
   /**

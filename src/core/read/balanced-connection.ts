@@ -11,7 +11,6 @@
  */
 import type { EngineNode, Lease } from '../execution/engine.js'
 import type { ExecutionContext, NodeLease } from '../execution/execution-context.js'
-import { MAX_LAG_MS } from '../node/backlog.js'
 import { isUnfit } from '../node/known-servers.js'
 import type { Node } from '../node/node.js'
 import type { Rung } from '../routing/ladder.js'
@@ -53,15 +52,15 @@ export function leaveIfUnfit<L extends Lease>(
   rung: Rung,
   node: Node,
   connection: Pick<Lease, 'incarnation' | 'release'>,
-  { clock, router }: Context<L>,
+  { clock, cluster, router }: Context<L>,
 ): void {
   const { servers } = node
-  const { maxLagMs = MAX_LAG_MS } = rung
+  const { maxLagMs = cluster.lagLimits.maxLagMs } = rung
   const server = servers.get(connection.incarnation)
   const hasBetter = isUnfit(server, maxLagMs) && (server?.role === 'primary' || servers.behindMs <= maxLagMs)
   const closes = hasBetter && walk.reroutes < MAX_CLOSES && servers.takeClose(clock.now())
   walk.serverBehindMs = closes ? undefined : server?.backlog.ageMs
-  if (!closes && (walk.reroutes > MAX_CLOSES || router.insteadOfStuck(walk, rung, node) === undefined)) return
+  if (!closes && (walk.reroutes > MAX_CLOSES || router.moves.insteadOfStuck(walk, rung, node) === undefined)) return
   connection.release(closes)
   throw new Reroute('new-incarnation')
 }

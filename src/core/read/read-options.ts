@@ -2,7 +2,9 @@
 
 import type { Outcome } from '../events/outcome.js'
 import type { Node, QuickKind } from '../node/node.js'
+import type { StatementKey } from '../node/read-times.js'
 import type { Ladder } from '../routing/ladder.js'
+import type { Requester } from '../routing/walk.js'
 import type { Bookmark, Source } from '../session/bookmark.js'
 import type { ScopeId } from '../token/scope.js'
 import type { OwnValue } from './own-values.js'
@@ -35,6 +37,12 @@ export interface RouteOptions {
    * wait.
    */
   readonly bookmark?: Bookmark | undefined
+  /** @internal Stands for the request of a read without a session. */
+  readonly requester?: Requester | undefined
+  /** @internal Takes over the slot of a moved read that goes on using the primary after it is accepted. */
+  readonly onMoved?: ((releaseSlot: () => void) => void) | undefined
+  /** @internal For an engine that times its reads. */
+  readonly statement?: StatementKey | undefined
   /** @internal Where a hint, or the option `on`, has sent the read. */
   readonly on?: 'primary' | 'replica' | undefined
   /** @internal Rows reach the caller before the answer is whole. */

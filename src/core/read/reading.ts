@@ -149,7 +149,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   /** The second half. `undefined`: the answer does not count, and the caller must {@link choose} again. */
   accept(answer: ReadAnswer<unknown>): Outcome | undefined {
     const { session, options } = this.#read
-    const { rung } = this.#stop!
+    const { rung, keepSlot } = this.#stop!
     const pass = this.#pass
     try {
       if (pass?.use !== undefined) this.#judge(pass, answer, rung.fenced)
@@ -157,6 +157,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       this.fail(error)
       return undefined
     }
+    if (keepSlot !== undefined) options.onMoved?.(keepSlot())
     this.#leave()
     const outcome = this.#parts.context.router.served(this.#walk!, rung, pass?.node)
     this.#read.outcome = outcome
@@ -165,10 +166,11 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     return outcome
   }
 
-  /** Call this when a single read is sent, and the result when it has ended. The times show an overloaded replica. */
+  /** For the proxy: call this when a read is sent, and the result when it has ended. The times show an overloaded replica. */
   time(): (() => void) | undefined {
-    if (this.#walk!.request.staysOnReplicas || this.#read.options.isStream) return undefined
-    return this.#parts.context.router.overload.time(this.#pass!.node, this.#stop!.left)
+    const { statement, on } = this.#read.options
+    if (statement === undefined || on === 'replica') return undefined
+    return this.#parts.context.router.overload.time(statement, this.#pass!.node, this.#stop!.left)
   }
 
   /** The server has given no answer. Returns if another node may serve: the caller must then {@link choose} again. */
@@ -225,6 +227,8 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       staysOnReplicas: options.on === 'replica',
       signal: options.signal,
       by: session,
+      requester: session?.bookmark ?? options.requester,
+      statement: options.statement,
       prefers: this.#callerRead?.bookmark,
       quiet: session?.quiet,
       mayRetry: read.retry !== undefined,
@@ -263,12 +267,12 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   async #acquire(node: Node, target: N): Promise<void> {
     const { context, inFlight } = this.#parts
     const { signal } = this.#read.options
-    const { rung, caller, mayMove } = this.#stop!
+    const { rung, caller, mayMove, keepSlot } = this.#stop!
     const walk = this.#walk!
     const wait = takeController()
     let moved: Promise<void> | undefined
     const tryMove = () => {
-      const stop = wait.signal.aborted ? undefined : context.router.moveFrom(walk, rung, node)
+      const stop = wait.signal.aborted ? undefined : context.router.moves.fromOverloaded(walk, rung, node)
       if (stop === undefined) return false
       wait.abort('moved')
       moved = this.#moveTo(stop, stop.to as Node)
@@ -277,7 +281,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const unwatch = mayMove ? context.router.overload.watch(node, tryMove, inFlight) : undefined
     const acquire = (own: AbortSignal): Promise<L> => {
       const askedAt = context.clock.now()
-      return target.acquired(undefined, own, caller, walk.leftMsOn(node)).catch(error => {
+      return target.acquired(undefined, own, caller, walk.leftMsOn(node, keepSlot !== undefined)).catch(error => {
         const isBusy = mayMove && !own.aborted && context.engine.rerouteReasonOf(error, true) === 'busy'
         if (isBusy && context.router.overload.asksAgain(node, askedAt, walk.request.ladder)) return acquire(own)
         throw error
@@ -404,6 +408,6 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     if (stop.to.kind === 'gather' && this.#connection !== undefined) this.#connection.node.inFlight--
     this.#stop = this.#connection = this.#pass = undefined
     stop.leave()
-    if (stop.left !== undefined) this.#parts.context.router.overload.moveOverdue()
+    if (stop.left !== undefined || stop.keepSlot !== undefined) this.#parts.context.router.overload.moveOverdue()
   }
 }

@@ -62,13 +62,8 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
   read<R>(read: Read<L, R>, cached?: CacheEntry, reading = new Reading(this.#parts, read, cached)): Promise<R> {
     const { options, send, attempt } = read
     const goOn = () => this.read(read, cached, reading)
-    let onEnd: (() => void) | undefined
-    const accept = (answer: ReadAnswer<R>) => {
-      onEnd?.()
-      return reading.accept(answer) === undefined ? goOn() : answer.result
-    }
+    const accept = (answer: ReadAnswer<R>) => (reading.accept(answer) === undefined ? goOn() : answer.result)
     const fail = (error: unknown) => {
-      onEnd?.()
       try {
         reading.fail(error)
       } catch (final) {
@@ -87,7 +82,6 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     try {
       if (send === undefined)
         return Promise.resolve(attempt!(to.lease, to.node, to.fence)).then(result => accept({ result }), fail)
-      onEnd = reading.time()
       const sending = Promise.resolve(send(to.lease, to.node, to.form, to.fence))
       return (options.isStream ? this.#parts.latest.callers.stream(to.bookmark, to.source, sending) : sending).then(accept, fail)
     } catch (error) {

@@ -27,7 +27,7 @@ export function explainRead(router: Router, ladder: Ladder, fence: Fence): Expla
   let answer: string | undefined
   for (const rung of ladder) {
     const step = rung.step(router.situation(request))
-    if (step?.kind === 'node' && router.insteadOfStuck(new Walk(request), rung, step) !== undefined) {
+    if (step?.kind === 'node' && router.moves.insteadOfStuck(new Walk(request), rung, step) !== undefined) {
       steps.push({ rung: rung.name, says: `finds only ${step.id}, which is stuck, and the primary has a free slot` })
       answer = answerOf(router.cluster.primary, true)
       break

@@ -14,7 +14,7 @@
  */
 import type { Cluster } from '../cluster/cluster.js'
 import { NEAR_REPLICA } from '../cluster/target.js'
-import { MAX_LAG_MS, STUCK_MS } from '../node/backlog.js'
+import { lagLimitsFor } from '../node/lag-limits.js'
 import type { Node } from '../node/node.js'
 import { checkOptions } from '../support/options.js'
 import type { Ladder, Rung, Situation, Step } from './ladder.js'
@@ -41,7 +41,7 @@ export type FastestOptions = PrimaryOptions & ReplicaOptions
  */
 export function fastest(options: FastestOptions = {}): Rung {
   checkOptions('fastest()', options, { ...PRIMARY_OPTIONS, ...REPLICA_OPTIONS })
-  const { maxLagMs = MAX_LAG_MS } = options
+  const { maxLagMs, stuckMs } = lagLimitsFor(options.maxLagMs)
   const turns = turnLimits(options)
   return {
     name: 'fastest',
@@ -49,7 +49,7 @@ export function fastest(options: FastestOptions = {}): Rung {
     isAnyWay: true,
     hasDefaultLimits: hasDefaultLimits(options),
     maxLagMs,
-    stuckMs: options.maxLagMs ?? STUCK_MS,
+    stuckMs,
     step(situation) {
       const ready = situation.needsPrimary ? undefined : pickReplica(situation, situation.fence, { maxLagMs })
       if (ready !== undefined && isNear(ready, situation.cluster)) return ready

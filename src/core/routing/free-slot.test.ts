@@ -4,7 +4,6 @@ import { WaitingRoom } from '../cluster/waiting-room.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { DEFAULT_LADDER } from './fastest.js'
 import { NO_FENCE } from './fence.js'
-import { rungWithFreeSlot } from './free-slot.js'
 import { Router } from './router.js'
 import type { ReadRequest } from './walk.js'
 
@@ -13,7 +12,7 @@ function hasSlot(size: number | undefined, inFlight: number, own: Partial<ReadRe
   Object.assign(cluster.primary!, { inFlight, connectionsFor: () => size })
   const request = { fence: NO_FENCE, ladder: DEFAULT_LADDER, guarantee: undefined, ...own }
   const router = new Router(cluster, new WaitingRoom(cluster, clock), clock)
-  return rungWithFreeSlot(request, router.situation(request)) !== undefined
+  return router.moves.slots.rungWithFreeSlot(request, router.situation(request)) !== undefined
 }
 
 test('the last connection is left to writes', () => {

@@ -30,13 +30,13 @@ export class NotServedError extends TidemarkError {
 }
 
 /** The error for a read that has reached the end of its ladder. */
-export function notServed(walk: Walk, cluster: Cluster): NotServedError {
+export function notServed(walk: Walk, cluster: Cluster, why = whyNotPrimary(walk, cluster)): NotServedError {
   const required = requiredBy(walk.request.fence)
   const nodes = cluster.nodes.map(node => {
     const where = node.lineage === undefined ? 'position not known' : `at ${node.lineage}@${node.applied}`
     return `${node.id}: ${node.usable ? `${node.role}, ${where}` : node.problem?.reason}`
   })
-  return new NotServedError(required, nodes, walk.waitedMs, { cause: walk.lastCause, why: whyNotPrimary(walk, cluster) })
+  return new NotServedError(required, nodes, walk.waitedMs, { cause: walk.lastCause, why })
 }
 
 function whyNotPrimary({ request, excluded, lastCause, reroutes, isLastResort }: Walk, cluster: Cluster): string {

@@ -1,13 +1,13 @@
 /**
- * Decides when a read leaves an overloaded replica. `Router.moveFrom` finds a server that has room now.
+ * Decides when a read leaves an overloaded replica. `moves.ts` finds a server that has room now.
  *
  * **The rules.**
  *
  * 1. A read leaves when it has waited a second for one of the replica's connections. The time in which the queue shrinks
  *    quickly does not count: that is a burst, and it will soon be over. Nor does the time in which the first
  *    connections open.
- * 2. A read does not begin to wait for a replica that is slow (`node/read-times.ts`). The proxy has only this rule. Its
- *    reads queue in the application's pool, where the proxy cannot see them.
+ * 2. The proxy's reads queue in the application's pool, where the proxy cannot see them. So it times its reads instead
+ *    (`node/read-times.ts`). The library times nothing.
  *
  * **Why this cannot overload the primary.** A time-out that sends the read down its ladder would move the whole queue in
  * front of the writes. Here a read keeps its place in the replica's queue until it has a free slot (`free-slot.ts`), and
@@ -17,6 +17,7 @@
  * waits limited, or if the queue stands still: transactions that wait for this read may hold all connections.
  */
 import type { Node } from '../node/node.js'
+import type { StatementKey } from '../node/read-times.js'
 import type { Clock, Timer } from '../support/clock.js'
 import { inBackground } from '../support/in-background.js'
 import type { Ladder } from './ladder.js'
@@ -28,8 +29,6 @@ const PATIENCE_STEPS = 10
 const BURST_SHARE = 0.05
 /** A search ends after so many reads that find no room. Not after one: its ladder or its caller may be the cause. */
 const MAX_MISSES = 16
-/** Without a pool size, a slow replica has room for so many reads. They also show when it is well again. */
-const ROOM_WITHOUT_POOL = 2
 /** An overload after this long a pause is logged as a new one. */
 const QUIET_MS = 300_000
 
@@ -44,12 +43,6 @@ interface Queue {
   lastSize: number
   /** When one of the reads last got its connection. */
   servedAt?: number
-}
-
-/** Whether the replica can begin one more read now. */
-export function hasRoom(node: Node, now: number): boolean {
-  const free = node.freeConnections()
-  return free === undefined ? node.inFlight < ROOM_WITHOUT_POOL || !node.readTimes.isSlow(now) : free > 0
 }
 
 export class Overload {
@@ -83,12 +76,13 @@ export class Overload {
   }
 
   /** Times a read that is sent to `node` now. `left`: the overloaded replica that it has left. Call the result at its end. */
-  time(node: Node, left: Node | undefined): () => void {
+  time(statement: StatementKey, node: Node, left: Node | undefined): () => void {
     const sentAt = this.#clock.now()
     return () => {
       const now = this.#clock.now()
-      if (node.role === 'replica') node.readTimes.note(sentAt, now)
-      if (left?.readTimes.noteMoved(sentAt, now)) this.#tell(left)
+      // Distance is not overload.
+      if (node.role === 'replica') node.readTimes.note(statement, now - sentAt - node.latencyMs, now)
+      if (left?.readTimes.noteMoved(statement, now - sentAt, now)) this.#tell(left)
     }
   }
 

@@ -1,6 +1,6 @@
 /** The rung `replica()`: reads from a replica that has the session's writes. */
 
-import { MAX_LAG_MS, STUCK_MS } from '../node/backlog.js'
+import { lagLimitsFor } from '../node/lag-limits.js'
 import { number } from '../support/kinds.js'
 import { checkOptions, type Kinds } from '../support/options.js'
 import type { Rung } from './ladder.js'
@@ -31,8 +31,7 @@ export const REPLICA_OPTIONS: Kinds<ReplicaOptions> = { maxLagMs: number({ min: 
  */
 export function replica(options: ReplicaOptions & PlaceOptions = {}): Rung {
   checkOptions('replica()', options, { ...REPLICA_OPTIONS, region: PLACE })
-  const { maxLagMs = MAX_LAG_MS } = options
-  const stuckMs = options.maxLagMs ?? STUCK_MS
+  const { maxLagMs, stuckMs } = lagLimitsFor(options.maxLagMs)
   if (options.region === 'own') return { ...ownReplica(maxLagMs), stuckMs }
   return {
     name: 'replica',

@@ -8,36 +8,22 @@ import type { Target } from '../cluster/target.js'
 import type { WaitingRoom, Woken } from '../cluster/waiting-room.js'
 import { publish } from '../events/events.js'
 import type { Outcome } from '../events/outcome.js'
-import type { PrimaryReason } from '../events/primary-reason.js'
 import { type Caller, FairQueue, hasFairShare, type Leave } from '../fairness/fair-queue.js'
-import { MAX_LAG_MS } from '../node/backlog.js'
 import type { Node } from '../node/node.js'
 import type { Clock } from '../support/clock.js'
 import type { TidemarkError } from '../support/errors.js'
 import { entriesOf } from './fence.js'
-import { rungWithFreeSlot } from './free-slot.js'
-import type { Cached, Gather, Rung, Situation, Step, Turn, Vain, Wait } from './ladder.js'
+import type { Rung, Situation, Step, Turn, Vain, Wait } from './ladder.js'
+import { isFull, Moves } from './moves.js'
 import { NotServedError, notServed } from './not-served-error.js'
 import { outcomeOf, readEventOf } from './outcome-of.js'
-import { hasRoom, Overload } from './overload.js'
-import { isTooOld } from './pick-replica.js'
+import { Overload } from './overload.js'
 import { usesPrimary } from './primary.js'
 import { Reroute } from './reroute.js'
+import type { Stop } from './stop.js'
 import type { ReadRequest, Walk } from './walk.js'
 
-/** The next destination of a read: a node, the freshest of several nodes, or the user's own cached value. */
-export interface Stop {
-  readonly rung: Rung
-  readonly to: Node | Gather | Cached
-  /** Call this when the node has answered the read, or has failed. Until then the read counts as in progress on the node. */
-  readonly leave: Leave
-  /** Set for a read without a place on the primary. It takes turns for a connection as this caller. */
-  readonly caller?: Caller | undefined
-  /** @internal `to` is a replica without a free connection, and the read may leave its queue (`overload.ts`). */
-  readonly mayMove?: boolean
-  /** @internal The overloaded replica that the read has left for this stop. */
-  readonly left?: Node
-}
+export type { Stop }
 
 /**
  * `sticky()` may send only a share of all reads to the primary. This is the number of reads over which the share is
@@ -57,6 +43,8 @@ export class Router {
   readonly waitingRoom: WaitingRoom
   /** @internal */
   readonly overload: Overload
+  /** @internal */
+  readonly moves: Moves
   readonly #clock: Clock
   /** Limits how many reads use the primary at the same time. */
   readonly #turns: FairQueue
@@ -69,6 +57,7 @@ export class Router {
     this.cluster = cluster
     this.waitingRoom = waitingRoom
     this.overload = new Overload(clock)
+    this.moves = new Moves(this, clock)
     this.#clock = clock
     this.#turns = new FairQueue(clock)
   }
@@ -90,13 +79,8 @@ export class Router {
     const situation = this.situation(request, walk, walk.turn)
     const [rung, step] = this.#choose(walk, situation)
     if (step.kind === 'node') {
-      const instead = this.insteadOfStuck(walk, rung, step)
-      if (instead !== undefined) return this.#takeFreeSlot(walk, instead, 'replica-stuck')
-      const mayMove = step.role === 'replica' && !request.staysOnReplicas && !hasRoom(step, situation.now)
-      const moved = mayMove && step.readTimes.isSlow(situation.now) ? this.moveFrom(walk, rung, step) : undefined
-      if (moved !== undefined) return moved
-      const caller = needsPlace(walk, rung) ? undefined : callerOf(request)
-      return { rung, to: step, leave: this.#enter(step, rung, walk), caller, mayMove }
+      const moved = mayLeave(walk, step) ? this.moves.insteadOf(walk, rung, step, situation.now) : undefined
+      return moved ?? this.stopAt(walk, rung, step)
     }
     // The read may have waited for a place on the primary. It goes elsewhere now, so it gives the place back.
     walk.leavePlace()
@@ -105,34 +89,16 @@ export class Router {
     return { rung, to: step, leave: NOTHING_TO_LEAVE }
   }
 
-  /** @internal The rung with a free slot on the primary, if `rung` has found only a stuck replica for the read. */
-  insteadOfStuck(walk: Walk, { stuckMs }: Rung, node: Node): Rung | undefined {
-    const { request } = walk
-    // A replica that satisfies such a fence lacks nothing that the read could show.
-    if (stuckMs === undefined || walk.behindMsOn(node) <= stuckMs || request.fence.isLatest) return undefined
-    return rungWithFreeSlot(request, this.situation(request, walk))
+  /** @internal Makes `node` the read's next destination. */
+  stopAt(walk: Walk, rung: Rung, node: Node): Stop {
+    const mayMove = mayLeave(walk, node) && isFull(node)
+    const caller = needsPlace(walk, rung) ? undefined : callerOf(walk.request)
+    return { rung, to: node, leave: this.#enter(node, rung, walk), caller, mayMove }
   }
 
-  /**
-   * @internal Finds a server with room for a read that `rung` has sent to the overloaded replica `left`. The rung chooses
-   * among the other replicas, so the fence holds. The caller must ask for the connection within this tick.
-   */
-  moveFrom(walk: Walk, rung: Rung, left: Node): Stop | undefined {
-    const situation = this.situation(walk.request, walk, walk.turn)
-    const isFit = (node: Node) => hasRoom(node, situation.now) && !isTooOld(node, rung.maxLagMs ?? MAX_LAG_MS, this.cluster)
-    const excluded = new Set(walk.excluded).add(left)
-    for (const node of this.cluster.nodes) if (node.role === 'replica' && !isFit(node)) excluded.add(node)
-    const to = rung.step({ ...situation, excluded, hasWaited: true })
-    if (to?.kind === 'node' && to.role === 'replica' && !excluded.has(to))
-      return { rung, to, leave: this.#enter(to, rung, walk), left }
-    const withSlot = rungWithFreeSlot(walk.request, situation)
-    return withSlot && { ...this.#takeFreeSlot(walk, withSlot, 'replica-overloaded'), left }
-  }
-
-  #takeFreeSlot(walk: Walk, rung: Rung, reason: PrimaryReason): Stop {
-    const to = this.cluster.primary!
-    walk.moveTo(rung, reason)
-    return { rung, to, leave: this.#enter(to, rung, walk) }
+  /** @internal Counts the read as refused, and returns its error. */
+  notServed(walk: Walk, why?: string): TidemarkError {
+    return this.#refused(walk, notServed(walk, this.cluster, why))
   }
 
   /** Call this when a read was served by `node`, or by the session cache (no `node`). Publishes the outcome and returns it. */
@@ -152,7 +118,7 @@ export class Router {
     const { reason, cause } = error
     const node = to.kind === 'node' ? to : undefined
     publish('tidemark:reroute', () => ({ db: this.cluster.name, node: node?.id ?? rung.name, reason, cause }))
-    if (++walk.reroutes > MAX_REROUTES) throw cause ?? this.#refused(walk, notServed(walk, this.cluster))
+    if (++walk.reroutes > MAX_REROUTES) throw cause ?? this.notServed(walk)
     walk.lastCause = cause ?? walk.lastCause
     walk.primaryReason = error.primaryReason ?? walk.primaryReason
     if (node === undefined) {
@@ -183,7 +149,7 @@ export class Router {
         walk.index = 0
       }
       const rung = walk.request.ladder[walk.index]
-      if (rung === undefined) throw this.#refused(walk, notServed(walk, this.cluster))
+      if (rung === undefined) throw this.notServed(walk)
       const step = walk.isLastResort ? lastResortOf(walk, rung, situation) : rung.step(situation)
       if (step === undefined) continue
       if (step.kind !== 'vain') return [rung, step]
@@ -330,6 +296,10 @@ export class Router {
 function lastResortOf(walk: Walk, rung: Rung, situation: Situation): Step {
   const hasTurn = situation.hasTurn || !needsPlace(walk, rung)
   return usesPrimary(rung) ? rung.step({ ...situation, isLastResort: true, hasTurn }) : undefined
+}
+
+function mayLeave({ request, needsPrimary }: Walk, { role }: Node): boolean {
+  return role === 'replica' && !request.staysOnReplicas && !needsPrimary
 }
 
 function needsPlace({ isLastResort }: Walk, { hasDefaultLimits }: Rung): boolean {

@@ -4,9 +4,23 @@ import type { Outcome } from '../events/outcome.js'
 import type { Precaution, PrimaryReason } from '../events/primary-reason.js'
 import type { Caller, Leave } from '../fairness/fair-queue.js'
 import type { Node } from '../node/node.js'
+import type { StatementKey } from '../node/read-times.js'
 import type { Guarantee } from '../token/history.js'
 import type { Fence } from './fence.js'
 import type { CacheEntry, Ladder, Rung } from './ladder.js'
+
+/** How long a read waits for the primary's full pool while its request holds a connection of that pool: see `moves.ts`. */
+const BESIDE_TRANSACTION_MS = 1_000
+
+/** @internal What all reads of one request share: a session with its forks, or a client of the proxy. */
+export interface Requester {
+  /** The unhealthy replicas that the request has left. */
+  departure: { readonly replicas: Set<Node>; readonly reason: PrimaryReason; readonly until: number } | undefined
+  /** The request has found no free slot, and stays on stuck replicas until this time. */
+  staysUntil: number
+  /** How many of its transactions hold or await a connection to the primary. */
+  primaryTransactions: number
+}
 
 /** A read as the router sees it. */
 export interface ReadRequest {
@@ -23,6 +37,10 @@ export interface ReadRequest {
   readonly prefers?: { readonly replica: Node | undefined } | undefined
   /** @internal A hint or `on` has sent the read to replicas, so it takes no free slot (`free-slot.ts`). */
   readonly staysOnReplicas?: boolean | undefined
+  /** @internal */
+  readonly requester?: Requester | undefined
+  /** @internal Set if the read is timed. */
+  readonly statement?: StatementKey | undefined
   /** Publish no event for this read. See `Session.quiet`. */
   readonly quiet?: boolean | undefined
   /** @internal The read may start over after a `NotServedError`. If it does not, its caller publishes the refusal. */
@@ -101,7 +119,9 @@ export class Walk {
     return (balanced ? this.serverBehindMs : undefined) ?? servers.behindMs
   }
   /** @internal What the wait for a slot has left of the user's time limit for a connection to `node`. `undefined`: all of it. */
-  leftMsOn({ role, waitLimitMs }: Node): number | undefined {
+  leftMsOn({ role, waitLimitMs, freeConnections }: Node, isMoved: boolean): number | undefined {
+    const mayDeadlock = isMoved && this.request.requester?.primaryTransactions && (freeConnections() ?? 1) <= 0
+    if (mayDeadlock) return BESIDE_TRANSACTION_MS
     return role === 'primary' && waitLimitMs && this.slotWaitMs > 0 ? Math.max(1, waitLimitMs - this.slotWaitMs) : undefined
   }
   leavePlace(): void {

@@ -1,6 +1,7 @@
 /** What one caller has seen, and on which server. `commit-wait/callers.ts` has the rule that uses it. */
 import type { Node } from '../node/node.js'
 import type { FencePosition } from '../routing/fence.js'
+import type { Requester } from '../routing/walk.js'
 
 /**
  * A position of the primary that includes all that any server had shown up to some moment. It is empty until a position
@@ -40,6 +41,10 @@ export class Bookmark {
   /** The rounds of `Spread` in which the caller has read first and last. */
   firstRound: number | undefined
   round: number | undefined
+  /** @internal With the next two fields, see {@link Requester}. */
+  departure: Requester['departure']
+  staysUntil = Number.NEGATIVE_INFINITY
+  primaryTransactions = 0
 
   /** Notes an answer that has arrived. `all` must include it, and all earlier ones. */
   saw(source: Source, all: Ceiling): void {

@@ -109,6 +109,8 @@ export class Transaction<L extends Lease, K extends L = L> {
   keepsSnapshot: boolean | undefined
   /** @internal */
   readonly reads: TransactionReads<L>
+  /** @internal */
+  onRelease: (() => void) | undefined
   readonly #host: TransactionContext<L>
   readonly #link: TransactionLink<L, K>
   readonly #use: Use<L>
@@ -239,6 +241,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     this.#host.inFlight.leave(this.#use)
     this.#record.letGo()
     this.lease.release(discard || this.#isLost)
+    this.onRelease?.()
   }
 
   async #catchUp(canMove: boolean, signal: AbortSignal | undefined): Promise<boolean> {

@@ -1,6 +1,6 @@
 /** An overloaded replica, in virtual time. `a` is the primary. Each pool has ten connections. */
 import { expect, test } from 'vitest'
-import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { readInHalves, simulatedWorld } from '../../../test/engines/simulated-kit.js'
 import { fastest } from '../../core/routing/fastest.js'
 import { replica } from '../../core/routing/replica.js'
 import { SimulatedCluster } from './cluster.js'
@@ -48,10 +48,10 @@ test.each([1, 20, 80])('a healthy replica keeps every read of repeated bursts of
   expect(log).toEqual([])
 })
 
-test('a slow replica keeps the reads that it has room for, no read waits for it, and it gets all back', async () => {
+test('a slow replica keeps the reads that it has room for, the others wait a second, and it gets all back', async () => {
   const { cluster, reads, log } = await opened({ a: 0, b: 500 })
-  const late = (await reads(400, 25)).slice(200)
-  expect(longest(late)).toBeLessThan(520)
+  const late = (await reads(400, 25)).slice(200, 320)
+  expect(longest(late)).toBeLessThan(1_900)
   expect(shareOf('b', late)).toBeGreaterThan(0.45)
   expect(new Set(late.map(({ reason }) => reason))).toEqual(new Set([undefined, 'replica-overloaded']))
   expect(log).toEqual([expect.stringContaining('b is overloaded')])
@@ -67,12 +67,45 @@ test('quick reads that come faster than the replica serves them wait about a sec
   expect(shareOf('b', all)).toBeGreaterThan(0.4)
 })
 
-test('reads that are as slow on the primary go back to waiting for the replica', async () => {
-  const { reads, log } = await opened({ a: 300, b: 300 })
-  const shares = []
-  for (let page = 0; page < 20; page++) shares.push(shareOf('b', await reads(15, 0)))
-  expect(Math.min(...shares)).toBeLessThan(1)
-  expect([Math.min(...shares.slice(10)), log]).toEqual([1, []])
+test('a request does not return to the overloaded replica that it has left', async () => {
+  const { db, send, reads, during } = await opened({ a: 0, b: 3_000 })
+  const page = db.session()
+  await during(() => Promise.all([send(10, 0), send(1, 0, () => page)]))
+
+  expect(await reads(1, 0, () => page)).toMatchObject([{ node: 'a', reason: 'replica-overloaded' }])
+  expect(await reads(1, 0)).toMatchObject([{ node: 'b' }])
+})
+
+/** Sends 40 timed reads per second, as the proxy does. The statements take turns. */
+async function timedReads(statements: readonly string[], msOf: (node: string, statement: string, index: number) => number) {
+  const { cluster, db, during, log } = await opened({ a: 0, b: 0 }, { maxConnections: 100 })
+  const read = async (_: unknown, index: number) => {
+    const statement = statements[index % statements.length] ?? ''
+    await cluster.simulation.sleep(index * 25)
+    const run = (node: string) => cluster.simulation.sleep(msOf(node, statement, index))
+    return { statement, node: await readInHalves(db, db.session(), run, statement) }
+  }
+  return { all: await during(() => Promise.all(Array.from({ length: 600 }, read))), log }
+}
+
+test('timed reads: only the statement that gains leaves, and only until the replica has recovered', async () => {
+  const { all, log } = await timedReads(['page', 'report'], (node, statement, index) =>
+    statement === 'report' || (node === 'b' && index < 300) ? 500 : 1,
+  )
+  const during = (name: string) => all.slice(150, 300).filter(({ statement }) => statement === name)
+
+  expect(shareOf('a', during('page'))).toBeGreaterThan(0.8)
+  expect(shareOf('a', during('report'))).toBeLessThan(0.05)
+  expect(shareOf('a', all.slice(450))).toBeLessThan(0.05)
+  expect(log).toEqual([expect.stringContaining('b is overloaded')])
+})
+
+test('timed reads: many different reports share a few probes', async () => {
+  const { all } = await timedReads(
+    Array.from({ length: 60 }, (_, index) => `report ${index}`),
+    () => 500,
+  )
+  expect(shareOf('a', all)).toBeLessThan(0.02)
 })
 
 test('moved reads never queue for the primary, and leave a connection to writes', async () => {

@@ -40,7 +40,7 @@ function newWorld() {
     const told = (words: string) => lines.filter(line => line.includes(words)).length
     return { db, work, visits, told, visit: (options?: ReadOptions) => during(() => visit(options)) }
   }
-  return { cluster, pass, open, dials: () => connect.mock.calls.filter(([, to]) => to === 'reader').length }
+  return { cluster, pass, during, open, dials: () => connect.mock.calls.filter(([, to]) => to === 'reader').length }
 }
 
 async function stuckFor(seconds: number, config: Partial<SimulatedDatabaseConfig>) {
@@ -92,16 +92,120 @@ describe('a stuck replica', () => {
     expect(await visit()).toMatchObject({ node: 'b', tooOld: true })
   })
 
-  test('is noticed by a process that was idle, and by a new one although it tells no lag', async () => {
-    const { cluster, open, pass } = newWorld()
-    const [idle, busy] = [await open({ nodes: ALONE }, 'idle'), await open({ nodes: ALONE })]
-    await pass(60_000)
-    cluster.pauseReplay('b')
-    await busy.work(35)
-    expect(await idle.visit()).toMatchObject(ON_PRIMARY)
+  test('that reports no lag is noticed 30 s after a process has seen it behind, even if that process was idle since', async () => {
+    const { open, pass } = await stuckFor(1, { nodes: ALONE })
     const started = await open({ nodes: ALONE }, 'new')
-    await pass(2_500)
+    await pass(5_000)
+    expect(await started.visit()).toMatchObject({ node: 'b' })
+    await pass(30_000)
     expect(await started.visit()).toMatchObject(ON_PRIMARY)
+  })
+
+  test.each([
+    [2_000, 8, true],
+    [120_000, 45, false],
+  ])('with maxLagMs %i, routing, status and the log agree', async (maxLagMs, seconds, isStuck) => {
+    const { db, visit, told } = await stuckFor(seconds, { nodes: ALONE, ladder: [fastest({ maxLagMs })] })
+    expect((await visit()).node).toBe(isStuck ? 'a' : 'b')
+    expect(db.status().some(node => node.isStuck)).toBe(isStuck)
+    expect(told('every replica')).toBe(Number(isStuck))
+  })
+})
+
+describe('a request', () => {
+  /** Both replicas are stuck. */
+  async function withPool(size: number) {
+    const world = await stuckFor(0, { maxConnections: size, ladder: [fastest({ maxLagMs: 1_000 })] })
+    world.cluster.pauseReplay('c')
+    await world.work(3)
+    const primary = world.db.core.cluster.node('a')
+    primary.connectionsFor = () => size
+
+    const times = <T>(count: number, work: () => Promise<T>) => Promise.all(Array.from({ length: count }, work))
+    async function read(session = world.db.session()) {
+      let node = ''
+      await session.read(['k'], { onServed: outcome => (node = outcome.node) })
+      return node
+    }
+    const moved = world.db.session()
+    expect(await world.during(() => read(moved))).toBe('a')
+    return { ...world, primary, times, read, moved }
+  }
+
+  test('that has left waits for a slot, within half of the pool', async () => {
+    const { cluster, during, pass, primary, times, read, moved } = await withPool(10)
+    cluster.server('a').readDelayMs = 3_000
+    const reads = times(20, () => read(moved.fork()))
+    await pass(100)
+    expect(primary.freeConnections()).toBe(5)
+
+    expect(await during(() => reads)).toEqual(Array(20).fill('a'))
+  })
+
+  test('finds no slot while moved transactions hold half of the pool, and then stays on the replicas', async () => {
+    const { cluster, db, during, pass, primary, times, read } = await withPool(10)
+    const reports = times(9, () => db.session().transaction(() => cluster.simulation.sleep(2_000), { readOnly: true }))
+    await pass(500)
+    const page = db.session()
+    expect(primary.freeConnections()).toBe(5)
+    expect(await during(() => read(page))).not.toBe('a')
+
+    await during(() => reports)
+    expect(await during(() => read(page))).not.toBe('a')
+    expect(await during(() => read())).toBe('a')
+  })
+
+  test('that has left shares those slots with the others', async () => {
+    const { cluster, pass, primary, times, read, moved, during } = await withPool(10)
+    cluster.server('a').readDelayMs = 1_000
+    const reads = Promise.all([times(9, () => read()), read(moved)])
+    await pass(100)
+    expect(primary.freeConnections()).toBe(5)
+    await during(() => reads)
+  })
+
+  test.each([
+    ['slot', 2, true, /a/],
+    ['connection', 1, false, /b|c/],
+  ])('reads beside its own transaction, which holds the only %s', async (_, size, readOnly, server) => {
+    const { cluster, during, times, read, moved } = await withPool(size)
+    const startedAt = cluster.simulation.now()
+    const nodes = await during(() => moved.transaction(() => times(5, () => read(moved)), { readOnly }))
+
+    expect(nodes).toEqual(Array(5).fill(expect.stringMatching(server)))
+    expect(cluster.simulation.now() - startedAt).toBeLessThan(3_000)
+  })
+
+  test("stops waiting for a slot at its signal or the user's timeout, and leaves nothing behind", async () => {
+    const { cluster, during, pass, primary, read, moved } = await withPool(2)
+    cluster.server('a').readDelayMs = 1_000
+    primary.waitLimitMs = 200
+    const report = read()
+    const stop = new AbortController()
+    const aborted = moved.read(['k'], { signal: stop.signal }).catch(reason => reason)
+    await pass(50)
+    stop.abort('gone')
+    expect(await aborted).toBe('gone')
+    await expect(during(() => read(moved))).rejects.toThrow('has left an unhealthy replica')
+
+    await during(() => report)
+    expect(await during(() => read())).toBe('a')
+  })
+
+  test('goes back if the primary dies', async () => {
+    const { cluster, during, times, read, moved } = await withPool(10)
+    cluster.crash('a')
+    expect(await during(() => times(8, () => read(moved)))).not.toContain('a')
+  })
+
+  test('that lives on returns only after a replica has recovered', async () => {
+    const { cluster, during, work, times, read, moved } = await withPool(10)
+    await work(15)
+    expect(await during(() => times(8, () => read(moved)))).toEqual(Array(8).fill('a'))
+
+    cluster.resumeReplay('b')
+    await work(2)
+    expect(await during(() => read(moved))).toBe('b')
   })
 })
 

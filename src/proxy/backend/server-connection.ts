@@ -67,8 +67,8 @@ export class ServerConnection implements SocketLease {
   #passing = 0
   #deallocated = 0
   #load = 0
-  /** Called once, when the primary has answered the next request. */
-  onAnswered: (() => void) | undefined
+  /** Called once, when the primary has answered the next request, or the connection has closed. */
+  onRequestEnd: ((isAnswered: boolean) => void) | undefined
   #pings = 0
 
   constructor(node: Node, server: ServerSocket) {
@@ -152,8 +152,8 @@ export class ServerConnection implements SocketLease {
     const load = Number(this.writes !== undefined && !this.isQuiet && !this.isClosed)
     this.node.inFlight += load - this.#load
     if (load < this.#load) {
-      this.onAnswered?.()
-      this.onAnswered = undefined
+      this.onRequestEnd?.(!this.isClosed)
+      this.onRequestEnd = undefined
     }
     this.#load = load
   }

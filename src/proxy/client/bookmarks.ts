@@ -17,7 +17,7 @@ interface Client {
 
 export class Bookmarks {
   readonly #client: Client
-  readonly #own = new Bookmark()
+  readonly own = new Bookmark()
   /** Set while the primary's answers may show data: whether the ladder has chosen it, or a statement needs it. */
   #onPrimary: 'chosen' | 'needed' | undefined
 
@@ -28,15 +28,15 @@ export class Bookmarks {
   /** The bookmark that binds a read in this scope. */
   of(scope: ReadScope): Bookmark | undefined {
     if (scope === 'latest') return undefined
-    return scope === 'commit-wait' ? this.#own : this.#client.transaction.bookmark
+    return scope === 'commit-wait' ? this.own : this.#client.transaction.bookmark
   }
 
   /** A server's answer is whole. */
   saw(source: Source, isNeeded = false): void {
     const { context, transaction } = this.#client
     const { callers } = context.database.executor
-    if (isNeeded) callers.sawPrimary(this.#own, source)
-    else callers.saw(this.#own, source)
+    if (isNeeded) callers.sawPrimary(this.own, source)
+    else callers.saw(this.own, source)
     if (transaction.bookmark !== undefined) callers.saw(transaction.bookmark, source)
   }
 

@@ -19,8 +19,8 @@ export interface Fallback extends Obstacle {
   readonly isCounted?: boolean
   /** Whether a replica has refused it because it writes, whatever the catalog says. */
   readonly writes?: boolean
-  /** Ends the read's timing. It waits for the request itself: the answer to a deferred BEGIN would make any read look quick. */
-  readonly onAnswered?: (() => void) | undefined
+  /** Ends the read's timing, and frees its slot. The answer to a deferred BEGIN must do neither. May be called again. */
+  readonly onEnd?: ((isAnswered: boolean) => void) | undefined
 }
 
 export const startsStatement = ({ type }: WireStep): boolean =>

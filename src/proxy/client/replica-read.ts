@@ -29,6 +29,7 @@ import { ReplicaAnswer } from './replica-answer.js'
 import { OtherSettingsError } from './replica-settings.js'
 import type { Request } from './request-reader.js'
 import type { Needs } from './servers.js'
+import { statementKey } from './statement-key.js'
 
 const POSSIBLY_LOST = wire.errorResponse({
   severity: 'WARNING',
@@ -57,6 +58,7 @@ export class ReplicaRead {
   /** Set while a long answer flows to the client. */
   #stream: Use<SocketLease> | undefined
   #onAnswered: (() => void) | undefined
+  #releaseSlot: (() => void) | undefined
   #failure: string | undefined
   /** Whether a replica has refused the request because it writes. */
   #writes = false
@@ -73,9 +75,13 @@ export class ReplicaRead {
   /** Returns whether the read has taken the short way. `signal` takes it out of the core's queues. */
   start(signal: AbortSignal): boolean {
     const { client } = this
+    const isUncounted = onlyPrepares(this.request)
     const reading = client.context.database.executor.startRead(this.#scope, {
       signal,
-      isUncounted: onlyPrepares(this.request),
+      isUncounted,
+      requester: client.bookmarks.own,
+      statement: isUncounted ? undefined : () => statementKey(this.request),
+      onMoved: releaseSlot => (this.#releaseSlot = releaseSlot),
       tables: client.state.catalog.hasMarks ? () => tablesOf(this.request, client) : undefined,
       bookmark: client.bookmarks.of(this.#scope),
       on: this.request.some(({ shape }) => shape && client.state.classify(shape.text).statement.hint === 'replica')
@@ -266,6 +272,7 @@ export class ReplicaRead {
       output.streamFrom(undefined)
     }
     bookmarks.saw(this.#source!)
+    this.#releaseSlot?.()
     this.#leave()
     const words = this.#scope === 'eventual' ? 'the guarantee is eventual' : 'it had every commit that the read must see'
     this.#onEnd({ node: answer.connection.node, words, hasError: answer.hasError })
@@ -282,7 +289,12 @@ export class ReplicaRead {
     const { reason, words } = because(outcome?.reason ?? 'no-replica')
     const note = isStricter && reason === 'behind' ? ', since its transaction needs a stronger guarantee than the client' : ''
     const isCounted = outcome !== undefined
-    return { reason, words: this.#failure ?? words + note, isCounted, writes: this.#writes, onAnswered: this.#onAnswered }
+    const onEnd = (isAnswered: boolean) => {
+      if (isAnswered) this.#onAnswered?.()
+      this.#releaseSlot?.()
+      this.#onAnswered = this.#releaseSlot = undefined
+    }
+    return { reason, words: this.#failure ?? words + note, isCounted, writes: this.#writes, onEnd }
   }
 
   #leave(): void {

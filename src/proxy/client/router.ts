@@ -244,13 +244,28 @@ export class Router {
 
   #afterRead(request: Request, primary: ServerConnection, end: ReadEnd, onPrimary: OnPrimary): Routed {
     this.#read = undefined
-    if (!('node' in end)) return this.#goOn(request, primary, end, () => onPrimary(end))
+    if (!('node' in end)) return this.#fallBack(request, primary, end, onPrimary)
     this.#current = 'none'
     if (end.hasError && !request.at(-1)!.isFinal) this.#flow = 'discarding'
     if (onlyPrepares(request)) return undefined
     this.#lastNode = end.node
     this.#lastWords = end.words
     return undefined
+  }
+
+  /** Leaves a read to the primary. If it is not sent after all, as after a cancel, no answer will free its slot. */
+  #fallBack(request: Request, primary: ServerConnection, why: Fallback, onPrimary: OnPrimary): Routed {
+    const endIfUnsent = () => {
+      if (primary.onRequestEnd !== why.onEnd || primary.isClosed) why.onEnd?.(false)
+    }
+    let routed: Routed
+    try {
+      routed = this.#goOn(request, primary, why, () => onPrimary(why))
+      return routed
+    } finally {
+      if (routed instanceof Promise) routed.then(endIfUnsent, endIfUnsent)
+      else endIfUnsent()
+    }
   }
 
   /** Waits for the catalog and the session's settings, and judges the request again. Rejects as `SessionState.ask` does. */
@@ -325,7 +340,7 @@ export class Router {
     const endsPrepared =
       statements.mayOutlive(request, primary) || request.some(({ shape }) => shape?.endsPrepared || shape?.namesPrepared)
     if (this.#flow === 'pipelined' && (mayBeSkipped || endsPrepared)) this.#flow = 'barrier'
-    primary.onAnswered ??= why.onAnswered
+    if (primary.writes !== undefined) primary.onRequestEnd ??= why.onEnd
     primary.send(steps)
   }
 }

@@ -1,6 +1,5 @@
 /** Finds what endangers the guarantee on a PostgreSQL server, or makes it expensive. Pure functions of the server's answers. */
 
-import { STUCK_MS } from '../../../core/node/backlog.js'
 import { duration } from '../../../core/support/duration.js'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/admin/admin.js'
 import { isPrimary, longLag, otherBounds, secondWriter, silent, unusable } from '../../sql/admin/findings.js'
@@ -164,8 +163,7 @@ function standbyProblems(facts: ServerFacts, status: ServerStatus): Problem[] {
       advice: 'set it to latest',
     })
   }
-  // After a quiet time, a standby's last commit is old although the next one has only just begun its delay.
-  const isExplained = problems.some(({ isStuck }) => isStuck) || (delayMs > 0 && delayMs < STUCK_MS)
+  const isExplained = problems.some(({ isStuck }) => isStuck)
   return status.isStuck && isExplained ? problems : [...problems, ...longLag(status)]
 }
 

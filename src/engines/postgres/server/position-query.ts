@@ -17,7 +17,7 @@ export interface PositionRow extends Partial<Answerer> {
   readonly timeline: string | null
   /** A primary's flush LSN. */
   readonly flushed?: string | null
-  /** The age of a standby's last replayed commit, in seconds. Only `Questions.check` asks for it. */
+  /** The age of a stopped standby's last replayed commit, in seconds. Only `Questions.check` asks for it. */
   readonly replay_age?: string | null
   /**
    * The decisions on who is the primary that the server has stored (`decisions.ts`). Only the query `Questions.check`
@@ -146,7 +146,7 @@ export function observationOf(
     applied: applied !== undefined && !row.recovering ? endOfLastRecord(applied, identity) : applied,
     flushed: row.flushed ? parseLsn(row.flushed) : undefined,
     tornAt: row.recovering && row.received && applied ? tornAt(parseLsn(row.received), applied, identity) : undefined,
-    replayAgeMs: row.recovering && row.replay_age !== undefined ? Number(row.replay_age ?? 'Infinity') * 1_000 : undefined,
+    replayAgeMs: row.replay_age ? Number(row.replay_age) * 1_000 : undefined,
     decided: row.stored === undefined ? undefined : newestDecision(row.stored),
     stored: row.stored,
   }

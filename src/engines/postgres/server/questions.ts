@@ -100,13 +100,14 @@ const POSITION = `(SELECT pg_catalog.pg_is_in_recovery() AS recovering,
        OFFSET 0) p`
 
 /**
- * For `Observation.replayAgeMs`, in seconds. If a standby has replayed no commit since its start, the start counts. Without
- * a WAL receiver as well, the age is not known.
+ * For `Observation.replayAgeMs`, in seconds. NULL unless the standby is paused or has no WAL receiver. The role is checked
+ * again because `pg_is_wal_replay_paused()` fails once the server is promoted.
  */
 const replayAge = (received: string) =>
-  `CASE WHEN p.recovering THEN extract(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-)
-         coalesce(pg_catalog.pg_last_xact_replay_timestamp(),
-           CASE WHEN (${received}) IS NOT NULL THEN pg_catalog.pg_postmaster_start_time() END))::text END`
+  `CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN NULL
+         WHEN pg_catalog.pg_is_wal_replay_paused() OR (${received}) IS NULL
+         THEN coalesce(extract(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-)
+           pg_catalog.pg_last_xact_replay_timestamp())::text, 'Infinity') END`
 
 const WHERE_COLUMNS = [
   { name: 'recovering', dataTypeID: BOOL },

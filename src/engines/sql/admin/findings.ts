@@ -1,6 +1,6 @@
 /** Finds what endangers the guarantee in a cluster of any engine, or makes it expensive. Pure functions of the nodes' answers. */
 import { entryOf, type ShownEntry } from '../../../core/commit-wait/entry.js'
-import { STUCK_MS } from '../../../core/node/backlog.js'
+import { LAG_DEFAULTS } from '../../../core/node/lag-limits.js'
 import { duration } from '../../../core/support/duration.js'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from './admin.js'
 import { entryProblems, keptOut } from './entry-findings.js'
@@ -17,11 +17,9 @@ export interface NodeReport {
   readonly server: ExaminedServer
 }
 
-const LONG_LAG_MS = 10_000
-
 const STUCK: Problem = {
   severity: 'warning',
-  found: `is stuck: it lacks writes that may be older than ${duration(STUCK_MS)}`,
+  found: `is stuck: it lacks writes that may be older than ${duration(LAG_DEFAULTS.stuckMs)}`,
   why: 'other servers take its reads as far as they have room, and the rest get old data',
   advice: 'look for an error of replication in its log, and at its load',
   isStuck: true,
@@ -158,7 +156,7 @@ export function otherBounds(shown: readonly ShownEntry[] | undefined, status: Se
 /** The finding for a replica, if it is far behind. */
 export function longLag({ stalenessMs, isStuck, usable }: ServerStatus): Problem[] {
   if (isStuck && usable) return [STUCK]
-  if (stalenessMs === undefined || stalenessMs <= LONG_LAG_MS) return []
+  if (stalenessMs === undefined || stalenessMs <= LAG_DEFAULTS.maxLagMs) return []
   return [
     {
       severity: 'note',

@@ -1,0 +1,204 @@
+/**
+ * Moves requests away from a stuck or overloaded replica.
+ *
+ * **The race.** A page lists posts on the primary, and then looks up their authors. If each read decided for itself, those
+ * without a free slot would run on the stuck replica, which lacks the authors.
+ *
+ * **The rule.** The first read decides for its request. With a free slot (`free-slot.ts`) the request leaves, and its later
+ * reads wait for a slot rather than go back. Without one it stays on the stuck replica. Reads with `latest` or commit wait
+ * decide for themselves, because they never go backwards anyway.
+ *
+ * **Exceptions.** A session may live for days, so the decision lapses, but not while the replica is too far behind. And a
+ * request goes back if the primary cannot serve it: the primary is down, or its pool stays full while the request holds one
+ * of the connections, which may be a deadlock (`Walk.leftMsOn`).
+ */
+
+import type { Cluster } from '../cluster/cluster.js'
+import type { PrimaryReason } from '../events/primary-reason.js'
+import type { Leave } from '../fairness/fair-queue.js'
+import { LAG_DEFAULTS } from '../node/lag-limits.js'
+import type { Node } from '../node/node.js'
+import type { Clock } from '../support/clock.js'
+import { MovedSlots } from './free-slot.js'
+import type { Rung, Situation } from './ladder.js'
+import { isTooOld } from './pick-replica.js'
+import { usablePrimary, usesPrimary } from './primary.js'
+import type { Stop } from './stop.js'
+import type { ReadRequest, Requester, Walk } from './walk.js'
+
+/** After this time, a replica within the default lag limit has all that the request saw when it left. */
+const DECISION_MS = LAG_DEFAULTS.maxLagMs
+/** A probe's replica may be healthy, so its request stays away only for the replica's lag and this margin. */
+const PROBE_MARGIN_MS = 250
+/** Without a timeout of the user's, a read that has waited this long for a slot goes ahead. The others may await its locks. */
+const SLOT_WAIT_MS = 30_000
+/** In the proxy, a slow replica keeps so many reads at a time. */
+const ROOM_WITHOUT_POOL = 2
+
+const NO_SLOT =
+  "its request has left an unhealthy replica, and such reads kept half of the primary's pool busy until the connection timeout"
+
+/** What moves need of `router.ts`. */
+interface Router {
+  readonly cluster: Cluster
+  situation(request: ReadRequest, walk: Walk, turn?: number): Situation
+  next(walk: Walk): Stop | Promise<Stop>
+  stopAt(walk: Walk, rung: Rung, node: Node): Stop
+  notServed(walk: Walk, why: string): Error
+}
+
+export const isFull = (node: Node): boolean => (node.freeConnections() ?? 1) <= 0
+
+export class Moves {
+  readonly slots: MovedSlots
+  readonly #router: Router
+  readonly #clock: Clock
+
+  constructor(router: Router, clock: Clock) {
+    this.slots = new MovedSlots(clock)
+    this.#router = router
+    this.#clock = clock
+  }
+
+  /** Where a read goes instead of the replica that `rung` has chosen. `undefined`: that replica serves. */
+  insteadOf(walk: Walk, rung: Rung, replica: Node, now: number): Stop | Promise<Stop> | undefined {
+    const { requester, statement, fence } = walk.request
+    if (requester?.departure !== undefined && !fence.isLatest) {
+      const { reason, until } = requester.departure
+      if (this.#avoids(walk, rung, replica))
+        return this.#toReplica(walk, rung, () => true) ?? this.#follow(walk, requester, reason)
+      if (now >= until) requester.departure = undefined
+    }
+
+    if (isStuck(walk, rung, replica)) {
+      const stop = this.#toFreeSlot(walk, this.insteadOfStuck(walk, rung, replica), 'replica-stuck')
+      if (stop !== undefined) this.#depart(walk, replica, 'replica-stuck', DECISION_MS)
+      else if (requester !== undefined && now >= requester.staysUntil) requester.staysUntil = now + DECISION_MS
+      return stop
+    }
+
+    if (statement === undefined || replica.inFlight < ROOM_WITHOUT_POOL) return undefined
+    const decision = replica.readTimes.decide(statement, now)
+    if (decision === 'stay') return undefined
+    return this.fromOverloaded(walk, rung, replica, decision === 'probe' ? replica.lagMs + PROBE_MARGIN_MS : DECISION_MS)
+  }
+
+  /** The rung with a free slot on the primary, if `rung` has found only a stuck replica for the read. Changes nothing. */
+  insteadOfStuck(walk: Walk, rung: Rung, replica: Node): Rung | undefined {
+    const { requester } = walk.request
+    if (!isStuck(walk, rung, replica) || (requester !== undefined && this.#clock.now() < requester.staysUntil)) return undefined
+    return this.#rungWithFreeSlot(walk)
+  }
+
+  /** Finds a server with room for a read that `rung` has sent to `left`. The caller must ask for the connection within this tick. */
+  fromOverloaded(walk: Walk, rung: Rung, left: Node, awayMs = DECISION_MS): Stop | undefined {
+    const { statement } = walk.request
+    const isSlow = (node: Node) => statement !== undefined && node.readTimes.isSlow(statement)
+    const stop =
+      this.#toReplica(walk, rung, node => node !== left && !isFull(node) && !isSlow(node)) ??
+      this.#toFreeSlot(walk, this.#rungWithFreeSlot(walk), 'replica-overloaded')
+    if (stop === undefined) return undefined
+
+    this.#depart(walk, left, 'replica-overloaded', awayMs)
+    return { ...stop, left }
+  }
+
+  #depart({ request: { requester, fence } }: Walk, replica: Node, reason: PrimaryReason, awayMs: number): void {
+    if (requester === undefined || fence.isLatest) return
+    const replicas = new Set(requester.departure?.replicas).add(replica)
+    const until = this.#clock.now() + awayMs
+    requester.departure = { replicas, reason, until: Math.max(until, requester.departure?.until ?? until) }
+  }
+
+  /** Whether a request that moves, or has moved, must not use this replica. */
+  #avoids({ request }: Walk, rung: Rung, replica: Node): boolean {
+    const { cluster } = this.#router
+    const departure = request.requester?.departure
+    const hasLeft = departure?.replicas.has(replica) && this.#clock.now() < departure.until
+    return hasLeft || isTooOld(replica, rung.maxLagMs ?? cluster.lagLimits.maxLagMs, cluster)
+  }
+
+  /** The rung chooses among the remaining replicas, so the fence holds. */
+  #toReplica(walk: Walk, rung: Rung, hasRoom: (node: Node) => boolean): Stop | undefined {
+    const excluded = new Set(walk.excluded)
+    for (const node of this.#router.cluster.nodes) {
+      if (node.role === 'replica' && (this.#avoids(walk, rung, node) || !hasRoom(node))) excluded.add(node)
+    }
+
+    const to = rung.step({ ...this.#router.situation(walk.request, walk, walk.turn), excluded, hasWaited: true })
+    return to?.kind === 'node' && to.role === 'replica' && !excluded.has(to) ? this.#router.stopAt(walk, rung, to) : undefined
+  }
+
+  #rungWithFreeSlot(walk: Walk): Rung | undefined {
+    return this.slots.rungWithFreeSlot(walk.request, this.#router.situation(walk.request, walk))
+  }
+
+  #toFreeSlot(walk: Walk, rung: Rung | undefined, reason: PrimaryReason): Stop | undefined {
+    const { primary } = this.#router.cluster
+    if (rung === undefined || primary === undefined) return undefined
+    walk.moveTo(rung, reason)
+    return withSlot(this.#router.stopAt(walk, rung, primary), this.slots.take(walk.request.requester))
+  }
+
+  /** Sends a later read of a request that has left to the primary. `undefined`: the primary cannot serve it. */
+  #follow(walk: Walk, requester: Requester, reason: PrimaryReason): Promise<Stop> | undefined {
+    const rung = walk.request.ladder.find(each => usesPrimary(each) && !each.pins)
+    const findPrimary = () => usablePrimary(this.#router.situation(walk.request, walk))
+    const primary = findPrimary()
+    if (primary === undefined) requester.departure = undefined
+    if (primary === undefined || rung === undefined) return undefined
+
+    return this.#waitForSlot(walk, requester, primary).then(slot => {
+      if (requester.departure !== undefined && findPrimary() !== undefined) return this.#toPrimary(walk, rung, reason, slot)
+      slot()
+      return this.#router.next(walk)
+    })
+  }
+
+  async #waitForSlot(walk: Walk, requester: Requester, primary: Node): Promise<Leave> {
+    const startedAt = this.#clock.now()
+    const budgetMs = walk.leftMsOn(primary, false) ?? primary.waitLimitMs ?? SLOT_WAIT_MS
+    walk.leavePlace()
+    const slot = await this.slots.wait(requester, primary, budgetMs, walk.request.signal)
+
+    const waitedMs = this.#clock.now() - startedAt
+    walk.waitedMs += waitedMs
+    walk.slotWaitMs += waitedMs
+    if (slot === undefined && primary.waitLimitMs !== undefined) throw this.#router.notServed(walk, NO_SLOT)
+    return slot ?? this.slots.take(requester)
+  }
+
+  /** The read takes the ladder's usual way to the primary, so the user's limits hold. */
+  async #toPrimary(walk: Walk, rung: Rung, reason: PrimaryReason, slot: Leave): Promise<Stop> {
+    walk.moveTo(rung, reason)
+    walk.needsPrimary = true
+    try {
+      return withSlot(await this.#router.next(walk), slot)
+    } catch (error) {
+      slot()
+      throw error
+    } finally {
+      walk.needsPrimary = false
+    }
+  }
+}
+
+/** A replica that satisfies the fence of `latest` lacks nothing that the read could show. */
+function isStuck(walk: Walk, { stuckMs }: Rung, replica: Node): boolean {
+  return stuckMs !== undefined && walk.behindMsOn(replica) > stuckMs && !walk.request.fence.isLatest
+}
+
+function withSlot(stop: Stop, slot: Leave): Stop {
+  let isKept = false
+  return {
+    ...stop,
+    leave() {
+      stop.leave()
+      if (!isKept) slot()
+    },
+    keepSlot() {
+      isKept = true
+      return slot
+    },
+  }
+}

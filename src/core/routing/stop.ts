@@ -1,0 +1,19 @@
+import type { Caller, Leave } from '../fairness/fair-queue.js'
+import type { Node } from '../node/node.js'
+import type { Cached, Gather, Rung } from './ladder.js'
+
+/** The next destination of a read: a node, the freshest of several nodes, or the user's own cached value. */
+export interface Stop {
+  readonly rung: Rung
+  readonly to: Node | Gather | Cached
+  /** Call this when the node has answered the read, or has failed. Until then the read counts as in progress on the node. */
+  readonly leave: Leave
+  /** Set for a read without a place on the primary. It takes turns for a connection as this caller. */
+  readonly caller?: Caller | undefined
+  /** @internal `to` is a replica without a free connection, and the read may leave its queue (`overload.ts`). */
+  readonly mayMove?: boolean
+  /** @internal The overloaded replica that the read has left for this stop. */
+  readonly left?: Node
+  /** @internal Set for a moved read on the primary. After this call its slot outlasts `leave`, until the result is called. */
+  readonly keepSlot?: () => Leave
+}
