@@ -438,6 +438,7 @@ describe('secretOrRandom', () => {
   test.each([undefined, ''])('refuses to make one in production (%j)', secret => {
     vi.stubEnv('NODE_ENV', 'production')
     expect(() => secretOrRandom(secret, warn)).toThrow(ConfigurationError)
+    expect(() => secretOrRandom(secret, warn)).toThrow('pass the `secret` option')
   })
 
   test.each([undefined, ''])('makes a new random one elsewhere, and warns (%j)', secret => {

@@ -252,7 +252,8 @@ export function secretOrRandom(
   warn: (message: string) => void,
 ): string | readonly string[] {
   if (secret !== undefined && secret !== '') return secret
-  const advice = 'set one with at least 16 bytes (the same in all processes), for example in TIDEMARK_SECRET'
+  const advice =
+    'pass the `secret` option with at least 16 bytes (the same in all processes), for example `secret: process.env.TIDEMARK_SECRET`'
   if (process.env.NODE_ENV === 'production')
     throw new ConfigurationError(`no secret is configured and NODE_ENV is production: ${advice}`)
   warn(
