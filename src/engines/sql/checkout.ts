@@ -124,6 +124,10 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     return this.#released
   }
 
+  protected get isDiscarded(): boolean {
+    return this.#discarded
+  }
+
   /**
    * Runs one statement when the client's previous ones have ended. A write policy may hold back the result of a
    * commit until enough nodes have applied it. Meanwhile the client can run other statements, or be released. Commit

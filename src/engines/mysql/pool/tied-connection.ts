@@ -53,7 +53,7 @@ export class TiedConnection extends SqlTiedConnection<MysqlTypes, KeptLease> {
   /** A library that checks out a connection for each statement loses a SET here, and the application cannot know that. */
   override release(discard: boolean): void {
     const { dropped } = this.#statements
-    if (this.onPrimary && !discard && !this.isSpoiled && !this.lease.wire.isBroken) {
+    if (!discard && !this.isSpoiled && !this.lease.wire.isBroken) {
       if (this.#hasUncommitted && this.inTransaction) dropped.ofTransaction()
       else if (typeof this.#unusedState === 'string') dropped.ofStatement(this.#unusedState)
     }
@@ -95,7 +95,8 @@ export class TiedConnection extends SqlTiedConnection<MysqlTypes, KeptLease> {
 
   #noteState({ input, classified: { statement } }: Pick<ClientStatement<MysqlTypes>, 'input' | 'classified'>): void {
     if (this.#unusedState === null) return
-    if (statement.leavesState && !statement.isMulti) this.#unusedState = this.#statements.textOf(input)
+    const leavesState = statement.leavesState || statement.kind === 'begin'
+    if (leavesState && !statement.isMulti) this.#unusedState = this.#statements.textOf(input)
     else if (this.#unusedState !== undefined) this.#unusedState = null
   }
 }

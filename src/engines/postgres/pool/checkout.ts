@@ -148,6 +148,14 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
     return undefined
   }
 
+  protected override untie(): void {
+    const endsTransaction = this.isReleased && this.inTransaction
+    const isExpected = this.isDiscarded || this.isClosed || this.tied?.isSpoiled
+    if (endsTransaction && !isExpected) this.#options.statements.warnOfReleasedTransaction()
+
+    super.untie()
+  }
+
   protected override readPinned(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
     if (this.#pinnedBy !== undefined && statement.classified.standby) this.#options.statements.setUps.tellOfPin(this.#pinnedBy)
     return super.readPinned(statement)

@@ -265,6 +265,7 @@ export class PoolRequests {
       statements,
       driver,
       scope,
+      onConnectFailed: leave,
       onRelease: (error, settled) => {
         if (leave !== undefined) settled.then(leave, leave)
         pool.emit('release', error as Error, client() as never)

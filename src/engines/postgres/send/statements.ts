@@ -61,6 +61,7 @@ export class Statements extends SqlStatements<PostgresTypes> {
   protected readonly ownRows = ownRows
   protected readonly withoutValues = withoutValues
   readonly #waitForCatalog: boolean
+  #hasWarnedOfRelease = false
 
   constructor(options: StatementsOptions) {
     super(options)
@@ -212,6 +213,13 @@ export class Statements extends SqlStatements<PostgresTypes> {
     })
   }
 
+  /** @internal Logs once that the release of a client has ended its transaction. A plain pool would leave it open. */
+  warnOfReleasedTransaction(): void {
+    if (this.#hasWarnedOfRelease) return
+    this.#hasWarnedOfRelease = true
+    this.executor.warn(RELEASED_IN_TRANSACTION)
+  }
+
   /**
    * Warns of an open transaction or session state that a statement has left on a connection that nobody has checked
    * out. Tidemark undoes it before the next use. Behind a pooler, other programs may get that state.
@@ -244,3 +252,5 @@ const POOLED_STATE =
   'a statement sent through query() left an open transaction or session state on a connection through a pooler. In transaction mode, other clients get that state. Use a transaction, with SET LOCAL in place of SET.'
 const UNOWNED_STATE =
   'a statement sent through query() left an open transaction or session state on its connection. Tidemark has removed it. For BEGIN, SET, LISTEN and the like, check out a client with pool.connect().'
+const RELEASED_IN_TRANSACTION =
+  'a connection was released with an open transaction, and Tidemark has rolled it back. Later statements run outside that transaction and are committed, even with a pool of one. Keep one client checked out from BEGIN to COMMIT or ROLLBACK. See docs/recipes/testing.md#tests-that-roll-back'
