@@ -9,6 +9,8 @@ const LEAVES_NOTHING = harmless('leaves nothing to the next user on a replica')
 const plan = (test: string) => ['src/engines/postgres/send/plan.test.ts', test] as const
 const WITH_COMMIT = plan('behind a pooler, the position is asked for in the request that commits')
 const BALANCED = plan('behind a balanced address, one read-only request checks the server before and after the read')
+const traced = testIn('tracers')
+const pooled = (name: string) => testIn('pooler-state.long')(`behind PgBouncer ${name}`)
 
 export const PLANNER_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/engines/postgres/send/plan.ts', [
@@ -96,7 +98,49 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
       "[...read, { role: 'before', sql: questions.check },",
       BALANCED,
     ],
+    [
+      'pooled-begin-shares-request',
+      'if (!standsAlone) return',
+      'if (true) return',
+      plan('for all facts, a statement that must be a whole request shares it with nothing'),
+    ],
     ['balanced-read-may-write', "asks === 'fence' ? [READ_ONLY] : []", '[]', BALANCED],
+  ]),
+  ...mutantsOf('src/engines/postgres/driver/send-plan.ts', [
+    [
+      'copied-request-loses-steps',
+      'restoreCopies(connection, Query)',
+      '',
+      traced('with a tracer that makes a plain copy a write keeps the comment and gets its position'),
+    ],
+    [
+      'unanswered-step-counts',
+      'progress.at < steps.length',
+      'false',
+      traced("with a wrapper that drops Tidemark's statements a connection that lost its reset is not reused"),
+    ],
+  ]),
+  ...mutantsOf('src/engines/postgres/send/checked-begin.ts', [
+    [
+      'begin-runs-before-verdict',
+      'if (!isExpected)',
+      'if (false)',
+      pooled('a text that commits and begins runs once, although the server has restarted behind the pooler'),
+    ],
+  ]),
+  ...mutantsOf('src/engines/postgres/connections/resets.ts', [
+    [
+      'shared-session-is-reset',
+      "pooler?.mode !== 'transaction'",
+      'true',
+      pooled('in transaction mode, a session that other programs share is not reset'),
+    ],
+    [
+      'tracked-parameters-stay',
+      'if (parameters !== undefined)',
+      'if (false)',
+      pooled("in transaction mode the next user gets the pool's setup, not the last user's tracked parameters"),
+    ],
   ]),
   ...mutantsOf('src/engines/postgres/send/send.ts', [
     ['failed-guard-not-reset', 'if (isGuarded && reply.error !== undefined)', 'if (false)', LEAVES_NOTHING],

@@ -113,7 +113,10 @@ describe.skipIf(pgBouncerMissing)('behind PgBouncer', () => {
   })
 
   test('a text that commits and begins runs once, although the server has restarted behind the pooler', async () => {
-    const { db, pooler } = await open({ pool_mode: 'transaction' })
+    // A poll would tell of the restart before the text's own check does.
+    const pooler = await poolerFor('primary', { pool_mode: 'transaction' })
+    const nodes = [{ name: 'primary', url: pooler.url }]
+    await using db = await openWaiting(cluster, { ...PATIENT, nodes, pollIntervalMs: 60_000 })
     await db.pool.query(TRACKED)
 
     await pooler.command('PAUSE')

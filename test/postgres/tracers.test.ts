@@ -1,4 +1,4 @@
-/** Each way in which a tracer can add a comment to a query. `test/stacks` runs the real tracers. */
+/** Each way in which a tracer can add a comment to a query. `proof/environments` has the real tracers. */
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
