@@ -17,6 +17,7 @@ const PAGES = {
     first: ['tidemark', 'Tidemark', 'PostgresSession'],
   },
   mysql: { title: 'MySQL and MariaDB', subpaths: ['mysql'], first: ['tidemark', 'Tidemark', 'MysqlSession'] },
+  adapters: { title: 'Knex and Sequelize', subpaths: ['knex', 'sequelize'], first: ['attach'] },
   proxy: { title: 'The proxy within a Node process', subpaths: ['proxy'], first: ['startProxy'] },
   strategies: { title: 'Sessions, statistics, strategies, caches and errors', subpaths: ['.'], first: ['Session'] },
   http: { title: 'HTTP', subpaths: ['express', 'fastify', 'hono', 'koa', 'next', 'node', 'fetch', 'websocket', 'http'] },

@@ -82,7 +82,7 @@ const MAY_USE: Record<string, { readonly layers: readonly string[]; readonly pac
   'engines/postgres': { layers: ['core', 'engines/sql'], packages: ['pg', 'libpg-query', 'lru-cache'] },
   'engines/simulated': { layers: ['core'], packages: [] },
   http: { layers: ['core'], packages: ['on-headers', '@opentelemetry/api'] },
-  orm: { layers: ['core'], packages: [] },
+  orm: { layers: ['core', 'engines/sql', 'engines/postgres', 'engines/mysql'], packages: [] },
   stores: { layers: ['core'], packages: [] },
   observe: { layers: ['core'], packages: ['prom-client', '@opentelemetry/api'] },
   dashboard: { layers: ['core'], packages: [] },

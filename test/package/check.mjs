@@ -68,6 +68,7 @@ try {
   // The library's users add the driver themselves.
   for (const path of Object.values(fromGit)) await npm(path, 'install', ...QUIETLY, ...installed('pg'))
   await checkMainJob({ 'the tarball': postgres, ...fromGit })
+  await checkAdapters(postgres)
 
   const newest = await createProject('all peers, newest', [
     ...installed(...peers.filter(name => !name.endsWith('redis')), ...TOOLS),
@@ -179,6 +180,20 @@ async function checkMainJob(projects) {
         assert.equal((await npm(path, 'exec', '--offline', '--', 'tidemark', '--version')).stdout.trim(), version)
       })
     }
+  } finally {
+    await cluster.close()
+  }
+}
+
+/** `path`: a project with pg, and without mysql2. */
+async function checkAdapters(path) {
+  const cluster = await startCluster({ replicas: 1 })
+  try {
+    await check('installs beside Knex and Sequelize', () => npm(path, 'install', ...QUIETLY, ...installed('knex', 'sequelize')))
+    await cluster.query('primary', 'create table photos (caption text)')
+    await cluster.caughtUp()
+    await cluster.pause('replica-1')
+    await check('CommonJS attaches both, with one driver', () => node(path, 'adapters.cjs', ...cluster.urls))
   } finally {
     await cluster.close()
   }

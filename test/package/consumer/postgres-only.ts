@@ -1,7 +1,9 @@
 // Compiled where only what `tidemark/postgres` needs is installed.
 import type { Outcome } from 'tidemark'
 import { withConsistency } from 'tidemark/fetch'
-import { type RoutedPool, Tidemark } from 'tidemark/postgres'
+import { attach } from 'tidemark/knex'
+import { postgresTokenStore, type RoutedPool, Tidemark } from 'tidemark/postgres'
+import { attach as attachSequelize } from 'tidemark/sequelize'
 
 const db = Tidemark.open({ primary: 'postgres://nowhere/', replicas: [{ url: 'postgres://elsewhere/', region: 'eu' }] })
 export const pool: RoutedPool = db.pool
@@ -11,6 +13,11 @@ export const ids: Promise<number[]> = session
   .then(({ rows }) => rows.map(row => row.id))
 export const outcome: Outcome | undefined = session.lastOutcome
 export const api: typeof fetch = withConsistency(fetch, { origins: ['https://api.example.com'] })
+
+// The adapters' types need neither the ORMs nor mysql2.
+declare const orm: { client: unknown; connectionManager: unknown }
+export const token = attach(orm, { store: postgresTokenStore() }).then(attached => attached.session().token())
+export const typedPool: Promise<RoutedPool> = attachSequelize<Tidemark>(orm, { pool: { max: 5 } }).then(({ pool }) => pool)
 
 // @ts-expect-error The types of the library are there, or this would be `any`.
 session.tokens()

@@ -13,7 +13,7 @@ export function prismaOn(db: Tidemark) {
 }
 
 export async function mikroOrmOn(db: Tidemark, entities: EntitySchema[]) {
-  const pool = asDriver(db.pool).createPool({ dateStrings: true, supportBigNumbers: true })
+  const pool = asDriver(db.pool).createPool({ dateStrings: true, supportBigNumbers: true, timezone: 'Z' })
   const orm = await MikroORM.init({ dbName: 'app', entities, driverOptions: new MysqlDialect({ pool }) })
   return orm
 }

@@ -1,0 +1,50 @@
+import type { ConnectionConfig, Pool } from 'mysql2'
+import type { TidemarkConfig } from '../../engines/mysql/config.js'
+import { pendingSetups } from '../../engines/mysql/connections/pending-setups.js'
+import { Tidemark } from '../../engines/mysql/database.js'
+import { checkedDriver, type Driver } from '../../engines/mysql/driver/driver.js'
+import { PoolError } from '../../engines/mysql/driver/driver-errors.js'
+import type { RoutedConnection } from '../../engines/mysql/pool/routed-connection.js'
+import { mergedConfig } from './merged-config.js'
+import type { AttachedDatabase } from './options.js'
+import type { DriverOptions, OrmEngine, PoolLimits } from './orm-engine.js'
+import { cannotCarryOver } from './refusal.js'
+
+export function ormEngine(driver: Driver): OrmEngine {
+  checkedDriver(driver)
+
+  return {
+    // Knex hides the password from an ordinary copy.
+    withoutUrl({ uri, password, ...others }) {
+      const options: DriverOptions = { ...others, password }
+      const Config: ConnectionConfig = Reflect.get(driver, 'ConnectionConfig')
+      const parts = uri ? Config.parseUrl(String(uri)) : {}
+      for (const [name, value] of Object.entries(parts)) options[name] ||= value
+      return options
+    },
+    create(settings, options) {
+      const { limits, setUp } = settings
+      const db = new Tidemark(mergedConfig(settings, poolOptionsOf(limits, options.pool), options) as TidemarkConfig, driver)
+      if (setUp !== undefined) db.pool.on('connection', connection => pendingSetups.set(connection, setUp(connection)))
+      return db as unknown as AttachedDatabase
+    },
+    checkOut: pool =>
+      new Promise((resolve, reject) => {
+        ;(pool as Pool).getConnection((error, connection) => (error ? reject(error) : resolve(connection)))
+      }),
+    release: (connection, discard) => (connection as RoutedConnection)[discard ? 'destroy' : 'release'](),
+    cancel: connection => (connection as RoutedConnection).checkout.cancel(false),
+    isTimeout: error => error instanceof PoolError && error.code === 'POOL_TIMEOUT',
+  }
+}
+
+function poolOptionsOf(limits: PoolLimits, given: { readonly connectionLimit?: number } | undefined): DriverOptions {
+  const advice = "Remove it: Tidemark's MySQL pool, like mysql2's, has no such limit."
+  if (limits.maxUses !== undefined) throw cannotCarryOver('pool.maxUses', advice)
+  if (limits.lifetimeMs !== undefined) throw cannotCarryOver('pool.maxConnectionLifetimeMillis', advice)
+
+  // mysql2 has no minimum, and applies `idleTimeout` only if `maxIdle` is below the limit.
+  const connectionLimit = given?.connectionLimit || limits.max
+  const maxIdle = limits.min < connectionLimit ? connectionLimit - 1 : connectionLimit
+  return { connectionLimit, maxIdle, idleTimeout: limits.idleMs }
+}

@@ -1,0 +1,43 @@
+/** The public types of both adapters. They name no driver, because an application has the types of only one. */
+import type { NodeStatus } from '../../core/database/node-status.js'
+import type { TokenStore } from '../../core/session/token-store.js'
+import type { CanarySession } from '../../engines/sql/canary.js'
+import type { AuthorityFunction, MonitorOptions, SqlConfig, SqlNodeOptions } from '../../engines/sql/config.js'
+import type { SqlDatabase } from '../../engines/sql/database.js'
+import type { DatabaseTypes } from '../../engines/sql/dialect.js'
+import type { SessionTypes, SqlSession } from '../../engines/sql/session.js'
+
+type Address = string | Omit<SqlNodeOptions<object, never>, 'pool'>
+
+/**
+ * The options of `tidemark()` for the ORM's database. They override the ORM's configuration, which supplies `primary`,
+ * `pool` and `connectTimeoutMs`. With `nodes` or `regions`, the ORM's addresses are not used.
+ */
+export interface AttachOptions extends SqlConfig<Address> {
+  /** Options of the driver's pool. Each overrides the ORM's, except that `onConnect` runs after the ORM's own setup. */
+  readonly pool?: object
+  /** The token store, as for `tidemark()`. Default: none. */
+  readonly store?: TokenStore | ((query: never) => TokenStore)
+  /** The database user for position queries, as for `tidemark()`. Default: the user of each node. */
+  readonly monitor?: MonitorOptions
+  /** The system that chooses the primary, as for `tidemark()`. Default: Tidemark chooses. */
+  readonly authority?: string | object | AuthorityFunction
+  /** PostgreSQL only: lets a plain transaction begin on a replica. Default false. */
+  readonly deferBegin?: boolean
+  /** PostgreSQL only, for tests: a statement's first run waits for the catalog, so a replica can serve it. Default false. */
+  readonly waitForCatalog?: boolean
+  /** PostgreSQL only: the servers of each region that takes writes. Default: one region. */
+  readonly regions?: Readonly<Record<string, object>>
+}
+
+interface AnyEngine extends DatabaseTypes {
+  readonly session: SqlSession<SessionTypes> & CanarySession
+  readonly address: Address
+  readonly status: Omit<NodeStatus, 'epoch' | 'applied' | 'behind'>
+}
+
+/**
+ * The members that `Tidemark` has on both engines. For the driver's types, such as that of `db.pool`, call
+ * `attach<Tidemark>()` with the class of `tidemark/postgres` or `tidemark/mysql`.
+ */
+export type AttachedDatabase = SqlDatabase<AnyEngine>

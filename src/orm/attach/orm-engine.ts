@@ -1,0 +1,42 @@
+/** The contract between the adapters, which know an ORM, and `postgres.ts` and `mysql.ts`, which know a driver. */
+import type { AttachedDatabase, AttachOptions } from './options.js'
+
+/** The options that an ORM gives its driver for one connection. */
+export type DriverOptions = Record<string | symbol, unknown>
+
+/** A connection of `pg` or `mysql2`. Both take a text and a callback. */
+export interface Connection {
+  query(...args: unknown[]): unknown
+  execute?(...args: unknown[]): unknown
+}
+
+export interface PoolLimits {
+  readonly max: number
+  readonly min: number
+  readonly acquireMs: number
+  readonly idleMs: number
+  readonly loginMs?: number | undefined
+  readonly lifetimeMs?: number | undefined
+  readonly maxUses?: number | undefined
+}
+
+export interface OrmSettings {
+  readonly primary: DriverOptions
+  readonly replicas: readonly DriverOptions[]
+  readonly limits: PoolLimits
+  /** Does what the ORM does with each new connection. Also called after each reset. `undefined`: it does nothing. */
+  readonly setUp: ((connection: Connection) => Promise<void>) | undefined
+}
+
+export interface OrmEngine {
+  /** Replaces a URL among the options by its parts, as the driver reads them. */
+  withoutUrl(options: DriverOptions): DriverOptions
+  /** Makes a database that has not started yet. Throws `ConfigurationError`. */
+  create(settings: OrmSettings, options: AttachOptions): AttachedDatabase
+  checkOut(pool: unknown): Promise<Connection>
+  release(connection: Connection, discard: boolean): void
+  /** Cancels the running statement, on whichever server it runs. Needs no connection of the pool. */
+  cancel(connection: Connection): Promise<void>
+  /** Whether the error of a failed connect means that the time was up. */
+  isTimeout(error: Error): boolean
+}

@@ -1,0 +1,53 @@
+import type pg from 'pg'
+import type { TidemarkConfig } from '../../engines/postgres/config.js'
+import { Tidemark } from '../../engines/postgres/database.js'
+import { checkDriver } from '../../engines/postgres/driver/check-driver.js'
+import { copyOf, withUser } from '../../engines/postgres/driver/client-config.js'
+import type { Driver } from '../../engines/postgres/driver/driver.js'
+import { LOGIN_TIMEOUT_MS } from '../../engines/postgres/driver/limit-logins.js'
+import { clientCheckouts } from '../../engines/postgres/pool/client-checkouts.js'
+import { mergedConfig } from './merged-config.js'
+import type { AttachedDatabase, AttachOptions } from './options.js'
+import type { OrmEngine, OrmSettings } from './orm-engine.js'
+
+export function ormEngine(driver: Driver): OrmEngine {
+  checkDriver(driver.Client, 'the ORM')
+
+  return {
+    withoutUrl(options) {
+      const config = copyOf(options)
+      if (!config.connectionString) return { ...config }
+
+      // A `stream` function may open a socket.
+      const { stream: _, ...others } = config
+      return { ...withUser(new driver.Client(others), config, driver) }
+    },
+    create: (settings, options) => new Tidemark(configOf(settings, options), driver) as unknown as AttachedDatabase,
+    checkOut: pool => (pool as pg.Pool).connect(),
+    release: (client, discard) => (client as pg.PoolClient).release(discard),
+    cancel: async client => clientCheckouts.get(client)?.cancel(false),
+    isTimeout: ({ message }) => /(timeout exceeded when trying to connect|due to connection timeout)$/.test(message),
+  }
+}
+
+function configOf(settings: OrmSettings, options: AttachOptions): TidemarkConfig {
+  const { limits, primary, setUp } = settings
+  const ofPool = {
+    max: limits.max,
+    min: limits.min,
+    idleTimeoutMillis: limits.idleMs,
+    maxUses: limits.maxUses,
+    maxLifetimeSeconds: (limits.lifetimeMs ?? 0) / 1_000,
+    // To an ORM's client, this option limits only the login. To a pool, it also limits the wait for a free connection.
+    connectionTimeoutMillis: options.connectTimeoutMs ?? limits.acquireMs,
+    [LOGIN_TIMEOUT_MS]: Number(primary.connectionTimeoutMillis) || limits.loginMs,
+  }
+  const config = mergedConfig(settings, ofPool, options) as TidemarkConfig
+  if (setUp === undefined) return config
+
+  const onConnect = async (client: pg.ClientBase) => {
+    await setUp(client)
+    await config.pool?.onConnect?.(client)
+  }
+  return { ...config, pool: { ...config.pool, onConnect } }
+}

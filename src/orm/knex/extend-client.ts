@@ -1,0 +1,66 @@
+import type { Readable, Transform } from 'node:stream'
+import type { Attachment } from '../attach/attachment.js'
+import type { KnexClient, KnexConnection, TransactionBody } from './internals.js'
+
+/**
+ * Teaches a client that its connections are lazy, and may lead to any server. It gets a subclass of its own, because Knex
+ * makes the client of each transaction from the class and ignores the instance's methods.
+ */
+export function extendClient(client: KnexClient, attachment: Attachment, toKnexError: (error: unknown) => unknown): void {
+  const Dialect = client.constructor as new () => KnexClient
+  const rethrow = (error: unknown) => Promise.reject(toKnexError(error))
+
+  class AttachedClient extends Dialect {
+    /** Converts outside of the runner's `query`, which would take a `KnexTimeoutError` for that of `.timeout()`. */
+    override runner(builder: unknown) {
+      const runner = super.runner(builder)
+      const query = runner.query.bind(runner)
+      runner.query = statement => query(statement).catch(rethrow)
+      return runner
+    }
+
+    /** A plain text, such as BEGIN, comes from a transaction and has no runner. */
+    override query(connection: KnexConnection, statement: string | object) {
+      const result = super.query(connection, statement)
+      return typeof statement === 'string' ? result.catch(rethrow) : result
+    }
+
+    /** Knex runs the body even after a failed BEGIN, which is where a lazy connection times out. */
+    override transaction(body: TransactionBody, ...others: unknown[]) {
+      const ifBegun: TransactionBody = transaction => (transaction.isCompleted() ? undefined : body(transaction))
+      return super.transaction(this.transacting ? body : ifBegun, ...others)
+    }
+
+    override stream(connection: KnexConnection, statement: object, stream: Transform, options: unknown) {
+      const emit = stream.emit.bind(stream)
+      stream.emit = (event: string, ...args: unknown[]) => emit(event, ...(event === 'error' ? args.map(toKnexError) : args))
+      // Knex 2 leaves the cursor of an abandoned stream open, and that would hold its connection for good.
+      stream.once('pipe', (source: Readable) => stream.once('close', () => source.destroy()))
+      return super.stream(connection, statement, stream, options)
+    }
+
+    override async cancelQuery(connection: KnexConnection) {
+      const cancelling = attachment.cancel(connection)
+      if (cancelling === undefined) return super.cancelQuery(connection)
+
+      // The statement may still wait for a connection. Discarding withdraws it, so that it cannot run later.
+      if (!this.transacting) connection.__knex__disposed = 'cancelled'
+      return cancelling
+    }
+
+    override initializePool(config?: unknown) {
+      if (this.pool === undefined) {
+        Object.setPrototypeOf(this, Dialect.prototype)
+        attachment.warn(REOPENED)
+      }
+      super.initializePool(config)
+    }
+  }
+
+  // Libraries recognize the dialect by this name.
+  Object.defineProperty(AttachedClient, 'name', { value: Dialect.name })
+  Object.setPrototypeOf(client, AttachedClient.prototype)
+}
+
+const REOPENED =
+  'Knex was destroyed and initialized again, so it uses its own pool and no replica. Call attach() after initialize()'

@@ -1,0 +1,62 @@
+/** The entry point `tidemark/knex`. */
+import { attachOnce } from '../attach/attach-once.js'
+import { Attachment } from '../attach/attachment.js'
+import { loadEngine } from '../attach/load-engine.js'
+import type { AttachedDatabase, AttachOptions } from '../attach/options.js'
+import type { Connection } from '../attach/orm-engine.js'
+import { bindBluebird } from './bind-bluebird.js'
+import { checkKnex } from './check-knex.js'
+import { extendClient } from './extend-client.js'
+import { knexSettings } from './knex-settings.js'
+import { redirectPool } from './redirect-pool.js'
+import { sampleTimeout } from './sample-timeout.js'
+
+export type { AttachedDatabase, AttachOptions }
+
+/**
+ * Routes the queries of a Knex instance through Tidemark, and resolves to the database for the middleware. For Knex 2.4 to
+ * 3.3, with the client `pg` or `mysql2`.
+ *
+ * ```ts
+ * import knex from 'knex'
+ * import { attach } from 'tidemark/knex'
+ *
+ * const orm = knex({ client: 'pg', connection: 'postgres://app@db-1/app' })
+ * const db = await attach(orm, { replicas: ['postgres://app@db-2/app'], secret: process.env.TIDEMARK_SECRET })
+ * ```
+ *
+ * The primary, the driver's options, the pool's limits, `searchPath` and `afterCreate` come from Knex's configuration.
+ * `orm.destroy()` closes the database. If Bluebird is loaded, the first session turns on its `asyncHooks`.
+ *
+ * Rejects with `ConfigurationError` for an unsupported version or setting, and wherever `tidemark()` does. Knex uses its
+ * own pool until the promise resolves, and keeps it if the promise rejects.
+ */
+export async function attach<Database extends AsyncDisposable = AttachedDatabase>(
+  orm: { readonly client: unknown },
+  options: AttachOptions,
+): Promise<Database> {
+  const { client, pool } = checkKnex(orm)
+
+  return attachOnce(pool, async () => {
+    const engine = await loadEngine(client.driverName === 'pg' ? 'postgres' : 'mysql', client.driver)
+    const settings = await knexSettings(client, pool, engine)
+    const timeout = await sampleTimeout(client, pool)
+
+    const onFirstConnection = async (connection: Connection) => {
+      // MySQL's check also interprets a configured version.
+      if (client.driverName === 'pg') client.version ||= await client.checkVersion?.(connection)
+      else await client.checkVersion?.(connection)
+    }
+    const isOrmClosed = () => pool.destroyed
+    const attachment = await Attachment.open({ engine, settings, options, onFirstConnection, isOrmClosed })
+
+    const toKnexError = (cause: unknown) => {
+      if (!attachment.connectFailureOf(cause)?.isTimeout) return cause
+      return Object.assign(Reflect.construct(timeout.constructor, [timeout.message]), { cause })
+    }
+    redirectPool(pool, attachment, toKnexError)
+    extendClient(client, attachment, toKnexError)
+    attachment.db.partsForAdapter().bluebird.bind = bindBluebird
+    return attachment.db as AsyncDisposable as Database
+  })
+}

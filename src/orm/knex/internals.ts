@@ -1,0 +1,61 @@
+/** The members of Knex and of its pool, tarn, that the adapter uses. Knex documents few of them. */
+import type { Transform } from 'node:stream'
+import type { Connection, DriverOptions } from '../attach/orm-engine.js'
+
+export interface KnexConnection extends Connection {
+  __knexUid?: string
+  /** Set when the connection must not be used again. */
+  __knex__disposed?: unknown
+}
+
+export interface TarnPool {
+  readonly min: number
+  readonly max: number
+  readonly acquireTimeoutMillis: number
+  readonly createTimeoutMillis: number
+  readonly idleTimeoutMillis: number
+  destroyed: boolean
+  readonly pendingAcquires: readonly { readonly promise: Promise<unknown> }[]
+  acquire(): { readonly promise: Promise<KnexConnection> }
+  release(connection: KnexConnection): boolean
+  destroy(): Promise<unknown>
+}
+
+export type TransactionBody = (transaction: { isCompleted(): boolean }) => unknown
+
+export interface KnexClient {
+  readonly driverName: string
+  readonly driver: unknown
+  readonly pool: TarnPool | undefined
+  readonly transacting?: boolean
+  readonly searchPath?: unknown
+  readonly config: {
+    readonly connectionPool?: unknown
+    readonly pool?: {
+      readonly afterCreate?: (connection: Connection, done: (error: unknown) => void) => void
+      readonly validate?: unknown
+      readonly maxConnectionLifetimeMillis?: number
+    }
+  }
+  readonly connectionConfigProvider?: () => Promise<DriverOptions & { expirationChecker?: () => boolean }>
+  connectionSettings: DriverOptions
+  version?: string | null | undefined
+  checkVersion?(connection: Connection): Promise<string | null>
+  setSchemaSearchPath?(connection: Connection): Promise<unknown>
+  initializePool(config?: unknown): void
+  acquireConnection(): Promise<KnexConnection>
+  cancelQuery(connection: KnexConnection): Promise<unknown>
+  query(connection: KnexConnection, query: string | object): Promise<unknown>
+  stream(connection: KnexConnection, query: object, stream: Transform, options: unknown): Promise<unknown>
+  runner(builder: unknown): { query(query: object): Promise<unknown> }
+  transaction(body: TransactionBody, ...others: unknown[]): unknown
+}
+
+/** The client and those of its prototypes that define `method` themselves. The most basic one is last. */
+export function ownersOf(client: KnexClient, method: string): KnexClient[] {
+  const owners: KnexClient[] = []
+  for (let owner = client; owner !== null; owner = Object.getPrototypeOf(owner)) {
+    if (Object.hasOwn(owner, method)) owners.push(owner)
+  }
+  return owners
+}

@@ -1,0 +1,99 @@
+import type { Attachment } from '../attach/attachment.js'
+import { connectionError } from './connection-error.js'
+import { hintPrimary } from './hint-primary.js'
+import { type Pool, primaryPoolOf, type Sequelize, type SequelizeConnection } from './internals.js'
+
+/** Takes the place of Sequelize's pool. That one closes when the queries that have already asked it for a connection are done. */
+export class AttachedPool implements Pool {
+  readonly maxSize: number
+  readonly minSize: number
+  /** With `replication`, applications read the counts from these two. */
+  declare readonly read?: Pool
+  declare readonly write?: Pool
+  readonly #sequelize: Sequelize
+  readonly #attachment: Attachment
+  readonly #own: Pool
+  readonly #ownClosed: Promise<unknown>
+  readonly #removeHints = new WeakMap<SequelizeConnection, () => void>()
+  readonly #onClose: () => void
+
+  constructor(sequelize: Sequelize, attachment: Attachment, onClose: () => void) {
+    const manager = sequelize.connectionManager
+    const { maxSize, minSize } = primaryPoolOf(manager)
+    this.maxSize = maxSize
+    this.minSize = minSize
+    this.#sequelize = sequelize
+    this.#attachment = attachment
+    this.#onClose = onClose
+    if (manager.config.replication) Object.defineProperties(this, { read: { value: this }, write: { value: this } })
+
+    this.#own = manager.pool
+    const closing = ownPoolsOf(manager.pool).map(pool => pool.drain().then(() => pool.destroyAllNow()))
+    this.#ownClosed = Promise.allSettled(closing)
+  }
+
+  get size(): number {
+    return this.using + this.available
+  }
+
+  get using(): number {
+    return this.#attachment.counts.used
+  }
+
+  get available(): number {
+    return this.#attachment.counts.idle
+  }
+
+  get waiting(): number {
+    return this.#attachment.counts.waiting
+  }
+
+  /** `type` is that of the query, and `undefined` for a transaction that may write. */
+  async acquire(type?: string, useMaster?: boolean): Promise<SequelizeConnection> {
+    const connection = await this.#attachment.acquire().catch(error => {
+      const failure = this.#attachment.connectFailureOf(error)
+      throw failure ? connectionError(this.#sequelize, failure) : error
+    })
+
+    // With `replication`, applications rely on the primary for all but the type SELECT, including raw queries.
+    const isForWritePool = type === 'write' || (this.write !== undefined && type !== undefined && type !== 'SELECT')
+    if (useMaster || isForWritePool) this.#removeHints.set(connection, hintPrimary(connection))
+    return connection
+  }
+
+  release(connection: SequelizeConnection): void {
+    if (!this.#giveBack(connection, connection._invalid === true)) this.#ownPoolOf(connection)?.release(connection)
+  }
+
+  async destroy(connection: SequelizeConnection): Promise<void> {
+    if (!this.#giveBack(connection, true)) await this.#ownPoolOf(connection)?.destroy(connection)
+  }
+
+  drain(): Promise<unknown> {
+    return Promise.all([this.#ownClosed, this.#attachment.drain()])
+  }
+
+  /** `sequelize.close()` drains first. Without that, the pool must remain usable. */
+  async destroyAllNow(): Promise<void> {
+    if (!this.#attachment.isDraining) return
+    this.#onClose()
+    await this.#attachment.db.close()
+  }
+
+  #giveBack(connection: SequelizeConnection, discard: boolean): boolean {
+    this.#removeHints.get(connection)?.()
+    this.#removeHints.delete(connection)
+    return this.#attachment.release(connection, discard)
+  }
+
+  #ownPoolOf(connection: SequelizeConnection): Pool | undefined {
+    // Only Tidemark's connections have this method. One of them may be released twice.
+    if ('release' in connection) return undefined
+    return this.write === undefined ? this.#own : Reflect.get(this.#own, Reflect.get(connection, 'queryType'))
+  }
+}
+
+/** With `replication`, the methods of the outer pool call `connectionManager.pool`, which is no longer theirs. */
+function ownPoolsOf(pool: Pool & { readonly read?: Pool; readonly write?: Pool }): Pool[] {
+  return pool.read && pool.write ? [pool.read, pool.write] : [pool]
+}

@@ -1,0 +1,62 @@
+import type { Attachment } from '../attach/attachment.js'
+import { connectionError } from './connection-error.js'
+import { hintPrimary } from './hint-primary.js'
+import type { Sequelize, SequelizeConnection } from './internals.js'
+
+const BEGIN = 'START TRANSACTION;'
+const WRITE = /^(?:insert|update|delete|replace|merge)\b/i
+const WRITES_IN_READ_ONLY =
+  'a Sequelize transaction with readOnly: true writes. That will fail once useReplicas is on, so remove its readOnly'
+
+/** Gives the instance a query class that knows of lazy connections and replicas. Returns a function that undoes this. */
+export function extendQuery(sequelize: Sequelize, attachment: Attachment, isDryRun: boolean): () => void {
+  const { dialect, connectionManager } = sequelize
+  const { Query } = dialect
+  const neverBegun = new WeakSet<SequelizeConnection>()
+  // Without `replication`, Sequelize lets a `readOnly` transaction write, and a dry run must not fail it.
+  const declaresReadOnly = !isDryRun || Boolean(connectionManager.config.replication)
+  let hasWarned = false
+
+  function forReadOnlyTransaction(sql: string): string {
+    if (declaresReadOnly) return sql === BEGIN ? 'START TRANSACTION READ ONLY;' : sql
+
+    if (!hasWarned && WRITE.test(sql)) {
+      hasWarned = true
+      attachment.warn(WRITES_IN_READ_ONLY)
+    }
+    return sql
+  }
+
+  dialect.Query = class extends Query {
+    override async run(sql: string, parameters?: unknown): Promise<unknown> {
+      // Sequelize rolls back after a failed BEGIN, which would wait for a connection a second time.
+      if (neverBegun.delete(this.connection) && sql === 'ROLLBACK;') return undefined
+
+      try {
+        return await this.#send(sql, parameters)
+      } catch (error) {
+        const failure = attachment.connectFailureOf((error as { readonly parent?: unknown } | undefined)?.parent)
+        if (failure === undefined) throw error
+
+        if (sql === BEGIN) neverBegun.add(this.connection)
+        throw connectionError(sequelize, failure)
+      }
+    }
+
+    #send(sql: string, parameters: unknown): Promise<unknown> {
+      const { transaction, useMaster } = this.options
+      if (transaction?.options?.readOnly) return super.run(forReadOnlyTransaction(sql), parameters)
+      if (!transaction || !useMaster) return super.run(sql, parameters)
+
+      // With `deferBegin`, the transaction may be on a replica. Sequelize calls the driver before its first `await`.
+      const removeHint = hintPrimary(this.connection)
+      const result = super.run(sql, parameters)
+      removeHint()
+      return result
+    }
+  }
+
+  return () => {
+    dialect.Query = Query
+  }
+}

@@ -1,0 +1,67 @@
+/** The entry point `tidemark/sequelize`. */
+import { attachOnce, claim } from '../attach/attach-once.js'
+import { Attachment, query } from '../attach/attachment.js'
+import { loadEngine } from '../attach/load-engine.js'
+import type { AttachedDatabase, AttachOptions } from '../attach/options.js'
+import type { Connection } from '../attach/orm-engine.js'
+import { AttachedPool } from './attached-pool.js'
+import { checkSequelize } from './check-sequelize.js'
+import { extendQuery } from './extend-query.js'
+import { primaryPoolOf, type Sequelize } from './internals.js'
+import { sequelizeSettings } from './sequelize-settings.js'
+
+export type { AttachedDatabase, AttachOptions }
+
+/**
+ * Routes the queries of a Sequelize instance through Tidemark, and resolves to the database for the middleware. For
+ * Sequelize 6, with the dialect `postgres` or `mysql`.
+ *
+ * ```ts
+ * import { Sequelize } from 'sequelize'
+ * import { attach } from 'tidemark/sequelize'
+ *
+ * const sequelize = new Sequelize('postgres://app@db-1/app')
+ * const db = await attach(sequelize, { replicas: ['postgres://app@db-2/app'], secret: process.env.TIDEMARK_SECRET })
+ * ```
+ *
+ * The primary, the servers of `replication`, `dialectOptions`, the pool's limits, the time zone, the type parsers and the
+ * connect hooks come from Sequelize's configuration. `useMaster` reads from the primary, and a `readOnly` transaction may
+ * use a replica. `sequelize.close()` closes the database.
+ *
+ * Rejects with `ConfigurationError` for an unsupported version or setting, and wherever `tidemark()` does. Sequelize uses
+ * its own pool until the promise resolves, and keeps it if the promise rejects.
+ */
+export async function attach<Database extends AsyncDisposable = AttachedDatabase>(
+  orm: { readonly connectionManager: unknown },
+  options: AttachOptions,
+): Promise<Database> {
+  const sequelize = checkSequelize(orm)
+  const manager = sequelize.connectionManager
+  const ownPool = primaryPoolOf(manager)
+
+  return attachOnce(manager.pool, async () => {
+    const engine = await loadEngine(sequelize.options.dialect === 'postgres' ? 'postgres' : 'mysql', manager.lib)
+    const attachment = await Attachment.open({
+      engine,
+      settings: await sequelizeSettings(sequelize, engine),
+      options,
+      onFirstConnection: connection => loadVersionAndTypes(sequelize, connection),
+      isOrmClosed: () => ownPool._draining,
+    })
+
+    const restoreQuery = extendQuery(sequelize, attachment, options.useReplicas === false)
+    manager.pool = new AttachedPool(sequelize, attachment, restoreQuery)
+    claim(manager.pool)
+    return attachment.db as AsyncDisposable as Database
+  })
+}
+
+/** Sequelize would open a connection of its own for this, to an address that may no longer be the primary's. */
+async function loadVersionAndTypes({ options, connectionManager }: Sequelize, connection: Connection): Promise<void> {
+  if (options.databaseVersion === 0) {
+    const rows = await query(connection, 'SELECT version() AS version')
+    const [, major, minor = 0, patch = 0] = /(\d+)(?:\.(\d+))?(?:\.(\d+))?/.exec(JSON.stringify(rows)) ?? []
+    if (major !== undefined) options.databaseVersion = `${major}.${minor}.${patch}`
+  }
+  await connectionManager._refreshDynamicOIDs?.(connection)
+}

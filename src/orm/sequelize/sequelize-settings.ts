@@ -1,0 +1,55 @@
+import { query } from '../attach/attachment.js'
+import { type OtherServer, withFreshPassword } from '../attach/fresh-password.js'
+import type { Connection, DriverOptions, OrmEngine, OrmSettings } from '../attach/orm-engine.js'
+import { cannotCarryOver, checkMembers } from '../attach/refusal.js'
+import { primaryPoolOf, type Sequelize, type ServerConfig } from './internals.js'
+import { recordConnect } from './record-connect.js'
+
+/** The limits come from the pool and not from the configuration, so they include Sequelize's defaults. */
+export async function sequelizeSettings(sequelize: Sequelize, engine: OrmEngine): Promise<OrmSettings> {
+  const manager = sequelize.connectionManager
+  const { write, read } = manager.config.replication || { write: manager.config, read: [] }
+  const pool = primaryPoolOf(manager)
+  checkMembers(pool, ['maxSize', 'minSize', 'acquireTimeoutMillis', 'idleTimeoutMillis'], 'Sequelize 6')
+
+  const setUp = async (connection: Connection) => {
+    const config = configFor(connection, write, read)
+    // Recorded anew, because on MySQL a named time zone becomes today's offset.
+    const { statements } = await recordConnect(manager, config)
+    for (const text of statements) await query(connection, text)
+    await sequelize.runHooks('afterConnect', connection, config)
+  }
+
+  return {
+    primary: await driverOptionsOf(sequelize, write, engine),
+    replicas: await Promise.all(read.map(config => driverOptionsOf(sequelize, config, engine))),
+    limits: {
+      max: pool.maxSize,
+      min: pool.minSize,
+      acquireMs: pool.acquireTimeoutMillis,
+      idleMs: pool.idleTimeoutMillis,
+      maxUses: Number.isFinite(pool.maxUsesPerResource) ? pool.maxUsesPerResource : undefined,
+    },
+    setUp,
+  }
+}
+
+function driverOptionsOf(sequelize: Sequelize, own: ServerConfig, engine: OrmEngine): Promise<DriverOptions> {
+  const compute = async (server?: OtherServer) => {
+    // As in Sequelize, the hook changes a server's own configuration in place.
+    const config = server === undefined ? own : { ...own, ...server }
+    await sequelize.runHooks('beforeConnect', config)
+
+    const { options } = await recordConnect(sequelize.connectionManager, config)
+    if (!('host' in options)) throw cannotCarryOver('a custom connectionManager.connect', 'Use the hook beforeConnect.')
+    return engine.withoutUrl(options)
+  }
+  return sequelize.hasHook('beforeConnect') ? withFreshPassword('the hook beforeConnect', compute) : compute()
+}
+
+/** A server that Sequelize does not know gets the primary's configuration with its own address. */
+function configFor(connection: Connection, write: ServerConfig, read: readonly ServerConfig[]): ServerConfig {
+  const { host, port }: OtherServer = Reflect.get(connection, 'config') ?? connection
+  const known = [write, ...read].find(config => config.host === host && Number(config.port) === Number(port))
+  return known ?? { ...write, host, port }
+}
