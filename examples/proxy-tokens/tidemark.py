@@ -1,5 +1,9 @@
 # Django middleware that carries tokens to Tidemark's proxy. See docs/recipes/proxy-tokens.md.
 import re
+import secrets
+import threading
+import time
+from http.cookies import Morsel
 from urllib.parse import parse_qsl
 
 from django.db import ProgrammingError, connection
@@ -11,6 +15,23 @@ CREDENTIAL = re.compile(r"(?i)auth(?!or(?!i[sz]))|token(?!s)|key(?!s|word)|secre
 NO_LOGIN = re.compile(r"(?i)^(sec|tidemark|x-vercel)-|[cx]srf|captcha|idempoten|(\b|_)(next|prev|(next|prev)?page"
                       r"|pagination|continuation|cursor|sync|start|sort|cache)[-_]?(token|key)")
 FOR_CDN = ["CDN-Cache-Control", "Surrogate-Control"]
+
+# A token's own cookie expires soon, so that a burst cannot lock a browser out. The cookies "last" and "seen" outlast it.
+# Tidemark's src/http/lasting-cookies.ts explains why no write is lost.
+TOKEN_SECONDS = 60
+LASTING_SECONDS = 400 * 86400
+RECENT_MS = 30_000
+MAX_CONCURRENT = 4
+MAX_REMOVALS = 8
+MAX_BROWSERS = 10_000
+LAST_NAME = re.compile(r"tidemark\.last-([\w-]{5})", re.ASCII)
+STAMPED = re.compile(r"((\d{1,15})-\w{8})\.([\w-]{8,256})", re.ASCII)
+FALLBACK = "unknown-fallback"  # Makes the middleware of 0.5.0 ask the primary.
+OVERFLOW = "unknown-overflow"  # Stands for the tokens that a burst left out.
+NO_TOKEN = re.compile(r"unknown-|AQ[E-H].{5}A{8}")  # These two, and the fallback of the Node middleware.
+
+issued = {}
+issued_lock = threading.Lock()
 
 def cookie_name(token):
     return "tidemark." + token[-8:]
@@ -35,34 +56,124 @@ def has_credentials(request):
     fields = [*request.headers.items(), *parse_qsl(request.META.get("QUERY_STRING", ""))]
     return any(value and CREDENTIAL.search(name) and not NO_LOGIN.search(name) for name, value in fields)
 
-def is_shared(response):
-    return (re.match(r"(?!.*(private|no-store)).*(public|s-maxage=[1-9])", response.get("Cache-Control", ""))
+def is_shared(request, response):
+    allows = "public|s-maxage=[1-9]" + ("" if "Authorization" in request.headers else "|max-age=[1-9]")
+    return (re.match(rf"(?!.*(private|no-store)).*({allows})", response.get("Cache-Control", ""))
             or any(re.search("max-age=[1-9]", response.get(name, "")) for name in FOR_CDN))
+
+def admit(key, now, since):
+    """Counts one more cookie for a browser, unless too many were issued after `since`."""
+    since = max(since, now - TOKEN_SECONDS * 1000)
+    with issued_lock:
+        times = [each for each in issued.pop(key, []) if each > since]
+        issued[key] = (times + [now])[:MAX_CONCURRENT]
+        if len(issued) > MAX_BROWSERS:
+            del issued[next(iter(issued))]
+    return len(times) < MAX_CONCURRENT
+
+class TokenCookies:
+    """The cookies of one request. The methods return the response's cookies as (name, value, seconds)."""
+
+    def __init__(self, request):
+        self.request = request
+        self.now = int(time.time() * 1000)
+        self.short = {token for name, token in request.COOKIES.items()
+                      if TOKEN.fullmatch(token) and name == cookie_name(token) and not NO_TOKEN.match(token)}
+        self.tokens = set(self.short)
+        self.is_overflowing = cookie_name(OVERFLOW) in request.COOKIES
+        self.keys = []
+        self.unconfirmed = {}
+        self.last_time = 0
+        self.has_lapsed = False
+        for name, value in request.COOKIES.items():
+            if (key := LAST_NAME.fullmatch(name)) and (last := STAMPED.fullmatch(value)):
+                self.read_lasting(key[1], last[1], int(last[2]), last[3])
+
+    def read_lasting(self, key, stamp, began, token):
+        self.keys.append(key)
+        self.last_time = max(self.last_time, began)
+        seen = STAMPED.fullmatch(self.request.COOKIES.get(f"tidemark.seen-{key}", ""))
+        if seen and seen[1] == stamp:
+            self.tokens.add(seen[3])
+            return
+
+        self.tokens.add(token)
+        self.unconfirmed[key] = stamp
+        self.has_lapsed |= self.is_overflowing or token not in self.short or self.now - began >= RECENT_MS
+
+    def confirm(self, token):
+        return [(f"tidemark.seen-{key}", f"{stamp}.{token}", LASTING_SECONDS)
+                for key, stamp in list(self.unconfirmed.items())[:MAX_CONCURRENT] if admit(stamp, self.now, 0)]
+
+    def issue(self, token, is_new):
+        key = token[3:8]
+        lasting = [(f"tidemark.last-{key}", f"{self.now}-{secrets.token_hex(4)}.{token}", LASTING_SECONDS),
+                   (cookie_name(FALLBACK), FALLBACK, LASTING_SECONDS)]
+        if (is_new and self.is_overflowing and self.unconfirmed) or self.is_burst():
+            return [(cookie_name(OVERFLOW), OVERFLOW, TOKEN_SECONDS), *lasting] if is_new else []
+
+        old = [f"tidemark.{kind}-{other}" for other in self.keys if other != key for kind in ("last", "seen")]
+        old += map(cookie_name, self.short - {token})
+        return [(cookie_name(token), token, TOKEN_SECONDS), *lasting, *((name, "", 0) for name in old[:MAX_REMOVALS])]
+
+    def is_burst(self):
+        cookies = tuple(self.request.COOKIES.items())
+        agent = self.request.headers.get("User-Agent", "")
+        if not cookies and not agent.startswith("Mozilla/"):
+            return False
+
+        login = tuple(pair for pair in cookies if not pair[0].startswith("tidemark."))
+        browser = hash((login or cookies, agent, self.request.headers.get("X-Forwarded-For")))
+        return not admit(browser, self.now, self.last_time)
+
+class LowPriority(Morsel):
+    """Chromium evicts such a cookie before the login's. Python does not know the attribute."""
+
+    def OutputString(self, attrs=None):
+        return super().OutputString(attrs) + "; Priority=Low"
+
+def begin(held, has_lapsed, unsure, may_write):
+    """Gives the request's tokens to the connection, and returns the token that stands for them."""
+    tokens = ["unsure" if unsure else "none", *held]
+    set_tokens(tokens, latest=may_write)
+    if has_lapsed and current_token() != "none":
+        set_tokens([])  # Without tokens, SHOW returns the primary's position.
+        set_tokens([current_token(), *tokens], latest=may_write)
+    return current_token() if unsure or has_lapsed or len(held) > 1 else tokens[-1]
+
+def hand_over(response, token, is_new, cookies, in_header):
+    lines = cookies.issue(token, is_new) if is_new or len(cookies.short) > 1 else cookies.confirm(token)
+    if not (lines or is_new or in_header - {token}):
+        return
+
+    response["Tidemark-Token"] = token
+    response["Tidemark-Token-Replaces"] = ",".join(old[-8:] for old in in_header - {token})
+    for name, value, seconds in lines:
+        if seconds == TOKEN_SECONDS:
+            response.cookies[name] = LowPriority()
+        response.set_cookie(name, value, max_age=seconds, httponly=True, samesite="Lax", secure=cookies.request.is_secure())
+        response.cookies[name]["expires"] = ""  # Max-Age says the same in fewer bytes.
+
+    patch_cache_control(response, private=True)
+    for name in FOR_CDN:
+        del response[name]
 
 def tidemark_tokens(get_response):
     def middleware(request):
-        cookies = {token for name, token in request.COOKIES.items()
-                   if TOKEN.fullmatch(token) and name == cookie_name(token)}
-        held = cookies | set(TOKEN.findall(request.headers.get("Tidemark-Token", "")))
+        cookies = TokenCookies(request)
+        in_header = set(TOKEN.findall(request.headers.get("Tidemark-Token", "")))
+        held = cookies.tokens | in_header
         unsure = has_credentials(request)
         may_write = request.method not in ("GET", "HEAD", "OPTIONS")
-        set_tokens(["unsure" if unsure else "none", *held], latest=may_write)
         try:
-            before = current_token() if unsure or len(held) > 1 else None
+            before = begin(held, cookies.has_lapsed, unsure, may_write)
             response = get_response(request)
             token = current_token()
         finally:
             set_tokens([])
+
         can_wait = token == before or (unsure and not held and not may_write)
-        if token != "none" and held != {token} and not (can_wait and is_shared(response)):
-            response["Tidemark-Token"] = token
-            response["Tidemark-Token-Replaces"] = ",".join(old[-8:] for old in held - {token})
-            response.set_cookie(cookie_name(token), token, max_age=400 * 86400,
-                                httponly=True, samesite="Lax", secure=request.is_secure())
-            for old in cookies - {token}:
-                response.delete_cookie(cookie_name(old))
-            patch_cache_control(response, private=True)
-            for name in FOR_CDN:
-                del response[name]
+        if token != "none" and not (can_wait and is_shared(request, response)):
+            hand_over(response, token, token != before, cookies, in_header)
         return response
     return middleware

@@ -7,6 +7,99 @@ class TidemarkTokens
               |pagination|continuation|cursor|sync|start|sort|cache)[-_]?(token|key)/ix
   FOR_CDN = /\A(cdn-cache|surrogate)-control\z/i
 
+  # The cookies of one request. The methods return the response's cookies as [name, value, seconds].
+  # A token's own cookie expires soon, so that a burst cannot lock a browser out. The cookies "last" and "seen" outlast it.
+  # Tidemark's src/http/lasting-cookies.ts explains why no write is lost.
+  class Cookies
+    TOKEN_SECONDS = 60
+    LASTING_SECONDS = 400 * 86_400
+    RECENT_MS = 30_000
+    MAX_CONCURRENT = 4
+    MAX_REMOVALS = 8
+    MAX_BROWSERS = 10_000
+    LAST_NAME = /\Atidemark\.last-([\w-]{5})\z/
+    STAMPED = /\A(\d{1,15}-\w{8})\.([\w-]{8,256})\z/
+    FALLBACK = 'unknown-fallback' # Makes the middleware of 0.5.0 ask the primary.
+    OVERFLOW = 'unknown-overflow' # Stands for the tokens that a burst left out.
+    NO_TOKEN = /\A(unknown-|AQ[E-H].{5}A{8})/ # These two, and the fallback of the Node middleware.
+    ISSUED = {}
+    LOCK = Mutex.new
+
+    attr_reader :request, :short, :tokens
+
+    def initialize(request)
+      @request = request
+      @now = (Time.now.to_f * 1000).to_i
+      @all = request.cookies.to_h { |name, value| [name.b, value.to_s.b] }
+      @short = @all.select { |name, token| token.match?(TOKEN) && name == name_of(token) }.values.grep_v(NO_TOKEN)
+      @tokens = @short
+      @keys = []
+      @unconfirmed = {}
+      @last_time = 0
+      @lapsed = false
+      @all.each do |name, value|
+        read_lasting(name[LAST_NAME, 1], *value.split('.')) if name.match?(LAST_NAME) && value.match?(STAMPED)
+      end
+    end
+
+    def lapsed? = @lapsed
+
+    def confirm(token)
+      @unconfirmed.first(MAX_CONCURRENT).filter_map do |key, stamp|
+        ["tidemark.seen-#{key}", "#{stamp}.#{token}", LASTING_SECONDS] if admit(stamp, 0)
+      end
+    end
+
+    def issue(token, is_new)
+      key = token[3, 5]
+      lasting = [["tidemark.last-#{key}", "#{@now}-#{SecureRandom.hex(4)}.#{token}", LASTING_SECONDS],
+                 [name_of(FALLBACK), FALLBACK, LASTING_SECONDS]]
+      if (is_new && overflowing? && @unconfirmed.any?) || burst?
+        return is_new ? [[name_of(OVERFLOW), OVERFLOW, TOKEN_SECONDS], *lasting] : []
+      end
+
+      old = (@keys - [key]).flat_map { |other| ["tidemark.last-#{other}", "tidemark.seen-#{other}"] }
+      old += (@short - [token]).map { |each| name_of(each) }
+      [[name_of(token), token, TOKEN_SECONDS], *lasting, *old.first(MAX_REMOVALS).map { |name| [name, '', 0] }]
+    end
+
+    private
+
+    def name_of(token) = "tidemark.#{token[-8..]}"
+
+    def overflowing? = @all.key?(name_of(OVERFLOW))
+
+    def read_lasting(key, stamp, token)
+      @keys << key
+      @last_time = [@last_time, stamp.to_i].max
+      seen = STAMPED.match(@all["tidemark.seen-#{key}"])
+      return @tokens |= [seen[2]] if seen && seen[1] == stamp
+
+      @tokens |= [token]
+      @unconfirmed[key] = stamp
+      @lapsed ||= overflowing? || !@short.include?(token) || @now - stamp.to_i >= RECENT_MS
+    end
+
+    def burst?
+      agent = request.user_agent.to_s
+      return false if @all.empty? && !agent.start_with?('Mozilla/')
+
+      # The cookie store gives the session's cookie a new value in every response, so the address counts instead.
+      !admit([@all.keys.grep_v(/\Atidemark\./), agent, request.ip].hash, @last_time)
+    end
+
+    # Counts one more cookie for a browser, unless too many were issued after `since`.
+    def admit(key, since)
+      since = [since, @now - TOKEN_SECONDS * 1000].max
+      LOCK.synchronize do
+        times = ISSUED.delete(key).to_a.select { |time| time > since }
+        ISSUED[key] = [*times, @now].first(MAX_CONCURRENT)
+        ISSUED.shift if ISSUED.size > MAX_BROWSERS
+        times.size < MAX_CONCURRENT
+      end
+    end
+  end
+
   # Plain PostgreSQL repeats the SET, or does not know the name on a new connection.
   def self.current_token(db)
     db.execute('SHOW tidemark.token').getvalue(0, 0)[TOKEN] || 'none'
@@ -26,19 +119,21 @@ class TidemarkTokens
 
   def call(env)
     request = Rack::Request.new(env)
-    cookies = request.cookies.select { |name, token| token&.b&.match?(TOKEN) && name == cookie_name(token) }
-    held = cookies.values | env['HTTP_TIDEMARK_TOKEN'].to_s.b.split(/[\s,]+/).grep(TOKEN)
+    cookies = Cookies.new(request)
+    in_header = env['HTTP_TIDEMARK_TOKEN'].to_s.b.split(/[\s,]+/).grep(TOKEN)
+    held = cookies.tokens | in_header
     unsure = credentials?(request)
     may_write = !(request.get? || request.head? || request.options?)
     needs = [unsure ? 'unsure' : 'none', *('latest' if may_write)]
     ActiveRecord::Base.connection_pool.with_connection do |db|
-      db.execute("SET tidemark.token = #{db.quote((needs + held).join(','))}")
-      before = self.class.current_token(db) if unsure || held.many?
+      set_tokens(db, needs + held, cookies.lapsed?)
+      before = unsure || cookies.lapsed? || held.many? ? self.class.current_token(db) : held.first
       status, headers, body = @app.call(env)
       token = self.class.current_token(db)
       response = Rack::Response::Raw.new(status, headers)
       can_wait = token == before || (unsure && held.empty? && !may_write)
-      hand_over(response, token, held, request.ssl?) unless can_wait && shared?(response)
+      stays = token == 'none' || (can_wait && shared?(request, response))
+      hand_over(response, token, token != before, cookies, in_header) unless stays
       [status, headers, body]
     ensure
       db.execute('RESET tidemark.token')
@@ -47,7 +142,13 @@ class TidemarkTokens
 
   private
 
-  def cookie_name(token) = "tidemark.#{token[-8..]}"
+  def set_tokens(db, tokens, lapsed)
+    db.execute("SET tidemark.token = #{db.quote(tokens.join(','))}")
+    return unless lapsed && self.class.current_token(db) != 'none'
+
+    db.execute('RESET tidemark.token') # Without tokens, SHOW returns the primary's position.
+    set_tokens(db, [self.class.current_token(db), *tokens], false)
+  end
 
   def credentials?(request)
     names = request.env.filter_map { |name, value| name[5..].tr('_', '-') if name.start_with?('HTTP_') && value != '' }
@@ -55,19 +156,30 @@ class TidemarkTokens
     names.grep(CREDENTIAL).grep_v(NO_LOGIN).any?
   end
 
-  def shared?(response)
-    response.cache_control&.match?(/\A(?!.*(private|no-store)).*(public|s-maxage=[1-9])/) ||
+  def shared?(request, response)
+    lifetime = request.has_header?('HTTP_AUTHORIZATION') ? 's-maxage' : '(s-maxage|max-age)'
+    response.cache_control&.match?(/\A(?!.*(private|no-store)).*(public|#{lifetime}=[1-9])/) ||
       response.headers.any? { |name, value| name.match?(FOR_CDN) && value.to_s.match?(/max-age=[1-9]/) }
   end
 
-  def hand_over(response, token, held, secure)
-    return if token == 'none' || held == [token]
+  # Chromium evicts a cookie of low priority before the login's. Rack does not know that attribute.
+  def set_cookies(response, cookies, secure)
+    lines = cookies.map do |name, value, seconds|
+      ["#{name}=#{value}; Max-Age=#{seconds}; Path=/; HttpOnly; SameSite=Lax",
+       *('Secure' if secure), *('Priority=Low' if seconds == Cookies::TOKEN_SECONDS)].join('; ')
+    end
+    all = [*response.set_cookie_header, *lines]
+    response.set_cookie_header = Rack.release.to_i >= 3 ? all : all.join("\n")
+  end
+
+  def hand_over(response, token, is_new, cookies, in_header)
+    lines = is_new || cookies.short.many? ? cookies.issue(token, is_new) : cookies.confirm(token)
+    replaced = in_header - [token]
+    return unless is_new || lines.any? || replaced.any?
 
     response.set_header('tidemark-token', token)
-    response.set_header('tidemark-token-replaces', (held - [token]).map { |old| old[-8..] }.join(','))
-    response.set_cookie(cookie_name(token), value: token, path: '/', max_age: 400 * 86_400,
-                                            httponly: true, same_site: :lax, secure: secure)
-    (held - [token]).each { |old| response.delete_cookie(cookie_name(old), path: '/') }
+    response.set_header('tidemark-token-replaces', replaced.map { |old| old[-8..] }.join(','))
+    set_cookies(response, lines, cookies.request.ssl?) if lines.any?
     response.cache_control = 'private, no-cache' unless response.cache_control&.match?(/private|no-store/)
     response.headers.keys.grep(FOR_CDN).each { |name| response.delete_header(name) }
   end

@@ -50,7 +50,10 @@ const STAMPED_VALUE = new RegExp(String.raw`^([\w-]{1,100})\.(${TOKEN_PATTERN})$
 /** An uncertain token without a user, issued at time 0. */
 const FALLBACK = /^AQ[E-H][\w-]{5}A{8}[\w-]{1,40}$/
 
-/** The middlewares for Django and Rails cannot sign. They send these words of the proxy as the fallback and in a burst. */
+/**
+ * The middlewares for Django and Rails cannot sign, so they use words that make the proxy's session uncertain. The second
+ * replaces a token cookie in a burst. Only expiry removes it, and until then no request counts as recent.
+ */
 const UNSIGNED_FALLBACK = 'unknown-fallback'
 const UNSIGNED_OVERFLOW = 'unknown-overflow'
 
@@ -146,9 +149,8 @@ export class LastingCookies {
   haveLapsed(session: Session, held: readonly string[], now: number): boolean {
     // Otherwise forged cookies could direct reads to the primary.
     if (session.accepted.length === 0) return false
-    if (this.#isOverflowing) return true
 
-    const isRecent = (last: Stamped) => now - timeOf(last) < RECENT_MS && held.includes(last.token)
+    const isRecent = (last: Stamped) => !this.#isOverflowing && now - timeOf(last) < RECENT_MS && held.includes(last.token)
     return this.#groupsOf(session).some(group => {
       const isOfAnotherUser = group.tokens.some(token => !session.accepted.includes(token))
       return isOfAnotherUser || (group.confirmation === undefined && !group.last.every(isRecent))

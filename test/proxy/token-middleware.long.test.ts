@@ -8,6 +8,7 @@ import { tokenExchange } from '../../src/http/index.js'
 import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { LOGINS, NO_LOGINS } from '../http/credential-names.js'
+import { isLastingLine, TestDatabase } from '../http/kit.js'
 import { pgBouncerMissing, pgBouncerTracksParameters, type Settings, startPgBouncer } from '../support/pgbouncer.js'
 import { keepFlushing } from './flushing.js'
 import { RawClient } from './raw-client.js'
@@ -64,11 +65,18 @@ function startApp({ program, file, middleware }: (typeof FRAMEWORKS)[number], ur
 }
 
 class Browser {
+  readonly #agent = `browser/${Math.random()}`
   readonly cookies = new Map<string, string>()
   readonly counts = { reads: 0, missed: 0, onReplica: 0 }
 
   get headers(): Headers {
-    return new Headers({ cookie: [...this.cookies].map(pair => pair.join('=')).join('; ') })
+    return new Headers({ 'user-agent': this.#agent, cookie: [...this.cookies].map(pair => pair.join('=')).join('; ') })
+  }
+
+  get tokenCookies(): string[] {
+    return [...this.cookies]
+      .filter(pair => pair[0].startsWith('tidemark.') && !isLastingLine(pair.join('=')))
+      .map(([name]) => name)
   }
 
   keep(headers: Headers): void {
@@ -167,12 +175,61 @@ for (const framework of FRAMEWORKS) {
       await pauseReplica()
       const late = await browser.post(other)
       for (const { response } of [late, early]) browser.keep(response.headers)
-      expect(browser.cookies.size).toBe(2)
+      expect(browser.tokenCookies).toHaveLength(2)
       expect(late.response.headers.get('cache-control')).toContain('private')
       expect(await browser.read(one, late.id)).toBe('found on the primary')
-      expect(browser.cookies.size).toBe(1)
+      expect(browser.tokenCookies).toHaveLength(1)
       expect(await browser.read(other, late.id)).toBe('found on the primary')
       expect(await new Browser().read(one, late.id)).toBe('missed on the replica')
+    })
+
+    test('a burst adds few cookies and loses no write, also for a Node service', async ({ skip }) => {
+      const [one, other] = await appsOr(skip)
+      const browser = new Browser()
+      browser.cookies.set('login', 'ann')
+      const early = await Promise.all(Array.from({ length: 4 }, () => browser.post(one)))
+      await pauseReplica()
+      const late = await Promise.all(Array.from({ length: 20 }, () => browser.post(one)))
+      for (const { response } of [...late, ...early]) browser.keep(response.headers)
+      expect(browser.tokenCookies.length).toBeLessThanOrEqual(4)
+
+      const { session } = tokenExchange(new TestDatabase({ secret: SECRET }))(browser.headers)
+      expect(session.history.uncertain).toBe(true)
+      for (const { id } of late) expect(await browser.read(other, id)).toBe('found on the primary')
+      expect(browser.tokenCookies).toHaveLength(1)
+    })
+
+    test('expired token cookies lose no write, and the browser returns to the replica', async ({ skip }) => {
+      const [app] = await appsOr(skip)
+      const browser = new Browser()
+      const early = await browser.post(app)
+      await pauseReplica()
+      const late = await browser.post(app)
+      for (const { response } of [late, early]) browser.keep(response.headers)
+      expect(late.response.headers.getSetCookie()[0]).toMatch(/Max-Age=60;.*Priority=Low/)
+
+      for (const name of browser.tokenCookies) browser.cookies.delete(name)
+      for (let i = 0; i < 2; i++) expect(await browser.read(app, late.id)).toBe('found on the primary')
+
+      await cluster.resume(REPLICA)
+      await unreplicatedNote(app)
+      await expect.poll(() => browser.read(app, late.id)).toBe('found on the replica')
+    })
+
+    test('small responses remove the many cookies that 0.5.0 has left', async ({ skip }) => {
+      const [app] = await appsOr(skip)
+      const browser = new Browser()
+      for (let i = 0; i < 30; i++) {
+        const token = (await new Browser().post(app)).response.headers.get('tidemark-token')!
+        browser.cookies.set(`tidemark.${token.slice(-8)}`, token)
+      }
+
+      for (let i = 0; i < 5; i++) {
+        const response = await fetch(`${app}/notes/0`, { headers: browser.headers })
+        expect(tokensOf(response).join().length).toBeLessThan(1_400)
+        browser.keep(response.headers)
+      }
+      expect(browser.tokenCookies).toHaveLength(1)
     })
 
     test('a page that fails after its write still hands over the token', async ({ skip }) => {
