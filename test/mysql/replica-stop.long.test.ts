@@ -34,3 +34,24 @@ describeEachFlavor('an interrupted read', flavor => {
     expect(await read).toEqual(expected)
   })
 })
+
+describeEachFlavor('without a usable replica', flavor => {
+  const kit = useLabelledCluster(flavor, [])
+
+  test("a checked-out connection's read is a fallback, and needs no token", async () => {
+    const { cluster } = kit
+    const gateway = await tcpProxy(portOf(cluster.url(REPLICA)))
+    const db = await kit.open({ nodes: [cluster.url('primary'), withPort(cluster.url(REPLICA), gateway.port)] })
+    await gateway.close()
+    await expect.poll(() => db.status().filter(node => node.usable)).toHaveLength(1)
+
+    const session = db.session()
+    await session.run(async () => {
+      const connection = await db.pool.promise().getConnection()
+      await connection.query(WHERE)
+      connection.release()
+    })
+    expect(session.lastOutcome).toMatchObject({ reason: 'no-replica', fallback: expect.any(String) })
+    expect(session.changed).toBe(false)
+  })
+})

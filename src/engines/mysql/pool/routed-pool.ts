@@ -168,8 +168,9 @@ export class RoutedPool extends EventEmitter {
       const opening = statements.readyFor(scope())
       if (opening !== undefined) await opening
       // While no node can be used, a connection without a server would hide that: a health check would pass.
-      const hasReplica = nodes().some(({ node }) => node.usable && node.role === 'replica')
-      const mayRoute = hasReplica && scope() !== 'primary'
+      // A dead replica is no reason to pin the connection: its reads are fallbacks, which need no token.
+      const hasRoute = nodes().length > 1 && nodes().some(({ node }) => node.usable)
+      const mayRoute = hasRoute && scope() !== 'primary'
       const { template } = this
       if (mayRoute && template.serverStatus === undefined) await statements.run('eventual', 'SELECT 1', undefined).catch(() => {})
       // Without autocommit, the first read begins a transaction.
