@@ -1,7 +1,9 @@
 /** The entry point `tidemark/koa`: middleware for Koa. */
 import type { Context, Middleware } from 'koa'
+import { isObject } from '../core/support/describe-value.js'
 import type { HttpDatabase, HttpSession } from './exchange.js'
 import { type NodeOptions, nodeExchange } from './node-exchange.js'
+import { noteEnd } from './node-headers.js'
 import { requireSession } from './request-session.js'
 import { retryLater } from './retry-later.js'
 
@@ -22,10 +24,24 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
     const session = await open(ctx.req, ctx.res, ctx, ctx.secure)
     try {
       await session.run(next)
+      noteEnd(ctx.res, hasFinishedBody(ctx))
     } catch (error) {
       throw retryLater(error)
     }
   }
+}
+
+/**
+ * Compression turns every body into a stream, so each POST would seem to go on writing. If it is mounted before us, we see the
+ * original body here. If it is mounted after us, we see a compressor whose input has ended.
+ */
+function hasFinishedBody({ body, respond, res }: Context): boolean {
+  if (respond === false || body === undefined) return false
+  if (!isObject(body)) return true
+
+  const isStream = 'pipe' in body || Symbol.asyncIterator in body || body instanceof Response
+  const isCompressed = res.hasHeader('content-encoding') && 'writableEnded' in body && body.writableEnded === true
+  return !isStream || isCompressed
 }
 
 /** The session of a request. Throws `ConfigurationError` when the request did not pass {@link readYourWrites}. */

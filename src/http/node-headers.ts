@@ -13,9 +13,9 @@ interface UnsentHead {
 
 const ENDS = Symbol('tidemark: the handler has called end')
 
-/** Says that the handler has called `res.end`, although other middleware may still send the body in pieces. */
-export function noteEnd(res: ServerResponse): void {
-  Object.assign(res, { [ENDS]: true })
+/** Says whether the handler has produced its whole body, although other middleware may still send the body in pieces. */
+export function noteEnd(res: ServerResponse, hasEnded = true): void {
+  Object.assign(res, { [ENDS]: hasEnded })
 }
 
 /** For a request that is not expected to write late. */
@@ -42,7 +42,7 @@ export function applyWhenHeadersLeave(exchange: Exchange, res: ServerResponse): 
   })
 
   const leave = (goesOn: boolean) => {
-    streams = goesOn && !(ENDS in res)
+    streams = goesOn && Reflect.get(res, ENDS) !== true
     if (draft === undefined || typeof head._header !== 'string' || head._headerSent !== false) return
     head._header = corrected(head._header, headersOf(res), draft, own => exchange.apply(own, res.statusCode, { streams }))
   }
