@@ -8,6 +8,7 @@
 
 import type { Observed } from '../core/database/observed.js'
 import type { Explanation } from '../core/routing/explain.js'
+import { checkDatabase } from '../core/support/check-database.js'
 import { type Clock, systemClock } from '../core/support/clock.js'
 import { CLOCK, number } from '../core/support/kinds.js'
 import { checkOptions } from '../core/support/options.js'
@@ -53,6 +54,7 @@ const HEADERS = Object.freeze({
  * because it looks only at the part of the URL's path after the last slash.
  */
 export function dashboard(db: ShownDatabase, options: DashboardOptions = {}): Dashboard {
+  checkDatabase('dashboard()', db, 'status')
   checkOptions('dashboard()', options, {
     budget: BUDGET,
     maxClients: number({ min: 0 }),

@@ -6,6 +6,7 @@
  */
 import type { BaggageEntry } from '@opentelemetry/api'
 import type { Session } from '../core/session/session.js'
+import { checkDatabase } from '../core/support/check-database.js'
 import { requirePeer } from '../core/support/require-peer.js'
 import { isTokenText, listItems, TOKEN_HEADER } from './carrier.js'
 import { checkHeader } from './origins.js'
@@ -42,6 +43,7 @@ export async function tokenBaggage(
   db: { readonly currentSession: Session | undefined },
   { header = TOKEN_HEADER }: BaggageOptions = {},
 ): Promise<TokenBaggage> {
+  checkDatabase('tokenBaggage()', db, 'currentSession')
   checkHeader(header, 'tokenBaggage')
   const { context, propagation } = requirePeer<typeof import('@opentelemetry/api')>('@opentelemetry/api', 'tokenBaggage()')
   const key = header.toLowerCase()

@@ -18,6 +18,7 @@
  */
 
 import type { Session, SessionOptions, Tokens } from '../core/session/session.js'
+import { checkDatabase } from '../core/support/check-database.js'
 import { describeValue } from '../core/support/describe-value.js'
 import { ConfigurationError } from '../core/support/errors.js'
 import { ANYTHING, FLAG, GUARANTEE, HEADER, LADDER, number, oneOf, TEXT } from '../core/support/kinds.js'
@@ -199,6 +200,7 @@ export function tokenExchange<S extends HttpSession>(
   options: ExchangeOptions = {},
   own: Readonly<Record<string, Kind>> = {},
 ): (request: HeaderReader, client?: Client) => Exchange<S> {
+  checkDatabase('the middleware', db, 'session')
   checkOptions<ExchangeOptions>('the middleware', options, { ...OPTIONS, ...own })
   const { carrier = 'auto', header = TOKEN_HEADER, guarantee, ladder } = options
   const { lateWritesMs = DEFAULTS.lateWritesMs, socketWritesMs = DEFAULTS.socketWritesMs } = options
@@ -206,6 +208,7 @@ export function tokenExchange<S extends HttpSession>(
   const carriers = [`cookie ${options.cookie?.name ?? 'tidemark'}`, header.toLowerCase()]
   const credentialsOf = credentialFinder(options.credentials, header)
   const problems = requestProblemsOf(db)
+  const isHostOnly = options.cookie?.domain === undefined
   const bursts = burstsOf(db)
 
   return (request, client = {}) => {
@@ -273,6 +276,8 @@ export function tokenExchange<S extends HttpSession>(
         if (status === 101 || isEventStream(response.get('Content-Type'))) facts.end()
         if (session.changed) outer?.merge(session)
         if (watched) problems[late.hasWritten ? 'wrote' : 'read'](watched)
+        if (watched && late.hasWritten && isHostOnly && carriersOf(carrier, received, status).cookie)
+          problems.setHostCookie(watched)
         isCounted = late.hasWritten || session.lastOutcome !== undefined
         if (watched && exchange.expectsUser) problems.answered(watched, status)
       } catch (error) {

@@ -7,13 +7,15 @@ import { afterBody, isStreamed } from './fetch-response.js'
 import { mayWrite } from './request-facts.js'
 import { findExchange, keepSession, mountAgain, requireSession, type UserOf } from './request-session.js'
 import { retryAfter } from './retry-later.js'
+import { visitorAddress } from './visitor-address.js'
 
 export interface HonoOptions extends ExchangeOptions {
   /** Returns the authenticated user of a request. Put the middleware after authentication. Default: no user. */
   readonly user?: UserOf<Context> | undefined
   /**
    * Returns the client's address, by which visitors without a user take turns. Behind a proxy, return the address that
-   * the proxy has seen. Default: the address of the connection on Hono's server for Node, and none on other servers.
+   * the proxy has seen. Default: on Hono's server for Node, the address of the connection, or the forwarded one if that is
+   * private. None on other servers.
    */
   readonly address?: ((c: Context) => string | undefined) | undefined
 }
@@ -77,7 +79,7 @@ export function sessionOf<S extends HttpSession>(db: HttpDatabase<S>, c: Context
 
 function addressOfConnection(c: Context): string | undefined {
   const env = c.env as { readonly incoming?: { readonly socket?: { readonly remoteAddress?: string } } } | undefined
-  return env?.incoming?.socket?.remoteAddress
+  return visitorAddress(env?.incoming?.socket?.remoteAddress, c.req.raw.headers)
 }
 
 /**

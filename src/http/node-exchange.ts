@@ -7,6 +7,7 @@ import { type ExchangeOptions, type HttpDatabase, type HttpSession, tokenExchang
 import { applyBeforeHeaders, applyWhenHeadersLeave, headersOf, requestHeadersOf } from './node-headers.js'
 import { mayWrite } from './request-facts.js'
 import { findExchange, keepSession, mountAgain, type UserOf } from './request-session.js'
+import { visitorAddress } from './visitor-address.js'
 
 export interface NodeOptions<R> extends ExchangeOptions {
   /**
@@ -63,9 +64,10 @@ export function nodeExchange<S extends HttpSession, R>(
 }
 
 /** The client's address. Frameworks know which proxies to trust, so their `ip` comes first. */
-function addressOf(request: unknown, { socket }: IncomingMessage): string | undefined {
+function addressOf(request: unknown, req: IncomingMessage): string | undefined {
   const { ip } = request as { readonly ip?: unknown }
-  return typeof ip === 'string' ? ip : socket.remoteAddress
+  const peer = req.socket.remoteAddress
+  return typeof ip === 'string' && ip !== peer ? ip : visitorAddress(peer, requestHeadersOf(req))
 }
 
 /**

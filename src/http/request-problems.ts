@@ -1,6 +1,6 @@
 /**
- * Tells the operator of two mistakes that the middleware cannot mend: tokens do not come back, or the option `user` names
- * nobody. It needs no lag, so a dry run shows both.
+ * Tells the operator of mistakes that the middleware cannot mend: tokens do not come back, the option `user` names
+ * nobody, or `cookie.domain` is missing. It needs no lag, so a dry run shows them.
  *
  * **How a dropped token shows.** A client that returns its token looks different after each write. A client that drops it
  * writes, reads, and still looks the same. Each such round is a point against it.
@@ -18,6 +18,7 @@ import { isTokenless } from '../core/token/history.js'
 import { tokenName } from './carrier.js'
 import type { HeaderReader } from './headers.js'
 import { describeRequest, type HttpRequestFacts, type RequestLine } from './request-facts.js'
+import { siblingHostWarning } from './sibling-host.js'
 
 type Problem = Events['tidemark:request-problem']['problem']
 
@@ -63,6 +64,7 @@ export class RequestProblems {
   readonly #issuedTo = new RecentMap<string, Writer>(MAX_WRITERS)
   readonly #toldAt = new RecentMap<string, number>(MAX_LINES)
   #requests = 0
+  #hasWarnedOfDomain = false
   /** Requests with credentials and without a user. `undefined`: some request has had a user. */
   #unnamed: number | undefined = 0
 
@@ -88,6 +90,16 @@ export class RequestProblems {
     if (writer.owesToken || request.number <= writer.lastRequest) return
     writer.owesToken = true
     writer.lastRequest = this.#requests
+  }
+
+  /** The token of a write leaves in a cookie without a domain. Another process may serve the page, so this cannot wait for a miss. */
+  setHostCookie({ session, headers, client }: WatchedRequest): void {
+    if (this.#hasWarnedOfDomain || !session.reliesOnToken) return
+    const warning = siblingHostWarning(headers)
+    if (warning === undefined) return
+
+    this.#hasWarnedOfDomain = true
+    session.warn(`${describeRequest(client)}: ${warning}`)
   }
 
   /** The request has not written. It counts only if a read has relied on its tokens. */

@@ -1,4 +1,5 @@
 /** Remembers which session belongs to a request. */
+import { checkDatabase } from '../core/support/check-database.js'
 import { ConfigurationError } from '../core/support/errors.js'
 import { type Exchange, type ExchangeOptions, type HttpDatabase, type HttpSession, type UserId, userOf } from './exchange.js'
 
@@ -44,6 +45,7 @@ function sharesTokens(a: Exchange, b: Exchange): boolean {
 export function requireSession<S extends HttpSession>(db: HttpDatabase<S>, request: object): S {
   const session = findExchange(db, request)?.session
   if (session !== undefined) return session
+  checkDatabase('sessionOf()', db, 'session')
   throw new ConfigurationError(
     'this request has no session of this database: put readYourWrites(db) before the handlers that need it',
   )

@@ -1,6 +1,7 @@
 /** Carries tokens from one service to another and back, for the current session. */
 
 import type { Session } from '../core/session/session.js'
+import { checkDatabase } from '../core/support/check-database.js'
 import { EMPTY_HISTORY, sameHistory } from '../core/token/history.js'
 import { listItems, TOKEN_HEADER } from './carrier.js'
 import { followRedirects, type SendRequest } from './follow-redirects.js'
@@ -58,6 +59,7 @@ export interface Services {
  * answer or error.
  */
 export function betweenServices(db: { readonly currentSession: Session | undefined }, options: ServicesOptions): Services {
+  checkDatabase('betweenServices()', db, 'currentSession')
   const { header = TOKEN_HEADER, origins }: Partial<ServicesOptions> = options ?? {}
   const allowed = checkOrigins(origins, 'betweenServices')
   checkHeader(header, 'betweenServices')

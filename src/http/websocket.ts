@@ -17,6 +17,7 @@ import {
   type UserId,
 } from './exchange.js'
 import { requestHeadersOf } from './node-headers.js'
+import { visitorAddress } from './visitor-address.js'
 
 export interface WebSocketOptions extends ExchangeOptions {
   /**
@@ -91,7 +92,8 @@ function handshakes(db: HttpDatabase, options: WebSocketOptions): HandshakeOf {
   function begin(request: IncomingMessage): Exchange | undefined {
     const { socket, method, url } = request
     try {
-      const client = { user: options.user?.(request), overTls: 'encrypted' in socket, address: socket.remoteAddress, method, url }
+      const address = visitorAddress(socket.remoteAddress, requestHeadersOf(request))
+      const client = { user: options.user?.(request), overTls: 'encrypted' in socket, address, method, url }
       return open(requestHeadersOf(request), { ...client, isFromNetwork: true })
     } catch (error) {
       // Nobody catches an error in a server's listener. One client's handshake would end the process.

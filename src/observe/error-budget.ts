@@ -1,8 +1,10 @@
 /**
  * A read-after-write service-level objective: how much of its error budget is left, how fast it burns, and who is told.
  */
+
 import type { Observed } from '../core/database/observed.js'
 import { listen, publish } from '../core/events/events.js'
+import { checkDatabase } from '../core/support/check-database.js'
 import { type Clock, systemClock, type Timer } from '../core/support/clock.js'
 import { Hysteresis } from '../core/support/hysteresis.js'
 import { CALLBACK, CLOCK, MAX_TIMER_MS, number, object } from '../core/support/kinds.js'
@@ -111,6 +113,7 @@ export class ErrorBudget {
 
   /** @internal Use {@link errorBudget}. */
   constructor(db: Observed, options: ErrorBudgetOptions) {
+    checkDatabase('errorBudget()', db, 'status')
     checkOptions('errorBudget()', options, OPTIONS)
     const { objective = {}, onAlert, everyMs = 10_000, clock = systemClock } = options
     checkOptions('the objective of errorBudget()', objective, OBJECTIVE)

@@ -2,6 +2,7 @@ import type { Attributes, BatchObservableCallback, Meter, Observable } from '@op
 import type { Observed } from '../core/database/observed.js'
 import { type Events, listen } from '../core/events/events.js'
 import { BUCKETS_MS } from '../core/events/histogram.js'
+import { checkDatabase } from '../core/support/check-database.js'
 import { FLAG, having } from '../core/support/kinds.js'
 import { checkOptions } from '../core/support/options.js'
 import { oldPeerError, requirePeer } from '../core/support/require-peer.js'
@@ -29,6 +30,7 @@ const exported = new Exported<Meter>('meter')
  * peer `@opentelemetry/api`; rejects with `MissingPeerError` without it. Without an SDK the API does nothing, at almost no cost.
  */
 export async function openTelemetry(db: Observed, options: OpenTelemetryOptions = {}): Promise<Exporter> {
+  checkDatabase('openTelemetry()', db, 'status')
   checkOptions('openTelemetry()', options, { meter: having('a meter of OpenTelemetry', 'createHistogram'), spans: FLAG })
   const api = await loadApi()
   const meter = options.meter ?? api.metrics?.getMeter('tidemark')

@@ -2,6 +2,7 @@ import type { Counter, Gauge, Histogram, Registry } from 'prom-client'
 import type { Observed } from '../core/database/observed.js'
 import { listen } from '../core/events/events.js'
 import { BUCKETS_MS } from '../core/events/histogram.js'
+import { checkDatabase } from '../core/support/check-database.js'
 import { having } from '../core/support/kinds.js'
 import { checkOptions } from '../core/support/options.js'
 import { builtInPeers, oldPeerError, requirePeer } from '../core/support/require-peer.js'
@@ -37,6 +38,7 @@ const exported = new Exported<Registry>('registry')
  * ```
  */
 export async function prometheus(db: Observed, options: PrometheusOptions = {}): Promise<Exporter> {
+  checkDatabase('prometheus()', db, 'status')
   checkOptions('prometheus()', options, { register: having('a registry of prom-client', 'registerMetric') })
   const client = await loadClient()
   // Versions that collect without promises ignore `collect()`, and would export no values.

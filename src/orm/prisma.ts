@@ -12,8 +12,7 @@
  * session's operations arrive. Operations of one session are still batched.
  */
 
-import { describeValue } from '../core/support/describe-value.js'
-import { ConfigurationError } from '../core/support/errors.js'
+import { checkDatabase } from '../core/support/check-database.js'
 import { setImmediate } from '../core/support/timers.js'
 
 /** The part of a database that the extension needs. */
@@ -31,7 +30,7 @@ export interface PrismaExtension {
 
 /**
  * An extension of Prisma's client that makes each operation run in its caller's session, also when Prisma batches it.
- * Throws {@link ConfigurationError} when `db` is not a database of Tidemark.
+ * Throws `ConfigurationError` when `db` is not a database of Tidemark.
  *
  * ```ts
  * import { readYourWrites } from 'tidemark/prisma'
@@ -43,9 +42,7 @@ export interface PrismaExtension {
  * extension delays, or that a loader of your own collects from several requests.
  */
 export function readYourWrites(db: PrismaDatabase): PrismaExtension {
-  if (typeof db !== 'object' || db === null || !('currentSession' in db)) {
-    throw new ConfigurationError(`readYourWrites() needs the database that tidemark() resolves to, not ${describeValue(db)}`)
-  }
+  checkDatabase('readYourWrites()', db, 'currentSession')
   /** The turn that each session's operations wait for. Operations without a session share one. */
   const turns = new Map<object | undefined, Promise<void>>()
 

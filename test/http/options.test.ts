@@ -1,13 +1,17 @@
 /** The middleware refuses options that it does not have, as everything else does (`test/options.test.ts`). */
 import { afterAll, expect, test } from 'vitest'
+import { dashboard } from '../../src/dashboard/index.js'
 import { Tidemark } from '../../src/engines/postgres/index.js'
 import * as express from '../../src/http/express.js'
 import * as fastify from '../../src/http/fastify.js'
 import { withConsistency } from '../../src/http/fetch.js'
 import * as hono from '../../src/http/hono.js'
-import { tokenExchange } from '../../src/http/index.js'
+import { betweenServices, tokenBaggage, tokenExchange } from '../../src/http/index.js'
 import * as koa from '../../src/http/koa.js'
 import * as node from '../../src/http/node.js'
+import * as websocket from '../../src/http/websocket.js'
+import { errorBudget, openTelemetry, prometheus } from '../../src/observe/index.js'
+import * as prisma from '../../src/orm/prisma.js'
 
 const config = { primary: 'postgres://a@127.0.0.1:1/a', secret: 'of these tests only, long enough', logger: { warn: () => {} } }
 const db = Tidemark.open({ ...config, guarantee: 'monotonic-reads' })
@@ -37,4 +41,29 @@ test('the user option: a misspelled name would mean no user', () => {
 
 test('the guarantee of the database holds for requests', () => {
   expect(tokenExchange(db)(new Headers()).session.guarantee).toBe('monotonic-reads')
+})
+
+test.each(
+  Object.entries({
+    express: express.readYourWrites,
+    fastify: fastify.readYourWrites,
+    hono: hono.readYourWrites,
+    koa: koa.readYourWrites,
+    node: node.readYourWrites,
+    websocket: websocket.readYourWrites,
+    prisma: prisma.readYourWrites,
+    sessionOf: express.sessionOf,
+    tokenExchange,
+    tokenBaggage,
+    betweenServices,
+    dashboard,
+    errorBudget,
+    openTelemetry,
+    prometheus,
+  }),
+)('%s explains what is wrong with its database', async (_, entryPoint) => {
+  const call = async (given: unknown) => entryPoint(given as never, {} as never)
+  await expect(call(Promise.resolve(db))).rejects.toThrow('await tidemark(')
+  await expect(call(db.pool)).rejects.toThrow('Pass db itself')
+  await expect(call(undefined)).rejects.toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
 })
