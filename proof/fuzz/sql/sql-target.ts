@@ -10,6 +10,7 @@ import { mutated, statements, written } from './grammar.js'
 import { type Answer, Observer, SEARCH_PATH } from './observer.js'
 import { readCatalog } from './read-catalog.js'
 import { SCHEMA } from './schema.js'
+import { ShapeCheck, withDecidingValues } from './shapes.js'
 import { readVocabulary } from './vocabulary.js'
 
 /** Whether a statement is a read that any replica may serve. */
@@ -31,6 +32,8 @@ const INCONCLUSIVE = /^(57014|53\d\d\d|54\d\d\d|40001|40P01)$/
  * - it must change nothing when it runs on the primary,
  * - it must run on a standby too, or fail there with the same error as on the primary, or with an error after which Tidemark
  * repeats it on   the primary.
+ *
+ * Each text must also be classified by its shape as it is by itself (`shapes.ts`).
  *
  * `undefined` if PostgreSQL is not installed.
  */
@@ -69,6 +72,7 @@ async function prepared(cluster: Cluster, { override = classify => classify }: S
   const primary = await Observer.ofPrimary(cluster.url('primary'))
   const standby = Observer.ofStandby(cluster.url('replica-1'))
   const seen = new Tally()
+  const shapes = new ShapeCheck(cache, seen)
   const generated = written(statements(vocabulary))
   const corpus = [...ALLOWED, ...REFUSED.map(([text]) => text)]
 
@@ -80,9 +84,13 @@ async function prepared(cluster: Cluster, { override = classify => classify }: S
     cases: fc.oneof(
       { weight: 6, arbitrary: generated },
       { weight: 4, arbitrary: written(mutated(corpus)) },
+      { weight: 4, arbitrary: written(withDecidingValues(corpus)) },
       { weight: 1, arbitrary: hostileText },
     ),
     async check(text) {
+      const difference = shapes.check(text)
+      if (difference !== undefined) return difference
+
       // With this comment, the author of a statement takes responsibility. So the case proves nothing.
       if (!classify(text) || cache.get(text).statement.hint === 'replica') {
         seen.count('no read')

@@ -11,7 +11,7 @@ const [QUOTE, DOUBLE_QUOTE, DOLLAR, MINUS, SLASH, STAR, DOT, BACKSLASH] = [...`'
 const isDigit = (code: number) => code >= 48 && code <= 57
 const isLetter = (code: number) => ((code | 32) >= 97 && (code | 32) <= 122) || code === 95 || code >= 128
 
-const DOLLAR_TAG = /\$(?:[A-Za-z_\x80-\xff][\w\x80-\xff]*)?\$/y
+const DOLLAR_TAG = /\$(?:[A-Za-z_\x80-\uffff][\w\x80-\uffff]*)?\$/y
 const LINE = /[^\n\r]*/y
 /** Two strings with a line break between them are one. */
 const CONTINUATION = /[ \t\f\v]*(?:--[^\n\r]*)?[\n\r](?:[ \t\f\v\n\r]|--[^\n\r]*[\n\r])*'/y
@@ -20,13 +20,14 @@ const BEFORE_NAME = /(?:(?:set_config|current_setting)"?\s*\(|(?:guarantee|commi
 const NAME = /^'[\w.$-]{1,200}'$/
 /** As a date, such a string means the start of the transaction. */
 const TIME = /^\W*(?:now|today|tomorrow|yesterday)\b/i
-const IN_LIST = /\b(in\s*\(\s*(?:1|''))(?:\s*,\s*(?:1|''))+(?=\s*\))/gi
-const EQUAL_ROWS = /\b(values\s*(\([^()"]*\)))(?:\s*,\s*\2)+/gi
+/** The lookbehinds rule out functions such as `app.in(1, 1)`, whose number of arguments matters. */
+const IN_LIST = /\b(in(?<!(?:[$\x80-\uffff]|\.[\s/*]*)in)\s*\(\s*(?:1|''))(?:\s*,\s*(?:1|''))+(?=\s*\))/gi
+const EQUAL_ROWS = /\b(values(?<!(?:[$\x80-\uffff]|\.[\s/*]*)values)\s*(\([^()"]*\)))(?:\s*,\s*\2)+/gi
 
 /**
  * Returns `text` with `1` for each number and `''` for each string. A list behind IN, and equal rows behind VALUES,
  * become one. Comments become empty, unless they may be hints. No string or comment of the result holds a quote or a
- * semicolon. `text` has one byte in each character. `undefined`: a string, a name or a comment does not end.
+ * semicolon. `undefined`: a string, a name or a comment does not end.
  * `orParameters`: `$1` and the like count as numbers.
  */
 export function withoutValues(text: string, orParameters = false): string | undefined {
@@ -75,7 +76,16 @@ export function withoutValues(text: string, orParameters = false): string | unde
     values++
   }
   result += text.slice(copied)
-  return values < 2 ? result : result.replace(IN_LIST, '$1').replace(EQUAL_ROWS, '$1')
+  return values < 2 ? result : withoutLists(result)
+}
+
+/** In a text without values, each double quote begins or ends a name. What looks like a list inside a name must stay. */
+function withoutLists(bare: string): string {
+  if (bare.search(IN_LIST) < 0 && bare.search(EQUAL_ROWS) < 0) return bare
+
+  const shorten = (part: string) => part.replace(IN_LIST, '$1').replace(EQUAL_ROWS, '$1')
+  const parts = bare.split('"').map((part, at) => (at % 2 === 0 && part.includes('(') ? shorten(part) : part))
+  return parts.join('"')
 }
 
 /** Like all functions here, returns 0 for "nowhere". */

@@ -5,7 +5,7 @@
 import { hintIn } from '../../sql/hint.js'
 import { DEFINITIONS, HARMLESS, LOOKS_BACK, READS_STATE, REPLICATED_LISTS, SERVER_SCHEMAS } from './builtins.js'
 import type { Statement } from './statement.js'
-import { type Token, tokenize } from './tokenize.js'
+import { ESCAPED_QUOTE, type Token, tokenize } from './tokenize.js'
 
 const READ: Statement = Object.freeze({
   kind: 'read',
@@ -39,7 +39,6 @@ export function unknownStatement(reason: string): Statement {
 
 /** The quotes within which a backslash escapes: by default, with ANSI_QUOTES, and with NO_BACKSLASH_ESCAPES. */
 const MODES = [`'"`, `'`, '']
-const ESCAPED_QUOTE = /\\['"]/
 
 /**
  * Never throws. Where a string ends may depend on the connection's `sql_mode`, which is not known here. Then the text

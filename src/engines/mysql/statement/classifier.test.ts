@@ -156,3 +156,16 @@ test.each(['select 1 /*!50000 for update */', 'select 1 /*M! , f() */', "select 
   const statement = { kind: 'read', isSkimmed: true, mayWrite: true }
   expect(classify(text)).toMatchObject({ statement, standby: false, onlyReads: false, state: 'leaves' })
 })
+
+test('texts that differ only in values and comments share one verdict, and a refusal', () => {
+  const classifier = new Classifier()
+  const first = classifier.classify("select * from v where a in (7) and b = 'x' /* trace 1 */")
+  expect(classifier.classify("select * from v where a in (8, 9) and b = 'it''s' /* trace 2 */")).toBe(first)
+
+  classifier.rememberPrimary('select * from v where a = 7')
+  expect(classifier.classify('select * from v where a = 8').standby).toBe(false)
+})
+
+test.each(['t2', '2t', '`2`', '"2"', 'app.2'])('the digits of the name %s are not a value', name => {
+  expect(facts(`select * from ${name}`).words?.at(-1)).toContain('2')
+})

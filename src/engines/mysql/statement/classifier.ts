@@ -3,6 +3,7 @@ import { LRUCache } from 'lru-cache'
 import { skim } from '../../sql/skim.js'
 import { analyse, unknownStatement } from './analyse.js'
 import { ONLY_ON } from './builtins.js'
+import { shapeOf } from './shape.js'
 import type { Statement, StateUse } from './statement.js'
 
 /** Everything that routing needs to know about a statement. */
@@ -36,10 +37,9 @@ const TOO_LONG = unknownStatement(`it is longer than ${MAX_CHARACTERS} character
  * rarely see the triggers by which a write reaches other tables.
  */
 export class Classifier {
-  readonly #known = new LRUCache<string, Classified>({
-    maxSize: MAX_TOTAL_CHARACTERS,
-    sizeCalculation: (_, text) => Math.max(Math.ceil(MAX_TOTAL_CHARACTERS / MAX_STATEMENTS), text.length),
-  })
+  readonly #known = newCache()
+  /** Separate from the texts, so that texts which never come again do not evict their shapes. */
+  readonly #shapes = newCache()
 
   readonly #kinds = new Set<keyof typeof ONLY_ON>()
   #lacking: ReadonlySet<string> = new Set([...ONLY_ON.mysql, ...ONLY_ON.mariadb])
@@ -53,7 +53,7 @@ export class Classifier {
   classify(text: string | undefined): Classified {
     if (typeof text !== 'string') return NO_TEXT
     if (text.length > MAX_CHARACTERS) return classified(skimmed(text, TOO_LONG))
-    return this.#known.get(text) ?? this.#keep(text, classified(skimmed(text, analyse(text, this.#lacking))))
+    return this.#known.get(text) ?? keep(this.#known, text, this.#classifyNew(text))
   }
 
   /** Tells the kind of one of the servers. A function counts as built in only if each kind that was told has it. */
@@ -64,22 +64,40 @@ export class Classifier {
     this.invalidate()
   }
 
-  /** A replica has refused the text, and the primary has run it. From now on it counts as a write. */
+  /** A replica has refused the text, and the primary has run it. From now on it counts as a write, with any values. */
   rememberPrimary(text: string): void {
     const { statement } = this.classify(text)
     const refused = { replica: false, reason: 'a replica refused it before', mayWrite: true, state: 'leaves' } as const
-    this.#keep(text, classified({ ...statement, ...refused, hint: undefined }))
+    const result = keep(this.#known, text, classified({ ...statement, ...refused, hint: undefined }))
+    if (!statement.isSkimmed && text.length <= MAX_CHARACTERS) keep(this.#shapes, shapeOf(text), result)
   }
 
   /** The schema may have changed, so a replica may accept what it has refused. */
   invalidate(): void {
     this.#known.clear()
+    this.#shapes.clear()
   }
 
-  #keep(text: string, result: Classified): Classified {
-    if (text.length <= MAX_KEPT_CHARACTERS) this.#known.set(text, result)
-    return result
+  #classifyNew(text: string): Classified {
+    const shape = shapeOf(text)
+    const shared = this.#shapes.get(shape) ?? keep(this.#shapes, shape, classified(analyse(shape, this.#lacking)))
+
+    // Skimming also looks into strings, so it needs the text itself.
+    const statement = skimmed(text, shared.statement)
+    return statement === shared.statement ? shared : classified(statement)
   }
+}
+
+function newCache(): LRUCache<string, Classified> {
+  return new LRUCache({
+    maxSize: MAX_TOTAL_CHARACTERS,
+    sizeCalculation: (_, text) => Math.max(Math.ceil(MAX_TOTAL_CHARACTERS / MAX_STATEMENTS), text.length),
+  })
+}
+
+function keep(cache: LRUCache<string, Classified>, key: string, result: Classified): Classified {
+  if (key.length <= MAX_KEPT_CHARACTERS) cache.set(key, result)
+  return result
 }
 
 /** Gives a text that is not understood the kind that it seems to have. */

@@ -21,6 +21,8 @@ export interface Tokenized {
 const NUMBER = /(?:\d+\.\d*|\.\d+)(?:e[+-]?\d+)?|\d+e[+-]?\d+/iy
 const WORD = /[\w$\u0080-\uffff]+/y
 const VARIABLE = /@@?[\w$.\u0080-\uffff]*/y
+/** Whether such a quote ends its string depends on the `sql_mode`. */
+export const ESCAPED_QUOTE = /\\['"]/
 const EXECUTABLE = /^\/\*M?!/
 
 /** `escaping`: the quotes within which a backslash escapes the next character. That depends on the `sql_mode`. */
@@ -73,7 +75,7 @@ function match(pattern: RegExp, text: string, at: number): string | undefined {
 }
 
 /** Returns -1 if the quote is not closed. */
-function endOfQuote(text: string, start: number, hasEscapes: boolean): number {
+export function endOfQuote(text: string, start: number, hasEscapes: boolean): number {
   const quote = text[start]
   for (let at = start + 1; at < text.length; at++) {
     if (text[at] === '\\' && hasEscapes) at++
@@ -83,14 +85,14 @@ function endOfQuote(text: string, start: number, hasEscapes: boolean): number {
 }
 
 /** Two dashes begin a comment only before a blank or a control character: `1--1` is 2. */
-function opensComment(text: string, at: number): boolean {
+export function opensComment(text: string, at: number): boolean {
   if (text[at] !== '-') return text[at] === '#' || (text[at] === '/' && text[at + 1] === '*')
   const after = text[at + 2] ?? ' '
   return text[at + 1] === '-' && (after <= ' ' || after === '\x7f')
 }
 
 /** Some servers accept a comment that is not closed. */
-function endOfComment(text: string, start: number): number {
+export function endOfComment(text: string, start: number): number {
   const closer = text[start] === '/' ? '*/' : '\n'
   const at = text.indexOf(closer, start + closer.length)
   return at < 0 ? text.length : at + (closer === '*/' ? 2 : 0)

@@ -2,7 +2,7 @@
  * Calls PostgreSQL's own parser, which is compiled to WebAssembly. Protects the process against two weaknesses of
  * that module: deeply nested SQL crashes it, and after some crashes it does not work any more.
  *
- * A parse can cost more than the read itself, and grows with the text. So the results are cached by text.
+ * A parse can cost more than the read itself, and grows with the text. So the results are cached by text and by shape.
  */
 import { ConfigurationError } from '../../../core/support/errors.js'
 import { loadModule, parseSync, SqlError, scanSync } from './libpg-query.js'

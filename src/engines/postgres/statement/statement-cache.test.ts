@@ -1,4 +1,5 @@
 import { beforeAll, expect, test } from 'vitest'
+import { analyse } from './analyse.js'
 import { buildCatalog, emptyCatalog } from './catalog.js'
 import { loadParser } from './parser.js'
 import { ClassifiedStatement, StatementCache } from './statement-cache.js'
@@ -77,4 +78,44 @@ test("works after texts that overflow the parser's stack", () => {
   }
   expect(cache.get(`select ${'- '.repeat(4_000)}1`).statement.hasNames).toBe(true)
   expect(cache.get(`select 1 in (${Array.from({ length: 20_000 }, (_, n) => n)})`).statement.hasNames).toBe(true)
+})
+
+test.each([
+  [`select * from "t" where "a" in (7) and b = 'x'`, `select * from "t" where "a" in (8, 9) and b = 'it''s 日本'`],
+  ["select $1 /*traceparent='01'*/", "select $1 /*traceparent='02'*/"],
+  ['/* tidemark: replica */ select f(7)', '/* tidemark: replica */ select f(8)'],
+  ["select set_config('app.tenant', 'a', true)", "select set_config('app.tenant', 'b', true)"],
+  ["insert into t values (7, 'a')", "insert into t values (8, 'b'), (9, 'c')"],
+  ['commit /* a */', 'commit /* b */'],
+])('analyses the shape of %j once', (one, other) => {
+  const cache = new StatementCache()
+  expect(cache.get(other)).toBe(cache.get(one))
+})
+
+test.each([
+  ['select 7 /* a */', 'select 7 /* tidemark: primary */'],
+  ["select current_setting('app.a')", "select current_setting('work_mem')"],
+  ["select current_setting(('app.a'))", "select current_setting(('app.b'))"],
+  ["select set_config('timezone', 'UTC', false)", "select set_config('timezone', 'CET', false)"],
+  ["set time zone interval '+02:00'", "set time zone interval '+03:00'"],
+  ["prepare transaction 'a'", "prepare transaction 'b'"],
+  ["select 'epoch'::date", "select 'today'::date"],
+  ["select 'epoch'::date", "select 'to'\n'day'::date"],
+  ["select 'a'", "select 'a\\'"],
+  ['select a::float(7)', 'select a::float(40)'],
+  ['select app.in(7)', 'select app.in(7, 8)'],
+  ['select 7, 8 from "in (1)"', 'select 7, 8 from "in (1, 1)"'],
+  ["select $日$'$日$, f(), $日$'$日$", "select $日$'$日$, g(), $日$'$日$"],
+])('keeps the difference between %j and %j', (one, other) => {
+  const cache = new StatementCache()
+  expect(analyse(one)).not.toEqual(analyse(other))
+
+  expect(cache.get(one).statement).toEqual(analyse(one))
+  expect(cache.get(other).statement).toEqual(analyse(other))
+})
+
+test('a malformed value does not affect other texts of its shape', () => {
+  const cache = new StatementCache()
+  cache.get('select 1.2.3')
+  expect(cache.get('select 7').statement).toEqual(analyse('select 7'))
 })

@@ -7,6 +7,7 @@ import { CRASHED, isParserUsable, requireParser } from './parser.js'
 import { reachedUse } from './reached-use.js'
 import { reachesCode } from './reaches-code.js'
 import type { SessionUse } from './session-use.js'
+import { holdsForAllValues, shapeOf } from './shape.js'
 import { type StateUse, stateUse } from './state-use.js'
 import type { Statement } from './statement.js'
 import { tableScopes } from './table-scopes.js'
@@ -121,9 +122,9 @@ export class ClassifiedStatement {
 }
 
 export interface StatementCacheOptions {
-  /** How many texts to keep. Default 5,000. */
+  /** How many texts to keep, and how many shapes. Default 5,000. */
   readonly maxStatements?: number
-  /** How many characters to keep, for all texts together. Default 8 Mi (8,388,608). */
+  /** How many characters to keep, for all texts together, and again for all shapes. Default 8 Mi (8,388,608). */
   readonly maxTotalCharacters?: number
   /**
    * The length of the longest text that is parsed, in characters. For longer ones, see `long-text.ts`.
@@ -142,11 +143,15 @@ export const STATEMENT_CACHE_DEFAULTS = Object.freeze({
 
 /**
  * Analyses SQL texts and keeps the results. When it is full, it drops the least recently used ones. A known text
- * costs less than 100 ns. Any other text is parsed. The constructor throws `ConfigurationError` unless `loadParser()`
- * has resolved. Nothing else throws.
+ * costs less than 100 ns. Any other text is parsed, unless its shape is known (`shape.ts`). Texts of one shape share
+ * their result, including a standby's refusal, as the calls of one text with parameters do.
+ *
+ * The constructor throws `ConfigurationError` unless `loadParser()` has resolved. Nothing else throws.
  */
 export class StatementCache {
   readonly #entries: LRUCache<string, ClassifiedStatement>
+  /** Separate, so that texts which never come again do not evict their shapes. `false`: the values matter. */
+  readonly #shapes: LRUCache<string, ClassifiedStatement | false>
   readonly #maxCharacters: number
   readonly #onCrash: ((text: string) => void) | undefined
   /** Long texts hardly come again, and would push the others out. But each is judged several times on its way. */
@@ -162,10 +167,12 @@ export class StatementCache {
     const { maxStatements, maxTotalCharacters, maxCharacters } = { ...STATEMENT_CACHE_DEFAULTS, ...options }
     // Each text counts as at least its share of the characters. The option `max` would allocate all memory at once.
     const share = Math.max(1, Math.floor(maxTotalCharacters / maxStatements))
-    this.#entries = new LRUCache({
+    const limits = {
       maxSize: Math.min(maxTotalCharacters, share * maxStatements),
-      sizeCalculation: (_, text) => Math.max(share, text.length),
-    })
+      sizeCalculation: (_: unknown, text: string) => Math.max(share, text.length),
+    }
+    this.#entries = new LRUCache<string, ClassifiedStatement>(limits)
+    this.#shapes = new LRUCache<string, ClassifiedStatement | false>(limits)
     this.#maxCharacters = maxCharacters
     this.#onCrash = options.onCrash
   }
@@ -180,12 +187,32 @@ export class StatementCache {
     if (cached !== undefined) return cached
     if (!isParserUsable()) return this.#notNow
     if (text.length > this.#maxCharacters) return this.#long.get(text) ?? this.#addLong(text)
-    const statement = analyse(text)
-    // The server may accept what the parser rejects: it may be newer.
-    const classified = new ClassifiedStatement(statement.kind === 'unknown' ? skimmed(text, statement) : statement)
+
+    const classified = this.#byShape(text) ?? this.#classified(text, analyse(text))
     this.#entries.set(text, classified)
-    if (statement.reason === CRASHED) this.#onCrash?.(text)
     return classified
+  }
+
+  /** `undefined`: the text itself must be parsed. */
+  #byShape(text: string): ClassifiedStatement | undefined {
+    const shape = shapeOf(text)
+    if (shape === undefined) return undefined
+    const known = this.#shapes.get(shape)
+    if (known !== undefined) return known || undefined
+
+    const statement = analyse(shape)
+    // The text is nested as deeply as its shape, and the parser survives only a few crashes.
+    if (statement.reason === CRASHED) return this.#classified(text, statement)
+
+    const shared = holdsForAllValues(shape, statement) && new ClassifiedStatement(statement)
+    this.#shapes.set(shape, shared)
+    return shared || undefined
+  }
+
+  #classified(text: string, statement: Statement): ClassifiedStatement {
+    if (statement.reason === CRASHED) this.#onCrash?.(text)
+    // The server may accept what the parser rejects: it may be newer.
+    return new ClassifiedStatement(statement.kind === 'unknown' ? skimmed(text, statement) : statement)
   }
 
   #addLong(text: string): ClassifiedStatement {

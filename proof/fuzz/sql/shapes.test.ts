@@ -1,0 +1,20 @@
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { loadParser, StatementCache } from '../../../src/engines/postgres/statement/index.js'
+import { Tally } from '../target.js'
+import { ALLOWED, REFUSED } from './corpus.js'
+import { mutated, written } from './grammar.js'
+import { ShapeCheck, withDecidingValues } from './shapes.js'
+
+test('a text is classified by its shape as it is by itself', async () => {
+  await loadParser()
+  const seen = new Tally()
+  const shapes = new ShapeCheck(new StatementCache(), seen)
+  const corpus = [...ALLOWED, ...REFUSED.map(([text]) => text)]
+  const texts = fc.sample(written(fc.oneof(withDecidingValues(corpus), mutated(corpus))), { seed: 1, numRuns: 10_000 })
+
+  const differences = texts.flatMap(text => shapes.check(text)?.message ?? [])
+
+  expect(differences.slice(0, 2)).toEqual([])
+  expect(seen.counts['classified by shape']).toBeGreaterThan(1_000)
+}, 120_000)
