@@ -68,8 +68,9 @@ export interface TidemarkConfig extends SqlConfig<NodeAddress> {
   readonly waitForCatalog?: boolean
   /**
    * Lets a plain READ COMMITTED transaction read from a replica, with the guarantee of a single read. It moves to the
-   * primary when a statement needs that, which may change `now()`. It never holds in a request whose method may write.
-   * Elsewhere, a transaction that writes what it has read may save an old row: the log names its route. Default false.
+   * primary when a statement needs that, which may change `now()`. In a request whose method may write, it applies only
+   * with commit wait. With sessions, a transaction that writes what it has read may save a stale row: the log names its
+   * route. Default false.
    */
   readonly deferBegin?: boolean
   /**

@@ -3,17 +3,19 @@
  *
  * **The danger.** A transaction reads a row on a replica, and writes it back on the primary. The session's token does not
  * cover other users' changes to that row, so the write may erase them. READ COMMITTED allows that on one server, too, but
- * lag makes it likely. So a request whose method may write never defers. In any other, the write goes on, and is logged.
+ * lag makes it likely. So a request whose method may write does not defer. In any other, the write goes on, and is logged.
+ *
+ * With commit wait, a read sees every user's acknowledged writes. The method then does not matter, as for a single read.
  */
 import type { Scope } from '../../core/execution/execution-context.js'
+import { routeOf } from '../../core/session/route-of.js'
+import type { Session } from '../../core/session/session.js'
 import type { TransactionModes } from './transaction-modes.js'
 
 /** One route may have many paths. So each statement gets only a few lines. */
 const MAX_ROUTES_OF_STATEMENT = 5
 const MAX_LINES = 200
 const MAX_CHARACTERS = 100
-/** A part of a path that is a number, a UUID or the like. */
-const ID = /\/(\d+|(?=[^/]*\d)[^/]{8,})(?=\/|$)/g
 
 export interface BeginDeferralContext {
   /** The primary's default isolation level, in lower case. `undefined`: not known. */
@@ -33,13 +35,13 @@ export class BeginDeferral {
 
   /** Whether a transaction with these modes, which is not declared read-only, may read from a replica. */
   allows(scope: Scope, { readOnly, isolation = this.#context.defaultIsolation() }: TransactionModes): boolean {
-    if (scope === 'primary' || (typeof scope === 'object' && (scope.needs.mayWrite || scope.quiet))) return false
+    if (scope === 'primary' || (typeof scope === 'object' && beginsOnPrimary(scope))) return false
     return readOnly !== false && isolation?.startsWith('read ') !== false
   }
 
   /** Logs a write that follows a replica's read: once for each route, and outside a request once for each statement. */
   tellOfWrite(scope: Scope, text = ''): void {
-    const route = typeof scope === 'object' ? scope.needs.request?.route?.replace(ID, '/:id') : undefined
+    const route = typeof scope === 'object' ? routeOf(scope.needs.request) : undefined
     if (this.#told.size >= MAX_LINES || (route !== undefined && this.#told.has(route))) return
     const statement = this.#context.withoutValues(text)?.slice(0, MAX_CHARACTERS) ?? ''
     const lines = [...this.#told.values()].filter(each => each === statement).length
@@ -49,4 +51,8 @@ export class BeginDeferral {
       `${route ?? 'work outside a request'} writes in a transaction that deferBegin lets read from a replica first: ${JSON.stringify(statement)}. If it saves what it has read, it may save an old row. Then give it guarantee: 'latest', or read with FOR UPDATE`,
     )
   }
+}
+
+function beginsOnPrimary({ needs, quiet }: Session): boolean {
+  return quiet || (needs.mayWrite && needs.guarantee !== 'commit-wait')
 }
