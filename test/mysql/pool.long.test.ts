@@ -306,6 +306,21 @@ describeEachFlavor('the pool', flavor => {
       })
     })
 
+    test.each([
+      { level: 'REPEATABLE READ', expected: [expect.stringContaining('"SET @a = ?"')] },
+      { level: 'READ COMMITTED', expected: [] },
+    ])('a dry run logs what a replica would refuse under $level', async ({ level, expected }) => {
+      const lines: string[] = []
+      const db = await kit.open({ useReplicas: false, logger: { warn: line => lines.push(line) } })
+      const texts = [`SET TRANSACTION ISOLATION LEVEL ${level}, READ ONLY`, 'BEGIN', WHERE, 'SELECT @a', 'SET @a = 7', 'COMMIT']
+
+      await withConnection(db, async connection => {
+        for (const text of texts) await connection.query(text)
+      })
+
+      expect(lines.filter(line => line.includes('TIDEMARK_NEEDS_PRIMARY'))).toEqual(expected)
+    })
+
     test('under READ COMMITTED, one that has read moves to the primary with its savepoints', async () => {
       const db = await kit.open()
       await withConnection(db, async connection => {

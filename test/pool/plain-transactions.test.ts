@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 import { tidemark as openMysql } from '../../src/engines/mysql/index.js'
 import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.js'
 import { tokenExchange } from '../../src/http/index.js'
-import { replica } from '../../src/index.js'
+import { COMMITTED, replica } from '../../src/index.js'
 import type { Cluster } from '../../src/testing/index.js'
 import { openWaiting } from '../support/database.js'
 import { withClient } from './setup.js'
@@ -93,10 +93,19 @@ describe('SET TRANSACTION READ ONLY', () => {
 })
 
 describe('deferBegin', () => {
-  test('is off by default, and in a POST whatever its guarantee', async () => {
+  test('is off by default, and in a POST with sessions', async () => {
     expect(await play(request(usual, 'GET'), 'begin', READ)).toBe('primary')
     expect(await play(request(deferring, 'POST'), READ, 'begin', READ)).toBe('replica primary')
     expect(await play(request(deferring, 'GET'), 'begin', READ)).toBe('replica')
+  })
+
+  test('applies to a POST with commit wait, which moves when it writes', async () => {
+    const db = await openFor(cluster, { guarantee: 'commit-wait', deferBegin: true })
+    const post = () => tokenExchange(db)(new Headers(), { method: 'POST', url: '/' }).session
+
+    // The replica serves once it is in sync.
+    await expect.poll(() => play(post(), 'begin', READ, WRITE, READ), { timeout: 30_000 }).toBe('replica primary')
+    expect(await play(request(db, 'POST'), 'begin', READ)).toBe('primary')
   })
 
   test('is refused for MySQL, with the reason', async () => {
@@ -201,4 +210,66 @@ test('a dry run counts as replicas-off the reads that a replica serves', async (
   expect(await play(deferring.session(), ...texts)).toBe(`${'replica '.repeat(5)}primary primary`)
   expect(await play(dry.session(), ...texts)).toBe('primary '.repeat(7).trim())
   expect(dry.stats().reads.onPrimary).toMatchObject({ 'replicas-off': 5, transaction: 1, 'connection-state': 1 })
+})
+
+describe("a dry run's log", () => {
+  const SNAPSHOT = 'begin isolation level repeatable read read only'
+  const VOLATILE = 'select volatile()'
+  const REFUSED = 'TIDEMARK_NEEDS_PRIMARY'
+
+  async function openLogging(about: string, config: Parameters<typeof openFor>[1] = {}) {
+    const lines: string[] = []
+    const logger = { warn: (line: string) => void (line.includes(about) && lines.push(line)) }
+    return { lines, db: await openFor(cluster, { useReplicas: false, logger, ...config }) }
+  }
+
+  test.each([
+    { refused: 1, texts: [SNAPSHOT, READ, VOLATILE] },
+    { refused: 2, texts: ['begin', REPEATABLE, READ_ONLY, READ, VOLATILE, "set work_mem = '5MB'"] },
+    { refused: 1, texts: ['begin read only', `declare c cursor for ${READ}`, VOLATILE] },
+    { refused: 0, texts: [SNAPSHOT, READ, 'show work_mem', 'savepoint s', READ] },
+    { refused: 0, texts: [SNAPSHOT, VOLATILE, READ, VOLATILE] },
+    { refused: 0, texts: [SNAPSHOT, READ, 'commit', VOLATILE] },
+    { refused: 0, texts: [`/* tidemark: primary */ ${SNAPSHOT}`, READ, VOLATILE] },
+    { refused: 0, texts: ['begin read only', READ, VOLATILE] },
+    { refused: 0, texts: ['begin', REPEATABLE, READ, VOLATILE] },
+  ])('names once each statement that a replica refuses: %j', async ({ refused, texts }) => {
+    const { db, lines } = await openLogging(REFUSED, { deferBegin: true })
+    const live = await play(deferring.session(), ...texts)
+    expect(live.split(' ').filter(answer => answer === REFUSED)).toHaveLength(refused)
+
+    for (let run = 0; run < 2; run++) expect(await play(db.session(), ...texts)).not.toContain(REFUSED)
+    expect(lines).toHaveLength(refused)
+  })
+
+  test('gives the route and the reason of a refusal, and no value', async () => {
+    const { db, lines } = await openLogging(REFUSED)
+    await play(tokenExchange(db)(new Headers(), { method: 'POST', url: '/' }).session, SNAPSHOT, READ, VOLATILE)
+    await play(request(db, 'GET', '/reports/7'), SNAPSHOT, READ, `${VOLATILE}, 'secret'`)
+
+    expect(lines).toEqual([expect.stringMatching(/GET \/reports\/:id .*"select volatile\(\), ''".* is volatile/)])
+  })
+
+  test.each([
+    { useReplicas: false, expected: ['POST /carts/:id commits at least 5', 'POST /carts/:id commits at least 10'] },
+    { useReplicas: true, expected: [] },
+  ])('names routes with many commits only in a dry run (useReplicas: $useReplicas)', async ({ useReplicas, expected }) => {
+    const { db, lines } = await openLogging('commits at least', { guarantee: 'commit-wait', useReplicas })
+    const post = (url: string) => tokenExchange(db)(new Headers(), { method: 'POST', url }).session
+    const carts = [post('/carts/1'), post('/carts/2')]
+    const harmless = post('/harmless')
+
+    await play(post('/batch'), 'begin', ...Array(6).fill(WRITE))
+    for (let step = 0; step < 5; step++) {
+      await post('/single').query(WRITE)
+      await harmless.query(READ)
+      await harmless.query(WRITE, [], { writePolicy: COMMITTED })
+      for (const cart of carts) {
+        await cart.query(WRITE)
+        await play(cart, 'begin', WRITE)
+      }
+    }
+
+    expect(lines.map(line => line.split(' times')[0])).toEqual(expected)
+  })
 })

@@ -57,6 +57,7 @@ import { settleWithin } from '../support/settle-within.js'
 import { AwaitedReplicas } from './awaited-replicas.js'
 import type { CommitWaitContext } from './context.js'
 import { CLOCK_MARGIN } from './entry.js'
+import { FrequentCommits, type FrequentCommitsContext } from './frequent-commits.js'
 import type { InSync } from './in-sync.js'
 
 /** The name of commit wait among the write policies, in events and metrics. */
@@ -73,13 +74,19 @@ export class CommitWait {
   readonly #inSync: InSync
   readonly #context: CommitWaitContext
   readonly #latestPosition: () => Promise<Position | undefined>
+  readonly #frequentCommits: FrequentCommits
   readonly #holds = new Set<Promise<LastWrite>>()
 
-  constructor(inSync: InSync, context: CommitWaitContext, latestPosition: () => Promise<Position | undefined>) {
+  constructor(
+    inSync: InSync,
+    context: CommitWaitContext & FrequentCommitsContext,
+    latestPosition: () => Promise<Position | undefined>,
+  ) {
     this.boundMs = inSync.boundMs
     this.#inSync = inSync
     this.#context = context
     this.#latestPosition = latestPosition
+    this.#frequentCommits = new FrequentCommits(context, this.boundMs)
   }
 
   /**
@@ -89,8 +96,12 @@ export class CommitWait {
    *
    * Without `position`, the commit is in doubt for its `authors`, and the hold's end makes them uncertain again. The server may
    * finish the commit during the hold, after a parallel read has settled the first doubt.
+   *
+   * `isPending`: the statement looks like a read, and is held only because it has not been classified yet.
    */
-  hold(position?: Position, authors: readonly Session[] = []): Promise<LastWrite> | undefined {
+  hold(position?: Position, authors: readonly Session[] = [], isPending = false): Promise<LastWrite> | undefined {
+    if (!isPending) this.#frequentCommits.count(authors)
+
     const commit = momentOf(this.#context.clock)
     if (this.#isAlone && this.#inSync.isProven(commit)) return undefined
     const hold = this.#hold(commit, position).finally(() => {

@@ -194,7 +194,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     const { captured, error } = sent
     if (mayWrite && !isRead && waitsWith(ownPolicy)) this.#context.onUnheldWrite?.()
     if (bookmark !== undefined) this.#callers.sawPrimary(bookmark, source, captured, seen)
-    const held = commitWait?.hold(captured, session && [session])
+    const held = commitWait?.hold(captured, session && [session], options.isPending)
     if (error !== undefined) noteError(error, node, false, this.#context)
     else if (needs !== undefined) {
       const { fallback, reason, reroutes } = options

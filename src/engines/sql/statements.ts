@@ -18,6 +18,7 @@ import { type ScopeId, scopeIds } from '../../core/token/scope.js'
 import type { SendWrite, WriteOptions } from '../../core/write/writes.js'
 import type { BeginDeferral } from './begin-deferral.js'
 import type { Classifier } from './classified.js'
+import { DryRunRefusals } from './dry-run-refusals.js'
 import type { Opening } from './opening.js'
 import { primaryReasonOf } from './primary-reason-of.js'
 import { type CallersOptions, type QueryOptions, WAIT_SIGNAL } from './query-options.js'
@@ -74,6 +75,12 @@ export abstract class SqlStatements<T extends SqlTypes> {
   readonly reasons = new PrimaryStatements(text => this.withoutValues(text))
   /** @internal Set with the option `deferBegin`. */
   deferral: BeginDeferral | undefined
+  /** @internal */
+  readonly dryRunRefusals = new DryRunRefusals({
+    defaultIsolation: () => this.defaultIsolation,
+    withoutValues: text => this.withoutValues(text),
+    warn: message => this.executor.warn(message),
+  })
   protected readonly opening: Opening
   readonly #tableScopes: boolean
 
@@ -147,6 +154,11 @@ export abstract class SqlStatements<T extends SqlTypes> {
   noteServed(scope: Scope, text: string | undefined, { reason }: Outcome): void {
     if (reason !== undefined && !(typeof scope === 'object' && scope.quiet)) this.reasons.add(text, reason)
     if (reason === 'not-understood') tellOfLongRead(this.executor)
+  }
+
+  /** The primary's default isolation level, in lower case. `undefined`: not known. */
+  protected get defaultIsolation(): string | undefined {
+    return undefined
   }
 
   /** Judges a text. For engines where that depends on the connection. */

@@ -11,8 +11,8 @@ import type { Scope } from '../../core/execution/execution-context.js'
 import type { Session } from '../../core/session/session.js'
 import type { Transaction } from '../../core/transaction/transaction.js'
 import type { Step, StepAnswer, StepOutcome, StepPlan } from '../../core/transaction/transaction-steps.js'
-import type { SqlClassified } from './classified.js'
-import { NeedsPrimaryError } from './needs-primary-error.js'
+import { type DryRunStatement, DryRunTransaction } from './dry-run-refusals.js'
+import { NeedsPrimaryError, whyPrimary } from './needs-primary-error.js'
 import { primaryReasonOf } from './primary-reason-of.js'
 import type { QueryOptions } from './query-options.js'
 import type { Input, NodeOf, SqlTypes, Values } from './sql-types.js'
@@ -63,12 +63,17 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
   #mayHaveChangedCatalog = false
   /** The ladder has chosen the primary, and a replica could have run every statement so far. */
   #standsIn: boolean
+  #dryRun: DryRunTransaction | undefined
 
   constructor(transaction: Transaction<T['lease'], K>, statements: SqlStatements<T>) {
     this.transaction = transaction
     this.target = statements.executor.targetOf(transaction.node)
     this.#statements = statements
     this.#standsIn = transaction.onPrimary && transaction.reads.outcome !== undefined
+
+    const routed = transaction.reads.outcome
+    if (routed !== undefined && statements.executor.context.useReplicas === false)
+      this.#dryRun = new DryRunTransaction(transaction, routed, statements.dryRunRefusals)
   }
 
   /** Sends a statement, once. Never rejects: an error is a part of the answer. `options.signal` cancels the statement. */
@@ -114,9 +119,9 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
     return this.transaction.kept.isSpoiled
   }
 
-  /** Whether a transaction on a replica has not read yet. */
+  /** Whether the transaction has not read yet. */
   get isReplaceable(): boolean {
-    return this.transaction.isFresh && !this.onPrimary && !this.isSpoiled
+    return this.transaction.isFresh && !this.isSpoiled
   }
 
   effectOf({ classified: { statement, standby, forced, state } }: ClientStatement<T>): Effect {
@@ -145,12 +150,14 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
   /** Leaves the open transaction as a statement's error would. In MySQL that changes nothing. Never rejects. */
   async abort(): Promise<void> {}
 
-  /**
-   * Whether a statement may be sent on this connection. The primary takes every statement. A replica takes reads, and
-   * statements about the open transaction.
-   */
-  takes({ statement, standby, state, isPending }: T['classified']): boolean {
-    if (this.onPrimary || standby) return true
+  /** Whether a statement may be sent on this connection. */
+  takes(classified: T['classified']): boolean {
+    return this.onPrimary || this.replicaTakes(classified)
+  }
+
+  /** A replica takes reads, and statements about the open transaction. */
+  replicaTakes({ statement, standby, state, isPending }: T['classified']): boolean {
+    if (standby) return true
     // The catalog cannot be read. If the transaction cannot move any more, the server refuses what would write.
     if (isPending && !this.transaction.isFresh && !statement.leavesState) return true
     if (statement.isSkimmed) return true
@@ -220,6 +227,7 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
 
   /** Called after each statement, before the application hears of it. */
   protected ended(_classified: T['classified'], { isOpen }: StepOutcome<unknown>): void {
+    if (!isOpen) this.#dryRun = undefined
     if (!isOpen && this.isNeeded) this.#standsIn = false
     if (isOpen || !this.#mayHaveChangedCatalog) return
     this.#mayHaveChangedCatalog = false
@@ -231,9 +239,23 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
     return {}
   }
 
+  #asOnReplica(sent: ClientStatement<T>): DryRunStatement {
+    const { scope, input, classified } = sent
+    const effect = this.effectOf(sent)
+    return {
+      scope,
+      classified,
+      text: this.#statements.textOf(input) ?? '',
+      replicaTakes: this.replicaTakes(classified),
+      prefersPrimary: effect === 'needs-primary',
+      pins: effect === 'pins',
+    }
+  }
+
   #stepOf(sent: ClientStatement<T>, text: string | undefined, canMove: boolean): Step {
     const { classified, scope, options, isOwn } = sent
     const { statement } = classified
+    this.#dryRun?.add(this.#asOnReplica(sent))
     if (this.#standsIn && !this.isPortable(sent)) this.pin()
     // Otherwise SET LOCAL and SET TRANSACTION would count as writes, and the session's next reads would wait for them.
     const standby = classified.standby || this.#standsIn || statement.modes !== undefined
@@ -258,9 +280,4 @@ export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = 
 
 export function sessionOf(scope: Scope): Session | undefined {
   return typeof scope === 'object' ? scope : undefined
-}
-
-function whyPrimary({ statement: { kind, leavesState, reason }, reason: ofCatalog }: SqlClassified): string {
-  if (leavesState && kind !== 'unknown') return 'it leaves state behind on its connection'
-  return kind === 'read' ? ofCatalog || 'it uses a function or another object that needs the primary' : reason
 }

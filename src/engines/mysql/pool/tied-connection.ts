@@ -34,10 +34,10 @@ export class TiedConnection extends SqlTiedConnection<MysqlTypes, KeptLease> {
    * A transaction that cannot move any more runs on its replica all that leaves no state. The server refuses a write,
    * as the primary would. The id of a replica's connection stays hidden: KILL would end another one on the primary.
    */
-  override takes(classified: Classified): boolean {
+  override replicaTakes(classified: Classified): boolean {
     const { statement, state } = classified
-    if (classified.isUnreplicated) return this.onPrimary
-    if (super.takes(classified) || statement.kind === 'end') return true
+    if (classified.isUnreplicated) return false
+    if (super.replicaTakes(classified) || statement.kind === 'end') return true
     const isPlain = state !== 'leaves' && statement.kind !== 'session' && statement.hint !== 'primary'
     return isPlain && !this.isReplaceable && !statement.words?.includes('connection_id')
   }

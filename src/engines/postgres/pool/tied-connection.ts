@@ -89,9 +89,9 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
   }
 
   /** A replica also shows its settings. And it takes writes to tables, which it refuses with the server's own error. */
-  override takes(classified: Classified): boolean {
+  override replicaTakes(classified: Classified): boolean {
     const { statement, state } = classified
-    if (super.takes(classified) || statement.onlySetsLocally || statement.targets.length > 0) return true
+    if (super.replicaTakes(classified) || statement.onlySetsLocally || statement.targets.length > 0) return true
     // A failed transaction refuses every single statement but its end.
     const isRefused = this.transaction.hasFailed && !statement.isMulti && statement.kind !== 'end' && statement.kind !== 'unknown'
     return isRefused || (statement.showsSettings && state === 'none' && statement.hint !== 'primary')

@@ -69,10 +69,10 @@ export class Statements extends SqlStatements<PostgresTypes> {
     this.#waitForCatalog = options.waitForCatalog ?? false
     const warn = (message: string) => this.executor.warn(message)
     if (options.deferBegin)
-      this.deferral = new BeginDeferral({ defaultIsolation: () => this.#defaultIsolation, withoutValues, warn })
+      this.deferral = new BeginDeferral({ defaultIsolation: () => this.defaultIsolation, withoutValues, warn })
   }
 
-  get #defaultIsolation(): string | undefined {
+  protected override get defaultIsolation(): string | undefined {
     const { primary } = this.executor.cluster
     const samples = primary && this.executor.targetOf(primary).settings.samples
     return (samples?.application ?? samples?.monitor)?.listed.get('transaction_isolation')
