@@ -3,6 +3,7 @@ import { parseArgs } from 'node:util'
 
 const BENCHMARKS = {
   relief: () => import('./relief.mjs'),
+  primary: () => import('./primary.mjs'),
   outage: () => import('./outage.mjs'),
   overhead: engine => import(engine === 'mysql' ? './mysql-overhead.mjs' : './overhead.mjs'),
   latest: () => import('./latest.mjs'),
@@ -17,9 +18,9 @@ const BENCHMARKS = {
 /** The options that only some benchmarks take. */
 const ONLY_FOR = {
   engine: ['overhead'],
-  rounds: ['relief', 'overhead', 'proxy'],
-  only: ['relief', 'outage', 'fleet', 'clients'],
-  rate: ['relief', 'outage'],
+  rounds: ['relief', 'primary', 'overhead', 'proxy'],
+  only: ['relief', 'primary', 'outage', 'overhead', 'fleet', 'clients'],
+  rate: ['relief', 'primary', 'outage'],
 }
 
 const HELP = `Measures Tidemark against other solutions, on a separate test cluster. They alternate within one run.
@@ -28,6 +29,7 @@ Usage: npm run bench -- <benchmark> [options]
 
 Benchmarks:
   relief    How much of the primary's CPU each way to use a replica saves, and the writes that it misses (on Linux)
+  primary   The primary's CPU while no replica serves: in a dry run, and at 3 s lag (on Linux)
   outage    Write times, failed and stale pages while a replica dies, lags, is overloaded or stuck (on Linux)
   overhead  What Tidemark costs over the driver's own pool
   latest    The replicas' share of reads with the guarantee latest, under steady writes (on Linux)
@@ -41,9 +43,9 @@ Benchmarks:
 Options:
       --quick      The same in less time. Use it to try a benchmark, and do not quote its numbers
       --engine E   overhead only: postgres or mysql. Default postgres
-      --rounds N   relief, overhead, proxy: how often each variant is measured
-      --only TEXT  relief, outage, fleet, clients: just the rows whose names contain TEXT; may be repeated
-      --rate N     relief, outage: pages a second. Lower it if a time is given as 'saturated'
+      --rounds N   relief, primary, overhead, proxy: how often each variant is measured
+      --only TEXT  relief, primary, outage, overhead, fleet, clients: just the rows whose names contain TEXT; may be repeated
+      --rate N     relief, primary, outage: pages a second. Lower it if a time is given as 'saturated'
       --json       Print one JSON object
   -h, --help       Show this
 

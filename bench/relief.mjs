@@ -67,7 +67,7 @@ function namesOf(only) {
   return names.filter(name => name !== REDIS)
 }
 
-async function postmasterOf(cluster) {
+export async function postmasterOf(cluster) {
   const [{ data_directory: directory }] = await cluster.query('primary', 'show data_directory')
   return readFileSync(`${directory}/postmaster.pid`, 'utf8').split('\n')[0]
 }

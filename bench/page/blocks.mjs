@@ -35,6 +35,18 @@ export function overhead({ ratios }) {
   return inFlight.map(tableOf).join('\n\n')
 }
 
+export function primary({ rows }) {
+  return table(
+    ['Relative to a plain pool', "Primary's CPU", 'Added CPU per page, µs', 'Reads on the primary'],
+    rows.map(({ mode, toPlain, addedUs, primaryShare }) => [
+      mode,
+      `${withRange(share => count(share * 100), toPlain.median, toPlain)} %`,
+      count(addedUs),
+      percent(primaryShare),
+    ]),
+  )
+}
+
 export function entries({ rows }) {
   const fleets = [50, 100]
   return table(

@@ -78,7 +78,7 @@ function remoteApply([primary, ...replicas], { maxWrites = POOL.max } = {}) {
   return { pool, replicaPools, serve: (_, page) => page(access), close }
 }
 
-async function library([primary, ...replicas], options) {
+export async function library([primary, ...replicas], options) {
   const db = await tidemark({
     primary,
     replicas,
@@ -91,7 +91,7 @@ async function library([primary, ...replicas], options) {
   return { db, pool: db.pool, serve: (_, page) => page(access), close: () => db.close() }
 }
 
-async function sessions(urls, options) {
+export async function sessions(urls, options) {
   const way = await library(urls, { secret: SECRET, ...options })
   return { ...way, middleware: readYourWrites(way.db, { user: userOf }) }
 }
@@ -106,7 +106,7 @@ async function withRedis(urls) {
   return { ...way, close: () => way.close().finally(stop) }
 }
 
-async function proxy(urls, options) {
+export async function proxy(urls, options) {
   const running = await startProxyProcess(urls, options, { TIDEMARK_PROXY_SECRET: SECRET })
   const pool = poolAt(running.url)
   const access = accessBy(pool)

@@ -1,0 +1,115 @@
+// What Tidemark costs the primary while no replica serves: in a dry run, and at a long lag. Linux only: it reads /proc.
+//
+// Each mode has its own cluster, and the modes take turns page by page. So they share the machine's noise, and each
+// primary's CPU time includes all that its mode does in the background.
+import { startCluster } from '../dist/testing/index.js'
+import { atRate } from './latest/load.mjs'
+import { machine, postgresOf } from './machine.mjs'
+import { median, round, spread } from './measure.mjs'
+import { primary as tableOf } from './page/blocks.mjs'
+import { watchAllChildren } from './proxy/processes.mjs'
+import { Pages, SCHEMA } from './relief/load.mjs'
+import { library, PLAIN, proxy, sessions, WAYS } from './relief/ways.mjs'
+import { postmasterOf } from './relief.mjs'
+
+const PAGES_PER_SECOND = 50
+/** Long enough for a lagging replica to fall out of sync. */
+const SETTLE_MS = 5_000
+const DRY_RUN = { useReplicas: false }
+
+const SITUATIONS = [
+  {
+    lagMs: 30,
+    modes: {
+      'dry run, sessions': urls => sessions(urls, DRY_RUN),
+      'dry run, commit wait': urls => library(urls, { ...DRY_RUN, guarantee: 'commit-wait' }),
+      'dry run, proxy with commit wait': urls => proxy(urls, ['--guarantee', 'commit-wait', '--no-replicas']),
+    },
+  },
+  {
+    lagMs: 3_000,
+    modes: {
+      '3 s lag, sessions with an API key': WAYS['sessions, API key'],
+      '3 s lag, commit wait': WAYS['commit wait'],
+      '3 s lag, proxy with commit wait': WAYS['proxy, commit wait'],
+    },
+  },
+]
+
+export async function run({ quick, rounds = quick ? 3 : 7, rate = PAGES_PER_SECOND, only, progress }) {
+  const settings = { rounds, rate, roundMs: quick ? 3_000 : 5_000, progress }
+  const clusters = []
+  try {
+    const rows = []
+    for (const { lagMs, modes } of SITUATIONS) {
+      const chosen = Object.entries(modes).filter(([name]) => only?.some(text => name.includes(text)) ?? true)
+      if (chosen.length === 0) continue
+
+      while (clusters.length <= chosen.length) await addCluster(clusters)
+      for (const cluster of clusters) await cluster.lag('replica-1', lagMs)
+      rows.push(...(await compare([[PLAIN, WAYS[PLAIN]], ...chosen], clusters, settings)))
+    }
+    if (rows.length === 0) throw new Error("--only matches no row. Try 'dry run', 'lag', 'sessions' or 'proxy'")
+
+    const result = { machine: machine(await postgresOf(clusters[0])), pagesPerSecond: rate, rounds, rows }
+    return { result, table: tableOf(result) }
+  } finally {
+    await Promise.all(clusters.map(cluster => cluster.close()))
+  }
+}
+
+async function addCluster(clusters) {
+  const cluster = await startCluster({ replicas: 1, settings: { autovacuum: 'off' } })
+  clusters.push(cluster)
+  await cluster.query('primary', SCHEMA)
+  await cluster.query('primary', 'vacuum analyze')
+  await cluster.caughtUp()
+}
+
+/** The first mode is the baseline. */
+async function compare(modes, clusters, { rounds, rate, roundMs, progress }) {
+  const sites = []
+  try {
+    for (const [at, [name, open]] of modes.entries()) {
+      progress(`warming up: ${name}`)
+      const cluster = clusters[at]
+      const port = Number(new URL(cluster.url('primary')).port)
+      const way = await open(cluster.urls)
+      const pages = await Pages.of(way)
+      sites.push({ name, way, pages, port, pid: await postmasterOf(cluster) })
+      await pages.warmUp(true)
+    }
+    await measureRound(sites, rate, SETTLE_MS)
+
+    const samples = []
+    for (let number = 1; number <= rounds; number++) {
+      progress(`round ${number} of ${rounds}`)
+      samples.push(await measureRound(sites, rate, roundMs))
+    }
+    return sites.map(({ name }, at) => ({ mode: name, ...summary(samples, at) })).slice(1)
+  } finally {
+    for (const { pages } of sites) pages.close()
+    await Promise.allSettled(sites.map(({ way }) => way.close()))
+  }
+}
+
+async function measureRound(sites, rate, roundMs) {
+  const watches = sites.map(({ pid }) => watchAllChildren(pid))
+  let turn = 0
+  const all = await atRate(rate * sites.length, roundMs, () => sites[turn++ % sites.length].pages.next())
+
+  return sites.map(({ port }, at) => {
+    const pages = all.filter((_, index) => index % sites.length === at)
+    const ports = pages.flatMap(page => page.ports)
+    return { us: watches[at]() / pages.length, primaryShare: ports.filter(each => each === port).length / ports.length }
+  })
+}
+
+/** Each ratio is taken within a round. */
+function summary(samples, at) {
+  return {
+    toPlain: spread(samples.map(sample => sample[at].us / sample[0].us)),
+    addedUs: round(median(samples.map(sample => sample[at].us - sample[0].us)), 0),
+    primaryShare: round(median(samples.map(sample => sample[at].primaryShare)), 3),
+  }
+}
