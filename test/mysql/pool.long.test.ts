@@ -307,18 +307,23 @@ describeEachFlavor('the pool', flavor => {
     })
 
     test.each([
-      { level: 'REPEATABLE READ', expected: [expect.stringContaining('"SET @a = ?"')] },
-      { level: 'READ COMMITTED', expected: [] },
-    ])('a dry run logs what a replica would refuse under $level', async ({ level, expected }) => {
+      { level: 'REPEATABLE READ', read: WHERE, isRefused: true },
+      { level: 'READ COMMITTED', read: WHERE, isRefused: false },
+      { level: 'READ COMMITTED', read: 'SELECT @a', isRefused: true },
+    ])('a dry run logs what a replica would refuse: %j', async ({ level, read, isRefused }) => {
       const lines: string[] = []
-      const db = await kit.open({ useReplicas: false, logger: { warn: line => lines.push(line) } })
-      const texts = [`SET TRANSACTION ISOLATION LEVEL ${level}, READ ONLY`, 'BEGIN', WHERE, 'SELECT @a', 'SET @a = 7', 'COMMIT']
-
-      await withConnection(db, async connection => {
+      const dry = await kit.open({ useReplicas: false, logger: { warn: line => lines.push(line) } })
+      const texts = [`SET TRANSACTION ISOLATION LEVEL ${level}, READ ONLY`, 'BEGIN', WHERE, read, 'SET @a = 7', 'COMMIT']
+      const play = async (connection: Connection) => {
         for (const text of texts) await connection.query(text)
-      })
+      }
 
-      expect(lines.filter(line => line.includes('TIDEMARK_NEEDS_PRIMARY'))).toEqual(expected)
+      const liveError = await withConnection(await kit.open(), play).catch(error => error)
+      expect(liveError instanceof NeedsPrimaryError).toBe(isRefused)
+
+      await withConnection(dry, play)
+      const logged = lines.filter(line => line.includes('TIDEMARK_NEEDS_PRIMARY'))
+      expect(logged).toEqual(isRefused ? [expect.stringContaining('"SET @a = ?"')] : [])
     })
 
     test('under READ COMMITTED, one that has read moves to the primary with its savepoints', async () => {
