@@ -1,6 +1,8 @@
 /** The engine below the pool, on one primary and one replica. */
+
 import mysql from 'mysql2/promise'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { Position } from '../../src/core/position/position.js'
 import { mysqlTokenStore, Tidemark, type TidemarkConfig } from '../../src/engines/mysql/index.js'
 import { primary } from '../../src/index.js'
 import { collected } from '../../src/testing/engine-contract/events.js'
@@ -415,6 +417,20 @@ describeEachFlavor('the engine', flavor => {
       })
     })
     afterAll(() => db.close())
+    test('keeps a large maxUsers by counting a sample of the keys', async () => {
+      const table = `positions_${++ids}`
+      const storeFor = (maxUsers: number) => mysqlTokenStore({ table, maxUsers })(query)
+      const count = async () => Number((await query(`SELECT COUNT(*) AS n FROM ${table}`, [])).rows[0]?.n)
+      await storeFor(100_000).get('ann')
+      // All these keys are in the sample, so they stand for 32 times as many users.
+      const rows = Array.from({ length: 3_135 }, (_, i) => [`00${i}`, 'a', 1, -1, '', new Date()])
+      await query(`INSERT INTO ${table} VALUES ?`, [rows])
+
+      await storeFor(100_320).expire?.(Position.zero)
+      expect(await count()).toBe(3_135)
+      await storeFor(100_000).expire?.(Position.zero)
+      expect(await count()).toBe(3_135 - 320)
+    })
     describeTokenStore('mysqlTokenStore', {
       hasIncomplete: true,
       async open(options = {}) {

@@ -32,6 +32,8 @@ export interface MysqlTokenStoreOptions extends TableTokenStoreOptions {}
 
 /** One call of `expire` removes at most this many users for each reason. */
 const BATCH = 1_000
+/** From this `maxUsers` on, the number of users is estimated. */
+const ESTIMATE_FROM = 100_000
 /** Stands for no position. */
 const NONE = -1n
 const NOW = 'UTC_TIMESTAMP(6)'
@@ -68,7 +70,7 @@ export function mysqlTokenStore(options: MysqlTokenStoreOptions = {}): MysqlToke
       if (rows.length > 0) await run(`DELETE FROM ${name} WHERE user_key IN (?) AND ${isDue}`, [keysOf(rows), ...due])
     }
     const forgetOldest = async () => {
-      const excess = Number((await run(`SELECT COUNT(DISTINCT user_key) AS n FROM ${name}`, [])).rows[0]!.n) - maxUsers
+      const excess = (await countUsers(run, name, maxUsers)) - maxUsers
       if (excess <= 0) return
       const oldest = `SELECT user_key FROM ${name} AS own
         WHERE NOT EXISTS (${others} AND (touched, lineage) > (own.touched, own.lineage)) ORDER BY touched LIMIT ?`
@@ -115,6 +117,17 @@ export function mysqlTokenStore(options: MysqlTokenStoreOptions = {}): MysqlToke
       },
     })
   }
+}
+
+/**
+ * An exact count reads the whole table. Keys are hashes in hexadecimal, so those below `08` are a random 32nd of the users.
+ * The standard error of that estimate is under 2 % at `ESTIMATE_FROM` users, and shrinks with more.
+ */
+async function countUsers(run: PrimaryQuery, table: string, maxUsers: number): Promise<number> {
+  const exact = `SELECT COUNT(DISTINCT user_key) AS n FROM ${table}`
+  const estimate = `SELECT 32 * COUNT(DISTINCT user_key) AS n FROM ${table} WHERE user_key < '08'`
+  const { rows } = await run(maxUsers < ESTIMATE_FROM ? exact : estimate, [])
+  return Number(rows[0]?.n)
 }
 
 const keysOf = (rows: readonly Record<string, unknown>[]) => rows.map(row => row.user_key)
