@@ -20,7 +20,8 @@ afterEach(() => cluster.resume(REPLICA))
 afterAll(() => cluster?.close())
 
 async function deploy(config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
-  const db = await openWaiting(cluster, config)
+  // A store that a busy machine delays would lose its trust, and the controls would miss nothing.
+  const db = await openWaiting(cluster, { storeTimeoutMs: 20_000, ...config })
   onTestFinished(() => db.close())
   return db
 }

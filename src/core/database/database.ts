@@ -8,6 +8,7 @@
  *
  * **Read in this order:** `database-config.ts`, this file, `executor.ts`, `watch.ts`, and `notices.ts` for the log.
  */
+
 import type { AuthorityFollower, AuthorityStatus } from '../cluster/authority.js'
 import { Cluster } from '../cluster/cluster.js'
 import { Monitor } from '../cluster/monitor.js'
@@ -32,8 +33,9 @@ import { SessionCaches } from '../routing/session-cache.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import { IgnoredTokens } from '../session/ignored-tokens.js'
 import type { SessionContext } from '../session/session.js'
+import type { MarkRow } from '../session/store-mark.js'
 import { StoredPositions } from '../session/stored-positions.js'
-import type { TokenStore } from '../session/token-store.js'
+import { canFail, type TokenStore } from '../session/token-store.js'
 import { type Clock, systemClock } from '../support/clock.js'
 import { ConfigurationError } from '../support/errors.js'
 import { inBackground } from '../support/in-background.js'
@@ -317,10 +319,19 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
 
   /** Keeps users' positions in `store`, for their other devices. To be called before the first session is made. */
   keepPositionsIn(store: TokenStore): void {
+    this.useStore(store, undefined)
+  }
+
+  /** @internal As {@link keepPositionsIn}. With `row`, the guarantee also holds while the store fails. */
+  useStore(store: TokenStore, row: MarkRow | undefined): void {
+    const { clock, cluster } = this
     const { storeTimeoutMs = DATABASE_DEFAULTS.storeTimeoutMs } = this.#config
-    const stored = new StoredPositions(store, this.clock, storeTimeoutMs, this.cluster.name)
+    const log = { warn: this.#warnOfRequest, info: (message: string) => this.#log.info(message) }
+    const latestPosition = () => this.executor.latestPosition()
+    const mark = row !== undefined && canFail(store) ? { row, clock, cluster, log, latestPosition } : undefined
+
+    const stored = new StoredPositions(store, clock, storeTimeoutMs, { db: cluster.name, log: this.#log, mark })
     this.#stored = stored
-    this.#notices.storeProblem = () => stored.problem
     // While a replica cannot be asked, no position is out of date. The store may still do its other work.
     const applied = () => (this.isIdle ? undefined : (appliedByAll(this.cluster) ?? Position.zero))
     this.#expiry = new Expiry(stored, applied, this.clock)
@@ -347,6 +358,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     await this.#membership.mergeTwins()
     await this.#authority?.start()
     this.#notices.tellProblems(patient)
+    this.#stored?.start()
     this.#expiry?.start()
     this.#notices.start(() => this.#usesReplicas, this.#ladder)
     this.#decisions.start()
@@ -426,6 +438,9 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   }
 
   async #shutDown(): Promise<void> {
+    const held = this.#stored?.drain()
+    if (held !== undefined) await held
+
     this.#monitor.stop()
     this.#notices.close()
     this.#inSync?.close()

@@ -54,23 +54,6 @@ test('a replica that falls behind causes one line, and one more when it has caug
   expect(lines.slice(2)).toEqual(['info: readers see new data again', 'info: r1 has caught up again'])
 })
 
-test('a token store that fails again and again causes one line, and one more when it works', async () => {
-  const { lines, notices, pass } = watch(clusterAt(0, 0))
-  notices.storeProblem = () => 'no answer within 100 ms'
-  await pass(20)
-  notices.storeProblem = () => undefined
-  await pass(5)
-  expect(lines).toEqual([])
-  notices.storeProblem = () => 'no answer within 100 ms'
-  await pass(600)
-  expect(lines).toEqual([
-    'warn: the token store has been failing for 30 s: reads of known users first ask the primary for its position. In other processes, clients without a token can miss their writes. Reason: no answer within 100 ms',
-  ])
-  notices.storeProblem = () => undefined
-  await pass(60)
-  expect(lines.slice(1)).toEqual(['info: the token store works again'])
-})
-
 test('a replica whose delay varies around the limit causes no flood of lines', async () => {
   const { lines, pass } = watch(clusterAt(0, 0))
   const hovers: Behaviour = second => (second - (Math.floor(second / 10) % 2) * 3) * 10

@@ -23,8 +23,6 @@ const CLOCKS_PAUSE_MS = 3_600_000
 
 export class Notices {
   readonly lostWrites: LostWrites
-  /** Why the token store has failed lately; `undefined` if it has not. */
-  storeProblem: () => string | undefined = () => undefined
   readonly #cluster: Cluster
   readonly #clock: Clock
   readonly #log: OperatorLog
@@ -64,7 +62,7 @@ export class Notices {
   start(usesReplicas = () => true, ladder: Ladder = []): void {
     const fallsBack = ladder.some(usesPrimary) && ladder.some(rung => rung.stuckMs !== undefined)
     const primaries = new Primaries(this.#cluster, message => this.#log.warn(message))
-    const outages = new Outages(this.#cluster, this.#log, () => this.storeProblem(), this.#isAbroad, usesReplicas, fallsBack)
+    const outages = new Outages(this.#cluster, this.#log, this.#isAbroad, usesReplicas, fallsBack)
     this.#outages = outages
     // No timer is needed. While requests run, nodes are asked at least every `pollIntervalMs`, and this is called after
     // each answer or failure.

@@ -6,7 +6,6 @@
  * - A replica is far behind.
  * - Readers see old data.
  * - No server takes writes.
- * - The token store fails.
  *
  * Stuck replicas, and wrong servers behind a balanced address, are told sooner: they move reads to the primary.
  *
@@ -40,16 +39,13 @@ export class Outages {
   /** Whether the ladder moves the reads of stuck replicas to the primary. */
   readonly #fallsBack: boolean
   readonly #unfit = new WeakMap<KnownServer, Hysteresis>()
-  readonly #storeFails = outage(false)
-  readonly #storeProblem: () => string | undefined
   readonly #effectOfNoPrimary: string
   readonly #usesReplicas: () => boolean
 
-  /** Problems that exist now count as logged. `storeProblem`: why the token store has failed lately, if it has. */
+  /** Problems that exist now count as logged. */
   constructor(
     cluster: Cluster,
     log: Pick<OperatorLog, 'info' | 'warn'>,
-    storeProblem: () => string | undefined,
     isAbroad: boolean,
     usesReplicas: () => boolean,
     fallsBack: boolean,
@@ -57,7 +53,6 @@ export class Outages {
     this.#fallsBack = fallsBack
     this.#usesReplicas = usesReplicas
     this.#effectOfNoPrimary = effectOfNoPrimary(isAbroad)
-    this.#storeProblem = storeProblem
     this.#cluster = cluster
     this.#log = log
     this.#unwritable = outage(!cluster.writable)
@@ -66,7 +61,7 @@ export class Outages {
 
   /** Whether a line will be logged soon if nothing changes. */
   get isPending(): boolean {
-    if (this.#unwritable.isPending || this.#storeFails.isPending) return true
+    if (this.#unwritable.isPending) return true
     return [...this.#nodes.values()].some(({ unusable, behind }) => unusable.isPending || behind.isPending)
   }
 
@@ -81,7 +76,6 @@ export class Outages {
   look(node: Node, now: number): void {
     this.#lookAtWrites(now)
     this.#lookAtReaders(now)
-    this.#lookAtStore(now)
     if (!this.#cluster.nodes.includes(node)) {
       this.#nodes.delete(node)
       return
@@ -148,17 +142,6 @@ export class Outages {
     if (!unfit.raised)
       this.#log.warn(`${node.id} has led to ${where}: Tidemark connects anew to find a better one. Check the balancer's servers.`)
     unfit.set(true)
-  }
-
-  #lookAtStore(now: number): void {
-    const problem = this.#storeProblem()
-    if (!this.#storeFails.update(Number(problem !== undefined), now)) return
-    if (problem === undefined) this.#log.info('the token store works again')
-    else {
-      this.#log.warn(
-        `the token store has been failing for ${HELD}: reads of known users first ask the primary for its position. In other processes, clients without a token can miss their writes. Reason: ${problem}`,
-      )
-    }
   }
 
   #lookAtUse(node: Node, unusable: Hysteresis, now: number): void {

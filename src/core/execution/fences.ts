@@ -2,6 +2,7 @@
  * Computes the fence of a session's read. After a failover, it first checks which of the session's writes the new
  * primary has.
  */
+
 import { publish } from '../events/events.js'
 import type { Position } from '../position/position.js'
 import { type Fence, fenceOf, keptOf } from '../routing/fence.js'
@@ -12,6 +13,7 @@ import { LostWriteError, NotArrivedError } from './errors.js'
 import type { ExecutionContext } from './execution-context.js'
 import { positionOfWriter } from './position-of-writer.js'
 import type { PrimaryAccess } from './primary-access.js'
+import { withStoreFloor } from './store-floor.js'
 
 export class Fences<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
@@ -40,6 +42,16 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
     const { arriving } = session
     if (arriving !== undefined) return arriving.then(() => this.of(session, scopes, signal, onPrimary))
     return this.#judged(session, scopes, signal, onPrimary)
+  }
+
+  /** As {@link of}, for a read that the ladder routes by the session's positions alone. */
+  forLadder(session: Session, scopes: readonly ScopeId[] | undefined, signal: AbortSignal | undefined): Fence | Promise<Fence> {
+    const fence = this.of(session, scopes, signal)
+    if (!session.isStored) return fence
+
+    const { cluster } = this.#context
+    if (fence instanceof Promise) return fence.then(known => withStoreFloor(known, session, cluster, scopes))
+    return withStoreFloor(fence, session, cluster, scopes)
   }
 
   /**

@@ -182,6 +182,12 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     else this.#moveOn(new Reroute(use.successor === use.node.id ? 'new-incarnation' : 'unreachable', error))
   }
 
+  /** @internal Whether the read needed the primary only for the token store's floor, and the primary has failed since. */
+  mayDropFloor(error: unknown): boolean {
+    const wasBlocked = this.#walk?.request.fence.floor === 'blocks'
+    return wasBlocked && error instanceof NotServedError && !this.#parts.context.cluster.writable
+  }
+
   /** @internal After an error that has ended the read: resolves when it may start over on the next primary, or else rejects. */
   async waitForPrimary(error: unknown, retry: FailoverRetry): Promise<void> {
     const { cluster, router } = this.#parts.context
@@ -207,7 +213,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const { latest, fences } = this.#parts
     if (needs.guarantee === 'commit-wait') return latest.recent(session, options, this.#ladderOf(read))
     if (needs.guarantee === 'latest') return latest.of(session, options, this.#ladderOf(read))
-    return needs.guarantee === 'eventual' ? NO_FENCE : fences.of(session!, options.scopes, options.signal)
+    return needs.guarantee === 'eventual' ? NO_FENCE : fences.forLadder(session!, options.scopes, options.signal)
   }
 
   #ladderOf({ session, options, needs }: WantedRead, useReplicas = this.#parts.context.useReplicas): Ladder {
@@ -221,7 +227,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const { session, options, needs } = read
     return {
       fence,
-      ladder: this.#ladderOf(read),
+      ladder: this.#ladderOf(fence.floor === 'blocks' ? { ...read, needs: { ...needs, primary: 'last-rung' } } : read),
       guarantee: needs.guarantee === 'eventual' ? undefined : needs.guarantee,
       precaution: needs.reason,
       staysOnReplicas: options.on === 'replica',

@@ -28,6 +28,9 @@ import type { ScopeId } from '../token/scope.js'
  * `lacksAbroad`: the session also needs data that have not arrived from another region. The read is served without
  * them, and its outcome says so.
  *
+ * `floor`: only the token store's floor keeps the read from a replica (`session/store-mark.ts`). If it `blocks`, the primary
+ * serves even if the ladder omits it. Without a primary the floor is `dropped`, and the outcome says `eventual`.
+ *
  * `isLatest`: the fence stands for the guarantee `latest`, or for commit wait. If only the primary may serve, `because`
  * says why.
  *
@@ -35,6 +38,7 @@ import type { ScopeId } from '../token/scope.js'
  */
 export type Fence = FenceKind & {
   readonly lacksAbroad?: true
+  readonly floor?: 'blocks' | 'dropped'
   readonly isLatest?: true
   readonly incarnations?: ReadonlyMap<Node, string | undefined> | undefined
 }

@@ -22,6 +22,7 @@ export function outcomeOf(walk: Walk, node: Node | undefined, rung: Rung, cluste
   const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
   const fallback = fallbackReason(walk, node, rung, cluster)
   const { maxLagMs = Number.POSITIVE_INFINITY } = rung
+  const mayLackWrites = possiblyLost || fence.lacksAbroad || fence.floor === 'dropped'
   const outcome: Outcome = {
     node: node?.id ?? SESSION_CACHE,
     rung: reportedRungName(walk, node, rung, cluster),
@@ -29,7 +30,7 @@ export function outcomeOf(walk: Walk, node: Node | undefined, rung: Rung, cluste
     reason: node?.role === 'primary' ? (walk.primaryReason ?? reasonIn(cluster, fallback)) : undefined,
     wait: walk.wait,
     waitedMs: walk.waitedMs,
-    guarantee: rung.fenced && !possiblyLost && !fence.lacksAbroad && guarantee !== undefined ? guarantee : 'eventual',
+    guarantee: rung.fenced && !mayLackWrites && guarantee !== undefined ? guarantee : 'eventual',
     possiblyLost,
     stalenessMs: node && cluster.stalenessMs(node, now),
     tooOld: node !== undefined && (walk.behindMsOn(node) > maxLagMs || isTooOld(node, maxLagMs, cluster)),

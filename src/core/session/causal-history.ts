@@ -16,6 +16,7 @@ import {
   isHidden,
   joinHistories,
   mapHistory,
+  sameHistory,
   someLineage,
   UNCERTAIN_HISTORY,
 } from '../token/history.js'
@@ -60,6 +61,8 @@ export class CausalHistory {
   /** A server of this region at the position `here` has the other regions' writes up to their position `abroad`. */
   #arrived: { readonly abroad: Position; readonly here: Position } | undefined
   #here: { readonly of: History; readonly history: History } | undefined
+  /** The history before and after {@link addFloor}. Any other join ends this, since the floor may hide a write. */
+  #floor: { readonly before: History; readonly after: History } | undefined
   readonly #clock: Clock
 
   constructor(clock: Clock) {
@@ -78,12 +81,29 @@ export class CausalHistory {
    */
   get here(): History {
     if (this.#arrived === undefined) return this.history
-    if (this.#here?.of !== this.history) {
-      const { abroad, here } = this.#arrived
-      const own = mapHistory(this.history, position => position.without(abroad))
-      this.#here = { of: this.history, history: joinHistories(own, { ...EMPTY_HISTORY, writes: here }) }
-    }
+    if (this.#here?.of !== this.history) this.#here = { of: this.history, history: this.inThisRegion(this.history) }
     return this.#here.history
+  }
+
+  /** Expresses `history` as {@link here} does. */
+  inThisRegion(history: History): History {
+    if (this.#arrived === undefined) return history
+    const { abroad, here } = this.#arrived
+    const own = mapHistory(history, position => position.without(abroad))
+    return joinHistories(own, { ...EMPTY_HISTORY, writes: here })
+  }
+
+  /** Adds a precaution: the user is not known to have written up to `floor`, but may have. */
+  addFloor(floor: History): void {
+    const before = this.history
+    if (includesHistory(before, floor) && !floor.uncertain) return
+    this.joinAsOf(undefined, floor)
+    if (!before.uncertain) this.#floor = { before, after: this.history }
+  }
+
+  /** The history without the precaution of {@link addFloor}. `undefined`: there is none, or it cannot be told apart any more. */
+  get withoutFloor(): History | undefined {
+    return this.#floor !== undefined && sameHistory(this.#floor.after, this.history) ? this.#floor.before : undefined
   }
 
   /**
@@ -137,6 +157,7 @@ export class CausalHistory {
     const isNew = lineageCount(joined) > lineageCount(this.history)
     if (history.uncertain || isNew || isHidden(history, joined)) this.#doubts++
     this.history = joined
+    this.#floor = undefined
   }
 
   /**
@@ -225,10 +246,15 @@ export class CausalHistory {
       const isOfOther = position.offsetIn(lineage) === undefined
       return isOfOther ? offset <= (told.offsetIn(lineage) ?? -1n) : offset === MAX_OFFSET
     }
-    const before = this.history
+    const { history: before, withoutFloor } = this
     const kept = mapHistory(before, old => Position.of(old.entries.filter(entry => !isSettled(entry))))
     this.history = joinHistories({ ...kept, uncertain: before.uncertain && !current }, { ...EMPTY_HISTORY, writes: position })
-    return Position.of(allWrites(before).entries.filter(isSettled))
+
+    const settled = Position.of(allWrites(before).entries.filter(isSettled))
+    // If only the floor was unknown, the primary's position is the floor.
+    const isFloor = withoutFloor !== undefined && before.uncertain && settled.isZero && told.isZero
+    this.#floor = isFloor ? { before: withoutFloor, after: this.history } : undefined
+    return settled
   }
 
   /**

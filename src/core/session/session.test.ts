@@ -145,7 +145,7 @@ describe('a session whose user becomes known later', () => {
     const { session, token } = bench()
     const switched = identified(session(token(9, 'bob'), { user: 'bob' }))
     expect([switched.user, switched.history]).toEqual(['ann', UNCERTAIN_HISTORY])
-    expect(() => identified(switched, '')).toThrow(/user must be the id of a user/)
+    expect(() => identified(switched, String({}))).toThrow(/user must be the id of a user/)
   })
 })
 

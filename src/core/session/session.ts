@@ -10,7 +10,7 @@
 import { DEFAULT_NAME, publish } from '../events/events.js'
 import type { Outcome } from '../events/outcome.js'
 import type { Caller } from '../fairness/fair-queue.js'
-import { Position } from '../position/position.js'
+import { MAX_OFFSET, Position } from '../position/position.js'
 import type { Ladder } from '../routing/ladder.js'
 import type { Author } from '../routing/session-cache.js'
 import type { WritePolicy } from '../routing/write-policy.js'
@@ -40,6 +40,7 @@ import { SessionNeeds } from './session-needs.js'
 import { SESSION_OPTIONS, type SessionOptions } from './session-options.js'
 import type { SharedBySessions } from './shared-by-sessions.js'
 import type { StoredPositions } from './stored-positions.js'
+import { type UserId, userOf } from './user-id.js'
 
 /** How far the clock of the host that reads a token may be ahead, without ending its late writes too early. */
 const CLOCKS_MAY_DIFFER_MS = 5_000
@@ -74,6 +75,10 @@ export class Session {
   admitted: true | Promise<unknown> | undefined
   /** @internal Called when the session has got the position of a statement, also in a fork or in another service. See {@link wrote}. */
   onWrite: ((isWrite: boolean) => void) | undefined
+  /** @internal Resolves when the token store has the writes from before {@link identify}. `undefined`: nothing to wait for. */
+  storing: Promise<void> | undefined
+  /** @internal Called when {@link storing} begins. The response must not leave before it has resolved. */
+  onStoring: ((storing: Promise<void>) => void) | undefined
   /** @internal Whether the present work is not this session's, although it runs within `run`. Default: it always is. */
   isSuspended: (() => boolean) | undefined
   /** @internal Where the session and its forks have read. No token carries it. */
@@ -100,6 +105,10 @@ export class Session {
   #settled = false
   /** Whether a write without scopes has given the session a position that includes the store's. */
   #coversStored = false
+  /** With a token store: includes the writes of this session and its forks, for a user who is identified later. */
+  #written = Position.zero
+  /** The session of which this one is a fork. */
+  readonly #origin: Session | undefined
   #ended = false
   /** The session of the request that has made this session's request, in the same process. */
   #outer: Session | undefined
@@ -110,6 +119,7 @@ export class Session {
     this.causal = new CausalHistory(context.clock)
     this.needs = new SessionNeeds(context, options, origin?.needs)
     this.#context = context
+    this.#origin = origin
     this.bookmark = origin?.bookmark ?? new Bookmark()
     this.#user = origin === undefined ? options.user : origin.user
     this.ladder = options.ladder
@@ -260,11 +270,43 @@ export class Session {
    * more. But if the session's positions have changed since it began, the session keeps all positions, also those from
    * other users' tokens. They only make reads wait longer.
    *
-   * Throws `ConfigurationError` when `user` is not a valid id.
+   * With a token store, the session's earlier writes are stored for this user. The promise resolves when that is done, and
+   * never rejects. The middleware holds the response until then. Await the promise if you answer in another way, as on a
+   * WebSocket or by `exchange.respond()`.
+   *
+   * `user` is a string or a whole number. `undefined`, `null` and `''` change nothing. Other values throw `ConfigurationError`.
    */
-  identify(user: string): void {
-    checkOptions('identify()', { user }, { user: SESSION_OPTIONS.user })
-    if (user === this.#user) return
+  identify(user: UserId): Promise<void> {
+    const id = userOf(user)
+    checkOptions('identify()', { user: id }, { user: SESSION_OPTIONS.user })
+
+    if (id !== undefined && id !== this.#user) {
+      const storing = this.#storeEarlierWrites(id)
+      if (storing !== undefined) this.#holdResponse(storing)
+      this.#setUser(id)
+    }
+    return this.storing ?? Promise.resolve()
+  }
+
+  #storeEarlierWrites(user: string): Promise<void> | undefined {
+    const { stored } = this.#context
+    if (stored === undefined) return undefined
+
+    const lacksPosition = this.history.writes.entries.some(({ offset }) => offset === MAX_OFFSET)
+    if (lacksPosition) return this.latestPosition().then(latest => stored.raise(user, latest ?? this.#written))
+    return this.#written.isZero ? undefined : stored.raise(user, this.#written)
+  }
+
+  #holdResponse(until: Promise<void>): void {
+    const storing = Promise.all([this.storing, until]).then(() => {
+      if (this.storing === storing) this.storing = undefined
+    })
+    this.storing = storing
+    this.onStoring?.(storing)
+    if (this.#origin !== undefined) this.#origin.#holdResponse(storing)
+  }
+
+  #setUser(user: string): void {
     const isAsBegun = !this.changed
     this.#user = user
     this.#author = authorOf(user)
@@ -322,7 +364,8 @@ export class Session {
     if (this.#context.missSecret !== undefined && !this.needs.usesTokens) return false
     // If the session began uncertain, one more write of unknown position changes nothing visible. It still needs a new
     // token: another response, which knows nothing of this write, may replace the old token by a certain one.
-    return !sameHistory(this.history, this.#received) || (this.history.uncertain && this.causal.doubts > 0)
+    const history = this.causal.withoutFloor ?? this.history
+    return !sameHistory(history, this.#received) || (history.uncertain && this.causal.doubts > 0)
   }
 
   /**
@@ -332,11 +375,17 @@ export class Session {
   token(): ConsistencyToken {
     // A job may not know the user, so it cannot make up for a look-up that this request has put off.
     const lacksStored = this.#ask !== undefined && !this.#coversStored
-    return this.clientToken(lacksStored ? joinHistories(this.history, UNCERTAIN_HISTORY) : undefined)
+    return this.clientToken(lacksStored ? joinHistories(this.history, UNCERTAIN_HISTORY) : this.causal.forToken)
+  }
+
+  /** The next request gets the store's floor anew. In a token, the floor would count as a write of the user. */
+  get #forClient(): History {
+    const { withoutFloor, openTransactions, forToken } = this.causal
+    return withoutFloor !== undefined && openTransactions === 0 ? withoutFloor : forToken
   }
 
   /** @internal The token for the user's next request, which asks the token store itself. */
-  clientToken(history = this.causal.forToken): ConsistencyToken {
+  clientToken(history = this.#forClient): ConsistencyToken {
     if (this.#token?.of !== history) {
       this.#token = { of: history, text: this.#context.codec.encode(history, { boundTo: this.user }) }
       publish('tidemark:token', () => ({ db: this.db, issued: 1, accepted: 0, merged: 0 }))
@@ -405,11 +454,18 @@ export class Session {
     return this.#storeWrite(position)
   }
 
-  /** An inner request may not know the user of the outer one. */
-  #storeWrite(position: Position): Promise<void> | undefined {
-    const own = this.#store(position)
-    if (this.#outer === undefined) return own
-    return this.#outer.#storeWrite(position)?.then(() => own) ?? own
+  /** An inner request may not know the user of the outer one, and a fork may be older than its origin's {@link identify}. */
+  #storeWrite(position: Position, storedFor?: string): Promise<void> | undefined {
+    const { user } = this
+    const { stored } = this.#context
+    if (stored === undefined) return undefined
+
+    this.#written = this.#written.join(position)
+    const own = user === undefined || user === storedFor ? undefined : stored.raise(user, position)
+
+    const parent = this.#outer ?? this.#origin
+    if (parent === undefined) return own
+    return parent.#storeWrite(position, user)?.then(() => own) ?? own
   }
 
   /**
@@ -468,10 +524,10 @@ export class Session {
     this.causal.isUnsureAbroad ||= this.#context.hasRegions === true && isUnsure
   }
 
-  #store(position: Position, settled?: Position): Promise<void> | undefined {
+  #store(position: Position, settled: Position): Promise<void> | undefined {
     const { user } = this
     const { stored } = this.#context
-    return stored === undefined || user === undefined ? undefined : stored.raise(user, position, settled)
+    return stored === undefined || user === undefined ? undefined : stored.settle(user, position, settled)
   }
 
   /**
@@ -497,19 +553,27 @@ export class Session {
     if (this.#ask !== undefined && other.user !== this.user) this.causal.doubt()
     this.#ask ??= async () => {
       await other.arriving
-      this.causal.joinAsOf(other.causal.grewAt, other.history)
+      const { grewAt, withoutFloor } = other.causal
+      this.causal.joinAsOf(grewAt, withoutFloor ?? other.history)
+      if (withoutFloor !== undefined) this.causal.addFloor(other.history)
       this.#arriving = undefined
     }
   }
 
   async #lookUp(stored: StoredPositions, user: string): Promise<void> {
+    const readingFloor = stored.floor()
     const position = await stored.get(user)
-    if (position !== undefined) this.causal.joinAsOf(undefined, { ...EMPTY_HISTORY, writes: position })
-    // The store failed, or does not know the user any more. So the user may have written anywhere. A token of the
-    // client does not help: it may be older than what another device wrote.
-    else {
+
+    if (position === undefined) {
+      // The store failed, or does not know the user any more. So the user may have written anywhere. A token of the
+      // client does not help: it may be older than what another device wrote.
       this.#unknown = true
       this.causal.doubt()
+    } else {
+      const floor = await readingFloor
+      // Even a position that is not trusted may reveal a write that a failover has lost.
+      this.causal.joinAsOf(undefined, { ...EMPTY_HISTORY, writes: position })
+      this.causal.addFloor(floor === undefined ? UNCERTAIN_HISTORY : { ...EMPTY_HISTORY, writes: floor })
     }
     this.#arriving = undefined
   }

@@ -81,7 +81,7 @@ test('if too many positions are missing, the store forgets all users in the end'
   for (let i = 0; i < 10_000; i++) void stored.raise(`user ${i}`, at(1))
   hangs.clear()
   await clock.advance(20_000)
-  expect([reporters.size, stored.problem]).toEqual([1, undefined])
+  expect(reporters.size).toBe(1)
 })
 
 test('after a failed look-up, only one look-up at a time waits for the store', async () => {

@@ -2,265 +2,170 @@
  * Uses the token store for the sessions of this process. Every call has a time limit, and a query never fails because
  * of the store.
  *
- * **The danger.** A user writes on a phone, through process 1. The write is committed, but the store does not take
- * the write's position: the store's table is locked, or its server is slow. Then the user reads on a laptop, through
- * process 2. The store answers with the position of an older write, and process 2 cannot see that a newer one is
- * missing. So a replica without the new write serves the read, and nobody notices.
+ * **The rule.** A write is acknowledged when the store has its position, or when the mark on the primary has made every
+ * process distrust the store. `store-mark.ts` has the argument.
  *
- * To fail the write would be wrong: it is committed. To wait until the store has taken the position would stop all
- * writers for as long as, for example, a migration locks the store's table.
- *
- * **The rule.** A write is acknowledged when one of these is true:
- *
- * 1. The store has its position.
- * 2. This process has told the store that positions are missing (`TokenStore.incomplete`). From then on the store
- *    answers "not known" for every user, in every process. A session of a known user then reads only from servers
- *    that have reached the primary's present position. The store keeps this report apart from the users' positions,
- *    so a lock on those does not block it.
- * 3. The store has taken neither the position within `STORED_WITHIN_MS`, nor the report of rule 2 within
- *    `REPORTED_WITHIN_MS`. Then the store counts as down.
- *
- * Only the first writes whose positions the store does not take wait for these limits. While the trouble lasts, later
- * writes do not wait. This process keeps their positions in memory, and stores them as soon as the store takes them.
- * Meanwhile it does not trust the store's answers either. If no process can write to the store, each of them notices
- * that with its own next write.
- *
- * The trouble ends in this order:
- *
- * 1. One position is stored, so the store works again.
- * 2. From here on, new writes wait for the store.
- * 3. All positions that this process has kept are stored. No new write has failed meanwhile.
- * 4. The process tells the store that no position is missing any more.
- *
- * **What stays possible.** In two cases, a read in another process may still miss the write: this process cannot reach
- * the store but others can, or the store lacks the method `incomplete`. The danger ends when the position is stored,
- * about `RETRY_MS` after the store is back. `postgresTokenStore` is on the primary itself: a process that cannot reach
- * the store cannot write either.
+ * Only the first writes of an outage wait. Later ones skip the store, and find a mark that has stood long enough.
  */
 
-import { DEFAULT_NAME, publish } from '../events/events.js'
+import { DEFAULT_NAME } from '../events/events.js'
 import { Position } from '../position/position.js'
 import type { Clock, Timer } from '../support/clock.js'
-import { RecentMap } from '../support/recent-map.js'
 import { settleWithin } from '../support/settle-within.js'
+import { MarkReader } from './mark-reader.js'
+import { MarkWriter } from './mark-writer.js'
+import { StoreBacklog } from './store-backlog.js'
+import { SlowLookup, StoreHealth } from './store-health.js'
+import { type MarkContext, RENEW_MS } from './store-mark.js'
 import type { TokenStore } from './token-store.js'
 
+const LOOKUP_RETRY_MS = 250
 /**
- * The greatest number of users whose positions may wait to be stored. With more, this process gives up the oldest
- * position, and publishes a warning.
- */
-const MAX_UNSTORED = 10_000
-const RETRY_MS = 250
-const RETRY_BATCH = 1_000
-/**
- * How long the store may take to store a position, in milliseconds. It gets less time to look one up: a failed look-up
- * costs one question for the primary's position, but a position that is not stored costs one for every user.
+ * How long the store may take to store a position. It gets less time for a lookup: a failed lookup costs one position
+ * query on the primary, but a position that is not stored costs one for every user.
  */
 const STORED_WITHIN_MS = 500
-const REPORTED_WITHIN_MS = 1_000
-/** How long the store may take for a call that no write waits for. Milliseconds. */
-const RETRIED_WITHIN_MS = 5_000
-/** How often this process tells the store again that positions are missing: see `TokenStore.incomplete`. */
-const REPEAT_MS = 10_000
-/** For this long after a failure the store counts as failing, even if it has answered other calls since. Milliseconds. */
-const FAILING_MS = 10_000
+const EXPIRED_WITHIN_MS = 5_000
+/** At the start, the store's client may still be connecting. */
+const RECHECK_MS = 1_000
 
-interface Unstored {
-  readonly position: Position
-  readonly settled: Position
-}
-
-/**
- * A time in which the token store does not take all positions. It begins with the first position that is not stored in
- * time, and ends when all positions are stored.
- */
-interface Trouble {
-  /** The name of this process, for `TokenStore.incomplete`. */
-  readonly reporter: string
-  reportedAt: number
-  /** Settles when the store knows that positions are missing, or counts as down. After that, no write waits for the store. */
-  told: Promise<unknown>
-  /** The store works again: new writes wait for it. */
-  isEnding: boolean
-  /**
-   * This process has given up a position that it could not store. So it never tells the store that all positions are
-   * there. In the end the store forgets all users. That is safe: their next reads ask the primary.
-   */
-  hasLost: boolean
+export interface StoredPositionsOptions {
+  readonly db?: string
+  readonly log?: MarkContext['log']
+  /** Default: there is no mark, and the store is always trusted. */
+  readonly mark?: MarkContext | undefined
 }
 
 export class StoredPositions {
   readonly #store: TokenStore
   readonly #clock: Clock
   readonly #timeoutMs: number
-  readonly #db: string
-  /** For each user, the position that the store does not have yet. Includes positions that are being sent. */
-  readonly #unstored = new RecentMap<string, Unstored>(MAX_UNSTORED, () => {
-    if (this.#trouble !== undefined) this.#trouble.hasLost = true
-    this.#failed('raise', new Error(`more than ${MAX_UNSTORED} positions wait to be stored`))
-  })
-  #trouble: Trouble | undefined
-  /**
-   * When the store may be asked for a user's position again, after a failed look-up. Until then, look-ups return "not
-   * known" at once. After that, one look-up every `RETRY_MS` tries the store. `undefined`: the last look-up worked.
-   */
+  readonly #health: StoreHealth
+  readonly #backlog: StoreBacklog
+  readonly #mark: MarkContext | undefined
+  readonly #writer: MarkWriter | undefined
+  readonly #reader: MarkReader | undefined
+  readonly #heldWrites = new Set<Promise<void>>()
+  /** After a failed lookup, only one lookup per `LOOKUP_RETRY_MS` tries the store. `undefined`: the last one worked. */
   #nextLookUpAt: number | undefined
-  #retry: Timer | undefined
-  #failure: { readonly at: number; readonly cause: unknown } | undefined
-  #closed = false
+  #renewal: Timer | undefined
+  #isClosed = false
 
-  constructor(store: TokenStore, clock: Clock, timeoutMs: number, db = DEFAULT_NAME) {
-    this.#db = db
+  constructor(store: TokenStore, clock: Clock, timeoutMs: number, { db = DEFAULT_NAME, log, mark }: StoredPositionsOptions = {}) {
     this.#store = store
     this.#clock = clock
     this.#timeoutMs = timeoutMs
+    this.#health = new StoreHealth(db, clock, log)
+    this.#backlog = new StoreBacklog(store, clock, this.#health)
+    this.#mark = mark
+    this.#writer = mark && new MarkWriter(mark)
+    this.#reader = mark && new MarkReader(mark)
   }
 
-  /** Why the store has failed lately; `undefined` if it has not. */
-  get problem(): string | undefined {
-    if (this.#failure === undefined) return undefined
-    const { at, cause } = this.#failure
-    if (this.#trouble === undefined && this.#clock.now() - at > FAILING_MS) return undefined
-    return cause instanceof Error ? cause.message : String(cause)
+  /** Tests the store and the mark's table in the background, and logs what is wrong with them. */
+  start(): void {
+    // If the primary does not answer now, the first use of the row prepares it.
+    this.#mark?.row.prepare().catch(() => {})
+    this.#store.check?.().catch(() => this.#clock.setTimer(() => this.#checkAgain(), RECHECK_MS))
+  }
+
+  /** Stores the position of a user's write. Resolves when the write may be acknowledged. Never rejects. */
+  raise(user: string, position: Position): Promise<void> {
+    const held = this.#storeOrMark(user, position).finally(() => this.#heldWrites.delete(held))
+    this.#heldWrites.add(held)
+    return held
   }
 
   /**
-   * Stores the user's position. Settles when a write at `position` may be acknowledged, by the rule at the top of
-   * this file. `settled` has the positions of lost writes, which the store is to remove. Never rejects.
+   * Stores a position that a read has learned, and removes `settled`, the positions of lost writes. A failure hides no
+   * write, so it sets no mark. Never rejects.
    */
-  async raise(user: string, position: Position, settled = Position.zero): Promise<void> {
-    const before = this.#unstored.get(user)
-    const unstored = {
-      position: before?.position.without(settled).join(position) ?? position,
-      settled: before?.settled.join(settled) ?? settled,
-    }
-    this.#unstored.set(user, unstored)
-    if (this.#trouble === undefined || this.#trouble.isEnding) {
-      const withinMs = Math.max(STORED_WITHIN_MS, this.#timeoutMs)
-      const storing = await settleWithin(this.#clock, withinMs, () => this.#raise(user, unstored))
-      if ('value' in storing) return
-      this.#failed('raise', storing.cause)
-      this.#trouble ??= this.#begin()
-      this.#trouble.isEnding = false
-    }
-    await this.#trouble.told
+  async settle(user: string, position: Position, settled: Position): Promise<void> {
+    const send = this.#backlog.add(user, position, settled)
+    if (this.#backlog.isStoreDown || !(await this.#isStored(send))) await this.#backlog.retryLater()
   }
 
-  /** The user's position. `undefined` when the store does not know the user, or failed. Never rejects. */
+  /**
+   * The user's stored position, which is complete only together with the {@link floor}. `undefined` when the store does not
+   * know the user, or failed. Never rejects.
+   */
   async get(user: string): Promise<Position | undefined> {
-    if (this.#trouble !== undefined) return undefined
+    if (this.#backlog.isBehind) return undefined
     const now = this.#clock.now()
     if (this.#nextLookUpAt !== undefined) {
       if (now < this.#nextLookUpAt) return undefined
-      this.#nextLookUpAt = now + RETRY_MS
+      this.#nextLookUpAt = now + LOOKUP_RETRY_MS
     }
-    const answer = await settleWithin(this.#clock, this.#timeoutMs, () => this.#store.get(user))
+
+    const lateError = () => new SlowLookup(`no answer within ${this.#timeoutMs} ms`)
+    const answer = await settleWithin(this.#clock, this.#timeoutMs, () => this.#store.get(user), { lateError })
     if ('cause' in answer) {
-      this.#nextLookUpAt = this.#clock.now() + RETRY_MS
-      this.#failed('get', answer.cause)
+      this.#nextLookUpAt = this.#clock.now() + LOOKUP_RETRY_MS
+      this.#health.failed('get', answer.cause)
       return undefined
     }
+
     this.#nextLookUpAt = undefined
+    this.#health.worked()
     // A store in plain JavaScript may answer `null`.
-    return answer.value == null ? undefined : answer.value.join(this.#unstored.get(user)?.position ?? Position.zero)
+    return answer.value?.join(this.#backlog.positionOf(user))
+  }
+
+  /** See {@link MarkReader.floor}. */
+  floor(): Promise<Position | undefined> | Position {
+    return this.#reader?.floor() ?? Position.zero
   }
 
   /** Lets the store forget positions that every replica has applied. Never rejects. */
   async expire(applied: Position): Promise<void> {
     const { expire } = this.#store
-    if (expire === undefined || this.#trouble !== undefined) return
-    const expired = await settleWithin(this.#clock, RETRIED_WITHIN_MS, () => expire.call(this.#store, applied))
-    if ('cause' in expired) this.#failed('expire', expired.cause)
+    if (expire === undefined || this.#backlog.isBehind) return
+    const expired = await settleWithin(this.#clock, EXPIRED_WITHIN_MS, () => expire.call(this.#store, applied))
+    if ('cause' in expired) this.#health.failed('expire', expired.cause)
   }
 
-  /**
-   * Ends the attempts to store positions. Positions that are not stored yet are lost with this process. So the process
-   * does not tell the store that all positions are there.
-   */
+  /** Resolves when the writes that are held now may be acknowledged. They need the primary until then. `undefined`: none is held. */
+  drain(): Promise<unknown> | undefined {
+    return this.#heldWrites.size === 0 ? undefined : Promise.all(this.#heldWrites)
+  }
+
   close(): void {
-    this.#closed = true
-    this.#retry?.cancel()
+    this.#isClosed = true
+    this.#renewal?.cancel()
+    this.#writer?.close()
+    this.#backlog.close()
   }
 
-  /** Sends a user's position to the store. The call goes on after its caller has stopped waiting. */
-  async #raise(user: string, unstored: Unstored): Promise<void> {
-    await this.#store.raise(user, unstored.position, unstored.settled)
-    if (this.#unstored.peek(user) === unstored) this.#unstored.delete(user)
+  #checkAgain(): void {
+    if (!this.#isClosed) this.#store.check?.().catch(cause => this.#health.failed('check', cause))
   }
 
-  #begin(): Trouble {
-    const reporter = this.#clock.random().toString(36).slice(2)
-    const trouble: Trouble = {
-      reporter,
-      reportedAt: Number.NEGATIVE_INFINITY,
-      told: Promise.resolve(),
-      isEnding: false,
-      hasLost: false,
-    }
-    trouble.told = this.#report(trouble)
-    this.#retryLater(trouble)
-    return trouble
+  async #storeOrMark(user: string, position: Position): Promise<void> {
+    const send = this.#backlog.add(user, position, Position.zero)
+    if (!this.#backlog.isStoreDown && (await this.#isStored(send))) return
+
+    const reported = this.#backlog.retryLater()
+    this.#keepMark()
+    await this.#writer?.cover()
+    await reported
   }
 
-  async #report(trouble: Trouble): Promise<void> {
-    const reportedAt = this.#clock.now()
-    if (await this.#say(trouble, true)) trouble.reportedAt = reportedAt
+  async #isStored(send: () => Promise<void>): Promise<boolean> {
+    const withinMs = Math.max(STORED_WITHIN_MS, this.#timeoutMs)
+    const answer = await settleWithin(this.#clock, withinMs, send, { skipsStandstill: true })
+    if ('cause' in answer) this.#health.failed('raise', answer.cause)
+    else this.#health.worked()
+    return 'value' in answer
   }
 
-  /**
-   * Tells the store that positions of this process are missing, or that none is missing any more. Returns whether the
-   * store has answered in time. If not, the message may still arrive later. Then `TokenStore.expire` ends its effect.
-   */
-  async #say({ reporter }: Trouble, isIncomplete: boolean): Promise<boolean> {
-    const { incomplete } = this.#store
-    if (incomplete === undefined) return true
-    const said = await settleWithin(this.#clock, REPORTED_WITHIN_MS, () => incomplete.call(this.#store, reporter, isIncomplete))
-    if ('cause' in said) this.#failed('incomplete', said.cause)
-    return 'value' in said
-  }
-
-  #retryLater(trouble: Trouble): void {
-    if (!this.#closed) this.#retry = this.#clock.setTimer(() => void this.#recover(trouble), RETRY_MS)
-  }
-
-  async #recover(trouble: Trouble): Promise<void> {
-    const isStored = await this.#storeAll(trouble)
-    if (this.#closed) return
-    if (!isStored) {
-      trouble.isEnding = false
-      if (this.#clock.now() - trouble.reportedAt > REPEAT_MS) await this.#report(trouble)
-      this.#retryLater(trouble)
-      return
-    }
-    this.#trouble = undefined
-    if (!trouble.hasLost) await this.#say(trouble, false)
-  }
-
-  /**
-   * Stores all positions that this process has kept, and returns whether that has worked. The newest goes first, and
-   * alone. So a store that has just come back does not get all of them at once.
-   */
-  async #storeAll(trouble: Trouble): Promise<boolean> {
-    const newest = [...this.#unstored.entries()].slice(-1)
-    if (!(await this.#storeAgain(newest))) return false
-    trouble.isEnding = true
-    const others = [...this.#unstored.entries()].reverse()
-    for (let i = 0; i < others.length; i += RETRY_BATCH) {
-      if (this.#closed || !(await this.#storeAgain(others.slice(i, i + RETRY_BATCH)))) return false
-    }
-    // False if a new write has failed meanwhile.
-    return trouble.isEnding
-  }
-
-  async #storeAgain(waiting: readonly (readonly [string, Unstored])[]): Promise<boolean> {
-    const storing = () => Promise.all(waiting.map(([user, unstored]) => this.#raise(user, unstored)))
-    const stored = await settleWithin(this.#clock, RETRIED_WITHIN_MS, storing)
-    if ('cause' in stored) this.#failed('raise', stored.cause)
-    return 'value' in stored
-  }
-
-  #failed(what: string, cause: unknown): void {
-    this.#failure = { at: this.#clock.now(), cause }
-    publish('tidemark:warning', () => ({ db: this.#db, message: `the token store failed (${what})`, cause }))
+  /** Renews the mark until the store has caught up. */
+  #keepMark(): void {
+    if (this.#isClosed || this.#writer === undefined) return
+    this.#renewal ??= this.#clock.setTimer(() => {
+      this.#renewal = undefined
+      if (!this.#backlog.isBehind) return
+      this.#writer?.renew()
+      this.#keepMark()
+    }, RENEW_MS / 2)
   }
 }

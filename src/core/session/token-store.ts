@@ -6,8 +6,8 @@
  * - **A store may forget a user, but may never remember less.** An unknown user is safe: the primary is
  *   asked. So the PostgreSQL table is unlogged, and what Redis wrote in an earlier incarnation counts as unknown
  *   (`stores/redis/life.ts`).
- * - **A write is acknowledged when the store has its position, or has heard that positions are missing**
- *   (`core/session/stored-positions.ts`). Otherwise an unwritable store would give out old positions.
+ * - **A write is acknowledged when the store has its position, or when no process trusts the store**
+ *   (`core/session/store-mark.ts`). Otherwise an unwritable store would give out old positions.
  * - **A store drops positions whose loss was reported.** Otherwise they would return with every request.
  * - **The PostgreSQL store has its own connections** (`store-query.ts`), and batches users
  *   (`core/support/batched.ts`). So a lock on its table takes no connection of the application.
@@ -65,7 +65,8 @@ export interface TokenStore {
    * A reporter repeats `true` every ten seconds. After a minute of silence, the process counts as dead, and its missing
    * positions as lost. Then `expire` forgets all users, and this reporter.
    *
-   * Optional. Without this method, other processes may use an older position until the newest one has been stored.
+   * Optional. It protects only processes that do not read Tidemark's mark on the primary: those of release 0.5.0, and
+   * those without the mark's table.
    */
   incomplete?(reporter: string, isIncomplete: boolean): Promise<void>
   /**
@@ -77,11 +78,20 @@ export interface TokenStore {
    *
    * A store with a limit of users may apply the limit here, too.
    *
-   * A position may be forgotten because every replica has applied it, never because of its age alone. `retainMs` only
+   * Forgetting a user is always safe. `retainMs` only
    * avoids position queries on the primary: each forgotten user costs one. One call does a limited amount of work,
    * so callers repeat it again and again.
    */
   expire?(applied: Position): Promise<void>
+  /** @internal Called at the start. Rejects with an error that says what the store's server lacks. */
+  check?(): Promise<void>
+}
+
+const memoryStores = new WeakSet<TokenStore>()
+
+/** A store in memory takes every position, so it needs no mark on the primary. */
+export function canFail(store: TokenStore): boolean {
+  return !memoryStores.has(store)
 }
 
 /** Thirty days, in milliseconds: how long stores keep positions that every replica has applied. */
@@ -123,7 +133,7 @@ export function memoryTokenStore(options: MemoryTokenStoreOptions = {}): TokenSt
   const { maxUsers = 100_000, retainMs = DEFAULT_RETAIN_MS, now = systemClock.now } = options
   const users = new LRUCache<string, Kept>({ max: maxUsers })
   const keep = (user: string, position: Position) => users.set(user, { position, touchedAt: now() })
-  return {
+  const store: TokenStore = {
     async raise(user, position, settled = Position.zero) {
       const raised = (users.get(user)?.position.without(settled) ?? Position.zero).join(position)
       if (raised.isZero) users.delete(user)
@@ -146,4 +156,6 @@ export function memoryTokenStore(options: MemoryTokenStoreOptions = {}): TokenSt
       for (const user of stale) users.delete(user)
     },
   }
+  memoryStores.add(store)
+  return store
 }

@@ -1,4 +1,5 @@
 /** Tidemark for MySQL and MariaDB, as an application opens it: `tidemark()`, and the object that it resolves to. */
+
 import type { QueryOptions as DriverOptions, QueryResult } from 'mysql2'
 import type { NodeStatus as CoreStatus } from '../../core/database/node-status.js'
 import { systemClock } from '../../core/support/clock.js'
@@ -14,6 +15,7 @@ import { createRoutedPool, forwardEvents } from './pool/routed-pool.js'
 import { Statements } from './send/statements.js'
 import { MysqlSession, type MysqlSessionTypes } from './session.js'
 import { canaryTable } from './tables/canary-table.js'
+import { markTable } from './tables/mark-table.js'
 import { storeQuery } from './tables/store-query.js'
 
 /** Reads and writes without any guarantee. */
@@ -104,6 +106,7 @@ function dialectOf(config: TidemarkConfig, driver: Driver): SqlDialect<Types> {
     statements: options => new Statements({ ...options }),
     store: ({ executor }, _statements, ready) =>
       typeof store === 'function' ? store(storeQuery(executor, driver, ready)) : store,
+    markTable: ({ executor }, _statements, ready) => markTable(storeQuery(executor, driver, ready)),
     createPool: parts => createRoutedPool({ ...parts, driver }),
     checkOut: options => new Checkout(options),
     Session: MysqlSession,

@@ -24,6 +24,7 @@
  * - **Only `driver/` uses private members of `pg`.** A driver that lacks one is refused at the start
  *   (`check-driver.ts`).
  */
+
 import type pg from 'pg'
 import { configAbroad, otherRegion } from '../../core/database/other-region.js'
 import { systemClock } from '../../core/support/clock.js'
@@ -50,6 +51,7 @@ import { CatalogClassifier } from './statement/catalog-classifier.js'
 import { loadParser } from './statement/index.js'
 import { storeQuery } from './store-query.js'
 import { canaryTable } from './tables/canary-table.js'
+import { markTable } from './tables/mark-table.js'
 
 /** Reads and writes without any guarantee. */
 export interface Eventual {
@@ -228,6 +230,7 @@ function dialectOf(
       if (isAbroad) return undefined
       return typeof config.store === 'function' ? config.store(storeQuery(core, statements, ready)) : config.store
     },
+    markTable: (core, statements, ready) => markTable(storeQuery(core, statements, ready)),
     createPool: parts => createRoutedPool({ ...parts, driver }),
     checkOut: options => new Checkout({ ...options, driver }),
     Session: PostgresSession,

@@ -1,6 +1,8 @@
 /** A simulated server's end of a connection. Runs statements in order, with at most one open transaction. */
+
 import { EXPIRY_MS, type ShownEntry } from '../../core/commit-wait/entry.js'
 import type { Backend, Connection } from './connection.js'
+import type { MarkTable } from './mark-table.js'
 import type { KeptDecision, Question } from './protocol.js'
 import { type Answer, type Row, ServerError, type Statement } from './protocol.js'
 import type { RowLocks } from './row-locks.js'
@@ -27,6 +29,7 @@ interface BackendHost {
   readonly data: ReadonlyMap<string, Version>
   readonly backends: Set<ServerBackend>
   readonly locks: RowLocks
+  readonly markTable: MarkTable
   readonly writable: boolean
   whenAwake(run: () => void): void
   later(ms: number, run: () => void): unknown
@@ -131,6 +134,9 @@ export class ServerBackend implements Backend {
         return null
       case 'decide':
         return this.#server.decide(statement.decision) ? null : new ServerError('read-only', 'a standby takes no decisions')
+      case 'mark':
+        if (!this.#server.writable) return new ServerError('read-only', 'a standby has no unlogged tables')
+        return { mark: this.#server.markTable.run(statement.action) }
       case 'entries':
         return { others: this.#show(statement.text) }
       case 'log':

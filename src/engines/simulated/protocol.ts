@@ -4,6 +4,8 @@ import type { Decision } from '../../core/cluster/cluster.js'
 import type { ShownEntry } from '../../core/commit-wait/entry.js'
 import type { LogPart } from '../../core/execution/log-part.js'
 import type { Executed } from '../../core/position/lineage.js'
+import type { Mark } from '../../core/session/store-mark.js'
+import type { MarkAction } from './mark-table.js'
 
 export type Statement =
   /** Reads several keys in one snapshot. */
@@ -37,6 +39,8 @@ export type Statement =
   | { readonly kind: 'decide'; readonly decision: KeptDecision }
   /** Shows an entry of commit wait on this connection. The answer has those of the other connections. */
   | { readonly kind: 'entries'; readonly text: string }
+  /** Reads or changes the token store's mark. */
+  | { readonly kind: 'mark'; readonly action: MarkAction }
   /** Like `pg_sleep()`. */
   | { readonly kind: 'sleep'; readonly ms: number }
   /** Asks which older timelines the server's present timeline continues, like the command `TIMELINE_HISTORY`. */
@@ -122,6 +126,7 @@ export interface Answers {
   rollback: null
   sleep: null
   decide: null
+  mark: { readonly mark: Mark | undefined }
   entries: { readonly others: readonly ShownEntry[] }
   position: PositionRow
   check: CheckRow

@@ -2,9 +2,11 @@
  * The process of a simulated server: it starts, stops, freezes and accepts connections. `server.ts` adds the log and
  * replication.
  */
+
 import type { Timer } from '../../core/support/clock.js'
 import { ServerBackend, type Transaction } from './backend.js'
 import type { Connection, Host } from './connection.js'
+import { MarkTable } from './mark-table.js'
 import type { Answer, KeptDecision, Question } from './protocol.js'
 import type { Random } from './random.js'
 import { RowLocks } from './row-locks.js'
@@ -57,6 +59,8 @@ export abstract class ServerProcess implements Host {
   readonly data = new Map<string, Version>()
   readonly backends = new Set<ServerBackend>()
   readonly locks: RowLocks
+  /** @internal */
+  readonly markTable = new MarkTable(() => this.#simulation.now())
   /** Called when the running server ends, while it still has its data. */
   onEnd: () => void = () => {}
   readonly #simulation: Simulation
@@ -171,6 +175,7 @@ export abstract class ServerProcess implements Host {
     this.state = state
     if (!wasRunning) return
     this.onEnd()
+    this.markTable.empty()
     this.#nextLife()
     this.#frozen = false
     this.#backlog.length = 0

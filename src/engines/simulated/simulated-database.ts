@@ -1,4 +1,5 @@
 /** Tidemark on simulated servers. A simulated process calls `simulatedDatabase()`, as a real one calls `tidemark()`. */
+
 import { Database } from '../../core/database/database.js'
 import { DATABASE_OPTIONS, type DatabaseConfig } from '../../core/database/database-config.js'
 import type { NodeStatus } from '../../core/database/node-status.js'
@@ -10,6 +11,7 @@ import { having, object } from '../../core/support/kinds.js'
 import { checkOptions, type Kind, type Kinds } from '../../core/support/options.js'
 import type { SimulatedCluster } from './cluster.js'
 import type { SimulatedLease } from './connection-pool.js'
+import { markRow } from './mark-row.js'
 import { regionTable } from './region-table.js'
 import { SIMULATED_ENGINE_OPTIONS, type SimulatedEngineOptions, simulatedEngine } from './simulated-engine.js'
 import type { SimulatedNode, SimulatedNodeSpec } from './simulated-node.js'
@@ -86,7 +88,7 @@ export class SimulatedDatabase {
       { logger, ...config },
       isAbroad,
     )
-    if (config.store !== undefined) database.keepPositionsIn(config.store)
+    if (config.store !== undefined) database.useStore(config.store, markRow(database, config.from))
     this.#database = database
     this.#config = config
     const { executor } = database

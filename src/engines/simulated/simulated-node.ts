@@ -9,9 +9,11 @@ import type { EngineNode, LatestAnswer, LogAnswer, NodeSpec, OlderEpoch } from '
 import type { Caller } from '../../core/fairness/fair-queue.js'
 import type { Node } from '../../core/node/node.js'
 import type { Observation } from '../../core/position/lineage.js'
+import type { Mark } from '../../core/session/store-mark.js'
 import type { Clock } from '../../core/support/clock.js'
 import type { Connection } from './connection.js'
 import { ConnectionPool, type SimulatedLease } from './connection-pool.js'
+import type { MarkAction } from './mark-table.js'
 import { identityOf, observationOf, olderEpochs, type ServerIdentity } from './position-answers.js'
 import type { KeptDecision } from './protocol.js'
 
@@ -165,6 +167,19 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
       await connection.opened
       await connection.request({ kind: 'decide', decision })
       return true
+    }
+    return this.#within(timeoutMs, connection, send).finally(() => connection.destroy())
+  }
+
+  /** @internal Runs a statement on the token store's mark, if the server is still the one that this process knows. */
+  async mark(action: MarkAction, timeoutMs: number): Promise<Mark | undefined> {
+    if (this.#closed) throw new Error('closed')
+    const connection = this.#open()
+    const send = async () => {
+      await connection.opened
+      const { incarnation } = identityOf(await connection.request({ kind: 'check' }))
+      if (incarnation !== this.node.incarnation) throw new Error('another server has answered')
+      return (await connection.request({ kind: 'mark', action })).mark
     }
     return this.#within(timeoutMs, connection, send).finally(() => connection.destroy())
   }

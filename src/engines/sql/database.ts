@@ -1,4 +1,5 @@
 /** The object that an application gets from `tidemark()`, as far as it is the same for all SQL engines. */
+
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { AuthorityStatus } from '../../core/cluster/authority.js'
 import { Database, type ExplainOptions } from '../../core/database/database.js'
@@ -18,6 +19,7 @@ import { type Canary, type CanaryOptions, RunningCanary } from './canary.js'
 import { hasUndefinedPrimary, type SqlConfig, UNDEFINED_PRIMARY } from './config.js'
 import type { Core, DatabaseTypes, SqlDialect, StatementsOf } from './dialect.js'
 import { idleAfterMsFor } from './idle-after.js'
+import { markRow } from './mark-row.js'
 import { Opening } from './opening.js'
 import { type SqlSessionContext, started } from './session.js'
 import { type QueryOptions, statementOptions } from './session-options.js'
@@ -107,8 +109,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
       database,
     )
     this.#statements = statements
-    const store = dialect.store(database, statements, () => this.ready.then(() => database.wake()))
-    if (store !== undefined) database.keepPositionsIn(store)
+    this.#connectStore()
     const createPool = (scope: Scope) => dialect.createPool({ statements, nodes, scope: () => scope, onEnd: async () => {} })
     this.#context = {
       ...database.sessions,
@@ -138,6 +139,17 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
         statements.run('eventual', input, values, statementOptions(options)),
     }
     this.eventual = eventual
+  }
+
+  #connectStore(): void {
+    const database = this.#database
+    const ready = () => this.ready.then(() => database.wake())
+    const store = this.#dialect.store(database, this.#statements, ready)
+    if (store === undefined) return
+
+    const table = this.#dialect.markTable(database, this.#statements, ready)
+    const row = markRow(table, database.clock, message => database.warn(message))
+    database.useStore(store, row)
   }
 
   /**

@@ -1,4 +1,5 @@
 /** What an SQL engine gives to `SqlDatabase`. */
+
 import type { Database } from '../../core/database/database.js'
 import type { NodeStatus } from '../../core/database/node-status.js'
 import type { Engine } from '../../core/execution/engine.js'
@@ -7,6 +8,7 @@ import type { Session, SessionOptions, Tokens } from '../../core/session/session
 import type { TokenStore } from '../../core/session/token-store.js'
 import type { CanarySession, CanaryTable } from './canary.js'
 import type { SqlCheckoutOptions } from './checkout.js'
+import type { MarkTable } from './mark-row.js'
 import type { SessionClient, SessionTypes, SqlSessionContext } from './session.js'
 import type { NodeOf } from './sql-types.js'
 import type { SqlStatements, SqlStatementsOptions } from './statements.js'
@@ -52,6 +54,8 @@ export interface SqlDialect<T extends DatabaseTypes> {
   statements(options: SqlStatementsOptions<T>, core: Core<T>): StatementsOf<T>
   /** The configured token store, if any. A store in the database itself must wait for `ready` before each statement. */
   store(core: Core<T>, statements: StatementsOf<T>, ready: () => Promise<void>): TokenStore | undefined
+  /** The table by which processes tell each other that the token store lacks writes. Called only if there is a store. */
+  markTable(core: Core<T>, statements: StatementsOf<T>, ready: () => Promise<void>): MarkTable
   createPool(parts: PoolParts<StatementsOf<T>, NodeOf<T>>): T['pool']
   checkOut(options: SqlCheckoutOptions<T> & { readonly statements: StatementsOf<T> }): SessionClient<T>
   readonly Session: new (context: Readonly<SqlSessionContext<T>>, tokens: Tokens, options: SessionOptions) => T['session']

@@ -1,6 +1,6 @@
 /**
  * The SQL that gives a role the rights that Tidemark needs: to know a server's position, and which writes a failover
- * has preserved. The role may call one function that answers these questions, and nothing else.
+ * has preserved. The role may call one function that answers these questions, and set the token store's mark.
  *
  * PostgreSQL's own grants allow far more. `pg_monitor` shows the running statements of every user. `REPLICATION` lets
  * a role copy the whole cluster.
@@ -11,8 +11,10 @@
  * Callers get their right as members of a second role. A membership ends with its member, while a right of the member's
  * own would make `DROP ROLE` fail.
  */
+import { CREATE_MARK_TABLE, LACKS_MARK_TABLE, MARK_SCHEMA, MARK_TABLE, PUBLISH_MARK_TABLE } from './mark-schema.js'
+
 export const OWNER = 'tidemark_server'
-const CALLER = 'tidemark_caller'
+export const CALLER = 'tidemark_caller'
 
 /**
  * The schemas in which the function may be. The second is used if the first name is taken: by a schema of the
@@ -112,6 +114,24 @@ const RIGHTS = `EXECUTE format(allow, home, '${CALLER}');
     END IF;
   END LOOP;`
 
+const MARK = `-- One row, by which a process tells the others that it cannot reach the token store.
+  IF ${LACKS_MARK_TABLE} THEN
+    IF to_regnamespace('${MARK_SCHEMA}') IS NULL THEN CREATE SCHEMA ${MARK_SCHEMA} AUTHORIZATION ${OWNER}; END IF;
+    ${CREATE_MARK_TABLE}
+    ALTER TABLE ${MARK_TABLE} OWNER TO ${OWNER};
+  END IF;
+  BEGIN
+    ${PUBLISH_MARK_TABLE}
+    GRANT INSERT, UPDATE ON ${MARK_TABLE} TO ${CALLER};
+    FOREACH caller IN ARRAY callers LOOP
+      IF NOT has_table_privilege(caller, '${MARK_TABLE}', 'UPDATE') THEN
+        EXECUTE format('GRANT INSERT, UPDATE ON ${MARK_TABLE} TO %I', caller);
+      END IF;
+    END LOOP;
+  EXCEPTION WHEN insufficient_privilege THEN
+    RAISE WARNING 'The table ${MARK_TABLE} belongs to another role. If you use a token store, run this as a member of that role.';
+  END;`
+
 /**
  * Returns the SQL that makes the function which tells a server's position and timelines, and lets `roles` call it. The
  * SQL can be run again without harm. It is one statement, so in every client it stops at the first error, and then has
@@ -131,7 +151,7 @@ DECLARE
 BEGIN
   SET LOCAL search_path = pg_catalog, pg_temp;
 
-  ${[ROLES, SCHEMA, FUNCTION, RIGHTS].join('\n\n  ')}
+  ${[ROLES, SCHEMA, FUNCTION, RIGHTS, MARK].join('\n\n  ')}
 
   IF joins THEN EXECUTE format('REVOKE ${OWNER} FROM %I', current_user); END IF;
   PERFORM set_config('search_path', search_path, true);

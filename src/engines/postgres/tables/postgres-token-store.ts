@@ -32,7 +32,7 @@ const BATCH = 1_000
 const START: readonly [string, string] = ['0', '']
 /** SQLSTATE codes: PostgreSQL manual, appendix A. */
 const INVALID_SCHEMA_NAME = '3F000'
-const CREATED_BY_ANOTHER = new Set([
+export const CREATED_BY_ANOTHER = new Set([
   '23505', // unique_violation: "IF NOT EXISTS" looks before it creates, and two processes may look at the same time
   '42P07', // duplicate_table
   '42710', // duplicate_object

@@ -1,0 +1,27 @@
+/** A simulated process's statements on the mark of `core/session/store-mark.ts`. */
+import type { Database } from '../../core/database/database.js'
+import { NoPrimaryError } from '../../core/execution/errors.js'
+import type { MarkRow } from '../../core/session/store-mark.js'
+import type { SimulatedLease } from './connection-pool.js'
+import type { MarkAction } from './mark-table.js'
+import type { SimulatedNode, SimulatedNodeSpec } from './simulated-node.js'
+
+const TIMEOUT_MS = 2_000
+
+export function markRow(database: Database<SimulatedLease, SimulatedNodeSpec, SimulatedNode>, processName: string): MarkRow {
+  const { cluster, executor } = database
+
+  async function run(action: MarkAction) {
+    await database.wake()
+    if (cluster.primary === undefined) throw new NoPrimaryError(cluster)
+    return executor.targetOf(cluster.primary).mark(action, TIMEOUT_MS)
+  }
+
+  return {
+    processName,
+    async prepare() {},
+    set: writer => run({ name: 'set', writer }).then(() => undefined),
+    read: () => run({ name: 'read' }),
+    saveFloor: (version, floor) => run({ name: 'save-floor', version, floor }),
+  }
+}
