@@ -18,8 +18,8 @@
  */
 
 import type { Session, SessionOptions, Tokens } from '../core/session/session.js'
+import { type UserId, userOf } from '../core/session/user-id.js'
 import { checkDatabase } from '../core/support/check-database.js'
-import { describeValue } from '../core/support/describe-value.js'
 import { ConfigurationError } from '../core/support/errors.js'
 import { ANYTHING, FLAG, GUARANTEE, HEADER, LADDER, number, oneOf, TEXT } from '../core/support/kinds.js'
 import { checkOptions, type Kind, type Kinds } from '../core/support/options.js'
@@ -113,8 +113,7 @@ export interface ApplyOptions {
   readonly streams?: boolean | undefined
 }
 
-/** The id of a user, as an application may have it. */
-export type UserId = string | number | bigint | null | undefined
+export { type UserId, userOf }
 
 const CLIENT: Kinds<Client> = {
   user: ANYTHING,
@@ -317,8 +316,11 @@ export function tokenExchange<S extends HttpSession>(
 /** See {@link Exchange.handle}. */
 async function handle(exchange: Exchange, late: LateWrites, ...[handler, setCookie]: Parameters<Exchange['handle']>) {
   try {
-    return exchange.respond(await exchange.session.run(handler))
+    const response = await exchange.session.run(handler)
+    if (exchange.session.storing !== undefined) await exchange.session.storing
+    return exchange.respond(response)
   } catch (thrown) {
+    await exchange.session.storing
     if (thrown instanceof Response) throw exchange.respond(thrown)
     const status = Number((thrown as { readonly status?: unknown } | null)?.status)
     const append = (name: string, line: string) => name === 'Set-Cookie' && setCookie!(...cookieParts(line))
@@ -327,17 +329,4 @@ async function handle(exchange: Exchange, late: LateWrites, ...[handler, setCook
     exchange.finish()
     throw thrown
   }
-}
-
-/**
- * Converts the user's id into a string. Throws {@link ConfigurationError} for a value that is no id, such as an
- * object: all objects would become the same text. Then different users would share tokens, stored positions and
- * cached values.
- */
-export function userOf(user: UserId): string | undefined {
-  if (user === undefined || user === null || user === '') return undefined
-  if (typeof user === 'string' || typeof user === 'bigint' || Number.isSafeInteger(user)) return String(user)
-  throw new ConfigurationError(
-    `user must give the id of the authenticated user, as a string or a whole number, not ${describeValue(user)}; for example user: req => req.user?.id`,
-  )
 }

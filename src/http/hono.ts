@@ -55,6 +55,7 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
     const isEndReported = onEnd(c, exchange.finish)
 
     await exchange.session.run(next)
+    if (exchange.session.storing !== undefined) await exchange.session.storing
     if (c.error instanceof NotReadyError && c.res.status === 500) {
       const headers = new Headers(c.res.headers)
       headers.set('Retry-After', retryAfter(c.error))

@@ -1,9 +1,11 @@
 /** The common part of the middleware for all frameworks on Node's `http` module. */
+
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Socket } from 'node:net'
 import { CALLBACK } from '../core/support/kinds.js'
 import type { Kind } from '../core/support/options.js'
 import { type ExchangeOptions, type HttpDatabase, type HttpSession, tokenExchange, type UserId } from './exchange.js'
+import { holdResponse } from './hold-response.js'
 import { applyBeforeHeaders, applyWhenHeadersLeave, headersOf, requestHeadersOf } from './node-headers.js'
 import { mayWrite } from './request-facts.js'
 import { findExchange, keepSession, mountAgain, type UserOf } from './request-session.js'
@@ -51,6 +53,7 @@ export function nodeExchange<S extends HttpSession, R>(
     const { session } = exchange
     keepSession(db, req, exchange)
     emitInSession(session, req)
+    session.onStoring = holdResponse.bind(undefined, res)
     if (mayWrite(req.method)) applyWhenHeadersLeave(exchange, res)
     else applyBeforeHeaders(exchange, res)
     res.on('close', exchange.finish)

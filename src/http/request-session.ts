@@ -1,7 +1,7 @@
 /** Remembers which session belongs to a request. */
 import { checkDatabase } from '../core/support/check-database.js'
 import { ConfigurationError } from '../core/support/errors.js'
-import { type Exchange, type ExchangeOptions, type HttpDatabase, type HttpSession, type UserId, userOf } from './exchange.js'
+import type { Exchange, ExchangeOptions, HttpDatabase, HttpSession, UserId } from './exchange.js'
 
 /** Returns the user of a request. The request is the framework's own object. */
 export type UserOf<R> = (request: R) => UserId | Promise<UserId>
@@ -54,8 +54,7 @@ export function requireSession<S extends HttpSession>(db: HttpDatabase<S>, reque
 /** For a request that passes the middleware again: applies that mount's `user` and `guarantee`, and returns the session. */
 export function mountAgain<S extends HttpSession>(exchange: Exchange<S>, options: ExchangeOptions, user: UserId): S {
   const { session } = exchange
-  const id = userOf(user)
-  if (id !== undefined) session.identify(id)
+  void session.identify(user)
   if (options.guarantee !== undefined) session.choose(options.guarantee, 'in-request')
   exchange.expectsUser ||= 'user' in options
   return session
