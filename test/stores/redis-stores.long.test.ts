@@ -1,4 +1,4 @@
-import { Redis } from 'ioredis'
+import { Command, Redis } from 'ioredis'
 import { Redis as Redis6 } from 'ioredis6'
 import * as redis5 from 'redis'
 import * as redis6 from 'redis6'
@@ -31,6 +31,14 @@ const CLIENTS: Record<string, (url: string) => Promise<Connected>> = {
 const ignore = () => {}
 const ofRedis = (client: RedisClient & { destroy(): void }) => ({ client, close: () => client.destroy() })
 const ofIoredis = (client: Redis | Redis6) => ({ client, close: () => client.disconnect() })
+
+/** That version finds no keys in a command whose name is in upper case. */
+function callAsInIoredis58(this: Redis, name: string, ...args: string[]) {
+  const findsKeys = name === name.toLowerCase()
+  const command = new Command(name, args, { replyEncoding: 'utf8', keyPrefix: findsKeys ? (this.options.keyPrefix ?? '') : '' })
+  if (!findsKeys) command.getKeys = () => []
+  return this.sendCommand(command)
+}
 
 test.each(['', '{', 'a}b'])('the prefix %j is refused', prefix => {
   const client = { sendCommand: async () => undefined }
@@ -227,14 +235,69 @@ describe.skipIf(redisMissing !== undefined)(`on a real server${redisMissing === 
     expect(await store.get('ann')).toBeUndefined()
   })
 
-  test('positions never get a time to live, and no key has a user’s id', async () => {
+  test('all keys get a TTL, and none has a user’s id', async () => {
     const prefix = newPrefix()
     const store = redisTokenStore({ client: admin, prefix, retainMs: 1 })
     await store.raise('ann@example.com', A1)
     const keys = await admin.keys(`{${prefix}}*`)
     expect(keys).toHaveLength(2)
-    expect(await Promise.all(keys.map(key => admin.ttl(key)))).toEqual([-1, -1])
+    for (const key of keys) expect(await admin.ttl(key)).toBeGreaterThan(0)
     expect(keys.join()).not.toContain('ann')
+  })
+
+  test('expire removes evicted users from the index, and gives older keys a TTL', async () => {
+    const { admin, store } = await startWith('+@all')
+    for (const user of ['ann', 'bob']) await store.raise(user, A1)
+    await admin.persist(ANN)
+    await admin.del(`{tidemark:}user:${userKey('bob')}`)
+
+    await store.expire?.(Position.zero)
+
+    expect(await admin.zrange('{tidemark:}touched', 0, -1)).toEqual([userKey('ann')])
+    expect(await admin.ttl(ANN)).toBeGreaterThan(0)
+  })
+
+  test.each([
+    ['-info -object', /INFO.*OBJECT/],
+    ['-hsetnx -pexpire', /refuses HSETNX, PEXPIRE in scripts/],
+    ['-@scripting', /evalsha/],
+  ])('the check names what is missing with %s', async (rights, message) => {
+    const { store } = await startWith(`+@all ${rights}`)
+    await expect(store.check?.()).rejects.toThrow(message)
+  })
+
+  test('the check passes on a healthy server, and leaves no key', async () => {
+    const { admin, store } = await startWith('+@all')
+    await store.check?.()
+    expect(await admin.keys('*')).toEqual([])
+  })
+
+  test('with an older ioredis, the store shares positions with processes that apply keyPrefix, and with those that do not', async () => {
+    const current = new Redis(server.url, { keyPrefix: 'app:' })
+    const older = Object.assign(current.duplicate(), { call: callAsInIoredis58 })
+    for (const client of [current, older]) keep({ close: () => client.disconnect() })
+
+    for (const client of [current, admin]) {
+      const prefix = newPrefix()
+      const store = redisTokenStore({ client: older, prefix })
+      const other = redisTokenStore({ client, prefix })
+
+      await store.raise('ann', A1)
+      expect(await other.get('ann')).toEqual(A1)
+      await other.raise('ann', A9)
+      expect(await store.get('ann')).toEqual(A9)
+
+      await client.del(`{${prefix}}user:${userKey('ann')}`)
+      expect(await store.get('ann')).toBeUndefined()
+    }
+  })
+
+  test('with a current ioredis, no key lacks the keyPrefix', async () => {
+    const client = new Redis(server.url, { keyPrefix: 'app:' })
+    keep({ close: () => client.disconnect() })
+    const prefix = newPrefix()
+    await redisTokenStore({ client, prefix }).raise('ann', A1)
+    expect(await admin.keys(`{${prefix}}*`)).toEqual([])
   })
 
   test('forgotten entries leave no data behind', async () => {

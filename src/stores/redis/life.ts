@@ -30,7 +30,11 @@ local function info(section)
 end
 
 local function is_original(witness)
-  return redis.call('OBJECT', 'ENCODING', witness) == 'raw'
+  local encoding = redis.pcall('OBJECT', 'ENCODING', witness)
+  if type(encoding) == 'table' and encoding.err then
+    error('scripts get no run id from INFO, and cannot run OBJECT (' .. encoding.err .. '). Allow one of them, or use postgresTokenStore() or mysqlTokenStore()')
+  end
+  return encoding == 'raw'
 end
 
 local function witnessed_life(witness)

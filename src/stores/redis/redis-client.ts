@@ -92,7 +92,8 @@ export function scriptRunner(client: RedisClient, timeoutMs: number): RunScript 
 
 function sender(client: RedisClient): (command: string[]) => Promise<unknown> {
   // ioredis comes first: it also has a method `sendCommand`, but with other arguments.
-  if ('call' in client) return ([name, ...args]) => client.call(name!, ...args)
+  // Older versions find the keys only if the name is in lower case. They need them for `keyPrefix`, and to choose a cluster's node.
+  if ('call' in client) return ([name = '', ...args]) => client.call(name.toLowerCase(), ...args)
   if ('getMasterNode' in client) return command => client.sendCommand(false, command)
   // The first key chooses the node. It follows the command's name, the script and the number of keys.
   if ('getSlotMaster' in client) return command => client.sendCommand(command[3], false, command)
@@ -105,5 +106,5 @@ function isUnknownScript(error: unknown): boolean {
 
 function withTimeout<T>(timeoutMs: number, answer: Promise<T>): Promise<T> {
   const lateError = () => new Error(`Redis gave no answer within ${timeoutMs} ms`)
-  return within(systemClock, timeoutMs, () => answer, { lateError })
+  return within(systemClock, timeoutMs, () => answer, { lateError, skipsStandstill: true })
 }

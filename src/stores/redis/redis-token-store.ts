@@ -1,11 +1,13 @@
 /** A token store in Redis: it keeps the position of each user's last writes, for all processes and devices. */
+
 import { Position } from '../../core/position/position.js'
 import { DEFAULT_RETAIN_MS, type TokenStore } from '../../core/session/token-store.js'
 import { userKey } from '../../core/session/user-key.js'
 import { number } from '../../core/support/kinds.js'
 import { checkOptions, type Kinds } from '../../core/support/options.js'
-import { CLIENT_OPTIONS, DEFAULT_TIMEOUT_MS, type RedisClientOptions, scriptRunner } from './redis-client.js'
-import { DROP, FIELD, GET, OLDEST, RAISE } from './token-scripts.js'
+import { unprefixedClient } from './ioredis-prefix.js'
+import { CLIENT_OPTIONS, DEFAULT_TIMEOUT_MS, type RedisClientOptions, type RunScript, scriptRunner } from './redis-client.js'
+import { CHECK, DROP, FIELD, GET, OLDEST, RAISE, RANGE, SWEEP } from './token-scripts.js'
 
 export interface RedisTokenStoreOptions extends RedisClientOptions {
   /**
@@ -22,8 +24,8 @@ export interface RedisTokenStoreOptions extends RedisClientOptions {
    */
   readonly maxUsers?: number
   /**
-   * How long after a user's last write the position is kept, if every replica has applied it. Milliseconds,
-   * default 30 days.
+   * How long after a user's last write the position is kept. This is also the TTL of the keys, but that is at least an
+   * hour. Milliseconds, default 30 days.
    */
   readonly retainMs?: number
 }
@@ -37,12 +39,14 @@ const OPTIONS: Kinds<RedisTokenStoreOptions> = {
 
 /** One call of `expire` checks the age of at most this many users. It also removes at most this many because of `maxUsers`. */
 const BATCH = 1_000
+/** One call of `expire` looks for evicted users in this many batches. */
+const SWEPT_BATCHES = 5
+const MIN_TTL_MS = 3_600_000
 
 /**
  * A token store in Redis 5 or newer, shared by all processes that use it. It has one hash for each user, and
- * one sorted set of users by the time when their position was last stored. Keys never expire by themselves,
- * because an old position may still be needed. If Redis evicts a user, the user counts as unknown, which is
- * safe: the next read asks the primary.
+ * one sorted set of users by the time when their position was last stored. Both have a TTL, so the `volatile-*`
+ * policies can evict them. An expired or evicted user counts as unknown, which is safe: the next read asks the primary.
  *
  * ```ts
  * import { createClient } from 'redis'
@@ -66,14 +70,41 @@ const BATCH = 1_000
  */
 export function redisTokenStore(options: RedisTokenStoreOptions): TokenStore {
   checkOptions('redisTokenStore()', options, OPTIONS, 'client')
-  const { client, prefix = 'tidemark:', maxUsers = 1_000_000, retainMs = DEFAULT_RETAIN_MS } = options
-  const { timeoutMs = DEFAULT_TIMEOUT_MS } = options
-  const run = scriptRunner(client, timeoutMs)
+  const { client, timeoutMs = DEFAULT_TIMEOUT_MS } = options
+
+  const store = storeOn(scriptRunner(client, timeoutMs), options)
+  const unprefixed = unprefixedClient(client)
+  return unprefixed === undefined ? store : inBoth(store, storeOn(scriptRunner(unprefixed, timeoutMs), options))
+}
+
+type RedisStore = Required<Omit<TokenStore, 'incomplete'>>
+
+/**
+ * Keeps positions under two sets of keys, because other processes may use either one (`ioredis-prefix.ts`). A user is known
+ * only if both sets have a position, since the missing one may have been the newer one.
+ */
+function inBoth(first: RedisStore, second: RedisStore): RedisStore {
+  const onBoth = async (call: (store: RedisStore) => Promise<void>) => void (await Promise.all([call(first), call(second)]))
+  return {
+    raise: (user, position, settled) => onBoth(store => store.raise(user, position, settled)),
+    expire: applied => onBoth(store => store.expire(applied)),
+    check: () => onBoth(store => store.check()),
+    async get(user) {
+      const [one, other] = await Promise.all([first.get(user), second.get(user)])
+      return one && other?.join(one)
+    },
+  }
+}
+
+function storeOn(run: RunScript, options: RedisTokenStoreOptions): RedisStore {
+  const { prefix = 'tidemark:', maxUsers = 1_000_000, retainMs = DEFAULT_RETAIN_MS } = options
+  const ttl = String(Math.min(Math.max(Math.ceil(retainMs), MIN_TTL_MS), Number.MAX_SAFE_INTEGER))
   const touched = `{${prefix}}touched`
   const witness = `{${prefix}}life`
   const keyOf = (member: string) => `{${prefix}}user:${member}`
   /** How many of the oldest users the last calls of `expire` had to keep. The next call begins behind them. */
   let skipped = 0
+  const sweep = sweeper(run, touched, keyOf, ttl)
 
   /**
    * Removes users by age or because there are too many. It takes two steps, because Redis wants to know a
@@ -96,7 +127,7 @@ export function redisTokenStore(options: RedisTokenStoreOptions): TokenStore {
     async raise(user, position, settled = Position.zero) {
       if (position.isZero && settled.isZero) return
       const member = userKey(user)
-      const args = [member, String(settled.entries.length), ...toFields(settled), ...toFields(position)]
+      const args = [member, String(settled.entries.length), ...toFields(settled), ...toFields(position), ttl]
       await run(RAISE, [keyOf(member), touched, witness], args)
     },
     async get(user) {
@@ -107,8 +138,36 @@ export function redisTokenStore(options: RedisTokenStoreOptions): TokenStore {
       const { found, dropped } = await drop('age', Math.ceil(retainMs), skipped, applied)
       skipped = found < BATCH ? 0 : skipped + found - dropped
       await drop('surplus', maxUsers, 0, Position.zero)
+      await sweep()
     },
+    check: () => checkCommands(run, [`{${prefix}}check`, witness]),
   }
+}
+
+/** Returns a function that runs {@link SWEEP} on the next users of the sorted set `touched`, and starts over at its end. */
+function sweeper(run: RunScript, touched: string, keyOf: (member: string) => string, ttl: string): () => Promise<void> {
+  let rank = 0
+  return async () => {
+    for (let batch = 0; batch < SWEPT_BATCHES; batch++) {
+      const members = (await run(RANGE, [touched], [String(rank), String(rank + BATCH - 1)])) as readonly string[]
+      const removed = Number(await run(SWEEP, [touched, ...members.map(keyOf)], [ttl, ...members]))
+
+      const isAtEnd = members.length < BATCH
+      rank = isAtEnd ? 0 : rank + BATCH - removed
+      if (isAtEnd) return
+    }
+  }
+}
+
+async function checkCommands(run: RunScript, keys: readonly string[]): Promise<void> {
+  const refused = (await run(CHECK, keys, [])) as readonly (readonly [command: string, error: string])[]
+  const [first] = refused
+  if (first === undefined) return
+
+  const commands = refused.map(([command]) => command).join(', ')
+  throw new Error(
+    `Redis refuses ${commands} in scripts (${first[1]}). The store needs a writable primary that allows these commands`,
+  )
 }
 
 /**

@@ -24,12 +24,14 @@ end
  * of lost writes of which the user has been told.
  *
  * KEYS: the user's hash, the sorted set of users, the witness of `life.ts`. ARGV: the user's name in the set, the
- * number of settled entries, the settled entries, the position's entries. Each entry is a field and an offset.
+ * number of settled entries, the settled entries, the position's entries, the TTL in milliseconds. Each entry is a field and
+ * an offset. A user who may not run `PEXPIRE` still stores positions: {@link CHECK} reports that.
  *
  * Only a new position makes a hash of an earlier life count again. Removing entries does not replace what Redis lost.
  */
 export const RAISE = script(`${LIFE}${NOW}
 local life = present_life(KEYS[3])
+local ttl = table.remove(ARGV)
 local settled = tonumber(ARGV[2])
 for i = 3, 2 + 2 * settled, 2 do
   local kept = redis.call('HGET', KEYS[1], ARGV[i])
@@ -42,6 +44,8 @@ end
 if #ARGV > 2 + 2 * settled then redis.call('HSET', KEYS[1], '@', life) end
 if redis.call('HLEN', KEYS[1]) > 1 then
   redis.call('ZADD', KEYS[2], now(), ARGV[1])
+  redis.pcall('PEXPIRE', KEYS[1], ttl)
+  redis.pcall('PEXPIRE', KEYS[2], ttl)
 else
   redis.call('DEL', KEYS[1])
   redis.call('ZREM', KEYS[2], ARGV[1])
@@ -127,4 +131,44 @@ for i = 1, count do
   end
 end
 return dropped
+`)
+
+/** Lists users by rank. KEYS: the sorted set of users. ARGV: the first rank and the last one. */
+export const RANGE = script(`return redis.call('ZRANGE', KEYS[1], ARGV[1], ARGV[2])`)
+
+/**
+ * Removes users from the sorted set whose hash Redis has evicted, and returns how many. Also gives a TTL to the hashes of
+ * release 0.5.0, which have none.
+ *
+ * KEYS: the sorted set of users, then the users' hashes. ARGV: the TTL in milliseconds, then the users' names.
+ */
+export const SWEEP = script(`
+local removed = 0
+for i = 2, #KEYS do
+  local ttl = redis.pcall('PTTL', KEYS[i])
+  if ttl == -2 then removed = removed + redis.call('ZREM', KEYS[1], ARGV[i]) end
+  if ttl == -1 then redis.pcall('PEXPIRE', KEYS[i], ARGV[1]) end
+end
+return removed
+`)
+
+/**
+ * Tries the commands of the other scripts, since Redis's own errors often do not name the command. Returns the name and the
+ * error of each one that fails. KEYS: a scratch key, the witness of `life.ts`.
+ */
+export const CHECK = script(`${LIFE}
+local key = KEYS[1]
+local commands = {
+  {'TIME'}, {'HSET', key, 'a', 1}, {'HSETNX', key, 'a', 1}, {'PEXPIRE', key, 1000}, {'PTTL', key}, {'HGET', key, 'a'},
+  {'HGETALL', key}, {'HLEN', key}, {'HDEL', key, 'a'}, {'DEL', key}, {'ZADD', key, 1, 'a'}, {'ZCARD', key}, {'ZSCORE', key, 'a'},
+  {'ZRANK', key, 'a'}, {'ZRANGE', key, 0, 0}, {'ZRANGEBYSCORE', key, 0, 0}, {'ZREM', key, 'a'},
+}
+local refused = {}
+for _, command in ipairs(commands) do
+  local answer = redis.pcall(unpack(command))
+  if type(answer) == 'table' and answer.err then table.insert(refused, {command[1], answer.err}) end
+end
+redis.pcall('DEL', key)
+if #refused == 0 then present_life(KEYS[2]) end
+return refused
 `)
