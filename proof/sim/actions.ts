@@ -4,6 +4,8 @@ import type { FencedCache } from '../../src/core/cache/fenced-cache.js'
 import type { Outcome } from '../../src/core/events/outcome.js'
 import type { Position } from '../../src/core/position/position.js'
 import { SESSION_CACHE } from '../../src/core/routing/outcome-of.js'
+import { GIVE_UP_MS } from '../../src/core/session/mark-writer.js'
+import { HOLD_MS } from '../../src/core/session/store-mark.js'
 import { TidemarkError } from '../../src/core/support/errors.js'
 import { allWrites, isTokenless } from '../../src/core/token/history.js'
 import type { Simulation } from '../../src/engines/simulated/simulation.js'
@@ -21,6 +23,8 @@ import { ladderOf } from './strategies.js'
  * finished write: 1 500 ms on the router's clock, which may run at half speed.
  */
 const GIVING_UP_MS = 3_100
+/** Additional time if the token store fails: the write waits for its mark on the primary. */
+const MARKING_MS = 2 * (GIVE_UP_MS + HOLD_MS)
 /**
  * Additional time if the caller gives up between the commit and the answer with its position. The write then succeeds, after the
  * router has asked the server for the position again, for at most a second on its clock.
@@ -71,6 +75,7 @@ export async function act(plan: ActionPlan, noted: Noted, context: ActionContext
   const writes = plan.action === 'write' || plan.action === 'transaction'
   const invalidatingMs = writes ? plan.keys.length * INVALIDATING_MS : 0
   noted.deadlineMs = simulation.now() - noted.start + mayTakeMs + invalidatingMs + context.travelMs
+  if (writes && context.session.isStored) noted.deadlineMs += MARKING_MS
   if (plan.scoped) tally.add('scoped action')
   if (plan.asyncCommit && writes) tally.add('commit asynchronous')
   tally.add(`action ${plan.action}`)

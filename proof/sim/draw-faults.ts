@@ -110,7 +110,7 @@ function weightsOf({
 }: World): Record<
   Exclude<
     Fault['name'],
-    'lose-tail' | 'stuck-replicas' | 'overload' | 'stop-process' | 'unlist' | 'lose-entry' | 'authority-fails'
+    'lose-tail' | 'stuck-replicas' | 'store-cut' | 'overload' | 'stop-process' | 'unlist' | 'lose-entry' | 'authority-fails'
   >,
   number
 > {

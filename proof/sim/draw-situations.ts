@@ -106,7 +106,7 @@ function doubtWhileSettling(like: RequestStep, keys: readonly string[]): Step[] 
   ]
 }
 
-function plain(action: ActionPlan['action'], keys: readonly string[]): ActionPlan {
+export function plain(action: ActionPlan['action'], keys: readonly string[]): ActionPlan {
   return { action, keys, scoped: false, cache: false, asyncCommit: false, withNext: false, ladder: undefined, abortMs: undefined }
 }
 
@@ -147,7 +147,7 @@ const CROSSINGS = 8
 const CROSSING_MS = 80
 
 /** A request of the same device through the same router, which does not wait for other requests. */
-function atOnce(like: RequestStep, at: number, actions: readonly ActionPlan[]): RequestStep {
+export function atOnce(like: RequestStep, at: number, actions: readonly ActionPlan[]): RequestStep {
   return {
     ...like,
     at,

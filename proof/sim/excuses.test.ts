@@ -45,6 +45,16 @@ async function judge(operations: readonly Noted[], broken: readonly Assumption[]
   return rules.join() || Object.keys(tally.coverage).join()
 }
 
+test('a write that the token store lacks may be missed only if it has no mark either, and only by another device', async () => {
+  const unstored = { ...SECOND, unstored: true }
+  const unmarked = { ...unstored, unmarked: true }
+  const onPhone = read('first', { device: 'phone' })
+
+  expect(await judge([FIRST, unmarked, onPhone])).toBe('excuse store-and-primary-lost')
+  expect(await judge([FIRST, unstored, onPhone])).toBe('read-your-writes')
+  expect(await judge([FIRST, unmarked, read('first')])).toBe('read-your-writes')
+})
+
 describe('the rule for rival timelines', () => {
   const latest = { ...BOB, asked: 'latest' } as const
   const newDevice = { session: 'phone', device: 'phone', tokenless: true }

@@ -36,6 +36,8 @@ export const EXCUSES = Object.freeze({
   'lost-in-transaction': 'limit',
   /** A failover loses a write before the user's other device has got its position. Only the author's device is told. */
   'lost-before-device-knew': 'limit',
+  /** The writer reached neither the token store nor the primary after its commit, and logged that. Other devices may miss it. */
+  'store-and-primary-lost': 'limit',
   /** A monotonic read in another region goes back behind a lost value, which came from a region that still has it. */
   'lost-after-read-abroad': 'limit',
   /** The network drops no response that reports a loss, since a loss is reported once. */
@@ -82,7 +84,8 @@ export function mayMiss(read: Noted, write: Write, held: 'position' | 'doubt' | 
   const { truth, excuse } = facts
   const { by, key, value } = write
   const isInTransaction = read.path === 'transaction'
-  const isUnknown = read.unaided === true && by.device !== read.device
+  const isUnknown = (read.unaided === true || by.unstored === true) && by.device !== read.device
+  if (isUnknown && held === 'position' && by.unmarked) return excuse('store-and-primary-lost')
   if (!truth.isKept(key, value))
     return (isInTransaction && excuse('lost-in-transaction')) || (isUnknown && excuse('lost-before-device-knew'))
   const mustBeTold = held === 'position' && !isInTransaction && !isUnknown

@@ -151,6 +151,12 @@ export async function applyFault(fault: Fault, world: SimWorld): Promise<void> {
           world.storeGets.trouble = world.storeRaises.trouble = undefined
         },
       )
+    case 'store-cut':
+      return lasts(
+        fault.ms,
+        () => world.storeCuts.set(fault.router, fault.how),
+        () => world.storeCuts.delete(fault.router),
+      )
     case 'cache-fails':
       if (fault.how === 'forgets') {
         happens('and forgets')

@@ -1,5 +1,7 @@
 /** Stores for all routers that fail on command: with an error, by never answering, or by being slow. */
+
 import { type CacheStore, memoryCacheStore } from '../../src/core/cache/cache-store.js'
+import type { Position } from '../../src/core/position/position.js'
 import type { TokenStore } from '../../src/core/session/token-store.js'
 
 export type Trouble = 'fails' | 'hangs' | 'slow'
@@ -57,6 +59,26 @@ export function flakyTokenStore(create: () => TokenStore, now: () => number, get
         if (silent.length > 0) store = create()
         for (const [reporter] of silent) reporters.delete(reporter)
       }),
+  }
+}
+
+/** One router's connection to a store like Redis, which has no `incomplete`. `cut` says how the connection fails now. */
+export function remoteTokenStore(
+  store: TokenStore,
+  cut: () => Trouble | undefined,
+  storedUpTo: Map<string, Position>,
+): TokenStore {
+  async function overNetwork<T>(call: () => Promise<T>): Promise<T> {
+    if (cut() === 'fails') throw new Error('no connection to the store')
+    return cut() === 'hangs' ? new Promise<never>(() => {}) : call()
+  }
+  return {
+    get: user => overNetwork(() => store.get(user)),
+    async raise(user, position, settled) {
+      await overNetwork(() => store.raise(user, position, settled))
+      storedUpTo.set(user, storedUpTo.get(user)?.join(position) ?? position)
+    },
+    expire: applied => overNetwork(async () => store.expire?.(applied)),
   }
 }
 

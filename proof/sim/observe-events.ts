@@ -1,5 +1,6 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import type { Events } from '../../src/core/events/events.js'
+import { UNRECORDED } from '../../src/core/session/mark-writer.js'
 import type { SimWorld } from './sim-world.js'
 
 const NAMES = new Map<string, Map<string, string>>()
@@ -27,6 +28,9 @@ export function observeEvents(world: SimWorld): () => void {
     'tidemark:acknowledged': ({ reached, skipped = [] }) => {
       tally.add(reached ? 'write acknowledged by a policy' : 'write not acknowledged in time')
       if (skipped.length > 0) tally.add('commit wait: write skipped a replica')
+    },
+    'tidemark:warning': ({ message }) => {
+      if (message === UNRECORDED) world.unmarkedWrites++
     },
     'tidemark:token-rejected': () => {
       world.refusals++

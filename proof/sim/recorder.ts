@@ -37,6 +37,10 @@ export interface Noted {
   tokenless?: boolean
   /** The token store did not tell the user's position, so the primary's position stood for it. */
   unaided?: boolean
+  /** The token store lacked the write's position at its acknowledgement. */
+  unstored?: boolean
+  /** Besides, the primary took no mark in time, and the router logged that. */
+  unmarked?: boolean
   /** Replicas held rows of two primaries when the read ended. */
   mixes?: readonly Mix[]
   /** The ladder's pin had ended, but these replicas still lacked writes of the session. */
@@ -82,6 +86,8 @@ const UNTOLD: ReadonlySet<keyof Noted> = new Set([
   'doubtedAt',
   'tokenless',
   'unaided',
+  'unstored',
+  'unmarked',
   'mixes',
   'served',
   'primaries',

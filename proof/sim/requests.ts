@@ -4,10 +4,11 @@
  */
 
 import type { Position } from '../../src/core/position/position.js'
-import { type Guarantee, isTokenless } from '../../src/core/token/history.js'
+import { allWrites, type Guarantee, isTokenless } from '../../src/core/token/history.js'
 import { isMark, listItems, TOKEN_HEADER } from '../../src/http/carrier.js'
 import type { HeaderReader } from '../../src/http/headers.js'
 import { act, type Overlooked } from './actions.js'
+import type { AppSession } from './app-session.js'
 import type { Device } from './device.js'
 import { forge } from './forged-token.js'
 import { OWN_RULES } from './own-rules.js'
@@ -110,9 +111,14 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     const each = world.recorder.begin({ session: world.sessionOf(device.plan), user, device: id, start, asked })
     if (arrived.tokenless && user !== undefined && !world.joinsDevices && start === arrived.sentAt) each.tokenless = true
     noted.push(each)
+    const { unmarkedWrites } = world
     underWay.push(
       act(plan, each, context).then(() => {
         if (isUnaided) each.unaided = true
+        if (each.writes !== undefined && isUnstored(session, world)) {
+          each.unstored = true
+          each.unmarked = world.unmarkedWrites > unmarkedWrites
+        }
         if (each.doubted) each.doubtedAt = simulation.now()
         if (each.reads !== undefined) each.mixes = world.mixesSince(each.start)
         // A single read without a token begins anew when the primary changes. So the last primary binds it.
@@ -131,6 +137,10 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
   finish()
   world.issued(arrived.response, user)
   return noted
+}
+
+function isUnstored({ user, history }: AppSession, { plan, storedUpTo }: SimWorld): boolean {
+  return plan.store?.isRemote === true && user !== undefined && !storedUpTo.get(user)?.includes(allWrites(history))
 }
 
 /** The guarantee that the checker holds an action to. If a monotonic read answers `latest`, it checks both. */

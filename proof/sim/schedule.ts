@@ -50,6 +50,8 @@ export interface NodePlan {
 
 /** How the store may fail. `gets`: look-ups fail. `raises`: writes fail, and look-ups work. */
 export interface StorePlan {
+  /** Like Redis, the store takes no reports of missing positions, and single routers can be cut off from it. */
+  readonly isRemote?: boolean
   readonly fails: 'never' | 'gets' | 'raises'
 }
 
@@ -283,6 +285,7 @@ export type Fault =
   | { readonly name: 'join'; readonly applyDelayMs: number; readonly ms: number }
   | { readonly name: 'leave'; readonly target: number; readonly ms: number }
   | { readonly name: 'store-fails'; readonly how: 'fails' | 'hangs' | 'slow'; readonly ms: number }
+  | { readonly name: 'store-cut'; readonly router: number; readonly how: 'fails' | 'hangs'; readonly ms: number }
   | { readonly name: 'authority-fails'; readonly how: 'fails' | 'hangs' | 'slow'; readonly ms: number }
   | { readonly name: 'cache-fails'; readonly how: 'fails' | 'hangs' | 'forgets'; readonly ms: number }
   | { readonly name: 'router-restart'; readonly router: number }

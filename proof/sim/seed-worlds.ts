@@ -1,7 +1,9 @@
 /** The worlds that belong to a seed: one cluster, one cluster with commit wait, and several regions that take writes. */
+
 import { drawCommitWait } from './draw-commit-wait.js'
 import { drawOverload } from './draw-overload.js'
 import { drawSchedule } from './draw-schedule.js'
+import { drawStoreCuts } from './draw-store-cuts.js'
 import { type Focus, isInFocus } from './focus.js'
 import { type Played, playSchedule } from './play-schedule.js'
 import { drawRegions } from './regions/draw-regions.js'
@@ -33,7 +35,7 @@ const REGIONS_EVERY = 4
 export function worldsToPlay(seed: number, ops: number, focus: Focus | undefined): readonly SeedWorld[] {
   if (focus?.regions) return [severalRegions(seed)]
   if (focus?.commitWait) return [withCommitWait(seed, ops)]
-  const schedule = drawOverload(drawSchedule(seed, ops))
+  const schedule = drawStoreCuts(drawOverload(drawSchedule(seed, ops)))
   if (focus !== undefined && !isInFocus(schedule, focus)) return []
   const world = seedWorld(schedule, playSchedule, false)
   if (focus === undefined && seed % REGIONS_EVERY === 2) return [world, withCommitWait(seed, ops)]
@@ -41,7 +43,7 @@ export function worldsToPlay(seed: number, ops: number, focus: Focus | undefined
 }
 
 export function oneCluster(seed: number, ops: number): SeedWorld {
-  return seedWorld(drawOverload(drawSchedule(seed, ops)), playSchedule, false)
+  return seedWorld(drawStoreCuts(drawOverload(drawSchedule(seed, ops))), playSchedule, false)
 }
 
 export function withCommitWait(seed: number, ops: number): SeedWorld {

@@ -1,6 +1,7 @@
 /** The world in which a schedule runs: the simulation, the servers, routers and devices, and all records. */
 
 import { lineageOf } from '../../src/core/position/lineage.js'
+import { Position } from '../../src/core/position/position.js'
 import { memoryTokenStore } from '../../src/core/session/token-store.js'
 import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import { incarnationOf } from '../../src/engines/simulated/position-answers.js'
@@ -14,7 +15,15 @@ import { grantOf } from './excuses.js'
 import { FailoverManager } from './failover-manager.js'
 import type { Assumption } from './fault-model.js'
 import { FillWatch } from './fill-watch.js'
-import { Flakiness, ForgetfulCacheStore, flakyCacheStore, flakyTokenStore, SLOW_GET_MS } from './flaky-stores.js'
+import {
+  Flakiness,
+  ForgetfulCacheStore,
+  flakyCacheStore,
+  flakyTokenStore,
+  remoteTokenStore,
+  SLOW_GET_MS,
+  type Trouble,
+} from './flaky-stores.js'
 import type { IssuedToken } from './forged-token.js'
 import { type Mix, mixesIn } from './mixes.js'
 import { OWN_RULES, Violations } from './own-rules.js'
@@ -61,6 +70,12 @@ export class SimWorld {
   /** The failures of the shared stores. */
   readonly storeGets: Flakiness
   readonly storeRaises: Flakiness
+  /** The routers that are cut off from the token store, by index. */
+  readonly storeCuts = new Map<number, Trouble>()
+  /** For each user, all positions that a remote token store has taken. */
+  readonly storedUpTo = new Map<string, Position>()
+  /** How often a router has given up setting the token store's mark. */
+  unmarkedWrites = 0
   readonly cacheCalls: Flakiness
   readonly tokensIssued: IssuedToken[] = []
   /** The number of operations whose request never arrived, or found no running process. */
@@ -117,16 +132,19 @@ export class SimWorld {
     }
     for (const id of this.cluster.ids) this.cluster.onServer(this.cluster.server(id))
     this.cluster.balance(READERS, this.members.slice(1))
+    this.cluster.primary?.markTable.create(Position.zero)
     const createStore = () => memoryTokenStore({ now, maxUsers: MAX_KEPT })
     const store = world.store && flakyTokenStore(createStore, now, this.storeGets, this.storeRaises)
     this.#forgetful = new ForgetfulCacheStore(now)
     const misled = (how: string) => this.violations.add('one-primary', `${OWN_RULES['one-primary']}; but ${how}`)
-    const shared = { cluster: this.cluster, secret: SECRET, store, members: () => this.members, sleep, misled, reused }
+    const shared = { cluster: this.cluster, secret: SECRET, members: () => this.members, sleep, misled, reused }
     this.routers = world.routers.map((plan, i) => {
       const clock = this.simulation.clock(`router ${i + 1}`, { wallOffsetMs: plan.wallOffsetMs, rate: plan.rate })
       const watched = this.fills.watch(this.#forgetful, () => this.routers[i]!.running?.primaries.at(-1))
       const cacheStore = flakyCacheStore(watched, this.cacheCalls)
-      return new RouterProcess(`router-${i + 1}`, plan, clock, { ...shared, cacheStore, manager: this.manager })
+      const ownStore =
+        store && world.store?.isRemote ? remoteTokenStore(store, () => this.storeCuts.get(i), this.storedUpTo) : store
+      return new RouterProcess(`router-${i + 1}`, plan, clock, { ...shared, store: ownStore, cacheStore, manager: this.manager })
     })
     const random = this.simulation.random('devices')
     this.#newDevice = plan => new Device(plan, () => random.next())
