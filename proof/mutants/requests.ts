@@ -4,6 +4,8 @@ import { mutantsOf, type SourceMutant } from './mutant.js'
 const rule = (name: string) => ['test/http/request-rules.long.test.ts', name] as const
 const through = (adapter: string, name: string) => rule(`with a store: false ${adapter} ${name}`)
 const told = (name: string) => ['test/http/request-problems.test.ts', name] as const
+const bound = (name: string) => ['test/http/cookie-bounds.test.ts', name] as const
+const ANY_ORDER = bound('no order of requests, responses and expiry loses a write')
 const INNER = rule('an inner request of Fetch has the outer writes, and gives its own back')
 const NO_PRIMARY = rule('without a primary, only a GET that lacks its token reads from a replica')
 
@@ -28,6 +30,23 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
     ['response-never-ends', 'afterBody(sent, finish)', '', through('Fetch', 'work after the response sees a later write')],
     ['page-ends-at-once', 'afterBody(sent, finish)', 'finish()', through('Fetch', 'a streamed page stays on the replica')],
     ['inner-request-alone', 'session.nestIn(outer)', 'void 0', INNER],
+  ]),
+  ...mutantsOf('src/http/lasting-cookies.ts', [
+    ['any-stamp-confirms', 'stamp === this.stamp', 'true', ANY_ORDER],
+    [
+      'always-recent',
+      'now - timeOf(last) < RECENT_MS',
+      'true',
+      bound('keeps a write whose cookie expires before that of an older write'),
+    ],
+  ]),
+  ...mutantsOf('src/http/bursts.ts', [
+    [
+      'shared-token-settles',
+      'uncertain: true, lateUntil',
+      'uncertain: true',
+      bound('keeps a write whose shared token a late response removes'),
+    ],
   ]),
   ...mutantsOf('src/http/request-session.ts', [
     [

@@ -156,6 +156,19 @@ test('a ladder without the primary fails no request', async () => {
   expect(await read('GET', BEARER)).toMatchObject({ found: true, reason: 'no-token' })
 })
 
+test('reads behind a WebSocket or an expired cookie have their own reasons, even if the ladder omits the primary', async () => {
+  const { db, read } = await lagging({ ladder: [replica(), notReady()] })
+  const cookiesOf = (response: Headers) => response.getSetCookie().map(line => line.split(';')[0])
+
+  const handshake = new Headers()
+  tokenExchange(db)(new Headers(), { method: 'GET' }).apply(handshake, 101)
+  expect(await read('GET', { cookie: cookiesOf(handshake).join('; ') })).toMatchObject({ found: true, reason: 'late-writes' })
+
+  const write = () => db.pool.query('insert into rule_notes values (-1)').then(() => new Response())
+  const [, ...lasting] = cookiesOf((await tokenExchange(db)(new Headers()).handle(write)).headers)
+  expect(await read('GET', { cookie: lasting.join('; ') })).toMatchObject({ found: true, reason: 'no-token' })
+})
+
 test('a dry run names a precaution only where it keeps the read from a replica', async () => {
   const { db, read } = await lagging({ useReplicas: false })
   await expect.poll(() => read('GET', BEARER)).toMatchObject({ reason: 'no-token' })
