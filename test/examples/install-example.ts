@@ -13,10 +13,12 @@ import { execFile } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { cp, mkdir, mkdtemp, rename, rm } from 'node:fs/promises'
-import { basename, delimiter, join, resolve } from 'node:path'
+import { createRequire } from 'node:module'
+import { basename, delimiter, dirname, join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 
-const PROJECT = join(import.meta.dirname, '..', '..')
+/** Found by the package's name, because the fuzzer runs a compiled copy of this file from another folder. */
+export const PROJECT = dirname(createRequire(import.meta.url).resolve('tidemark/package.json'))
 const TEMPORARY = join(PROJECT, '.tmp', 'examples')
 const MANIFESTS = ['package.json', 'package-lock.json']
 /** Left by somebody who ran the example in its own folder. */
@@ -60,7 +62,8 @@ export async function installExample(name: string): Promise<InstalledExample> {
   }
 }
 
-async function installDependencies(source: string): Promise<string> {
+/** Resolves to a folder with the manifests of `source` and their `node_modules`. */
+export async function installDependencies(source: string): Promise<string> {
   const hash = createHash('sha256')
   for (const file of MANIFESTS) hash.update(readFileSync(join(source, file)))
   const installed = join(TEMPORARY, `${basename(source)}-${hash.digest('hex').slice(0, 12)}`)

@@ -28,7 +28,16 @@ interface PlatformPackage {
  * without the package.
  */
 export async function packagedPrograms(scratch: string, user: ServerUser | undefined, otherWays: string): Promise<string> {
-  const installed = await findPlatformPackage(otherWays)
+  return programsOf(await findPlatformPackage(otherWays), scratch, user, otherWays)
+}
+
+/** {@link packagedPrograms} for a package that the caller has found. */
+export async function programsOf(
+  installed: PlatformPackage,
+  scratch: string,
+  user: ServerUser | undefined,
+  otherWays = '',
+): Promise<string> {
   const folder = join(installed.native, 'bin')
   if ((await whyNotStarting(folder, user)) === undefined) return folder
   // The package's install script creates links to libraries. npm 11 does not run it, so create them here.
