@@ -3,22 +3,29 @@
  * The server, the process and the application's set-up each have another time zone. The servers count the reads.
  */
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import type { Stats } from '../../src/core/events/stats.js'
-import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { Browser } from '../examples/browser.js'
 import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from '../examples/install-example.js'
 import { SECRET, until } from '../support/database.js'
+import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { build, type Runtime, start } from './application.js'
+import { type CountingServers, startMysql, startPostgres } from './counting-servers.js'
 
 /** `module` is a file of `app/src/stacks`. */
-const STACKS: readonly (readonly [name: string, module: string, runtime?: Runtime])[] = [
-  ['Drizzle', 'drizzle'],
-  ['Drizzle on Bun 1.3', 'drizzle', 'bun'],
-  ['Drizzle on Deno 2', 'drizzle', 'deno'],
+type Stack = readonly [name: string, module: string, runtime?: Runtime]
+
+const ADAPTERS: readonly Stack[] = [
   ['Knex 2.5', 'knex-2'],
   ['Knex 3.1', 'knex-3.1'],
   ['Knex 3.3', 'knex-3.3'],
+  ['Sequelize 6', 'sequelize'],
+]
+const RECIPES: readonly Stack[] = [
+  ['Drizzle', 'drizzle'],
+  ['Drizzle on Bun 1.3', 'drizzle', 'bun'],
+  ['Drizzle on Deno 2', 'drizzle', 'deno'],
+  ['Knex 3.3, copied recipe', 'knex-copied'],
   ['Knex 3.3, connectionPool', 'knex-connection-pool'],
   ['Kysely', 'kysely'],
   ['MikroORM 7', 'mikro-orm'],
@@ -26,23 +33,10 @@ const STACKS: readonly (readonly [name: string, module: string, runtime?: Runtim
   ['Prisma 6', 'prisma-6'],
   ['Prisma 7', 'prisma-7'],
   ['Prisma 8', 'prisma-8'],
-  ['Sequelize 6', 'sequelize'],
+  ['Sequelize 6, copied recipe', 'sequelize-copied'],
   ['TypeORM', 'typeorm'],
 ]
 
-const SCHEMA = `
-  create extension pg_stat_statements;
-  create schema shop;
-  create function shop.shop_name() returns text stable language sql as $$ select 'harbour' $$;
-  create type tide as enum ('low', 'high');
-  create table events (
-    id int primary key, day date, at timestamptz, wall timestamp, price numeric(30, 2), big bigint,
-    tags text[], days date[], span interval, seats int4range, tides tide[]
-  );
-  insert into events values (
-    1, '2024-03-01', '2024-03-01 20:00Z', '2024-03-01 00:30', 12345678901234567890.10, 9007199254740993,
-    '{gulls,"a, b"}', '{2024-03-01,2024-07-01}', '1 day 2 hours', '[1,5)', '{low,high}'
-  )`
 const REPLICA = 'replica-1'
 const PAGE = '/events/1'
 const NO_ROWS = '[]'
@@ -55,26 +49,37 @@ const GETS: readonly Visit[] = ['author', 'visitor', 'author', 'visitor', 'autho
 const MIX: readonly Visit[] = ['API client', 'author', 'visitor', 'author', 'visitor', 'plain transaction']
 
 let app: InstalledExample
-let cluster: Cluster
+let servers: CountingServers
 let lastId = 1
 const table: Record<string, Record<string, number>> = {}
 
 beforeAll(async () => {
   app = await installExample(join(import.meta.dirname, 'app'))
   await build(app)
-  const settings = { shared_preload_libraries: 'pg_stat_statements', timezone: 'America/New_York', autovacuum: 'off' }
-  cluster = await startCluster({ replicas: 1, settings })
-  await cluster.query('primary', SCHEMA)
 }, INSTALL_TIMEOUT_MS)
 
 afterAll(async () => {
   console.table(table)
-  await Promise.all([cluster?.close(), app?.remove()])
+  await app?.remove()
 })
 
-test.for(STACKS)('%s: equal rows, reads on the replica as predicted, no missed write', async ([name, module, runtime]) => {
+describe('stacks, on PostgreSQL', () => testStacks('PostgreSQL', startPostgres, [...ADAPTERS, ...RECIPES]))
+describeFlavor('mysql', 'stacks', () => testStacks('MySQL', startMysql, ADAPTERS))
+
+function testStacks(engine: string, startServers: () => Promise<CountingServers>, stacks: readonly Stack[]): void {
+  beforeAll(async () => {
+    servers = await startServers()
+    return () => servers.cluster.close()
+  }, MYSQL_START_MS)
+
+  test.for(stacks)('%s: equal rows, reads on the replica as predicted, no missed write', ([name, module, runtime]) =>
+    checkStack(`${name}, ${engine}`, module, runtime),
+  )
+}
+
+async function checkStack(name: string, module: string, runtime: Runtime | undefined): Promise<void> {
   const origin = await start(app, module, runtime ?? 'node')
-  await command(origin, '/own-pool', cluster.url('primary'))
+  await command(origin, '/own-pool', servers.cluster.url('primary'))
   const rows = await new Browser(origin).get(PAGE)
   expect(rows).toMatch(/2024-0.*gulls/s)
 
@@ -93,7 +98,7 @@ test.for(STACKS)('%s: equal rows, reads on the replica as predicted, no missed w
   expect(Math.abs(dryRun.claimed - mixed.share)).toBeLessThanOrEqual(10)
 
   await expectNoMissedWrite(origin)
-})
+}
 
 async function command(origin: string, path: string, argument: unknown): Promise<void> {
   const response = await fetch(origin + path, { method: 'POST', body: JSON.stringify(argument) })
@@ -105,9 +110,9 @@ type Site = (visits: readonly Visit[]) => Promise<number>
 
 /** Lets the application follow its recipe. From now on, each page must show `rows`. */
 async function adopt(origin: string, rows: unknown, useReplicas: boolean): Promise<Site> {
-  const servers = { primary: cluster.url('primary'), replicas: [cluster.url(REPLICA)] }
+  const urls = { primary: servers.cluster.url('primary'), replicas: [servers.cluster.url(REPLICA)] }
   // A busy machine must not make the replica unusable.
-  await command(origin, '/recipe', { ...servers, secret: SECRET, useReplicas, pollTimeoutMs: 30_000 })
+  await command(origin, '/recipe', { ...urls, secret: SECRET, useReplicas, pollTimeoutMs: 30_000 })
   const author = new Browser(origin)
   await author.post(`/events/${++lastId}?transaction`, {})
   return async visits => {
@@ -129,18 +134,19 @@ async function readsOf(origin: string): Promise<{ readonly total: number; readon
 
 /** The replica's share in percent, as the replica and as Tidemark count it. The primary's statements include the polls. */
 async function measure(site: Site, visits: readonly Visit[]): Promise<Record<'share' | 'claimed' | 'statementsPerRead', number>> {
-  const calls = async (node: string, pattern: string) => {
-    const text = `select sum(calls) from pg_stat_statements where query ~* '${pattern}' and query !~ 'pg_stat_statements'`
-    return Number((await cluster.query(node, text))[0]!.sum)
-  }
+  const count = async () => ({
+    primary: await servers.calls('primary', '.'),
+    replica: await servers.calls(REPLICA, 'from \\S*events'),
+  })
   let [claimed, onReplica, onPrimary] = [0, 0, 0]
   for (let round = 0; round < ROUNDS; round++) {
     // The precondition: Tidemark has looked up the names, and sees no lag. The primary also writes WAL by itself.
     await until(async () => (await site(['API client'])) === 1, 'a replica could serve an API client', 30_000)
-    await Promise.all(cluster.nodes.map(node => cluster.query(node, 'select pg_stat_statements_reset()')))
+    const before = await count()
     claimed += await site(visits)
-    onPrimary += await calls('primary', '')
-    onReplica += await calls(REPLICA, 'from \\S*events')
+    const after = await count()
+    onPrimary += after.primary - before.primary
+    onReplica += after.replica - before.replica
   }
   const reads = ROUNDS * visits.length
   return {
@@ -152,8 +158,8 @@ async function measure(site: Site, visits: readonly Visit[]): Promise<Record<'sh
 
 /** The authors write, and then read, in one tick with a visitor who comes first. Half of them write in a transaction. */
 async function expectNoMissedWrite(origin: string): Promise<void> {
-  await cluster.pause(REPLICA)
-  onTestFinished(() => cluster.resume(REPLICA))
+  await servers.cluster.pause(REPLICA)
+  onTestFinished(() => servers.cluster.resume(REPLICA))
   const place = (n: number) => `?place=${n}&count=${AUTHORS + 1}`
   const authors = Array.from({ length: AUTHORS }, (_, n) => ({ browser: new Browser(origin), id: ++lastId, query: place(n + 1) }))
   const visit = () => new Browser(origin).get(`/events/${lastId}${place(0)}`)

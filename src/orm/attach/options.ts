@@ -7,7 +7,8 @@ import type { SqlDatabase } from '../../engines/sql/database.js'
 import type { DatabaseTypes } from '../../engines/sql/dialect.js'
 import type { SessionTypes, SqlSession } from '../../engines/sql/session.js'
 
-type Address = string | Omit<SqlNodeOptions<object, never>, 'pool'>
+/** On PostgreSQL, a `pg.Pool` is an address too. */
+type Address = string | SqlNodeOptions<object, object> | { readonly totalCount: number }
 
 /**
  * The options of `tidemark()` for the ORM's database. They override the ORM's configuration, which supplies `primary`,

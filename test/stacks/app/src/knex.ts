@@ -1,52 +1,46 @@
 /** What all versions of Knex share. */
-import { callbackify, promisify } from 'node:util'
+import { callbackify } from 'node:util'
 import type { Knex } from 'knex'
-import type { ClientBase, PoolClient } from 'pg'
-import { type Tidemark, type TidemarkConfig, tidemark } from 'tidemark/postgres'
+import type { Connection } from 'mysql2'
+import { attach } from 'tidemark/knex'
+import type { Tidemark, TidemarkConfig } from 'tidemark/postgres'
 import { type Library, LOCAL_TIME, onConnect, type Stack } from './stack.js'
 
 export const afterCreate = callbackify(onConnect)
 
-export const libraryOf = (orm: Knex): Library => ({
-  find: id => orm('events').select('*', orm.raw(LOCAL_TIME), orm.raw('shop_name()')).where({ id }),
-  add: id => orm('events').insert({ id }),
-  transaction: work => orm.transaction(transaction => work(libraryOf(transaction))),
-})
+export function libraryOf(orm: Knex): Library {
+  const fromSetup = orm.client.driverName === 'pg' ? `${LOCAL_TIME}, shop_name()` : 'concat(at) as local'
+  return {
+    find: id => orm('events').select('*', orm.raw(fromSetup)).where({ id }),
+    add: id => orm('events').insert({ id }),
+    transaction: work => orm.transaction(transaction => work(libraryOf(transaction))),
+  }
+}
+
+function configOf(url: string): object {
+  if (!url.startsWith('mysql')) return { client: 'pg', connection: url, searchPath: ['shop', 'public'], pool: { afterCreate } }
+
+  const setZone = (connection: Connection, done: () => void) => connection.query("SET time_zone = '+09:00'", done)
+  return {
+    client: 'mysql2',
+    connection: { uri: url, timezone: '+09:00', supportBigNumbers: true },
+    pool: { afterCreate: setZone },
+  }
+}
+
+const byAdapter = (orm: Knex, { primary: _, ...options }: TidemarkConfig) => attach<Tidemark>(orm, options)
 
 /** `knex` may be of any version. */
-export function knexStack(knex: (config: object) => unknown): Stack {
-  const open = (connection: unknown) =>
-    knex({ client: 'pg', connection, searchPath: ['shop', 'public'], pool: { afterCreate } }) as Knex
+export function knexStack(knex: (config: object) => unknown, adopt = byAdapter): Stack {
+  const open = (url: string) => knex(configOf(url)) as Knex
   return {
     withOwnPool: async url => libraryOf(open(url)),
     async byRecipe(config) {
-      const orm = open(config.primary)
-      const db = await replacePool(orm, config)
+      const orm = open(config.primary as string)
+      const db = await adopt(orm, config)
       // Knex releases the client of a stream twice. The second time must not end the process.
       await orm('events').stream().toArray()
       return [db, libraryOf(orm)]
     },
   }
-}
-
-async function replacePool(orm: Knex, config: TidemarkConfig): Promise<Tidemark> {
-  const { client } = orm
-  const afterCreate = client.config.pool?.afterCreate
-  const onConnect = async (connection: ClientBase) => {
-    await client.setSchemaSearchPath(connection)
-    if (afterCreate) await promisify(afterCreate)(connection)
-  }
-  const db = await tidemark({ ...config, pool: { ...config.pool, onConnect } })
-
-  await client.destroy() // closes Knex's own pool
-  const inUse = new WeakSet() // a stream releases its connection twice
-  client.acquireConnection = async () => {
-    const connection = await db.pool.connect()
-    inUse.add(connection)
-    return connection
-  }
-  client.releaseConnection = async (connection: PoolClient & { __knex__disposed?: Error }) => {
-    if (inUse.delete(connection)) connection.release(connection.__knex__disposed)
-  }
-  return db
 }
