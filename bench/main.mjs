@@ -30,7 +30,7 @@ Usage: npm run bench -- <benchmark> [options]
 Benchmarks:
   relief    How much of the primary's CPU each way to use a replica saves, and the writes that it misses (on Linux)
   primary   The primary's CPU while no replica serves: in a dry run, and at 3 s lag (on Linux)
-  outage    Write times, failed and stale pages while a replica dies, lags, is overloaded or stuck (on Linux)
+  outage    Write times, failed and stale pages while a replica is unhealthy, and in a switchover (on Linux)
   overhead  What Tidemark costs over the driver's own pool
   latest    The replicas' share of reads with the guarantee latest, under steady writes (on Linux)
   entries   The primary's CPU for the entries of commit wait, by its number of connections (on Linux)

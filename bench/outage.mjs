@@ -1,10 +1,11 @@
-// What a replica that dies, lags or gets sick costs an application, for each way to use replicas. Linux only: it reads /proc.
+// What a failing replica or a switchover costs an application, for each way to use replicas. Linux only: it reads /proc.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { startCluster } from '../dist/testing/index.js'
 import { atRate, busily } from './latest/load.mjs'
 import { machine, postgresOf } from './machine.mjs'
 import { median, round } from './measure.mjs'
 import { ANSWER_BYTES, PAGES_PER_SECOND, pagesOf, SCHEMA } from './outage/load.mjs'
+import { switchover } from './outage/switchover.mjs'
 import { tables } from './outage/tables.mjs'
 import { PLAIN, REMOTE_APPLY, settingsFor, WAYS } from './relief/ways.mjs'
 import { unsaturatedMs, watchBusy } from './saturation.mjs'
@@ -40,7 +41,7 @@ export async function run({ quick, only, rate = PAGES_PER_SECOND, progress }) {
   const settings = { only, rate, stepMs, progress }
   const { postgres, rows } = await compare(ONE_OF_TWO, settings)
   const sick = { slowReadMs: SLOW_READ_MS, rows: (await compare(THE_ONLY_ONE, settings)).rows }
-  const result = { machine: machine(postgres), pagesPerSecond: rate, stepMs, rows, sick }
+  const result = { machine: machine(postgres), pagesPerSecond: rate, stepMs, rows, sick, switchover: await switchover(settings) }
   return { result, table: tables(result) }
 }
 
