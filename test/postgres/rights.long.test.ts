@@ -4,7 +4,8 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { FUNCTION_SCHEMA, grantsFor, quoted } from '../../src/engines/postgres/server/grants.js'
 import type { CheckRow } from '../../src/engines/postgres/server/position-query.js'
-import { identifyServer } from '../../src/engines/postgres/server/questions.js'
+import { type Ask, identifyServer } from '../../src/engines/postgres/server/questions.js'
+import { RememberedCheck } from '../../src/engines/postgres/server/remembered-check.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openWaiting, until } from '../support/database.js'
 import { failure } from '../support/failover.js'
@@ -98,6 +99,29 @@ test('a function with that name that belongs to another user is not called', asy
   const { row } = await identifyServer(undefined, async each => (await client.query<CheckRow>({ ...each })).rows[0])
   expect(row).toMatchObject({ may_see: false, function_schema: null })
   await client.end()
+})
+
+test('a later check takes one query, and still calls only the right function', async () => {
+  const client = new pg.Client(cluster.url('primary'))
+  await client.connect()
+  await client.query('SET ROLE app')
+  const check = new RememberedCheck()
+  let queries = 0
+  const ask: Ask = async question => {
+    queries++
+    return [await client.query<CheckRow>({ ...question })].flat().at(-1)?.rows[0]
+  }
+
+  const { incarnation } = (await check.identify(undefined, ask)).row
+  expect(queries).toBe(2)
+  expect((await check.identify(undefined, ask)).row).toMatchObject({ may_see: true, incarnation })
+  expect(queries).toBe(3)
+
+  const setOwner = (role: string) => cluster.query('primary', `ALTER FUNCTION tidemark.server(boolean) OWNER TO ${role}`)
+  await setOwner('monitored')
+  const { row } = await check.identify(undefined, ask).finally(() => setOwner('tidemark_server'))
+  await client.end()
+  expect(row).toMatchObject({ may_see: false, function_schema: null })
 })
 
 describe('the SQL of the grants', () => {

@@ -129,11 +129,16 @@ export class AuthorityFollower {
    * Asks the authority now, and again and again from then on. Resolves when the first answer has come, or the
    * authority counts as silent. Requests wait for this. So it waits for a late answer only if writes would fail without
    * that answer, and the authority has had no problem so far. Never rejects.
+   *
+   * `polled`: the servers are being polled at the same time, and the answer is compared with them only afterwards.
    */
-  start(): Promise<void> {
+  start(polled?: Promise<unknown>): Promise<void> {
     const mayGoOn = () => this.#context.cluster.writable || this.#problem !== undefined
     this.#timer?.cancel()
-    return new Promise(resolve => void this.#ask(() => mayGoOn() && resolve()).then(resolve))
+    return new Promise(resolve => {
+      const onLate = () => void Promise.resolve(polled).then(() => mayGoOn() && resolve())
+      void this.#ask(onLate, polled).then(resolve)
+    })
   }
 
   /**
@@ -196,14 +201,17 @@ export class AuthorityFollower {
     this.#timer = this.#context.clock.setTimer(ask, Math.max(0, pauseMs))
   }
 
-  async #ask(onLate?: () => void): Promise<void> {
+  async #ask(onLate?: () => void, polled?: Promise<unknown>): Promise<void> {
     const { clock } = this.#context
     this.#isAsking = true
     this.#isOutdated = false
     const signal = this.#beginQuestion()
     const answer = await this.#firstOutcome(signal, onLate)
+    if (polled !== undefined) await polled
     // A later question to the authority has replaced this one.
     if (signal !== this.#signal) return
+    // The polls have shown a change, which may be newer than this answer.
+    if (polled !== undefined && this.#isOutdated && !this.#isStopped) return this.#ask(onLate)
     if ('value' in answer) await this.#follow(answer.value)
     else this.#miss(answer.cause)
     if (this.#isStopped || signal !== this.#signal) return

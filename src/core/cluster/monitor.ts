@@ -43,7 +43,7 @@ export interface MonitorOptions {
   /** Called for a nudge while the monitor rests, and after a freeze. It should call `start`. */
   readonly wake?: () => void
   /** The engine's access to a node, for new connections: see `renewal.ts`. Default: the monitor never asks for one. */
-  readonly accessTo?: (node: Node) => { renewProbe?(): void } | undefined
+  readonly accessTo?: (node: Node) => { renewProbe?(): void; wake?(polled: Promise<void>): void } | undefined
 }
 
 /** Faster polls gain nothing, and only load the server. */
@@ -136,7 +136,17 @@ export class Monitor {
    * The answer of the configured primary is recorded first, then those of other primaries, then the rest. The first one
    * says which database system this cluster replicates (`system-check.ts`).
    */
-  async start(): Promise<void> {
+  start(): Promise<void> {
+    const { cluster, accessTo } = this.#context
+    // A server that turns the monitor away may have no connection to spare.
+    const waking = this.isResting ? cluster.nodes.filter(node => node.usable && node.limitation === undefined) : []
+
+    const polled = this.#pollAll()
+    for (const node of waking) accessTo(node)?.wake?.(polled.catch(() => {}))
+    return polled
+  }
+
+  async #pollAll(): Promise<void> {
     this.#state = 'polling'
     const asked = this.#pollers.map(async poller => ({ poller, answer: await poller.askAnew() }))
     const answered = await Promise.all(asked)

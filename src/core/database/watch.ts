@@ -9,7 +9,7 @@
  * **The rule.** After an idle time, the first request waits until every server has been asked. If an authority (such
  * as Patroni) chooses the primary, it is asked, too. Requests that come meanwhile wait for the same answers. So every
  * request is decided by answers as new as in a busy process. `succession.ts` says what the answers tell about the
- * primary.
+ * primary. The connections for all this, and for the request itself, are opened at the same time (`EngineNode.wake`).
  *
  * **A process that was stopped** (a frozen container, a suspended machine) has not watched the servers either, and no
  * timer has told it. So Tidemark notes when it last asked a server. It trusts the known state only for a short time

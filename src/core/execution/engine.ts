@@ -120,6 +120,11 @@ export interface EngineNode<L extends Lease = Lease> {
   /** Closes the connection that `probe` keeps open, because the process is idle. Without this method, it stays open. */
   rest?(): void
   /**
+   * An idle process has begun to poll again. The engine may open the connections that the first request will need. It should
+   * not pass their answers to the cluster before `polled` resolves. Without this method, they are opened on demand.
+   */
+  wake?(polled: Promise<void>): void
+  /**
    * Makes the next `probe` open a new connection, because the node's address may lead to another server by now.
    * Without this method, `probe` may go on with its old connection.
    */

@@ -142,6 +142,10 @@ export class ProxyNode implements EngineNode<SocketLease> {
     return this.own.decide(decision, timeoutMs)
   }
 
+  wake(polled: Promise<void>): void {
+    this.own.wake(polled)
+  }
+
   rest(): void {
     this.own.rest()
     this.balanced?.rest()

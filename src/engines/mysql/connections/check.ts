@@ -11,6 +11,7 @@ import { boundsReads } from '../server/positions.js'
 import { CHECK, isOn, LOCATE, PLAIN_CHECK, READ_ONLY, type Row } from '../server/questions.js'
 import { askSettings, assignment, type LoginSettings } from '../server/session-settings.js'
 import { sessionQuestion, setUp } from '../server/set-up.js'
+import type { CheckBatch } from './check-batch.js'
 import type { Observer } from './observer.js'
 import { pendingSetups } from './pending-setups.js'
 import type { NodeSettings } from './primary-settings.js'
@@ -44,6 +45,7 @@ export interface CheckContext {
   readonly settings: NodeSettings
   /** Whether the login shows which settings the application's user gets. */
   readonly tellsSettings: boolean
+  readonly batch?: CheckBatch | undefined
   /** Lets the application set the connection up. `undefined`: the connection is Tidemark's own. */
   readonly onConnection: ((connection: Connection) => void) | undefined
 }
@@ -56,10 +58,11 @@ export async function check(wire: Wire, context: CheckContext): Promise<Checked>
   const { observer, cluster, clock, settings, onConnection } = context
   const ask = (sql: string) => wire.ask(sql)
   const sentAt = clock.now()
-  const row = ((await ask(CHECK).catch(unlessRefused)) ?? (await ask(PLAIN_CHECK)))[0]!
-  const seen = await observer.observe(ask, row, sentAt)
+  const askOnce = (await context.batch?.prefetch(ask)) ?? ask
+  const row = ((await askOnce(CHECK).catch(unlessRefused)) ?? (await askOnce(PLAIN_CHECK)))[0]!
+  const seen = await observer.observe(askOnce, row, sentAt)
   const { incarnation, role, refusal } = seen
-  const login = context.tellsSettings ? await askSettings(ask, row).catch(unlessRefused) : undefined
+  const login = context.tellsSettings ? await askSettings(askOnce, row).catch(unlessRefused) : undefined
   if (login !== undefined) settings.login = login
   const locate = async () => {
     const sentAt = clock.now()

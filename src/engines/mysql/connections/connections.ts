@@ -10,6 +10,7 @@ import type { Withdraw } from '../../../core/fairness/pool-turns.js'
 import type { Clock, Timer } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { settleWithin } from '../../../core/support/settle-within.js'
+import { EarlyConnection } from '../../sql/early-connection.js'
 import type { Driver } from '../driver/driver.js'
 import { isFull, PoolError } from '../driver/driver-errors.js'
 import { Wire } from '../driver/wire.js'
@@ -35,7 +36,8 @@ export interface ConnectionsContext extends Pick<LeaseHome, 'positionElsewhere'>
   waitMs(): number
   /** The server is full. Closes other connections to it, and returns whether there were any. */
   makeRoom(): boolean
-  check(wire: Wire): Promise<Checked>
+  /** `hold`: see `EarlyConnection`. */
+  check(wire: Wire, hold?: Promise<void>): Promise<Checked>
   /** Whether the connection still leads to the server's present life and role. */
   isCurrent(checked: Checked): boolean
 }
@@ -54,6 +56,7 @@ export class Connections implements LeaseHome {
   readonly #waiters = new Set<Waiter>()
   /** Connections that will be free soon: they are being opened or reset. */
   readonly #coming = new Set<Wire>()
+  readonly #early = new EarlyConnection()
   #sweep: Timer | undefined
   #closed: Promise<void> | undefined
 
@@ -89,7 +92,14 @@ export class Connections implements LeaseHome {
     return this.#idle.length + this.#coming.size + this.limit - this.#wires.size - this.#waiters.size
   }
 
+  /** Opens a connection for the first request of a waking process, if the pool has none. */
+  openEarly(polled: Promise<void>): void {
+    const hold = this.#wires.size === 0 && this.#closed === undefined ? this.#early.holdUntil(polled) : undefined
+    if (hold !== undefined) void this.#openOne(hold)
+  }
+
   take(): PooledLease | undefined {
+    this.#early.noteRequest()
     for (let lease = this.#idle.pop(); lease !== undefined; lease = this.#idle.pop()) {
       if (lease.wire.isBroken || !this.#context.isCurrent(lease.checked)) this.#end(lease)
       else if (lease.hasState) this.#clean(lease)
@@ -164,17 +174,17 @@ export class Connections implements LeaseHome {
     while (this.#coming.size < this.#waiters.size && this.#wires.size < this.limit) inBackground(() => void this.#openOne())
   }
 
-  async #openOne(): Promise<void> {
+  async #openOne(hold?: Promise<void>): Promise<void> {
     const { driver, options, check, clock, connectTimeoutMs, makeRoom } = this.#context
     let wire: Wire
     try {
       wire = new Wire(driver, options)
     } catch (error) {
-      return [...this.#waiters].at(-1)!(error, undefined)
+      return [...this.#waiters].at(-1)?.(error, undefined)
     }
     this.#wires.add(wire)
     try {
-      const checked = await this.#comes(wire, true, () => wire.opened().then(() => check(wire)))
+      const checked = await this.#comes(wire, true, () => wire.opened().then(() => check(wire, hold)))
       const lease = new PooledLease(wire, checked, this)
       this.#leases.add(lease)
       void wire.closed.then(() => this.#forget(lease))

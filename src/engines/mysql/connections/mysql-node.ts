@@ -19,10 +19,11 @@ import { isServerError, PoolError } from '../driver/driver-errors.js'
 import { SYSTEM } from '../server/positions.js'
 import { LOCATE, PLAIN_CHECK, POSITION, type Row } from '../server/questions.js'
 import { check } from './check.js'
+import { CheckBatch } from './check-batch.js'
 import { Connections, timedOut } from './connections.js'
 import type { Lease } from './lease.js'
 import { Observer, type Peer } from './observer.js'
-import { OwnConnections, onLease, type Purpose } from './own-connections.js'
+import { isForPolls, OwnConnections, onLease, type Purpose } from './own-connections.js'
 import { NodeSettings } from './primary-settings.js'
 
 export interface NodeContext {
@@ -48,6 +49,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   readonly #observer: Observer
   readonly #connections: Connections
   readonly #turns: PoolTurns<Lease>
+  readonly #batch = new CheckBatch()
   #hasRested = true
   #closed: Promise<void> | undefined
 
@@ -203,8 +205,14 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     this.own.end('monitor')
   }
 
+  wake(polled: Promise<void>): void {
+    this.#connections.openEarly(polled)
+    this.own.openEarly(polled)
+  }
+
   rest(): void {
     this.#hasRested = true
+    this.#batch.isOn = true
     this.own.end()
   }
 
@@ -259,7 +267,17 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     const onConnection = isOwn ? undefined : (connection: unknown) => void events.emit('connection', connection)
     const { settings } = this
     const tellsSettings = !isOwn || purpose === 'catalog' || (purpose === 'monitor' && spec.monitor === undefined)
-    const context = { observer: this.#observer, cluster, clock, onlyReads: spec.balanced, settings, tellsSettings, onConnection }
+    const batch = isForPolls(purpose) ? this.#batch : undefined
+    const context = {
+      observer: this.#observer,
+      cluster,
+      clock,
+      onlyReads: spec.balanced,
+      settings,
+      tellsSettings,
+      onConnection,
+      batch,
+    }
     const isStrict = isOwn || this.#context.waitMs !== undefined || Number(options.connectTimeout) > 0
     return new Connections({
       deadlines: new ConnectDeadlines(node, cluster, clock, { timeoutMs: spec.connectTimeoutMs, isStrict }),
@@ -270,9 +288,10 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
       events: isOwn ? undefined : events,
       connectTimeoutMs: spec.connectTimeoutMs,
       waitMs: () => (isOwn ? spec.connectTimeoutMs : this.#waitMs),
-      check: async wire => {
+      check: async (wire, hold) => {
         if (isOwn) wire.unref()
         const checked = await check(wire, context)
+        await hold
         this.server = checked.row
         if (!isOwn || purpose === 'monitor') this.#noteView(isOwn ? 'monitor' : 'application', checked.row.db)
         // The monitor passes its answers on itself. At the start it collects those of all nodes first.

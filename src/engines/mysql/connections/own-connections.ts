@@ -10,6 +10,9 @@ import type { Lease } from './lease.js'
 const LIMITS = { monitor: 1, latest: 1, position: 2, catalog: 1, cancel: 1, store: 4 } as const
 export type Purpose = keyof typeof LIMITS
 
+/** These connections have the monitor's user, and never carry a text or a value of the application. */
+export const isForPolls = (purpose: Purpose | undefined): boolean => purpose === 'monitor' || purpose === 'latest'
+
 /** How long the server may take for a position or a KILL. */
 const QUESTION_MS = 1_000
 /** A connection is closed after this time without use. The monitor closes its own. */
@@ -32,7 +35,7 @@ export class OwnConnections {
     if (this.#isClosed) throw new Error('Pool is closed.')
     const { pool, options } = this.#pools.get(purpose) ?? this.#add(purpose)
     const { monitor } = this.#spec
-    if (monitor !== undefined && (purpose === 'monitor' || purpose === 'latest') && pool.totalCount === 0) {
+    if (monitor !== undefined && isForPolls(purpose) && pool.totalCount === 0) {
       const { user, password = '' } = monitor
       Object.assign(options, { user, password: typeof password === 'function' ? await password() : password })
     }
@@ -45,6 +48,12 @@ export class OwnConnections {
         reject(signal.reason)
       })
     })
+  }
+
+  /** See `Connections.openEarly`. A `monitor` user is left out, because its password may have to be fetched first. */
+  openEarly(polled: Promise<void>): void {
+    for (const purpose of ['store', 'catalog'] as const) this.#pools.get(purpose)?.pool.openEarly(polled)
+    if (this.#spec.monitor === undefined) this.#pools.get('latest')?.pool.openEarly(polled)
   }
 
   /** Runs `work` on a connection for this purpose. Rejects after `timeoutMs`. */
@@ -75,6 +84,8 @@ export class OwnConnections {
     const connectionLimit = LIMITS[purpose]
     const idleTimeout = purpose === 'monitor' ? Number.POSITIVE_INFINITY : IDLE_MS
     const options = { ...this.#spec.options, connectionLimit, maxIdle: connectionLimit, idleTimeout, resetOnRelease: false }
+    // For `check-batch.ts`.
+    if (isForPolls(purpose)) options.multipleStatements = true
     const added = { pool: this.#create(options, purpose), options }
     this.#pools.set(purpose, added)
     return added

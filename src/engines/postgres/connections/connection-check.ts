@@ -44,15 +44,31 @@ export class ConnectionCheck {
     return this.#tags.get(connection)
   }
 
-  /** Asks which server answers on a connection, and for its position. Rejects when there is no answer in time. */
-  async run(connection: Connection): Promise<Tag> {
+  /**
+   * Asks which server answers on a connection, and for its position. Rejects when there is no answer in time. The answer is not
+   * used before `hold` resolves. That wait counts neither against the deadline nor as the server's latency.
+   */
+  async run(connection: Connection, hold?: Promise<void>): Promise<Tag> {
     const sentAt = this.#clock.now()
-    const timer = this.#deadlines.forOpening(() => destroy(connection))
+    const setDeadline = () => this.#deadlines.forOpening(() => destroy(connection))
+    let timer = setDeadline()
+    let held: { readonly row: CheckRow | undefined; readonly at: number } | undefined
+
+    const ask = async (question: Question) => {
+      const row: CheckRow | undefined = [await sendAndWait(connection, question)].flat().at(-1)?.rows[0]
+      if (hold === undefined || held !== undefined) return row
+
+      held = { row, at: this.#clock.now() }
+      timer.cancel()
+      await hold
+      timer = setDeadline()
+      return row
+    }
+
     try {
-      const ask = async (question: Question) => (await sendAndWait(connection, question)).rows[0] as CheckRow | undefined
       const { row, questions, isPooled } = await this.#identify(processIdOf(connection), ask, !this.#tags.has(connection))
       const identity = identityOf(row)
-      const seen = observationOf(row, identity, sentAt, this.#clock.now())
+      const seen = observationOf(row, identity, sentAt, held?.row === row ? held.at : this.#clock.now())
       const writes = seen.role === 'primary' && seen.epoch !== undefined ? lineageOf(seen.system, seen.epoch) : undefined
       if (isPooled) this.pooler ??= new Pooler(this.#clock)
       const pooler = isPooled ? this.pooler : undefined

@@ -25,6 +25,7 @@ import type { Node } from '../../../core/node/node.js'
 import { lineageOf, type Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
+import { EarlyConnection } from '../../sql/early-connection.js'
 import type { PostgresNodeSpec } from '../config.js'
 import { type Connection, type Driver, destroy } from '../driver/driver.js'
 import { connectTimedOut } from '../driver/driver-errors.js'
@@ -82,6 +83,9 @@ export class Connections {
   #resetAllAt = Number.NEGATIVE_INFINITY
   #replaceAllAt = Number.NEGATIVE_INFINITY
   #closing = false
+  readonly #early = new EarlyConnection()
+  /** Set while {@link openEarly} opens a connection that no request waits for yet. Settles when that one is free. */
+  #opening: Promise<void> | undefined
 
   constructor(
     spec: PostgresNodeSpec,
@@ -148,11 +152,35 @@ export class Connections {
 
   /** Returns a connection that was used a moment ago and is free now. `undefined` if there is none. Opens no new one. */
   take(): PooledLease | undefined {
+    this.#early.noteRequest()
     for (let lease = this.#recent.take(); lease !== undefined; lease = this.#recent.take()) {
       if (this.#isCurrent(lease.tag)) return lease
       this.#toPool(lease, lease.tag.broken)
     }
     return undefined
+  }
+
+  /** Opens a connection for the first request of a waking process, if the pool has none. */
+  openEarly(polled: Promise<void>): void {
+    const hold = this.pool.totalCount === 0 && !this.#closing ? this.#early.holdUntil(polled) : undefined
+    if (hold === undefined) return
+
+    this.#opening = this.#openFree(hold).finally(() => {
+      this.#opening = undefined
+    })
+    // The monitor reports a server that does not answer.
+    this.#opening.catch(() => {})
+  }
+
+  async #openFree(hold: Promise<void>): Promise<void> {
+    const connection = await new Promise<Connection>((resolve, reject) => {
+      this.#connect((error, opened) => (opened === undefined ? reject(error) : resolve(opened)))
+    })
+    const tag = await this.check(connection, hold).catch(error => {
+      connection.release(true)
+      throw error
+    })
+    this.giveBack(this.#lease(connection, tag), tag.broken)
   }
 
   /** Resets each connection before its next user gets it. For statements that have left state unnoticed. */
@@ -233,6 +261,14 @@ export class Connections {
     const kept = this.take()
     if (kept !== undefined) {
       callback(undefined, kept)
+      return
+    }
+    if (this.#opening !== undefined) {
+      this.#opening.then(
+        () => this.#acquire(request),
+        error => callback(error, undefined),
+      )
+      this.#opening = undefined
       return
     }
     const pauseMs = this.#wouldOpenNew ? this.#staggered.pauseMs : 0
@@ -386,14 +422,14 @@ export class Connections {
   }
 
   /** Asks which server answers on a connection, and for its position. Rejects when there is no answer in time. */
-  check(connection: Connection): Promise<Tag> {
+  check(connection: Connection, hold?: Promise<void>): Promise<Tag> {
     this.#setUps.hooksCalled(connection)
     if (this.#check.tagOf(connection) === undefined) {
       // Besides failing the query, the driver emits "error". Without a listener that would end the process.
       connection.on('error', error => this.#onBroken(connection, error))
       connection.on('end', () => this.#onBroken(connection))
     }
-    return this.#check.run(connection)
+    return this.#check.run(connection, hold)
   }
 
   /**

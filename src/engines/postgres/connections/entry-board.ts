@@ -21,8 +21,9 @@ export const ENTRY_BOARD: EntryBoard<PostgresNode> = {
     node.forLatest(timeoutMs, async lease => {
       // A pooler would give the session to another client, and rename it.
       const connection = lease.pooler === undefined ? lease.connection : undefined
-      if (connection !== undefined) await show(lease, text)
-      const [row] = await askOwn<Row>(lease, 'tidemark_entries', LOOK)
+      // Both are pipelined. The server still shows the entry before it reads the others.
+      const showing = connection && show(lease, text)
+      const [[row]] = await Promise.all([askOwn<Row>(lease, 'tidemark_entries', LOOK), showing])
       return { incarnation: lease.incarnation, connection, others: entriesIn(row?.shown) }
     }),
   withdraw: async node => node.endOwn(),

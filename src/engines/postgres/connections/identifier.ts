@@ -18,7 +18,8 @@ import { ConnectionView } from '../server/connection-view.js'
 import { OWN_TYPES } from '../server/own-types.js'
 import { identifyPlainly } from '../server/plain-questions.js'
 import { type CheckRow, isSameStart, startOf } from '../server/position-query.js'
-import { type Ask, type IdentifiedServer, identifyServer } from '../server/questions.js'
+import type { Ask, IdentifiedServer } from '../server/questions.js'
+import { RememberedCheck } from '../server/remembered-check.js'
 import type { SettingsWatch } from './settings-watch.js'
 
 /** Identifies the server behind a pool's connection. `isNew`: nobody has used the connection yet. */
@@ -39,6 +40,7 @@ export class Identifier {
   readonly #cluster: Cluster
   readonly #asMonitor: AsMonitor | undefined
   readonly #settings: SettingsWatch
+  readonly #checks = { monitor: new RememberedCheck(), application: new RememberedCheck() }
   #refusal: string | undefined
 
   constructor(node: Node, cluster: Cluster, asMonitor: AsMonitor | undefined, settings: SettingsWatch) {
@@ -50,34 +52,44 @@ export class Identifier {
 
   /** For the monitor's connection. */
   async ofMonitor(processID: number | undefined, ask: Ask): Promise<IdentifiedServer> {
-    const server = await this.#identify(processID, ask)
-    await this.#noteNew('monitor', server.row, ask)
+    const check = this.#checks.monitor
+    const askSettings = () => this.#askSettings('monitor', ask)
+
+    // Both queries share a round trip, except through a pooler (`send/plan.ts`).
+    const identifying = this.#identify(processID, ask, check)
+    const [server] = await Promise.all([identifying, check.wasDirect ? askSettings() : identifying.then(askSettings)])
+    this.noteView('monitor', server.row)
     return server
   }
 
   /** For the application's connections. A used connection may have its user's search path, which says nothing of the node. */
   readonly ofApplication: Identify = async (processID, ask, isNew) => {
-    const server = await this.#identify(processID, ask)
-    if (isNew) await this.#noteNew('application', server.row, ask)
+    const server = await this.#identify(processID, ask, this.#checks.application)
+    if (isNew) {
+      await this.#askSettings('application', ask)
+      this.noteView('application', server.row)
+    }
     return this.#completed(server)
   }
 
   /** For Tidemark's other pools. They lack the application's set-up. */
-  readonly ofOwnPool: Identify = async (processID, ask) => this.#completed(await this.#identify(processID, ask))
+  forOwnPool(): Identify {
+    const check = new RememberedCheck()
+    return async (processID, ask) => this.#completed(await this.#identify(processID, ask, check))
+  }
 
   noteView(kind: keyof NodeViews, row: CheckRow): void {
     this.#cluster.noteView(this.#node, kind, new ConnectionView(row, this.#settings.samples[kind]))
   }
 
-  async #noteNew(kind: keyof NodeViews, row: CheckRow, ask: Ask): Promise<void> {
+  async #askSettings(kind: keyof NodeViews, ask: Ask): Promise<void> {
     await this.#settings.connected(kind, <Row>(text: string) => ask({ text, types: OWN_TYPES }) as Promise<Row | undefined>)
-    this.noteView(kind, row)
   }
 
-  async #identify(processID: number | undefined, ask: Ask): Promise<IdentifiedServer> {
+  async #identify(processID: number | undefined, ask: Ask, check = new RememberedCheck()): Promise<IdentifiedServer> {
     if (this.#refusal !== undefined) return identifyPlainly(processID, ask, this.#refusal)
     try {
-      return await identifyServer(processID, ask)
+      return await check.identify(processID, ask)
     } catch (error) {
       if (!REFUSALS.has(codeOf(error))) throw error
       const server = await identifyPlainly(processID, ask, (error as Error).message)

@@ -132,7 +132,7 @@ export class MonitorConnection {
     try {
       const sentAt = this.#clock.now()
       const ask = async (question: Question) =>
-        (await this.#within(deadline, client.query<CheckRow>({ ...question }), client)).rows[0]
+        [await this.#within(deadline, client.query<CheckRow>({ ...question }), client)].flat().at(-1)?.rows[0]
       const { row, questions, isPooled } = await this.#identifier.ofMonitor(processIdOf(client), ask)
       // `send/plan.ts` says why nothing may be pipelined through a pooler.
       if (isPooled) setPipelined(client, false)

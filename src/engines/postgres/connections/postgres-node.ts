@@ -202,8 +202,7 @@ export class PostgresNode implements EngineNode<Lease> {
     const limit = { timeoutMs: this.#connectTimeoutMs, isStrict: true }
     const clientConfig = { connectionTimeoutMillis: limit.timeoutMs, ...config, min: 0, max, allowExitOnIdle: true }
     const spec = { ...this.spec, pool: undefined, clientConfig }
-    const { ofOwnPool } = this.#identifier
-    return new Connections(spec, this.node, this.#cluster, this.#driver, this.#clock, limit, ofOwnPool)
+    return new Connections(spec, this.node, this.#cluster, this.#driver, this.#clock, limit, this.#identifier.forOwnPool())
   }
 
   async probe(timeoutMs: number): Promise<Observation> {
@@ -215,6 +214,10 @@ export class PostgresNode implements EngineNode<Lease> {
 
   renewProbe(): void {
     this.#monitor.renew()
+  }
+
+  wake(polled: Promise<void>): void {
+    for (const connections of [this.#connections, ...this.#own.values()]) connections.openEarly(polled)
   }
 
   rest(): void {
