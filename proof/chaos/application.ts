@@ -39,6 +39,7 @@ export interface ApplicationConfig {
   readonly preset: PresetName
   readonly lostWrites: LostWrites
   readonly latestByTable?: boolean
+  readonly failoverWaitMs?: number
   readonly port: number
   /** With `--proxy`: the port of this process's proxy, and that of another process's. */
   readonly proxyPorts?: { readonly own: number; readonly other: number } | undefined
@@ -62,6 +63,7 @@ export async function startApplication(config: ApplicationConfig): Promise<() =>
     secret: config.secret,
     preset: config.preset,
     lostWrites: config.lostWrites,
+    failoverWaitMs: config.failoverWaitMs,
     commitWaitMs: COMMIT_WAIT_MS,
     // Only PostgreSQL's log tells which tables a commit has changed.
     ...(config.latestByTable && engine.name === 'postgres' && { latestByTable: true }),

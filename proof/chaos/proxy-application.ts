@@ -19,11 +19,12 @@ const CLIENT_TIMEOUT_MS = 2 * TIMEOUT_MS
 
 /** Starts the proxy and the application. Returns the function that stops both, after they have answered running requests. */
 export async function startProxyApplication(
-  { nodes, authority, port, flaw }: ApplicationConfig,
+  { nodes, authority, port, flaw, failoverWaitMs }: ApplicationConfig,
   ports: NonNullable<ApplicationConfig['proxyPorts']>,
 ): Promise<() => Promise<void>> {
   const proxy = await openProxy({
     ...TIME_OUTS,
+    failoverWaitMs,
     nodes: nodes.map(({ url }) => url),
     ...(authority && { authority }),
     port: ports.own,

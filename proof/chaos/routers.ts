@@ -11,10 +11,10 @@ import { DEADLINE_MS } from './protocol.js'
 
 /** The routers use different presets, and report lost writes in different ways. */
 const STRATEGIES = [
-  { preset: 'fastest', lostWrites: 'reissue' },
+  { preset: 'fastest', lostWrites: 'reissue', failoverWaitMs: 10_000 },
   { preset: 'leader-reads', lostWrites: 'reissue' },
-  { preset: 'token-fence', lostWrites: 'error', latestByTable: true },
-] as const satisfies readonly Pick<ApplicationConfig, 'preset' | 'lostWrites' | 'latestByTable'>[]
+  { preset: 'token-fence', lostWrites: 'error', latestByTable: true, failoverWaitMs: 1_000 },
+] as const satisfies readonly Pick<ApplicationConfig, 'preset' | 'lostWrites' | 'latestByTable' | 'failoverWaitMs'>[]
 
 const START_TIMEOUT_MS = 60_000
 /** How long a router may take to stop. It first answers all running requests, then closes its database. */
