@@ -218,8 +218,8 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     if (this.#closed !== undefined) return
     this.#notices.resume()
     try {
-      await this.#askAll()
-      if (this.#closed === undefined) await this.#authority?.start()
+      const polled = this.#askAll()
+      await Promise.all([polled, this.#authority?.start(polled.catch(() => {}))])
       if (this.#closed === undefined) await this.#inSync?.start()
     } catch (error) {
       this.warn('the servers could not be asked after a time without requests', error)

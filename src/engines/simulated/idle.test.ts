@@ -1,15 +1,16 @@
 import { expect, test } from 'vitest'
 import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import type { Authority } from '../../core/cluster/authority.js'
 import { SimulatedCluster } from './cluster.js'
 import { simulatedDatabase } from './simulated-database.js'
 
 /** A process whose first poll is its last one. The primary is `a`. */
-async function opened() {
+async function opened(authority?: Authority) {
   const world = simulatedWorld(simulation => new SimulatedCluster(simulation))
   const config = { from: 'app', clock: world.simulation.clock('app'), secret: 'a secret for simulated tokens', idleAfterMs: 100 }
   const warnings: string[] = []
   const logger = { warn: (message: string) => void warnings.push(message) }
-  const { core } = await world.during(() => simulatedDatabase(world.cluster, { ...config, logger }))
+  const { core } = await world.during(() => simulatedDatabase(world.cluster, { ...config, logger, authority }))
   return { ...world, core, warnings }
 }
 
@@ -29,4 +30,27 @@ test('a process that has seen a promotion becomes idle only after the primary ha
   await pass(2_000)
   expect(warnings).toEqual([expect.stringMatching(/^b is a stray/)])
   expect(core.isIdle).toBe(true)
+})
+
+test('a waking process asks its authority during the polls, and again if they show a change', async () => {
+  let leader = 'a'
+  let questions = 0
+  const ask = async () => {
+    const name = leader
+    questions++
+    return { name, isAt: ({ id }: { id: string }) => id === name }
+  }
+  const { cluster, core, during, pass } = await opened({ name: 'the manager', ask })
+  await pass(20_000)
+  questions = 0
+  cluster.delay('b', 'app', 100)
+
+  const woken = core.wake()
+  await pass(10)
+  expect(questions).toBe(1)
+  cluster.promote('b')
+  leader = 'b'
+
+  await during(() => woken)
+  expect(core.cluster.primary?.id).toBe('b')
 })
