@@ -37,7 +37,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       'always-recent',
       'now - timeOf(last) < RECENT_MS',
       'true',
-      bound('keeps a write whose cookie expires before that of an older write'),
+      bound('a burst keeps a write whose cookie expires before that of an older write'),
     ],
   ]),
   ...mutantsOf('src/http/bursts.ts', [
@@ -45,7 +45,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       'shared-token-settles',
       'uncertain: true, lateUntil',
       'uncertain: true',
-      bound('keeps a write whose shared token a late response removes'),
+      bound('a burst keeps a write whose shared token a late response removes'),
     ],
   ]),
   ...mutantsOf('src/http/request-session.ts', [
