@@ -4,6 +4,7 @@ import { PLANNER_MUTANTS } from './planner.js'
 import { PROXY_MUTANTS } from './proxy.js'
 import { REQUEST_MUTANTS } from './requests.js'
 import { SICK_REPLICA_MUTANTS } from './sick-replicas.js'
+import { SWITCHOVER_MUTANTS } from './switchover.js'
 
 export const MUTANTS: readonly SourceMutant[] = [
   ...IN_SYNC_MUTANTS,
@@ -11,4 +12,5 @@ export const MUTANTS: readonly SourceMutant[] = [
   ...PROXY_MUTANTS,
   ...REQUEST_MUTANTS,
   ...SICK_REPLICA_MUTANTS,
+  ...SWITCHOVER_MUTANTS,
 ]

@@ -1,0 +1,79 @@
+/** The rules for waiting out a switchover, and for waking. */
+import { mutantsOf, type SourceMutant } from './mutant.js'
+
+const simulated = (name: string) => ['src/engines/simulated/failover-wait.test.ts', name] as const
+const real = (name: string) => ['test/engines/switchover.long.test.ts', name] as const
+const OUTAGE = simulated('an outage of 30 s leaves no waiter behind, and fails fast after the budget')
+const FULL_POOL = simulated('the connection timeout holds if the primary has no free connection')
+
+export const SWITCHOVER_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/core/write/writes.ts', [
+    [
+      'sent-write-repeated',
+      '!mayWrite && retry.afterError',
+      'retry.afterError',
+      simulated('a write whose answer is lost is not sent again'),
+    ],
+  ]),
+  ...mutantsOf('src/engines/mysql/send/statements.ts', [
+    [
+      'refused-list-repeated',
+      '!isMulti && ',
+      '',
+      real('switchover, on MariaDB a list of statements that was refused halfway is not sent again'),
+    ],
+  ]),
+  ...mutantsOf('src/core/execution/failover-wait.ts', [
+    ['budget-never-spent', 'this.#budgetMs - passedMs', 'this.#budgetMs', OUTAGE],
+    ['waiter-left-behind', 'this.#waiters.delete(waiter)', '', OUTAGE],
+    ['waiters-unlimited', 'this.size < MAX_FAILOVER_WAITERS', 'true', simulated('the number of waiters is limited')],
+    ['close-leaves-waiters', "waiter.end('cancelled')", 'void waiter', simulated('close() ends the wait')],
+  ]),
+  ...mutantsOf('src/core/execution/failover-retry.ts', [
+    [
+      'ended-read-repeated',
+      "return !this.#hasSamePrimary('read') &&",
+      'return',
+      real('PostgreSQL reads that an operator has ended do not run again'),
+    ],
+    ['refused-login-waits', 'engine.isLoginRefused?.(cause)', 'false', real('PostgreSQL a refused login does not wait')],
+    [
+      'wait-ignores-connect-timeout',
+      'this.#startedAt + connectLimitMs',
+      'Infinity',
+      simulated('the connection timeout holds if the primary stays away'),
+    ],
+  ]),
+  ...mutantsOf('src/core/execution/primary-access.ts', [['write-gets-timeout-twice', 'retry.spentMs', '0', FULL_POOL]]),
+  ...mutantsOf('src/core/read/reading.ts', [['read-gets-timeout-twice', 'this.#read.retry?.spentMs ?? 0', '0', FULL_POOL]]),
+  ...mutantsOf('src/engines/postgres/connections/connection-check.ts', [
+    [
+      'early-check-counts-first',
+      'await hold',
+      '',
+      [
+        'test/engines/waking.long.test.ts',
+        'waking, on PostgreSQL the pool connects during the polls, and its check counts only after them',
+      ],
+    ],
+  ]),
+  ...mutantsOf('src/engines/postgres/server/remembered-check.ts', [
+    [
+      'remembered-function-trusted',
+      'IS TRUE',
+      'OR true',
+      ['test/postgres/rights.long.test.ts', 'a later check takes one query, and still calls only the right function'],
+    ],
+  ]),
+  ...mutantsOf('src/core/cluster/authority.ts', [
+    [
+      'authority-older-than-polls',
+      '&& this.#isOutdated &&',
+      '&& false &&',
+      [
+        'src/engines/simulated/idle.test.ts',
+        'a waking process asks its authority during the polls, and again if they show a change',
+      ],
+    ],
+  ]),
+]
