@@ -16,6 +16,7 @@ ROLE is the role that Tidemark connects as: the application's role, or the user 
 Run the SQL on the primary, in each database that the application uses. Standbys get the privileges by replication.
 It takes a superuser, or an administrator who may create roles and schemas, and grant pg_monitor.
 The SQL is one statement: after an error nothing has changed. You can run it again.
+It also creates the table tidemark_store.mark, which keeps the guarantee while a token store fails.
 
 Options:
   --tables      Add a statement for the option 'latestByTable'. It takes a superuser.
