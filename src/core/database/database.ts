@@ -35,7 +35,7 @@ import { IgnoredTokens } from '../session/ignored-tokens.js'
 import type { SessionContext } from '../session/session.js'
 import type { MarkRow } from '../session/store-mark.js'
 import { StoredPositions } from '../session/stored-positions.js'
-import { canFail, type TokenStore } from '../session/token-store.js'
+import { needsMark, type TokenStore } from '../session/token-store.js'
 import { type Clock, systemClock } from '../support/clock.js'
 import { ConfigurationError } from '../support/errors.js'
 import { inBackground } from '../support/in-background.js'
@@ -328,7 +328,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     const { storeTimeoutMs = DATABASE_DEFAULTS.storeTimeoutMs } = this.#config
     const log = { warn: this.#warnOfRequest, info: (message: string) => this.#log.info(message) }
     const latestPosition = () => this.executor.latestPosition()
-    const mark = row !== undefined && canFail(store) ? { row, clock, cluster, log, latestPosition } : undefined
+    const mark = row !== undefined && needsMark(store) ? { row, clock, cluster, log, latestPosition } : undefined
 
     const stored = new StoredPositions(store, clock, storeTimeoutMs, { db: cluster.name, log: this.#log, mark })
     this.#stored = stored

@@ -87,11 +87,16 @@ export interface TokenStore {
   check?(): Promise<void>
 }
 
-const memoryStores = new WeakSet<TokenStore>()
+const unmarked = new WeakSet<TokenStore>()
 
-/** A store in memory takes every position, so it needs no mark on the primary. */
-export function canFail(store: TokenStore): boolean {
-  return !memoryStores.has(store)
+/** Exempts a store that only one process uses from the mark on the primary (`store-mark.ts`). */
+export function withoutMark(store: TokenStore): TokenStore {
+  unmarked.add(store)
+  return store
+}
+
+export function needsMark(store: TokenStore): boolean {
+  return !unmarked.has(store)
 }
 
 /** Thirty days, in milliseconds: how long stores keep positions that every replica has applied. */
@@ -156,6 +161,5 @@ export function memoryTokenStore(options: MemoryTokenStoreOptions = {}): TokenSt
       for (const user of stale) users.delete(user)
     },
   }
-  memoryStores.add(store)
-  return store
+  return withoutMark(store)
 }

@@ -1,4 +1,5 @@
 /** Test paths for different ways to use a session: by `db.pool`, in transactions, with monotonic reads, on another device. */
+import { withoutMark } from '../../core/session/token-store.js'
 import type { ToolDatabase } from '../engines/tool-engine.js'
 import type { Client, Path } from '../path.js'
 import type { PathContext } from './path-context.js'
@@ -7,7 +8,9 @@ import { byPool, byTransaction, readBy, sessionClient, writeBy } from './session
 export async function sessionPaths(context: PathContext): Promise<Path[]> {
   const { routers, scratch } = context
   const { shared } = routers
-  const storing = await routers.add({ store: context.target.engine.tokenStore(scratch.storeTable) })
+  const createStore = context.target.engine.tokenStore(scratch.storeTable)
+  // The mark's table would outlive the run, and a mark would make the application distrust its own store.
+  const storing = await routers.add({ store: query => withoutMark(createStore(query)) })
   return [
     { name: 'pool facade', client: () => poolClient(shared, context) },
     { name: 'transaction read-only', client: () => transactionClient(shared, context) },
