@@ -23,8 +23,8 @@ export function testMysqlOrms(installed: () => InstalledExample): void {
       await cluster.pause('replica-1')
       const example = installed()
       await copyFile(join(import.meta.dirname, 'mysql-probe.mjs'), join(example.directory, 'mysql-probe.mjs'))
-      const urls = { PRIMARY_URL: cluster.url('primary'), REPLICA_URL: cluster.url('replica-1') }
-      results = JSON.parse(/^results: (.*)$/m.exec(await example.run(process.execPath, ['mysql-probe.mjs'], urls))![1]!)
+      const env = { TZ: 'Asia/Shanghai', PRIMARY_URL: cluster.url('primary'), REPLICA_URL: cluster.url('replica-1') }
+      results = JSON.parse(/^results: (.*)$/m.exec(await example.run(process.execPath, ['mysql-probe.mjs'], env))![1]!)
     }, MYSQL_START_MS)
 
     test('Prisma gets the results that it gets by its own driver, and others read from the replica', () => {
@@ -44,6 +44,7 @@ export function testMysqlOrms(installed: () => InstalledExample): void {
         left: expect.not.stringContaining('add'),
         own: 1,
         others: 0,
+        noon: '2024-03-01 12:00:00.000',
       })
     })
   })

@@ -81,8 +81,10 @@ async function withMikroOrm() {
     return { planned, left: await orm.schema.getUpdateSchemaSQL({ dropTables: false }), own: (await find()).length }
   })
   const others = (await asAuthor(find)).length
+  const kysely = orm.em.getConnection().getClient()
+  const { noon } = await kysely.selectNoFrom(({ val }) => val(new Date('2024-03-01T12:00Z')).as('noon')).executeTakeFirst()
   await orm.close()
-  return { ...result, others }
+  return { ...result, others, noon }
 }
 
 const results = { prisma: await withPrisma(), mikroOrm: await withMikroOrm() }
