@@ -3,6 +3,7 @@
  * there must still take writes, in the timeline that Tidemark knows as the present one.
  */
 
+import type { Caller } from '../fairness/fair-queue.js'
 import type { Node } from '../node/node.js'
 import type { Unsubscribe } from '../node/node-list.js'
 import type { Position } from '../position/position.js'
@@ -26,7 +27,7 @@ export interface PrimaryRequest {
   readonly signal: AbortSignal | undefined
   /** See {@link PrimaryAccess.acquire}. */
   readonly session?: Session | undefined
-  readonly caller?: Session['caller'] | undefined
+  readonly caller?: Caller | undefined
 }
 
 export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
