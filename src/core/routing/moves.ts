@@ -35,7 +35,7 @@ const SLOT_WAIT_MS = 30_000
 /** In the proxy, a slow replica keeps so many reads at a time. */
 const ROOM_WITHOUT_POOL = 2
 
-const NO_SLOT =
+export const NO_SLOT =
   "its request has left an unhealthy replica, and such reads kept half of the primary's pool busy until the connection timeout"
 
 /** What moves need of `router.ts`. */

@@ -1,18 +1,11 @@
 /** A database that stands in for an ORM's pool: it opens, lends connections, counts them, and closes as that pool would. */
-import { isConnectError, markConnectError } from '../../core/execution/connect-errors.js'
-import { NoPrimaryError } from '../../core/execution/errors.js'
-import { NotServedError } from '../../core/routing/not-served-error.js'
+import { markConnectError } from '../../core/execution/connect-errors.js'
 import { isObject } from '../../core/support/describe-value.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { whenStarted } from '../../engines/sql/database.js'
+import { type ConnectFailure, connectFailureOf } from './connect-failure.js'
 import type { AttachedDatabase, AttachOptions } from './options.js'
 import type { Connection, OrmEngine, OrmSettings } from './orm-engine.js'
-
-/** Why a statement got no connection. */
-export interface ConnectFailure {
-  readonly error: Error
-  readonly isTimeout: boolean
-}
 
 export interface Opening {
   readonly engine: OrmEngine
@@ -115,11 +108,7 @@ export class Attachment {
 
   /** `undefined`: the error is the statement's own. */
   connectFailureOf(thrown: unknown): ConnectFailure | undefined {
-    const error = thrown instanceof NotServedError ? thrown.cause : thrown
-    if (isConnectError(error)) return { error, isTimeout: this.#engine.isTimeout(error) }
-
-    const hasNoServer = thrown instanceof NotServedError || thrown instanceof NoPrimaryError
-    return hasNoServer ? { error: thrown, isTimeout: false } : undefined
+    return connectFailureOf(thrown, this.#engine.isTimeout)
   }
 
   warn(message: string): void {

@@ -1,4 +1,4 @@
-import type { ConnectFailure } from '../attach/attachment.js'
+import type { ConnectFailure } from '../attach/connect-failure.js'
 import type { Sequelize } from './internals.js'
 
 const CLASS_BY_CODE: Readonly<Record<string, string>> = {
