@@ -65,11 +65,12 @@ def admit(key, now, since):
     """Counts one more cookie for a browser, unless too many were issued after `since`."""
     since = max(since, now - TOKEN_SECONDS * 1000)
     with issued_lock:
-        times = [each for each in issued.pop(key, []) if each > since]
-        issued[key] = (times + [now])[:MAX_CONCURRENT]
+        times = issued.pop(key, [])
+        has_room = sum(each > since for each in times) < MAX_CONCURRENT
+        issued[key] = sorted([*times, now])[-MAX_CONCURRENT:] if has_room else times
         if len(issued) > MAX_BROWSERS:
             del issued[next(iter(issued))]
-    return len(times) < MAX_CONCURRENT
+    return has_room
 
 class TokenCookies:
     """The cookies of one request. The methods return the response's cookies as (name, value, seconds)."""

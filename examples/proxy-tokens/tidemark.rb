@@ -92,10 +92,11 @@ class TidemarkTokens
     def admit(key, since)
       since = [since, @now - TOKEN_SECONDS * 1000].max
       LOCK.synchronize do
-        times = ISSUED.delete(key).to_a.select { |time| time > since }
-        ISSUED[key] = [*times, @now].first(MAX_CONCURRENT)
+        times = ISSUED.delete(key).to_a
+        has_room = times.count { |time| time > since } < MAX_CONCURRENT
+        ISSUED[key] = has_room ? [*times, @now].max(MAX_CONCURRENT) : times
         ISSUED.shift if ISSUED.size > MAX_BROWSERS
-        times.size < MAX_CONCURRENT
+        has_room
       end
     end
   end

@@ -39,10 +39,13 @@ export class Bursts {
    */
   admit(browser: string, beganAt: number, receivedUntil: number): boolean {
     const since = Math.max(receivedUntil, beganAt - TOKEN_COOKIE_SECONDS * 1_000)
-    const concurrent = this.#issued.get(browser)?.filter(time => time > since) ?? []
+    const issued = this.#issued.get(browser) ?? []
+    const concurrent = issued.filter(time => time > since)
     if (concurrent.length >= MAX_CONCURRENT_TOKENS) return false
 
-    this.#issued.set(browser, [...concurrent, beganAt])
+    // Tokens that this request has received still count for the requests that were queued before it.
+    const newestFirst = [beganAt, ...issued].sort((a, b) => b - a)
+    this.#issued.set(browser, newestFirst.slice(0, MAX_CONCURRENT_TOKENS))
     return true
   }
 }

@@ -17,13 +17,14 @@
  * - **Between services, a lost answer makes the session uncertain,** like a lost answer to COMMIT.
  */
 
+import { MAX_OFFSET } from '../core/position/position.js'
 import type { Session, SessionOptions, Tokens } from '../core/session/session.js'
 import { type UserId, userOf } from '../core/session/user-id.js'
 import { checkDatabase } from '../core/support/check-database.js'
 import { ConfigurationError } from '../core/support/errors.js'
 import { ANYTHING, FLAG, GUARANTEE, HEADER, LADDER, number, oneOf, TEXT } from '../core/support/kinds.js'
 import { checkOptions, type Kind, type Kinds } from '../core/support/options.js'
-import { allWrites, EMPTY_HISTORY, sameHistory } from '../core/token/history.js'
+import { allWrites, EMPTY_HISTORY, type History, sameHistory } from '../core/token/history.js'
 import { burstsOf } from './bursts.js'
 import { isCacheable, isForSharedCaches, keepFromSharedCaches } from './cache-control.js'
 import { TOKEN_HEADER } from './carrier.js'
@@ -234,10 +235,9 @@ export function tokenExchange<S extends HttpSession>(
     const watched = outer ? undefined : { session, headers: request, facts, client, number: problems.begin(session) }
     let isCounted = false
 
-    /** Without a new token, the client could miss a write, or be told of a lost one again. Other tokens can wait. */
-    function owesToken(): boolean {
-      const isInDoubt = session.history.uncertain && session.causal.doubts !== doubts
-      return late.mayHaveWritten || isInDoubt || !allWrites(session.history).includes(allWrites(brought))
+    /** Without a new token, the client could miss a write. */
+    function mayHaveWritten(): boolean {
+      return late.mayHaveWritten || (session.history.uncertain && session.causal.doubts !== doubts)
     }
 
     function tokenLines(response: HeaderReader, status: number): readonly Line[] {
@@ -246,8 +246,9 @@ export function tokenExchange<S extends HttpSession>(
       const changed = session.changed || session.causal.doubts !== doubts
       if (!changed && received.tokens.length === 0) return []
 
-      const isOwed = changed && owesToken()
-      const canWait = !isOwed && !(changed && session.guarantee === 'monotonic-reads')
+      const isOwed = changed && (mayHaveWritten() || hasDroppedWrites(brought, session.history))
+      const hasNewPosition = changed && (mayHaveWritten() || session.guarantee === 'monotonic-reads')
+      const canWait = !isOwed && !hasNewPosition
       if ((!isOwed && isForSharedCaches(response)) || (canWait && isCacheable(request, response))) return []
 
       const token = changed ? session.clientToken() : combinedToken(session, received.tokens)
@@ -257,7 +258,7 @@ export function tokenExchange<S extends HttpSession>(
       const inHeader = by.header ? linesFor(token, reply) : []
       // A new token cookie would lapse in its turn, and a rare visitor would never return to the replicas.
       const onlyConfirms = !by.cookie || (browser.hasLapsed && canWait && received.cookies.length <= 1)
-      return [...(onlyConfirms ? browser.confirm() : browser.issue(token, canWait)), ...inHeader]
+      return [...(onlyConfirms ? browser.confirm() : browser.issue(token, !hasNewPosition)), ...inHeader]
     }
 
     function draft(response: HeaderWriter, status: number): void {
@@ -311,6 +312,15 @@ export function tokenExchange<S extends HttpSession>(
     }
     return exchange
   }
+}
+
+/** Whether a loss was reported, which the old token would report again. A placeholder that became exact is no loss. */
+function hasDroppedWrites(before: History, after: History): boolean {
+  const kept = allWrites(after)
+  return allWrites(before).entries.some(({ lineage, offset }) => {
+    const keptOffset = kept.offsetIn(lineage)
+    return keptOffset === undefined || (offset !== MAX_OFFSET && keptOffset < offset)
+  })
 }
 
 /** See {@link Exchange.handle}. */

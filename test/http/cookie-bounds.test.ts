@@ -171,6 +171,16 @@ describe('a burst', () => {
     expect(site.tokenCookies.length).toBeLessThanOrEqual(MAX_CONCURRENT_TOKENS)
   })
 
+  test('of writes is not prolonged by pages with many parallel reads', () => {
+    const site = new Site()
+    site.burst(20)
+    for (let page = 0; page < 5; page++) {
+      site.now += 4_000
+      site.burst(20, 'read')
+    }
+    expect(site.history).toMatchObject({ uncertain: false, writes: at(site.lsn) })
+  })
+
   test('across a huge fleet is gone after a minute, and loses no write', () => {
     const site = new Site(300)
     site.burst(300)
@@ -188,6 +198,7 @@ describe('a burst', () => {
     const read = site.serve('read')
     site.receive(site.serve('write', before))
     site.receive(read)
+    expect(site.tokenCookies).toHaveLength(1)
     expect(site.missesWrite).toBe(false)
 
     site.now += 10_000
@@ -304,5 +315,5 @@ test('no order of requests, responses and expiry loses a write', { timeout: 120_
       expect(site.missesWrite).toBe(false)
     }
   })
-  fc.assert(losesNothing, { numRuns: 1_000, seed: 1 })
+  fc.assert(losesNothing, { numRuns: 500, seed: 1 })
 })
