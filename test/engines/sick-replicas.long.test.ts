@@ -33,8 +33,8 @@ interface Process {
   visit(hint?: string): Promise<number>
   /** How far the process believes that its replica is behind. */
   behindMs?(): number | undefined
-  /** One request: a read, and then ten in parallel. Resolves to the ports of the ten. */
-  page?(): Promise<number[]>
+  /** One request: a read, then `between`, and then ten reads in parallel. Resolves to the ports of the ten. */
+  page?(between?: () => Promise<unknown>): Promise<number[]>
   /** Keeps a connection to the primary until the test ends. */
   hold?(): Promise<void>
 }
@@ -47,7 +47,11 @@ const configOf = ({ nodes, balanced = [], ladder }: Config) => ({
   nodes: [...nodes, ...balanced.map(url => ({ url, balanced: true }))],
 })
 
-const page = (read: () => Promise<number>) => read().then(() => Promise.all(Array.from({ length: 10 }, () => read())))
+async function page(read: () => Promise<number>, between?: () => Promise<unknown>): Promise<number[]> {
+  await read()
+  await between?.()
+  return Promise.all(Array.from({ length: 10 }, () => read()))
+}
 
 let skippedMs = 0
 beforeAll(() => {
@@ -115,6 +119,15 @@ function testSickReplicas(start: () => Promise<Cluster>, pool: Open, proxy?: Ope
     await untilOn(SICK, visit)
   })
 
+  test('a request that holds every connection of the primary does not wait for itself', async () => {
+    await breakReplication()
+    const { visit, hold, page } = await pool({ nodes: cluster.urls.slice(0, 2) })
+    await untilOn('primary', visit, 500)
+
+    const holdAll = () => Promise.all(Array.from({ length: POOL_SIZE }, () => hold?.()))
+    expect(new Set(await page?.(holdAll))).toEqual(new Set([port(SICK)]))
+  })
+
   test('a new process does not take a quiet time for lag', async () => {
     await cluster.query('primary', 'UPDATE prices SET cents = cents + 1')
     await cluster.caughtUp()
@@ -169,11 +182,11 @@ describe('PostgreSQL', () => {
       return {
         visit: async (hint = '') => (await db.session().query(hint + READ)).rows[0]!.port,
         behindMs: () => db.core.cluster.nodes[1]?.servers.behindMs,
-        page: () => db.session().run(() => page(async () => (await db.pool.query(READ)).rows[0].port)),
+        page: between => db.session().run(() => page(async () => (await db.pool.query(READ)).rows[0].port, between)),
         async hold() {
           const client = await db.pool.connect()
           onTestFinished(() => client.release(true))
-          await client.query('SELECT pg_advisory_lock_shared(1)')
+          await client.query('BEGIN')
         },
       }
     },
@@ -215,11 +228,11 @@ describeEachFlavor('sick replicas', flavor =>
       return {
         visit: hint => db.session().run(() => read(hint)),
         behindMs: () => db.core.cluster.nodes[1]?.servers.behindMs,
-        page: () => db.session().run(() => page(read)),
+        page: between => db.session().run(() => page(read, between)),
         async hold() {
           const connection = await pool.getConnection()
           onTestFinished(() => connection.release())
-          await connection.query('SET @held = 1')
+          await connection.query('BEGIN')
         },
       }
     },

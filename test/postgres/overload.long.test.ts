@@ -17,6 +17,7 @@ let cluster: Cluster
 beforeAll(async () => {
   cluster = await startCluster({ replicas: 1, links: true })
   await cluster.query('primary', "CREATE TABLE pages AS SELECT repeat('x', 20000) AS body")
+  await cluster.query('primary', 'CREATE TABLE notes AS SELECT 1 AS id')
   await cluster.caughtUp()
 })
 afterAll(() => cluster?.close())
@@ -127,8 +128,8 @@ test('the proxy runs 16 moved reads at a time, and a client that has left a stuc
   onTestFinished(() => Promise.all([locker, ...clients].map(client => client.end())).then(() => proxy.close()))
   await Promise.all([locker, ...clients].map(client => client.connect()))
   const primaryPort = portOf(cluster.url('primary', { direct: true }))
-  const isMoved = async (client: pg.Client) =>
-    (await client.query('SELECT inet_server_port() AS port FROM pages')).rows[0].port === primaryPort
+  const isMoved = async (client: pg.Client, table = 'pages') =>
+    (await client.query(`SELECT inet_server_port() AS port FROM ${table}`)).rows[0].port === primaryPort
 
   await cluster.pause('replica-1')
   onTestFinished(() => cluster.resume('replica-1'))
@@ -141,12 +142,14 @@ test('the proxy runs 16 moved reads at a time, and a client that has left a stuc
   for (const client of moved) while (!(await isMoved(client))) skippedMs += 100
 
   await locker.query('BEGIN; LOCK pages')
-  const reads = Promise.all(moved.map(isMoved))
+  const reads = Promise.all(moved.map(client => isMoved(client)))
   const blocked = async () => (await locker.query("SELECT FROM pg_locks WHERE NOT granted AND mode = 'AccessShareLock'")).rowCount
-  await expect.poll(blocked).toBe(16)
-  expect(await isMoved(newcomer)).toBe(false)
-  expect(await blocked()).toBe(16)
-
+  await expect.poll(blocked).toBeGreaterThanOrEqual(16)
+  const isNewcomerMoved = await isMoved(newcomer, 'notes')
+  const running = await blocked()
   await locker.query('COMMIT')
+
   expect(await reads).not.toContain(false)
+  expect(running).toBe(16)
+  expect(isNewcomerMoved).toBe(false)
 })

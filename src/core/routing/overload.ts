@@ -5,7 +5,7 @@
  *
  * 1. A read leaves when it has waited a second for one of the replica's connections. The time in which the queue shrinks
  *    quickly does not count: that is a burst, and it will soon be over. Nor does the time in which the first
- *    connections open.
+ *    connections open. Once a read has left, the others wait only briefly, until the queue is gone.
  * 2. The proxy's reads queue in the application's pool, where the proxy cannot see them. So it times its reads instead
  *    (`node/read-times.ts`). The library times nothing.
  *
@@ -25,6 +25,7 @@ import type { Ladder } from './ladder.js'
 /** A queue ages in steps. So a blocked event loop counts as one step, however long it is. */
 const STEP_MS = 100
 const PATIENCE_STEPS = 10
+const OVERLOADED_PATIENCE_STEPS = 2
 /** A queue that loses this share of its reads in each step is gone in two seconds. */
 const BURST_SHARE = 0.05
 /** A search ends after so many reads that find no room. Not after one: its ladder or its caller may be the cause. */
@@ -41,6 +42,7 @@ interface Queue {
   readonly connections: { isUsed(replica: Node): boolean }
   age: number
   lastSize: number
+  patience: number
   /** When one of the reads last got its connection. */
   servedAt?: number
 }
@@ -59,7 +61,13 @@ export class Overload {
 
   /** Follows a read that waits for a connection to `replica`. Call the result when the wait ends. */
   watch(replica: Node, tryMove: TryMove, connections: Queue['connections']): (isServed: boolean) => void {
-    const queue: Queue = this.#queues.get(replica) ?? { reads: new Map(), connections, age: 0, lastSize: 0 }
+    const queue: Queue = this.#queues.get(replica) ?? {
+      reads: new Map(),
+      connections,
+      age: 0,
+      lastSize: 0,
+      patience: PATIENCE_STEPS,
+    }
     this.#queues.set(replica, queue)
     queue.reads.set(tryMove, queue.age)
     this.#timer ??= inBackground(() => this.#clock.setTimer(this.#step, STEP_MS))
@@ -100,10 +108,11 @@ export class Overload {
   #moveFrom(replica: Node, queue: Queue): void {
     let misses = 0
     for (const [tryMove, since] of queue.reads) {
-      if (queue.age - since < PATIENCE_STEPS || misses === MAX_MISSES) return
+      if (queue.age - since < queue.patience || misses === MAX_MISSES) return
       if (tryMove()) {
         queue.reads.delete(tryMove)
         queue.lastSize--
+        queue.patience = OVERLOADED_PATIENCE_STEPS
         this.#tell(replica)
       } else misses++
     }

@@ -48,10 +48,10 @@ test.each([1, 20, 80])('a healthy replica keeps every read of repeated bursts of
   expect(log).toEqual([])
 })
 
-test('a slow replica keeps the reads that it has room for, the others wait a second, and it gets all back', async () => {
+test('a slow replica keeps the reads that it has room for, the others wait only briefly, and it gets all back', async () => {
   const { cluster, reads, log } = await opened({ a: 0, b: 500 })
   const late = (await reads(400, 25)).slice(200, 320)
-  expect(longest(late)).toBeLessThan(1_900)
+  expect(longest(late)).toBeLessThan(1_000)
   expect(shareOf('b', late)).toBeGreaterThan(0.45)
   expect(new Set(late.map(({ reason }) => reason))).toEqual(new Set([undefined, 'replica-overloaded']))
   expect(log).toEqual([expect.stringContaining('b is overloaded')])

@@ -115,7 +115,7 @@ describe('a stuck replica', () => {
 describe('a request', () => {
   /** Both replicas are stuck. */
   async function withPool(size: number) {
-    const world = await stuckFor(0, { maxConnections: size, ladder: [fastest({ maxLagMs: 1_000 })] })
+    const world = await stuckFor(0, { maxConnections: size, connectTimeoutMs: 5_000, ladder: [fastest({ maxLagMs: 1_000 })] })
     world.cluster.pauseReplay('c')
     await world.work(3)
     const primary = world.db.core.cluster.node('a')
