@@ -143,7 +143,11 @@ class Application {
     const values = await readAll(sessionSender(db, session, way), this.#dialect, reads, way)
     const { guarantee, possiblyLost, node } = session.lastOutcome!
     if (this.#flaw === 'silent') return { reads: values, achieved: session.guarantee }
-    return { reads: values, achieved: guarantee, possiblyLost, onReplica: isReplica(db, node) }
+
+    // If the primary dies after a user's lookup, the read drops the store's floor and claims less. It is still held to its guarantee.
+    const onReplica = isReplica(db, node)
+    const lacksFloor = guarantee === 'eventual' && onReplica && session.user !== undefined
+    return { reads: values, achieved: lacksFloor ? session.guarantee : guarantee, possiblyLost, onReplica }
   }
 
   async #write({ writes = [], way }: WorkRequest, session: ToolSession | undefined): Promise<Done> {

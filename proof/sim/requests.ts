@@ -104,6 +104,10 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
   void session.arriving?.then(() => {
     isUnaided = session.history.uncertain
   })
+  let lackedPrimary = !db.core.cluster.writable
+  const stopWatching = db.core.cluster.onChange(() => {
+    lackedPrimary ||= !db.core.cluster.writable
+  })
   let start = arrived.sentAt
   const firstPrimary = Math.max(0, running.primaries.length - 1)
   for (const plan of step.actions) {
@@ -119,6 +123,8 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
           each.unstored = true
           each.unmarked = world.unmarkedWrites > unmarkedWrites
         }
+        // Without a primary nobody can read the token store's mark, so the stored position serves as `eventual`.
+        if (session.isStored && each.achieved === 'eventual' && lackedPrimary) each.mayDegrade = true
         if (each.doubted) each.doubtedAt = simulation.now()
         if (each.reads !== undefined) each.mixes = world.mixesSince(each.start)
         // A single read without a token begins anew when the primary changes. So the last primary binds it.
@@ -132,6 +138,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     if (!world.joinsDevices || user === undefined) start = world.simulation.now()
   }
   await Promise.all(underWay)
+  stopWatching()
   router.measure()
   apply(arrived.response)
   finish()

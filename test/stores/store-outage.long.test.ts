@@ -42,7 +42,8 @@ function describeOutages(engine: 'postgres' | 'mysql', start: () => Promise<Clus
   afterAll(() => Promise.all([cluster?.close(), redis?.close()]))
 
   function configFor(username?: string) {
-    const urlOf = (node: string) => Object.assign(new URL(cluster.url(node)), username && { username, password: 'secret' }).href
+    const password = engine === 'postgres' ? 'secret' : ''
+    const urlOf = (node: string) => Object.assign(new URL(cluster.url(node)), username && { username, password }).href
     return { nodes: cluster.nodes.map(name => ({ name, url: urlOf(name) })), secret: SECRET }
   }
 
@@ -121,7 +122,7 @@ function describeOutages(engine: 'postgres' | 'mysql', start: () => Promise<Clus
     const setUp =
       engine === 'postgres'
         ? ["CREATE ROLE modest LOGIN PASSWORD 'secret' IN ROLE pg_monitor", 'DROP SCHEMA IF EXISTS tidemark_store CASCADE']
-        : ["CREATE USER modest IDENTIFIED BY 'secret'", 'GRANT REPLICATION CLIENT ON *.* TO modest']
+        : ['CREATE USER modest', 'GRANT REPLICATION CLIENT ON *.* TO modest']
     for (const sql of [...setUp, 'GRANT SELECT, INSERT ON notes TO modest']) await cluster.query('primary', sql)
     await cluster.caughtUp()
 
@@ -188,8 +189,9 @@ function describeOutages(engine: 'postgres' | 'mysql', start: () => Promise<Clus
     for (const { read } of [reader, await openReader()]) expect(await read('ann', id)).toMatchObject({ isFound: true })
     expect(await reader.read('ann', id, [replica({ maxLagMs: 600_000 })])).toMatchObject({ isFound: true, node: 'primary' })
 
-    await expectReplicaReads(reader, id)
+    // This process first reads the mark when the replica lags again, so only the saved floor lets it use the replica.
     const late = await openReader()
+    await expectReplicaReads(reader, id)
     await expect.poll(() => late.read('ann', id), PATIENCE).toMatchObject({ isFound: true, node: REPLICA })
 
     await cluster.kill('primary')
