@@ -37,7 +37,7 @@ import {
   splitPosition,
 } from '../routing/fence.js'
 import type { Ladder, Rung } from '../routing/ladder.js'
-import { isReadable } from '../routing/pick-replica.js'
+import { isReadable, isTooOld } from '../routing/pick-replica.js'
 import { replicaTarget } from '../routing/single-replica.js'
 import type { Session } from '../session/session.js'
 import { untilAborted } from '../support/until-aborted.js'
@@ -56,6 +56,8 @@ interface LatestRead {
  * log could grow too long, and all marks would be lost. Milliseconds.
  */
 const FOLLOW_MS = 50
+/** A replica with more lag will hardly catch up while a read waits for a slot on the primary. Milliseconds. */
+const CATCH_UP_LAG_MS = 1_000
 
 export class LatestFences<L extends Lease, N extends EngineNode<L>> {
   readonly callers: Callers
@@ -210,11 +212,19 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
       const step = rung.step(situation)
       if (step === undefined || step.kind === 'vain') continue
       if (step === cluster.primary || step.kind === 'refusal' || !rung.fenced) return rung
-      // While a read waits for a slot on the primary, a replica may catch up.
-      const hasNoReplica = step.kind === 'turn' && !cluster.nodes.some(node => isReadable(node, undefined))
-      return hasNoReplica ? rung : 'replica'
+      return step.kind === 'turn' && !this.#mayCatchUp ? rung : 'replica'
     }
     return undefined
+  }
+
+  /**
+   * Whether a replica may take over a read that waits for a slot on the primary. Otherwise its position query would only add
+   * load, just when the primary is busiest.
+   */
+  get #mayCatchUp(): boolean {
+    const { cluster, useReplicas } = this.#context
+    const isClose = (node: Node) => isReadable(node, undefined) && !isTooOld(node, CATCH_UP_LAG_MS, cluster)
+    return useReplicas !== false && cluster.nodes.some(isClose)
   }
 }
 

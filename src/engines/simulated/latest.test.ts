@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
 import { notReady, stale } from '../../core/routing/degrade.js'
 import { fastest } from '../../core/routing/fastest.js'
@@ -43,6 +43,30 @@ describe('a read with the guarantee latest', () => {
       expect(await read('k')).toMatchObject({ value: `${value}'`, guarantee: 'latest' })
     }
     expect(missedByControl).toBeGreaterThan(0)
+  })
+
+  test.each([
+    { useReplicas: false, lagMs: 0, asks: false },
+    { useReplicas: true, lagMs: 5_000, asks: false },
+    { useReplicas: true, lagMs: 300, asks: true },
+  ])('that waits for the primary asks for its position only if a replica may catch up: %j', async situation => {
+    const { useReplicas, lagMs, asks } = situation
+    const { cluster, db, during, pass, writer, read } = await opened({ useReplicas, ladder: [fastest({ maxInFlight: 1 })] })
+    for (const name of ['b', 'c']) cluster.delayReplay(name, lagMs)
+    // Two writes some time apart let the reader measure the lag.
+    for (const value of ['old', 'new']) {
+      await pass(lagMs / 2)
+      await during(() => writer.write([['k', value]]))
+      await read('k')
+    }
+    const queries = db.core.nodes.map(node => vi.spyOn(node, 'latest'))
+    const readThrice = async () => {
+      for (let count = 0; count < 3; count++) expect(await db.session().read(['k'])).toMatchObject([{ value: 'new' }])
+    }
+
+    await during(() => Promise.all(Array.from({ length: 4 }, readThrice)))
+
+    expect(queries.some(query => query.mock.calls.length > 0)).toBe(asks)
   })
 
   test('works on an engine that has no question of its own for it', async () => {
