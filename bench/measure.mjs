@@ -86,3 +86,8 @@ export function median(samples) {
 export function round(value, digits) {
   return Number(value.toFixed(digits))
 }
+
+/** Whether the option `--only` selects this row. */
+export function isChosen(name, only) {
+  return only?.some(text => name.includes(text)) ?? true
+}

@@ -1,7 +1,7 @@
 // Measures what db.pool costs over pg's own pool, in turns, with the same servers and pool settings.
 import { IN_FLIGHT, withPaths } from './cases.mjs'
 import { machine, postgresOf } from './machine.mjs'
-import { measured, ratios } from './measure.mjs'
+import { isChosen, measured, ratios } from './measure.mjs'
 import { measureRequests } from './overhead/requests.mjs'
 
 /** V8 compiles a function only after thousands of calls. */
@@ -15,9 +15,10 @@ export function run(settings) {
   })
 }
 
-export async function measureRatios(paths, { quick, rounds, progress }) {
+export async function measureRatios(paths, { quick, rounds, only, progress }) {
   const result = {}
   for (const [name, [baseline, work]] of Object.entries(paths)) {
+    if (!isChosen(name, only)) continue
     progress(`${name}: warming up`)
     for (const each of [baseline, work]) await measured(each, IN_FLIGHT, quick ? 200 : WARM_UP_MS)
     const settings = { inFlight: IN_FLIGHT, rounds: rounds ?? (quick ? 7 : 21), roundMs: quick ? 200 : 500, progress }

@@ -1,21 +1,26 @@
 // What Tidemark costs the primary while no replica serves: in a dry run, and at a long lag. Linux only: it reads /proc.
 //
-// Each mode has its own cluster, and the modes take turns page by page. So they share the machine's noise, and each
+// Each mode has its own cluster, and the modes take turns of a few pages. So they share the machine's noise, and each
 // primary's CPU time includes all that its mode does in the background.
 import { startCluster } from '../dist/testing/index.js'
 import { atRate } from './latest/load.mjs'
 import { machine, postgresOf } from './machine.mjs'
-import { median, round, spread } from './measure.mjs'
+import { isChosen, median, round, spread } from './measure.mjs'
 import { primary as tableOf } from './page/blocks.mjs'
+import { OTHER_TABLES, useOtherTables } from './primary/other-tables.mjs'
 import { watchAllChildren } from './proxy/processes.mjs'
 import { Pages, SCHEMA } from './relief/load.mjs'
-import { library, PLAIN, proxy, sessions, WAYS } from './relief/ways.mjs'
+import { library, PLAIN, proxy, sessions, WAYS, withoutTokens } from './relief/ways.mjs'
 import { postmasterOf } from './relief.mjs'
 
-const PAGES_PER_SECOND = 50
+const PAGES_PER_SECOND = 100
+/** They arrive together, as a browser's calls to an API do. */
+const PAGES_PER_TURN = 6
 /** Long enough for a lagging replica to fall out of sync. */
 const SETTLE_MS = 5_000
-const DRY_RUN = { useReplicas: false }
+/** A pause between two turns must not let the monitor rest. */
+const AWAKE = { idleAfterMs: 60_000 }
+const DRY_RUN = { ...AWAKE, useReplicas: false }
 
 const SITUATIONS = [
   {
@@ -29,20 +34,20 @@ const SITUATIONS = [
   {
     lagMs: 3_000,
     modes: {
-      '3 s lag, sessions with an API key': WAYS['sessions, API key'],
-      '3 s lag, commit wait': WAYS['commit wait'],
+      '3 s lag, sessions with an API key': urls => withoutTokens(urls, AWAKE),
+      '3 s lag, commit wait': urls => library(urls, { ...AWAKE, guarantee: 'commit-wait' }),
       '3 s lag, proxy with commit wait': WAYS['proxy, commit wait'],
     },
   },
 ]
 
 export async function run({ quick, rounds = quick ? 3 : 7, rate = PAGES_PER_SECOND, only, progress }) {
-  const settings = { rounds, rate, roundMs: quick ? 3_000 : 5_000, progress }
+  const settings = { quick, rounds, rate, roundMs: quick ? 3_000 : 5_000, progress }
   const clusters = []
   try {
     const rows = []
     for (const { lagMs, modes } of SITUATIONS) {
-      const chosen = Object.entries(modes).filter(([name]) => only?.some(text => name.includes(text)) ?? true)
+      const chosen = Object.entries(modes).filter(([name]) => isChosen(name, only))
       if (chosen.length === 0) continue
 
       while (clusters.length <= chosen.length) await addCluster(clusters)
@@ -62,12 +67,13 @@ async function addCluster(clusters) {
   const cluster = await startCluster({ replicas: 1, settings: { autovacuum: 'off' } })
   clusters.push(cluster)
   await cluster.query('primary', SCHEMA)
+  await cluster.query('primary', OTHER_TABLES)
   await cluster.query('primary', 'vacuum analyze')
   await cluster.caughtUp()
 }
 
 /** The first mode is the baseline. */
-async function compare(modes, clusters, { rounds, rate, roundMs, progress }) {
+async function compare(modes, clusters, { quick, rounds, rate, roundMs, progress }) {
   const sites = []
   try {
     for (const [at, [name, open]] of modes.entries()) {
@@ -77,7 +83,8 @@ async function compare(modes, clusters, { rounds, rate, roundMs, progress }) {
       const way = await open(cluster.urls)
       const pages = await Pages.of(way)
       sites.push({ name, way, pages, port, pid: await postmasterOf(cluster) })
-      await pages.warmUp(true)
+      await useOtherTables(way)
+      await pages.warmUp(quick)
     }
     await measureRound(sites, rate, SETTLE_MS)
 
@@ -95,11 +102,12 @@ async function compare(modes, clusters, { rounds, rate, roundMs, progress }) {
 
 async function measureRound(sites, rate, roundMs) {
   const watches = sites.map(({ pid }) => watchAllChildren(pid))
+  const takeTurn = ({ pages }) => Promise.all(Array.from({ length: PAGES_PER_TURN }, () => pages.next()))
   let turn = 0
-  const all = await atRate(rate * sites.length, roundMs, () => sites[turn++ % sites.length].pages.next())
+  const turns = await atRate((rate * sites.length) / PAGES_PER_TURN, roundMs, () => takeTurn(sites[turn++ % sites.length]))
 
   return sites.map(({ port }, at) => {
-    const pages = all.filter((_, index) => index % sites.length === at)
+    const pages = turns.filter((_, index) => index % sites.length === at).flat()
     const ports = pages.flatMap(page => page.ports)
     return { us: watches[at]() / pages.length, primaryShare: ports.filter(each => each === port).length / ports.length }
   })

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { Agent, get } from 'node:http'
 import { text } from 'node:stream/consumers'
 import { IN_FLIGHT } from '../cases.mjs'
-import { ratios } from '../measure.mjs'
+import { isChosen, ratios } from '../measure.mjs'
 
 /** Requests. V8 compiles a function only after thousands of calls. */
 const WARM_UP = 6_000
@@ -15,15 +15,31 @@ const SCHEMA = `
   INSERT INTO notes SELECT i, i % 100, repeat('x', 100) FROM generate_series(0, ${ROWS - 1}) i;
   ANALYZE notes`
 
+/** Each program's rows. Their baseline is the same program without Tidemark. */
+const PROGRAMS = {
+  'application.mjs': ['request', 'requestWaiting'],
+  'sequelize-application.mjs': ['sequelize'],
+}
+
 /** Returns rows like those of `measureRatios` in overhead.mjs. */
-export async function measureRequests(cluster, { quick, rounds, progress }) {
+export async function measureRequests(cluster, settings) {
   await cluster.query('primary', SCHEMA)
   await cluster.caughtUp()
+
+  const rows = {}
+  for (const [program, ways] of Object.entries(PROGRAMS)) {
+    const chosen = ways.filter(way => isChosen(way, settings.only))
+    if (chosen.length > 0) Object.assign(rows, await measureProgram(program, chosen, cluster, settings))
+  }
+  return rows
+}
+
+async function measureProgram(program, ways, cluster, { quick, rounds, progress }) {
   const applications = {}
   try {
-    for (const way of ['raw', 'request', 'requestWaiting']) {
+    for (const way of ['raw', ...ways]) {
       progress(`${way}: warming up`)
-      applications[way] = await started(way, cluster)
+      applications[way] = await started(program, way, cluster)
       for (let sent = 0; sent < (quick ? 200 : WARM_UP); sent += IN_FLIGHT)
         await Promise.all(Array.from({ length: IN_FLIGHT }, applications[way].work))
     }
@@ -35,8 +51,8 @@ export async function measureRequests(cluster, { quick, rounds, progress }) {
   }
 }
 
-async function started(way, cluster) {
-  const child = fork(new URL('application.mjs', import.meta.url), [way, ...cluster.urls])
+async function started(program, way, cluster) {
+  const child = fork(new URL(program, import.meta.url), [way, ...cluster.urls])
   const ended = once(child, 'exit')
   const failed = () => Promise.reject(new Error(`the application '${way}' has ended`))
   const answer = async () => (await Promise.race([once(child, 'message'), ended.then(failed)]))[0]

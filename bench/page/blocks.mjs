@@ -10,6 +10,7 @@ export function where({ machine: { cpu, cores, node, postgres, mysql } }, file) 
 const PATHS = {
   request: 'whole request, with sessions',
   requestWaiting: 'whole request, with commit wait',
+  sequelize: 'whole request, Sequelize with sessions',
   read: 'read',
   clientRead: 'read on a checked-out client',
   fencedRead: 'read, by `session`',

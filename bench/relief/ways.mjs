@@ -96,7 +96,7 @@ export async function sessions(urls, options) {
   return { ...way, middleware: readYourWrites(way.db, { user: userOf }) }
 }
 
-async function withoutTokens(urls, options) {
+export async function withoutTokens(urls, options) {
   return { ...(await sessions(urls, options)), dropsTokens: true }
 }
 
