@@ -2,6 +2,7 @@
 // `node bench/page.mjs`. It prints the tables, too. To measure the results again first:
 //
 //   npm run --silent bench -- relief --json > docs/data/relief.json
+//   npm run --silent bench -- primary --json > docs/data/primary.json
 //   npm run --silent bench -- outage --json > docs/data/outage.json
 //   npm run --silent bench -- overhead --rounds 7 --json > docs/data/overhead.json
 //   npm run --silent bench -- overhead --engine mysql --rounds 7 --json > docs/data/overhead-mysql.json
@@ -15,7 +16,7 @@ import { fileURLToPath } from 'node:url'
 import { tables as latestTables } from './latest/tables.mjs'
 import { picture as outagePicture } from './outage/picture.mjs'
 import { tables as outageTables } from './outage/tables.mjs'
-import { entries, fleet, overhead, where, withBlock } from './page/blocks.mjs'
+import { entries, fleet, overhead, primary, where, withBlock } from './page/blocks.mjs'
 import { clientsTable, proxyTables } from './proxy/tables.mjs'
 import { picture as reliefPicture } from './relief/picture.mjs'
 import { headline, tables as reliefTables } from './relief/tables.mjs'
@@ -28,6 +29,7 @@ const OUTAGE_IMAGE = '![The time of a write in each second, while a replica dies
 const TABLES = {
   // The picture has the results without lag.
   relief: ({ rows }) => reliefTables({ rows: rows.filter(({ lagMs }) => lagMs > 0) }),
+  primary,
   outage: result => `${OUTAGE_IMAGE}\n\n${outageTables(result)}`,
   overhead,
   'overhead-mysql': overhead,

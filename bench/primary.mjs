@@ -13,7 +13,7 @@ import { Pages, SCHEMA } from './relief/load.mjs'
 import { library, PLAIN, proxy, sessions, WAYS, withoutTokens } from './relief/ways.mjs'
 import { postmasterOf } from './relief.mjs'
 
-const PAGES_PER_SECOND = 100
+const PAGES_PER_SECOND = 50
 /** They arrive together, as a browser's calls to an API do. */
 const PAGES_PER_TURN = 6
 /** Long enough for a lagging replica to fall out of sync. */
