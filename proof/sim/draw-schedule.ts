@@ -1,5 +1,6 @@
 /** Draws a whole schedule: the requests of all devices, and the faults. */
 
+import { drawFailoverWait } from './draw-failover-wait.js'
 import { drawFaults } from './draw-faults.js'
 import { drawLatest } from './draw-latest.js'
 import { drawNumbered } from './draw-numbered.js'
@@ -24,7 +25,8 @@ const STUCK_EVERY = 16
  */
 export function drawSchedule(seed: number, ops: number): Schedule {
   const random = new Random(Math.imul(seed, 0x9e3779b1))
-  const world = drawModel(seed, drawWorld(random))
+  const modelled = drawModel(seed, drawWorld(random))
+  const world = { ...modelled, routers: drawFailoverWait(seed, modelled.routers) }
   const requests = new RequestDrawer(random, world).draw(ops - FINAL_ROUNDS * world.devices.length)
   const endMs = requests.reduce((last, { at }) => Math.max(last, at), 0) + QUIET_MS
   const drawn: Step[] = [...requests, ...fitFaults(random, world, drawFaults(random, world, QUIET_MS, endMs))]

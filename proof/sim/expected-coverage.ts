@@ -70,6 +70,7 @@ export const EXPECTED: readonly string[] = [
   'fault authority-fails',
   'failover inside the model, with an authority',
   'failover inside the model, without an authority',
+  ...['resumed', 'timed-out', 'refused'].map(each => `failover wait ${each}`),
   ...NUMBERED,
   ...REGIONS,
 ]

@@ -23,6 +23,7 @@ export function observeEvents(world: SimWorld): () => void {
       tally.add(named('rung', rung))
       tally.add(named('guarantee', guarantee))
     },
+    'tidemark:failover-wait': ({ state }) => tally.add(`failover wait ${state}`),
     'tidemark:reroute': ({ reason }) => tally.add(`reroute ${reason}`),
     'tidemark:possibly-lost': ({ verdict }) => tally.add(`verdict ${verdict}`),
     'tidemark:acknowledged': ({ reached, skipped = [] }) => {

@@ -106,6 +106,7 @@ export class RouterProcess {
       ...(this.plan.latestByTable && { latestByTable: true }),
       ...(this.plan.isLatest && { guarantee: 'latest' }),
       commitWaitMs: this.plan.commitWaitMs,
+      failoverWaitMs: this.plan.failoverWaitMs,
       sessionCache: SESSION_CACHE_LIMITS,
       maxWaiting: MAX_WAITING,
       maxConnections: MAX_CONNECTIONS,
@@ -201,9 +202,11 @@ export class RouterProcess {
   get leftovers(): readonly string[] {
     const nodes = this.running?.db.core.cluster.nodes ?? []
     const waiting = this.running?.db.core.executor.context.router.waitingRoom.size ?? 0
+    const held = this.running?.db.core.executor.failover.size ?? 0
     return [
       ...nodes.filter(({ inFlight }) => inFlight !== 0).map(({ id, inFlight }) => `${inFlight} statements on ${id}`),
       ...(waiting === 0 ? [] : [`${waiting} reads that wait`]),
+      ...(held === 0 ? [] : [`${held} requests that wait for a primary`]),
     ]
   }
 

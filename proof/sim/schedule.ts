@@ -67,6 +67,7 @@ export interface RouterPlan {
   readonly pollIntervalMs: number
   /** Default: the router never becomes idle. */
   readonly idleAfterMs?: number
+  readonly failoverWaitMs?: number
   /** Whether the router also uses a balanced address, which leads to any server except the first. */
   readonly balanced: boolean
   /** Whether the router may read the servers' record of earlier timelines. */

@@ -1,3 +1,4 @@
+import { drawFailoverWait } from '../draw-failover-wait.js'
 import { Random } from '../random.js'
 import { drawWitnesses } from './draw-witnesses.js'
 import type { RegionFault, RegionPair, RegionPlan, RegionSchedule, RegionStep, TravellerPlan, VisitStep } from './schedule.js'
@@ -20,7 +21,8 @@ const FAULTS: Readonly<Record<RegionFault['name'], number>> = {
 /** Draws the world with several regions that belongs to a seed. It does not depend on the seed's other schedule. */
 export function drawRegions(seed: number): RegionSchedule {
   const random = new Random(~seed)
-  const regions = NAMES.slice(0, random.int(2, 3)).map(name => drawRegion(name, random))
+  const plans = NAMES.slice(0, random.int(2, 3)).map(name => drawRegion(name, random))
+  const regions = drawFailoverWait(seed, plans)
   const travellers = Array.from(
     { length: random.int(2, 3) },
     (_, i): TravellerPlan => ({

@@ -136,6 +136,7 @@ export class RegionsWorld implements Surroundings {
           authority: region.manager?.authority(),
           secret: SECRET,
           lostWrites: plan.lostWrites,
+          failoverWaitMs: plan.failoverWaitMs,
           pollIntervalMs: plan.pollIntervalMs,
           logger: { warn: () => {} },
         })

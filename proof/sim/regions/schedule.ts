@@ -32,6 +32,7 @@ export interface RegionPlan {
   /** The shortest travel time of a message from another region, in ms. */
   readonly distanceMs: number
   readonly lostWrites: 'error' | 'reissue'
+  readonly failoverWaitMs?: number
   /** The error of the process's wall clock; below, the speed of its clocks. */
   readonly wallOffsetMs: number
   readonly rate: number
