@@ -1,12 +1,13 @@
 /** Transactions, session state and errors behind a real PgBouncer, in both of its modes. */
+import { Socket } from 'node:net'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { systemClock } from '../../src/core/support/clock.js'
 import { probePoolMode } from '../../src/engines/postgres/connections/pool-mode.js'
 import type { TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openWaiting, until } from '../support/database.js'
-import { pgBouncerMissing, type Settings, startPgBouncer } from '../support/pgbouncer.js'
+import { openWaiting, portOf, until } from '../support/database.js'
+import { pgBouncerMissing, pgBouncerTracksStatements, type Settings, startPgBouncer } from '../support/pgbouncer.js'
 
 if (pgBouncerMissing !== undefined) console.warn(`test/postgres/pooler-state.long.test.ts: ${pgBouncerMissing}`)
 
@@ -22,15 +23,15 @@ const PATIENT = { pollTimeoutMs: 60_000, connectTimeoutMs: 60_000 }
 
 let cluster: Cluster
 
-async function poolerFor(node: string, settings: Settings) {
-  const pooler = await startPgBouncer(cluster.url(node), { settings: { default_pool_size: 10, ...settings } })
+async function poolerFor(node: string, settings: Settings, connectQuery?: string) {
+  const pooler = await startPgBouncer(cluster.url(node), { settings: { default_pool_size: 10, ...settings }, connectQuery })
   onTestFinished(() => pooler.close())
   return pooler
 }
 
 /** A database and a plain pool, each with one connection through the same pooler to the primary. */
-async function open(settings: Settings, pool: TidemarkConfig['pool'] = {}) {
-  const pooler = await poolerFor('primary', settings)
+async function open(settings: Settings, pool: TidemarkConfig['pool'] = {}, connectQuery?: string) {
+  const pooler = await poolerFor('primary', settings, connectQuery)
   const db = await openWaiting(cluster, { ...PATIENT, nodes: [{ name: 'primary', url: pooler.url }], pool: { max: 1, ...pool } })
   const plain = new pg.Pool({ connectionString: pooler.url, max: 1 })
   onTestFinished(async () => void (await Promise.all([db.close(), plain.end()])))
@@ -101,6 +102,58 @@ describe.skipIf(pgBouncerMissing)('behind PgBouncer', () => {
         expect((await db.pool.query(TRACKED)).rows, set).toEqual(before)
       }
     })
+  })
+
+  test.each([
+    { name: 'statement_timeout', value: '7min', logins: 1 },
+    { name: 'search_path', value: `public, "o'né\\"`, logins: 1 },
+    { name: 'role', value: 'pg_write_all_data', logins: 2 },
+  ])('in session mode, the next user still has the $name that the pooler has set', async ({ name, value, logins }) => {
+    const clients = new Set<pg.ClientBase>()
+    const onConnect = (client: pg.ClientBase) => void clients.add(client)
+    const connectQuery = `SELECT set_config('${name}', $$${value}$$, false)`
+    const { db } = await open({ pool_mode: 'session', server_reset_query: '' }, { onConnect }, connectQuery)
+
+    await db.session().query(TRIGGERED)
+
+    const { rows } = await db.pool.query('/* tidemark: primary */ SELECT current_setting($1) AS value', [name])
+    expect(rows).toEqual([{ value }])
+    expect(clients.size).toBe(logins)
+  })
+
+  test('in session mode, a connection is closed if its session lacks a named statement', async () => {
+    const logins = new Set<pg.ClientBase>()
+    const { db } = await open({ pool_mode: 'session' }, { onConnect: client => void logins.add(client) })
+    const named = { name: 'stamp', text: TRIGGERED }
+
+    for (let n = 0; n < 2; n++) await db.session().query(named)
+    expect(logins.size).toBe(1)
+
+    await answersTo(db.session().pool, ['DEALLOCATE ALL'])
+    await db.session().query(named)
+    expect(logins.size).toBe(2)
+  })
+
+  test('two poolers in transaction mode behind one address keep their settings and named statements', async () => {
+    const settings = { default_pool_size: 1, ...(pgBouncerTracksStatements() && { max_prepared_statements: 10 }) }
+    const connectQuery = "SET statement_timeout = '7min'"
+    const other = await poolerFor('primary', settings, connectQuery)
+    let otherPort: number | undefined
+    const stream = () => {
+      const socket = new Socket()
+      const connect = socket.connect.bind(socket)
+      return Object.assign(socket, { connect: (port: number, host: string) => connect(otherPort ?? port, host) })
+    }
+    const { db, plain } = await open(settings, { stream }, connectQuery)
+    const named = { name: 'note', text: 'INSERT INTO notes VALUES (4)' }
+    await db.session().query(named)
+
+    // The probe's second connection reaches the other pooler, which looks like session mode.
+    otherPort = portOf(other.url)
+    await db.session().query(TRIGGERED)
+
+    expect((await db.session().query(named)).rowCount).toBe(1)
+    expect((await plain.query('SHOW statement_timeout')).rows).toEqual([{ statement_timeout: '7min' }])
   })
 
   test('in transaction mode, a session that other programs share is not reset', async () => {

@@ -23,6 +23,10 @@ export const pgBouncerMissing =
 export const pgBouncerTracksParameters = (): boolean =>
   program !== undefined && !/^PgBouncer 1\.1?\d\./.test(execFileSync(program, ['--version']).toString())
 
+/** Whether it has `max_prepared_statements`, which came with 1.21. */
+export const pgBouncerTracksStatements = (): boolean =>
+  program !== undefined && !/^PgBouncer 1\.(1?\d|20)\./.test(execFileSync(program, ['--version']).toString())
+
 export interface PgBouncer {
   /** Leads to the server through the pooler, as the same user. */
   readonly url: string
@@ -36,17 +40,28 @@ export type Settings = Readonly<Record<string, string | number>>
 export interface PgBouncerOptions {
   /** What the section [pgbouncer] of its file is to say besides, or instead. */
   readonly settings?: Settings
+  /** Runs on each new server connection. Default: none. */
+  readonly connectQuery?: string
   /** Who may log in besides the user of the server's URL. */
   readonly users?: Readonly<Record<string, string>>
 }
 
-export async function startPgBouncer(server: string, { settings, users }: PgBouncerOptions = {}): Promise<PgBouncer> {
+export async function startPgBouncer(
+  server: string,
+  { settings, users, connectQuery }: PgBouncerOptions = {},
+): Promise<PgBouncer> {
   const workspace = await createWorkspace()
   const port = await freePort()
   const file = join(workspace.directory, 'pgbouncer.ini')
   const userList = join(workspace.directory, 'users.txt')
   const { username, password } = new URL(server)
-  const sections = { port, server: portOf(server), console: username, settings: { auth_file: userList, ...settings } }
+  const sections = {
+    port,
+    server: portOf(server),
+    console: username,
+    connectQuery,
+    settings: { auth_file: userList, ...settings },
+  }
   writeFileSync(file, configuration(sections))
   writeFileSync(
     userList,
@@ -105,10 +120,11 @@ interface Sections {
   readonly port: number
   readonly server: number
   readonly console: string
+  readonly connectQuery: string | undefined
   readonly settings: Settings
 }
 
-function configuration({ port, server, console, settings }: Sections): string {
+function configuration({ port, server, console, connectQuery, settings }: Sections): string {
   const all = {
     listen_addr: '127.0.0.1',
     listen_port: port,
@@ -122,5 +138,6 @@ function configuration({ port, server, console, settings }: Sections): string {
     ...settings,
   }
   const lines = Object.entries(all).map(([name, value]) => `${name} = ${value}`)
-  return ['[databases]', `* = host=127.0.0.1 port=${server}`, '[pgbouncer]', ...lines, ''].join('\n')
+  const setup = connectQuery === undefined ? '' : ` connect_query='${connectQuery.replaceAll("'", "''")}'`
+  return ['[databases]', `* = host=127.0.0.1 port=${server}${setup}`, '[pgbouncer]', ...lines, ''].join('\n')
 }

@@ -11,6 +11,7 @@ import type { Question } from '../server/questions.js'
 import type { StateUse } from '../statement/index.js'
 import type { Identify } from './identifier.js'
 import type { Tag } from './lease.js'
+import { planPooledReset } from './pooled-reset.js'
 import { Pooler } from './pooler.js'
 import { TrackedParameters } from './tracked-parameters.js'
 
@@ -75,6 +76,7 @@ export class ConnectionCheck {
       const found = { identity, role: seen.role, writes, questions, pooler, broken: false }
       const known = this.#tags.get(connection) ?? {
         parameters: isPooled ? await TrackedParameters.of(connection) : undefined,
+        resetPlan: isPooled && pooler?.mode !== 'transaction' ? await planPooledReset(connection) : undefined,
         leftState: 'none' as StateUse,
         hasOldSequences: false,
         openedAt: sentAt,

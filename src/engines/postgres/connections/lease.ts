@@ -3,6 +3,7 @@
 import type { Lease as EngineLease } from '../../../core/execution/engine.js'
 import type { Role } from '../../../core/position/lineage.js'
 import { type Connection, setPipelined } from '../driver/driver.js'
+import type { Plan } from '../driver/steps.js'
 import type { ServerIdentity } from '../server/position-query.js'
 import type { Questions } from '../server/questions.js'
 import type { SearchPath, StateUse } from '../statement/index.js'
@@ -49,6 +50,8 @@ export interface Tag {
   pooler: Pooler | undefined
   /** Only through a pooler. */
   readonly parameters: TrackedParameters | undefined
+  /** Only through a pooler: see `planPooledReset`. */
+  readonly resetPlan: Plan | undefined
   broken: boolean
   /** As long as this promise is pending, the connection stays open and does not go back to the pool. */
   ending?: Promise<void>

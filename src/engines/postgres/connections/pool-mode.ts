@@ -8,6 +8,7 @@
  * So two connections take turns asking for the process id. In transaction mode they meet in one session, or one of them
  * changes its session. Each asks twice in a row, since a round robin over two sessions would otherwise look like session
  * mode. Only the verdict `transaction` is a proof: `Pooler` corrects the other one as soon as it sees a session change.
+ * Until then, several quiet poolers behind one address look like session mode. `pooled-reset.ts` allows for that.
  */
 import type pg from 'pg'
 import type { Clock } from '../../../core/support/clock.js'
@@ -15,6 +16,10 @@ import { byDeadline, LateError } from '../driver/dialer.js'
 import { lastRows } from './kept-plan.js'
 
 export type PoolMode = 'session' | 'transaction'
+
+/** Two servers behind one address may use the same process id. */
+const SESSION_ID = `SELECT pg_catalog.concat_ws('/', pg_catalog.pg_backend_pid(),
+  extract(epoch FROM pg_catalog.pg_postmaster_start_time())) AS id`
 
 const ROUNDS = 3
 /** A full pooler in session mode has no session for the second connection, and keeps it waiting. */
@@ -40,7 +45,7 @@ export async function probePoolMode(first: pg.ClientBase, second: pg.ClientBase,
 
 async function collectProcessIds(client: pg.ClientBase, ids: Set<string>): Promise<void> {
   for (let asked = 0; asked < 2; asked++) {
-    const rows = await lastRows<{ readonly id: string }>(client, 'SELECT pg_catalog.pg_backend_pid()::text AS id')
+    const rows = await lastRows<{ readonly id: string }>(client, SESSION_ID)
     for (const { id } of rows) ids.add(id)
   }
 }

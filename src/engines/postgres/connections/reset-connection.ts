@@ -13,9 +13,9 @@ export function forgetSequences(connection: Connection): void {
 }
 
 /** Resets the connection. If it rejects, the connection must be closed. */
-export async function resetConnection(connection: Connection): Promise<void> {
+export async function resetConnection(connection: Connection, plan = RESET_ALONE): Promise<void> {
   if (connection.getTransactionStatus?.() !== 'I') await sendAndWait(connection, 'ROLLBACK')
-  const { cleanUp } = await new Promise<Reply>(resolve => sendPlan(connection, RESET_ALONE, undefined, resolve))
+  const { cleanUp } = await new Promise<Reply>(resolve => sendPlan(connection, plan, undefined, resolve))
   if (cleanUp === undefined) throw new Error('the connection could not be reset')
   for (const name of noteReset(connection, cleanUp)) await sendAndWait(connection, `DEALLOCATE "${name.replaceAll('"', '""')}"`)
 }

@@ -10,6 +10,7 @@ import { type Connection, destroy } from '../driver/driver.js'
 import type { PooledLease } from './lease.js'
 import { renewClient } from './lent-client.js'
 import type { PoolMode } from './pool-mode.js'
+import { resetPooled } from './pooled-reset.js'
 import { resetConnection } from './reset-connection.js'
 import type { SetUps } from './set-up.js'
 
@@ -61,8 +62,8 @@ export class Resets {
       return
     }
     const reset = settleWithin(this.#clock, this.#timeoutMs, () => this.#renew(lease, hasTravelled)).then(result => {
-      const isReset = 'value' in result
-      if (!isReset) destroy(connection)
+      const isReset = 'value' in result && result.value
+      if (!('value' in result)) destroy(connection)
       this.#running.delete(reset)
       giveBack(isReset)
       this.endWait()
@@ -91,17 +92,22 @@ export class Resets {
     await Promise.all(this.#running)
   }
 
-  async #renew({ connection, tag }: PooledLease, hasTravelled: boolean): Promise<void> {
+  /** Resolves to whether the connection can be used again. */
+  async #renew({ connection, tag }: PooledLease, hasTravelled: boolean): Promise<boolean> {
     const { pooler, parameters } = tag
     if (pooler !== undefined) await pooler.learnMode(() => this.#probeMode(connection))
 
     const ownsSession = pooler?.mode !== 'transaction'
-    if (!ownsSession && !parameters?.areChanged) return
+    if (!ownsSession && !parameters?.areChanged) return true
 
-    if (ownsSession && !hasTravelled) await resetConnection(connection)
+    if (ownsSession && !hasTravelled) {
+      if (pooler === undefined) await resetConnection(connection)
+      else if (!(await resetPooled(connection, tag.resetPlan))) return false
+    }
     if (parameters !== undefined) await parameters.restore()
 
     renewClient(connection)
     if (!this.#setUps.isEmpty) await this.#setUps.repeat(connection)
+    return true
   }
 }

@@ -205,6 +205,11 @@ export function onReportedSetting({ connection: wire }: Connection, listener: (n
   wire?.on('parameterStatus', ({ parameterName, parameterValue }) => listener(parameterName, parameterValue))
 }
 
+/** How many named statements the driver considers prepared. */
+export function preparedCount({ connection: wire }: Connection): number {
+  return Object.keys(wire?.parsedStatements ?? {}).length
+}
+
 /** Makes the driver prepare each of its named statements again, unless the server has it. `kept`: the names on the server. */
 export function forgetPrepared({ connection: wire }: Connection, kept: ReadonlySet<string>): void {
   const known = wire?.parsedStatements ?? {}

@@ -64,6 +64,11 @@ const RESET: readonly DriverStep[] = [...RESETS.map(cleanUp), { role: 'clean-up'
 export const ALONE = inTurn([STATEMENT])
 export const RESET_ALONE = inTurn(RESET)
 
+/** A reset, followed in the same request by statements that restore settings. */
+export function planReset(restoring: readonly string[]): Plan {
+  return inTurn([...RESET, ...restoring.map(cleanUp)])
+}
+
 export function planFor(facts: Facts): Plan {
   const plan = planStatement(facts)
   return facts.settings === undefined ? plan : { ...plan, ...addSettings(plan, facts.settings.map(required), facts) }
