@@ -152,6 +152,18 @@ describeEachEngine('tidemark/sequelize', servers => {
     expect(await select(orm, WHERE)).toEqual(ON_PRIMARY)
   })
 
+  test('a connection that breaks frees its slot without a release', async () => {
+    const { orm, db } = await attached({ pool: { max: 1 } })
+    const transaction = await inSession(db, () => orm.transaction())
+    const { processID, threadId } = Reflect.get(transaction, 'connection')
+
+    await servers.cluster.query('primary', engine === 'mysql' ? `KILL ${threadId}` : `SELECT pg_terminate_backend(${processID})`)
+
+    await expect.poll(() => Reflect.get(orm.connectionManager, 'pool').using).toBe(0)
+    await expect(insert(orm, { transaction })).rejects.toThrow(DatabaseError)
+    expect(await select(orm, WHERE)).toEqual(ON_PRIMARY)
+  })
+
   test('close() lets a transaction end, and closes the database', async () => {
     const { orm, db } = await attached()
     const close = vi.spyOn(db, 'close')

@@ -1,3 +1,4 @@
+import type { EventEmitter } from 'node:events'
 import type { Attachment } from '../attach/attachment.js'
 import { connectionError } from './connection-error.js'
 import { hintPrimary } from './hint-primary.js'
@@ -14,7 +15,7 @@ export class AttachedPool implements Pool {
   readonly #attachment: Attachment
   readonly #own: Pool
   readonly #ownClosed: Promise<unknown>
-  readonly #removeHints = new WeakMap<SequelizeConnection, () => void>()
+  readonly #cleanups = new WeakMap<SequelizeConnection, () => void>()
   readonly #onClose: () => void
 
   constructor(sequelize: Sequelize, attachment: Attachment, onClose: () => void) {
@@ -57,7 +58,13 @@ export class AttachedPool implements Pool {
 
     // With `replication`, applications rely on the primary for all but the type SELECT, including raw queries.
     const isForWritePool = type === 'write' || (this.write !== undefined && type !== undefined && type !== 'SELECT')
-    if (useMaster || isForWritePool) this.#removeHints.set(connection, hintPrimary(connection))
+    const removeHint = useMaster || isForWritePool ? hintPrimary(connection) : undefined
+    const stopListening = this.#releaseWhenBroken(connection)
+
+    this.#cleanups.set(connection, () => {
+      removeHint?.()
+      stopListening()
+    })
     return connection
   }
 
@@ -80,9 +87,20 @@ export class AttachedPool implements Pool {
     await this.#attachment.db.close()
   }
 
+  /** Sequelize's pool takes a broken connection back by itself, so its holder may never release it. */
+  #releaseWhenBroken(connection: SequelizeConnection): () => void {
+    const events = connection as SequelizeConnection & EventEmitter
+    const onError = (error: { readonly sqlState?: string; readonly fatal?: boolean }) => {
+      // mysql2 also emits the SQL errors of a query that has no callback.
+      if (error.fatal || error.sqlState === undefined) this.release(connection)
+    }
+    events.on('error', onError)
+    return () => events.off('error', onError)
+  }
+
   #giveBack(connection: SequelizeConnection, discard: boolean): boolean {
-    this.#removeHints.get(connection)?.()
-    this.#removeHints.delete(connection)
+    this.#cleanups.get(connection)?.()
+    this.#cleanups.delete(connection)
     return this.#attachment.release(connection, discard)
   }
 
