@@ -24,7 +24,7 @@ export function drawStuck(
   const steps: Step[] = [
     { kind: 'fault', at, fault: { name: 'stuck-replicas', ms: LAG_DEFAULTS.stuckMs + random.int(0.75 * BUSY_MS, BUSY_MS) } },
     { ...random.pick(writes), at: at + 1 },
-    { kind: 'fault', at: stuckAt, fault: { name: 'router-restart', router: random.int(0, world.routers.length - 1) } },
+    { kind: 'fault', at: at + 500, fault: { name: 'router-restart', router: random.int(0, world.routers.length - 1) } },
   ]
   for (let i = 0; i < REQUESTS; i++) {
     const afterMs = random.int(0, BUSY_MS)
@@ -34,5 +34,7 @@ export function drawStuck(
     )
     steps.push({ ...request, actions, at: stuckAt + afterMs })
   }
+  // Simulated replicas report no lag, so each router has to see them behind before it becomes idle.
+  for (const router of world.routers.keys()) steps.push({ ...random.pick(reads), router, at: at + 1_000 })
   return { steps, endMs: stuckAt + BUSY_MS }
 }
