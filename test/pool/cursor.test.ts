@@ -334,3 +334,20 @@ test('a cursor can be closed long after its read has failed', async () => {
     await expect(cursor.close()).resolves.toBeUndefined()
   })
 })
+
+test("the transaction that gives a cursor the client's settings does not show in the client's status", async () => {
+  await withClient(db.session().pool, async client => {
+    await client.query("set time zone 'Asia/Tokyo'")
+    const cursor = client.query(new Cursor<Numbered>(NUMBERS))
+
+    expect(nodesOf(await cursor.read(1))).not.toContain('primary')
+    expect(client.getTransactionStatus()).toBe('I')
+
+    await cursor.close()
+    expect(client.getTransactionStatus()).toBe('I')
+
+    await client.query('begin')
+    expect(client.getTransactionStatus()).toBe('T')
+    await client.query('commit')
+  })
+})

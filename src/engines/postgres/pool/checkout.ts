@@ -42,6 +42,8 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
   #standIn: number | undefined
   /** The setting that has pinned the client. */
   #pinnedBy: string | undefined
+  /** Whether the open transaction is Tidemark's own, around a cursor. */
+  #isEnclosing = false
 
   constructor(options: CheckoutOptions) {
     super(options)
@@ -51,6 +53,11 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
   /** The connection that the client keeps, if any. */
   get connection(): Connection | undefined {
     return this.tied?.lease.connection
+  }
+
+  /** The status of the application's transaction. A cursor reports its end before Tidemark's own transaction has ended. */
+  get transactionStatus(): 'I' | 'T' | 'E' {
+    return this.#isEnclosing ? 'I' : (this.connection?.getTransactionStatus?.() ?? 'I')
   }
 
   /**
@@ -253,6 +260,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
     return this.hold(text, async ({ enclosesCursors }, statement) => {
       const isEnclosed = enclosesCursors && !this.inTransaction && statement().classified.standby
       if (isEnclosed) await this.runNow('BEGIN READ ONLY', undefined, {})
+      this.#isEnclosing = isEnclosed
       const tied = this.tied!
       try {
         const asking = isEnclosed ? undefined : (tied.keepSettings() ?? tied.askIsolation(statement().classified))
@@ -267,6 +275,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
         return error
       } finally {
         if (isEnclosed) await this.runNow('COMMIT', undefined, {}).catch(() => {})
+        this.#isEnclosing = false
       }
     })
   }

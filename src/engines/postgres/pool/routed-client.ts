@@ -101,7 +101,7 @@ export class RoutedClient extends EventEmitter {
   }
 
   getTransactionStatus(): 'I' | 'T' | 'E' | null {
-    return this.#checkout.connection?.getTransactionStatus?.() ?? 'I'
+    return this.#checkout.transactionStatus
   }
 
   override on(event: string | symbol, listener: Listener): this {
