@@ -61,7 +61,7 @@ let db: Tidemark
 
 /** `settings` are those of the poolers; `user` has the password `secret`. */
 async function open(config: Partial<TidemarkConfig> = {}, settings: Settings = {}, user?: string): Promise<void> {
-  const options = { settings: { default_pool_size: 3, ...settings }, users: { app: 'secret' } }
+  const options = { settings: { default_pool_size: 3, ...settings }, users: { [user ?? 'app']: 'secret' } }
   poolers = await Promise.all(cluster.urls.map(url => startPgBouncer(url, options)))
   const nodes = cluster.nodes.map((name, index) => {
     const url = new URL(poolers[index]!.url)
@@ -176,6 +176,31 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
       expect(await latest(session, 'app')).toBe(1)
       return session.lastOutcome!.node !== 'primary'
     }, 'a replica serves')
+  })
+
+  test("if only the monitor's user has the privileges, the primary serves, and one line per replica says why", async () => {
+    await cluster.query('primary', "CREATE ROLE clerk LOGIN PASSWORD 'secret'")
+    await cluster.query('primary', 'GRANT SELECT ON counters TO clerk')
+    await cluster.caughtUp()
+    const { username: user, password } = new URL(cluster.url('primary'))
+    const lines: string[] = []
+    const advice = () => lines.filter(line => line.includes('npx tidemark grants clerk'))
+    await open({ monitor: { user, password }, logger: { warn: line => lines.push(line) } }, {}, 'clerk')
+    const session = db.session()
+    const readAndGetServer = () => latest(session, 'clerk').then(() => session.lastOutcome?.node)
+
+    await until(
+      async () => {
+        expect(await readAndGetServer()).toBe('primary')
+        return advice().length >= 2 && (db.stats().reads.reroutes.unreachable ?? 0) > 2
+      },
+      'both replicas are reported, and one was tried again',
+      60_000,
+    )
+
+    await cluster.query('primary', grantsFor(['clerk']))
+    await expect.poll(readAndGetServer).not.toBe('primary')
+    expect(advice()).toHaveLength(2)
   })
 
   test('a failed write gives the reason, leaves no transaction open, and does not make its session uncertain', async () => {

@@ -190,6 +190,7 @@ function dialectOf(
 ): Omit<SqlDialect<Types>, 'specs'> {
   const clock = config.clock ?? systemClock
   let classifier: CatalogClassifier
+  let warn: (message: string) => void
   const settingNames = new Set<string>()
   return {
     poolIdleMs(spec) {
@@ -198,12 +199,14 @@ function dialectOf(
     },
     engine(pools) {
       const onNode = (node: PostgresNode) => {
+        node.onWarning(message => warn(message))
         for (const pool of pools) forwardEvents(node, pool)
         node.settings.names = settingNames
       }
       return postgresEngine(driver, clock, own, onNode, () => classifier.invalidate())
     },
     statements(options, core) {
+      warn = message => core.warn(message)
       classifier = new CatalogClassifier({
         cluster: core.cluster,
         nodes: () => core.nodes,

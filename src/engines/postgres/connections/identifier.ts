@@ -36,12 +36,15 @@ export const REFUSALS = new Set([
 ])
 
 export class Identifier {
+  /** Gets a line for the operator. */
+  warn: (message: string) => void = () => {}
   readonly #node: Node
   readonly #cluster: Cluster
   readonly #asMonitor: AsMonitor | undefined
   readonly #settings: SettingsWatch
   readonly #checks = { monitor: new RememberedCheck(), application: new RememberedCheck() }
   #refusal: string | undefined
+  #hasWarned = false
 
   constructor(node: Node, cluster: Cluster, asMonitor: AsMonitor | undefined, settings: SettingsWatch) {
     this.#settings = settings
@@ -106,7 +109,12 @@ export class Identifier {
    */
   async #completed(server: IdentifiedServer): Promise<IdentifiedServer> {
     const { row: own, isPooled } = server
-    if (own.may_see || this.#asMonitor === undefined || (isPooled && own.recovering)) return server
+    if (own.may_see || this.#asMonitor === undefined) return server
+    if (isPooled && own.recovering) {
+      this.#warnOfMissingPrivileges(own.user_name)
+      return server
+    }
+
     const question = (client: pg.Client) =>
       this.#identify(undefined, async each => (await client.query<CheckRow>({ ...each })).rows[0])
     const row = await this.#asMonitor(question).then(
@@ -115,6 +123,17 @@ export class Identifier {
     )
     if (!isSameStart(startOf(own.incarnation), startOf(row.incarnation))) throw new ServerReplacedError()
     return { ...server, row: { ...row, pid: own.pid, search_path: own.search_path } }
+  }
+
+  /** The connection fails its check, but the monitor finds the replica healthy. So nothing else would report the cause. */
+  #warnOfMissingPrivileges(user: string): void {
+    if (this.#hasWarned) return
+
+    this.#hasWarned = true
+    this.warn(
+      `${this.#node.id} serves no reads: behind a pooler, the user "${user}" needs the same privileges as the user of the ` +
+        `option monitor. On the primary, run the SQL that this prints: npx tidemark grants ${user}`,
+    )
   }
 
   /**

@@ -205,6 +205,11 @@ export class PostgresNode implements EngineNode<Lease> {
     return new Connections(spec, this.node, this.#cluster, this.#driver, this.#clock, limit, this.#identifier.forOwnPool())
   }
 
+  /** `warn` gets the problems that only the check of a connection can find. */
+  onWarning(warn: (message: string) => void): void {
+    this.#identifier.warn = warn
+  }
+
   async probe(timeoutMs: number): Promise<Observation> {
     const seen = await this.#prober.probe(timeoutMs)
     this.#decisions.notice(seen)
