@@ -21,6 +21,8 @@ export class KeptLease implements Lease {
   searchPath: SearchPath
   /** Whether the connection must not be used again, after an error for example. It is closed when the client gives it back. */
   isSpoiled = false
+  /** Whether a statement may have switched to a role that lacks Tidemark's privileges. */
+  mayHaveOtherRole = false
 
   constructor(lease: Lease) {
     this.#lease = lease
@@ -40,7 +42,8 @@ export class KeptLease implements Lease {
     return this.#lease.writes
   }
   get questions(): Questions {
-    return this.#lease.questions
+    const { questions } = this.#lease
+    return this.mayHaveOtherRole ? (questions.anyRole ?? questions) : questions
   }
   get pooler(): Pooler | undefined {
     return this.#lease.pooler

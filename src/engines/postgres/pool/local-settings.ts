@@ -47,6 +47,11 @@ function own({ classified }: Statement, text: string, values: unknown[]): Statem
   return { input, values, classified, scope: 'primary', options: {}, isOwn: true }
 }
 
+/** Whether the text itself may change the role. A setting whose name is computed may be the role. */
+export function maySetRole(sent: Statement): boolean {
+  return namesOf(sent).some(name => typeof name !== 'string' || /^(role|session_authorization)$/i.test(name))
+}
+
 function namesOf(sent: Statement): unknown[] {
   const values = valuesOf(sent)
   return sent.classified.statement.sets.map(({ name, parameter }) => name ?? (parameter && values[parameter - 1]))

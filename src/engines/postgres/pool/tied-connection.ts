@@ -23,7 +23,7 @@ import type { Classified } from '../statement/classified.js'
 import type { CarriedSettings } from './carried-settings.js'
 import { KeptLease } from './kept-lease.js'
 import { takesLock, warnOfLeftLock } from './left-locks.js'
-import { byValues, copyOf, effectOf } from './local-settings.js'
+import { byValues, copyOf, effectOf, maySetRole } from './local-settings.js'
 import { timed } from './timed-statement.js'
 import { cancelOn } from './untied-reads.js'
 
@@ -144,7 +144,7 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
     const { classified } = statement
     let tell = () => {}
     const failure = await this.stream(statement, async onEnd => {
-      this.#note(classified)
+      this.#note(statement)
       const commitsAtEnd = this.inTransaction ? classified.statement.commits : !classified.standby
       if (commitsAtEnd && this.#statements.executor.commitWait !== undefined) holdRows(submittable)
       settleOnFailure(submittable, commitsAtEnd)
@@ -236,13 +236,11 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
     return !needsPosition ? 'nothing' : this.onPrimary ? 'commit' : 'bound'
   }
 
-  #send(
-    { input, values, classified, options }: ClientStatement<PostgresTypes>,
-    { asks: needsPosition, policy }: StepPlan,
-  ): Promise<StepAnswer<pg.QueryResult>> {
+  #send(sent: ClientStatement<PostgresTypes>, { asks: needsPosition, policy }: StepPlan): Promise<StepAnswer<pg.QueryResult>> {
+    const { input, values, classified, options } = sent
     const { target } = this
     const { kept: lease } = this.transaction
-    this.#note(classified)
+    this.#note(sent)
     const stopWatching = policy?.remoteApply
       ? endLongCommit(this.lease, target, policy.timeoutMs, this.#statements.executor.clock)
       : undefined
@@ -284,13 +282,17 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
   }
 
   /** Notes what a statement may leave on the connection, before it is sent. */
-  #note({ statement, state, reachesCode }: Classified): void {
+  #note(sent: ClientStatement<PostgresTypes>): void {
+    const { statement, state, reachesCode } = sent.classified
     this.#leavesAny ||= reachesCode === true || state === 'any'
     // The lease may send DISCARD SEQUENCES. That would take the snapshot before a LOCK or a SET TRANSACTION, or fail.
     const waits = this.inTransaction && (!statement.takesSnapshot || this.transaction.hasFailed)
     if (!waits) this.lease.uses(this.#leavesAny ? 'any' : state)
     this.#mayHoldLock ||= takesLock(statement)
     if (statement.changesReading || (state === 'any' && statement.kind !== 'session')) this.transaction.kept.searchPath = null
+
+    // A function may set the role, too, and then it runs on the primary. Only on a replica does a wrong guess cost anything.
+    this.transaction.kept.mayHaveOtherRole ||= maySetRole(sent) || (this.onPrimary && this.#leavesAny)
   }
 
   #answerOf(result: pg.QueryResult | undefined, error: unknown, asked?: Reply): StepAnswer<pg.QueryResult> {
@@ -304,7 +306,7 @@ export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> 
       isRefused: isServerError(error),
       // The server also answers ROLLBACK to the COMMIT of a failed transaction, and to ROLLBACK TO a savepoint.
       isRolledBack: result?.command === 'ROLLBACK',
-      position: () => (asked === undefined ? askPosition(this.lease) : positionIn(asked.position, this.lease)),
+      position: () => (asked === undefined ? askPosition(this.transaction.kept) : positionIn(asked.position, this.lease)),
     }
   }
 }

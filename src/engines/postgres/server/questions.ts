@@ -58,6 +58,8 @@ export interface Questions {
    * have received a newer history before, and its control file shows that only after the next restartpoint.
    */
   readonly record: Question
+  /** The queries for a connection whose role may have changed: see {@link forAnyRole}. Absent if these work for every role. */
+  readonly anyRole?: Questions
 }
 
 /** SQL expressions for facts that not every role may see. */
@@ -133,7 +135,11 @@ const NOTE = 'tidemark.incarnation'
 const NOTED = `CASE WHEN pg_catalog.current_setting('${NOTE}', true) OPERATOR(pg_catalog.<>) ''
          THEN pg_catalog.current_setting('${NOTE}', true) END`
 
-function questionsOf({ received, checkpointer, record, maySee }: RestrictedFacts, isPooled: boolean): Questions {
+function questionsOf(
+  { received, checkpointer, record, maySee }: RestrictedFacts,
+  isPooled: boolean,
+  leavesNote = true,
+): Questions {
   const question = (text: string): Question => ({ text, types: OWN_TYPES })
   const where = `p.recovering, p.received::text, p.applied::text,
        CASE WHEN p.recovering THEN (${received})::text ELSE pg_catalog.left(pg_catalog.pg_walfile_name(p.applied), 8) END AS timeline,
@@ -141,7 +147,8 @@ function questionsOf({ received, checkpointer, record, maySee }: RestrictedFacts
   const incarnation = `pg_catalog.concat_ws('/', (SELECT system_identifier FROM pg_catalog.pg_control_system()),
          extract(epoch FROM pg_catalog.pg_postmaster_start_time()), extract(epoch FROM (${checkpointer})))`
   const pid = 'pg_catalog.pg_backend_pid() AS pid'
-  const whichServer = `${pid}, coalesce(${NOTED}, pg_catalog.set_config('${NOTE}', ${incarnation}, false)) AS incarnation`
+  const withoutNote = leavesNote ? `pg_catalog.set_config('${NOTE}', ${incarnation}, false)` : incarnation
+  const whichServer = `${pid}, coalesce(${NOTED}, ${withoutNote}) AS incarnation`
   // Through a pooler nothing is prepared: its next session may lack the statement.
   const frequent = (name: string, list: string, columns: readonly Column[]): Question =>
     isPooled
@@ -180,11 +187,27 @@ FROM ${POSITION}`),
 const QUESTIONS = { direct: questionsByRights(false), pooled: questionsByRights(true) }
 
 function questionsByRights(isPooled: boolean): Record<'byRole' | FunctionSchema, Questions> {
+  const anyRole = forAnyRole(isPooled)
   return {
     byRole: questionsOf(BY_ROLE, isPooled),
-    tidemark: questionsOf(byFunction('tidemark'), isPooled),
-    tidemark_server: questionsOf(byFunction('tidemark_server'), isPooled),
+    tidemark: { ...questionsOf(byFunction('tidemark'), isPooled), anyRole },
+    tidemark_server: { ...questionsOf(byFunction('tidemark_server'), isPooled), anyRole },
   }
+}
+
+/**
+ * After SET ROLE, a query that names the function of `tidemark grants` may be refused, even in a branch that does not run.
+ * That error would abort the application's transaction. These position queries return NULL for what the role may not see:
+ *
+ * - A standby's timeline. The position is then unknown, and the session becomes uncertain.
+ * - The checkpointer's start, which a primary does not need (`identifier.ts`). Behind a pooler they leave no note, since
+ *   other clients would get the incomplete one.
+ *
+ * Their position query is not prepared, because the connection already uses that name for another text.
+ */
+function forAnyRole(isPooled: boolean): Questions {
+  const questions = questionsOf(BY_ROLE, isPooled, false)
+  return { ...questions, position: { text: questions.position.text, types: OWN_TYPES } }
 }
 
 /** The first question on every new connection: which server is this, and at which position? Every role may ask it. */
