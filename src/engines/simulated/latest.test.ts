@@ -51,7 +51,8 @@ describe('a read with the guarantee latest', () => {
     { useReplicas: true, lagMs: 300, asks: true },
   ])('that waits for the primary asks for its position only if a replica may catch up: %j', async situation => {
     const { useReplicas, lagMs, asks } = situation
-    const { cluster, db, during, pass, writer, read } = await opened({ useReplicas, ladder: [fastest({ maxInFlight: 1 })] })
+    const ladder = [replica(), primary({ maxInFlight: 1 })]
+    const { cluster, db, during, pass, writer, read } = await opened({ useReplicas, ladder })
     for (const name of ['b', 'c']) cluster.delayReplay(name, lagMs)
     // Two writes some time apart let the reader measure the lag.
     for (const value of ['old', 'new']) {
