@@ -391,7 +391,8 @@ describeEachFlavor('the engine', flavor => {
   })
 
   test('with the store, a user’s other device reads his write', async () => {
-    const [one, two] = [await opened({ store: mysqlTokenStore() }), await opened({ store: mysqlTokenStore() })]
+    const config = { store: mysqlTokenStore(), storeTimeoutMs: PATIENCE_MS }
+    const [one, two] = [await opened(config), await opened(config)]
     const phone = two.db.session(undefined, { user: 'ann' })
     await untilServedBy(phone, REPLICA, READ, [0])
     await pause()

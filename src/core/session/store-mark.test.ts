@@ -1,7 +1,9 @@
 import { expect, test } from 'vitest'
 import { Position } from '../position/position.js'
 import { VirtualClock } from '../support/virtual-clock.js'
+import { TokenCodec } from '../token/codec.js'
 import { UNRECORDED } from './mark-writer.js'
+import { Session } from './session.js'
 import { MARK_MS, type MarkRow, UNAVAILABLE } from './store-mark.js'
 import { StoredPositions } from './stored-positions.js'
 import { memoryTokenStore, type TokenStore } from './token-store.js'
@@ -116,4 +118,37 @@ test('slow lookups are logged only if they recur', async () => {
 
   await Promise.all([stored.get('ann'), clock.advance(100)])
   expect(lines).toHaveLength(1)
+})
+
+function sessionsWithWorkingStore() {
+  const { clock, store, stored } = bench()
+  Object.assign(store, memoryTokenStore())
+  return { store, context: { clock, stored, codec: new TokenCodec({ secret: 'a secret for tests only', clock }) } }
+}
+
+test("the floor reaches a job's token, but a client's only if it may hide a write", async () => {
+  const { store, context } = sessionsWithWorkingStore()
+  const writesIn = (token: string) => new Session(context, token, {}).history.writes
+  await store.raise('ann', at(1))
+  const session = new Session(context, undefined, { user: 'ann' })
+  await session.arriving
+
+  expect(writesIn(session.token())).toEqual(at(9))
+  expect(writesIn(session.clientToken())).toEqual(at(1))
+
+  await session.wrote(at(5))
+  expect(writesIn(session.clientToken())).toEqual(at(9))
+})
+
+test("a fork's writes are stored for the user whom its origin identifies", async () => {
+  const { store, context } = sessionsWithWorkingStore()
+  const origin = new Session(context, undefined, {})
+  const fork = new Session(context, undefined, {}, origin)
+
+  await fork.wrote(at(1))
+  await origin.identify('ann')
+  expect(await store.get('ann')).toEqual(at(1))
+
+  await fork.wrote(at(2))
+  expect(await store.get('ann')).toEqual(at(2))
 })
