@@ -235,6 +235,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       by: session,
       requester: session?.bookmark ?? options.requester,
       statement: options.statement,
+      isStream: options.isStream,
       prefers: this.#callerRead?.bookmark,
       quiet: session?.quiet,
       mayRetry: read.retry !== undefined,

@@ -21,25 +21,31 @@
  */
 import { FairQueue, type Leave } from '../fairness/fair-queue.js'
 import type { Node } from '../node/node.js'
-import type { Clock } from '../support/clock.js'
+import type { Clock, Timer } from '../support/clock.js'
+import { inBackground } from '../support/in-background.js'
 import type { Rung, Situation } from './ladder.js'
 import { usesPrimary } from './primary.js'
 import type { ReadRequest, Requester } from './walk.js'
 
 /** Without a pool size, as in the proxy, the primary counts as full at this many requests in progress. */
 const SLOTS_WITHOUT_POOL = 32
+/** How often the waiting reads check whether they still need a slot. */
+const RECHECK_MS = 250
 
 const poolSizeOf = (primary: Node) => primary.connectionsFor(undefined) || SLOTS_WITHOUT_POOL
 const maxMovedTo = (primary: Node) => Math.max(1, Math.floor(poolSizeOf(primary) / 2))
 
 /** Counts the moved reads on the primary. */
 export class MovedSlots {
+  readonly #clock: Clock
   readonly #queue: FairQueue
+  #recheck: Timer | undefined
   /** The transactions on the primary, and those of them that hold a slot. A transaction may wait for another read. */
   #transactions = 0
   #movedTransactions = 0
 
   constructor(clock: Clock) {
+    this.#clock = clock
     this.#queue = new FairQueue(clock)
   }
 
@@ -64,15 +70,33 @@ export class MovedSlots {
    * Waits for a slot, for a read whose request has moved before. Resolves to `undefined` after `budgetMs`.
    *
    * If transactions hold every slot or every connection, and each awaits another read of its request, no slot would ever
-   * become free. So such reads may exceed the limit.
+   * become free. So such reads may exceed the limit. So may a read whose slot `isNeeded` no longer: it frees the slot at once.
    */
-  wait(requester: Requester, primary: Node, budgetMs: number, signal: AbortSignal | undefined): Promise<Leave | undefined> {
+  wait(
+    requester: Requester,
+    primary: Node,
+    isNeeded: () => boolean,
+    budgetMs: number,
+    signal: AbortSignal | undefined,
+  ): Promise<Leave | undefined> {
     const hasRoom = (taken: number, own: number) => {
-      if (taken < maxMovedTo(primary)) return true
+      if (taken < maxMovedTo(primary) || !isNeeded()) return true
       const mayDeadlock = taken <= this.#movedTransactions || (own === 0 && this.#transactions >= poolSizeOf(primary))
       return mayDeadlock && requester.primaryTransactions > 0
     }
-    return this.#queue.wait(requester, hasRoom, budgetMs, signal)
+    const waiting = this.#queue.wait(requester, hasRoom, budgetMs, signal)
+    this.#recheckLater()
+    return waiting
+  }
+
+  #recheckLater(): void {
+    if (this.#queue.waitingCount === 0) return
+    const recheck = () => {
+      this.#recheck = undefined
+      this.#queue.move()
+      this.#recheckLater()
+    }
+    this.#recheck ??= inBackground(() => this.#clock.setTimer(recheck, RECHECK_MS))
   }
 
   /** Counts a transaction on the primary until the result is called. A moved transaction keeps its `slot` that long. */

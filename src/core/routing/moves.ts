@@ -66,7 +66,7 @@ export class Moves {
     if (requester?.departure !== undefined && !fence.isLatest) {
       const { reason, until } = requester.departure
       if (this.#avoids(walk, rung, replica))
-        return this.#toReplica(walk, rung, () => true) ?? this.#follow(walk, requester, reason)
+        return this.#toReplica(walk, rung, () => true) ?? this.#follow(walk, requester, reason, rung, replica)
       if (now >= until) requester.departure = undefined
     }
 
@@ -137,34 +137,36 @@ export class Moves {
     const { primary } = this.#router.cluster
     if (rung === undefined || primary === undefined) return undefined
     walk.moveTo(rung, reason)
-    return withSlot(this.#router.stopAt(walk, rung, primary), this.slots.take(walk.request.requester))
+    return this.#withSlot(walk, this.#router.stopAt(walk, rung, primary), this.slots.take(walk.request.requester))
   }
 
   /** Sends a later read of a request that has left to the primary. `undefined`: the primary cannot serve it. */
-  #follow(walk: Walk, requester: Requester, reason: PrimaryReason): Promise<Stop> | undefined {
+  #follow(walk: Walk, requester: Requester, reason: PrimaryReason, from: Rung, replica: Node): Promise<Stop> | undefined {
     const rung = walk.request.ladder.find(each => usesPrimary(each) && !each.pins)
     const findPrimary = () => usablePrimary(this.#router.situation(walk.request, walk))
     const primary = findPrimary()
     if (primary === undefined) requester.departure = undefined
     if (primary === undefined || rung === undefined) return undefined
 
-    return this.#waitForSlot(walk, requester, primary).then(slot => {
-      if (requester.departure !== undefined && findPrimary() !== undefined) return this.#toPrimary(walk, rung, reason, slot)
+    // Long reports may hold the slots while the primary fails or the replica recovers.
+    const mustFollow = () => requester.departure !== undefined && primary.usable && this.#avoids(walk, from, replica)
+    return this.#waitForSlot(walk, requester, primary, mustFollow).then(slot => {
+      if (mustFollow() && findPrimary() !== undefined) return this.#toPrimary(walk, rung, reason, slot)
       slot()
       return this.#router.next(walk)
     })
   }
 
-  async #waitForSlot(walk: Walk, requester: Requester, primary: Node): Promise<Leave> {
+  async #waitForSlot(walk: Walk, requester: Requester, primary: Node, mustFollow: () => boolean): Promise<Leave> {
     const startedAt = this.#clock.now()
     const budgetMs = walk.leftMsOn(primary, false) ?? primary.waitLimitMs ?? SLOT_WAIT_MS
     walk.leavePlace()
-    const slot = await this.slots.wait(requester, primary, budgetMs, walk.request.signal)
+    const slot = await this.slots.wait(requester, primary, mustFollow, budgetMs, walk.request.signal)
 
     const waitedMs = this.#clock.now() - startedAt
     walk.waitedMs += waitedMs
     walk.slotWaitMs += waitedMs
-    if (slot === undefined && primary.waitLimitMs !== undefined) throw this.#router.notServed(walk, NO_SLOT)
+    if (slot === undefined && primary.waitLimitMs !== undefined && mustFollow()) throw this.#router.notServed(walk, NO_SLOT)
     return slot ?? this.slots.take(requester)
   }
 
@@ -173,13 +175,18 @@ export class Moves {
     walk.moveTo(rung, reason)
     walk.needsPrimary = true
     try {
-      return withSlot(await this.#router.next(walk), slot)
+      return this.#withSlot(walk, await this.#router.next(walk), slot)
     } catch (error) {
       slot()
       throw error
     } finally {
       walk.needsPrimary = false
     }
+  }
+
+  /** A stream counts as a transaction, because its consumer may pause it while another read runs. */
+  #withSlot({ request }: Walk, stop: Stop, slot: Leave): Stop {
+    return withSlot(stop, request.isStream ? this.slots.enterTransaction(request.requester, slot) : slot)
   }
 }
 

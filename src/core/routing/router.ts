@@ -271,6 +271,7 @@ export class Router {
     else if (couldUseReplica(walk)) this.waitingRoom.passedBy(walk.request.fence.kind === 'at' ? walk.request.fence : undefined)
     const place = walk.place ?? (onPrimary && needsPlace(walk, rung) ? this.#turns.enter(callerOf(walk.request)) : undefined)
     walk.place = undefined
+    if (isMovedStream(walk)) place?.()
     node.inFlight++
     this.#pinShare += (Number(rung.pins === true && onPrimary) - this.#pinShare) / PIN_WINDOW
     return () => {
@@ -300,6 +301,11 @@ function lastResortOf(walk: Walk, rung: Rung, situation: Situation): Step {
 
 function mayLeave({ request, needsPrimary }: Walk, { role }: Node): boolean {
   return role === 'replica' && !request.staysOnReplicas && !needsPrimary
+}
+
+/** Like a read-only transaction, such a stream keeps only its slot for moved reads: it may be waiting for another read. */
+function isMovedStream({ request, primaryReason }: Walk): boolean {
+  return request.isStream === true && (primaryReason === 'replica-stuck' || primaryReason === 'replica-overloaded')
 }
 
 function needsPlace({ isLastResort }: Walk, { hasDefaultLimits }: Rung): boolean {

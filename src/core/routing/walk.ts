@@ -39,6 +39,8 @@ export interface ReadRequest {
   readonly staysOnReplicas?: boolean | undefined
   /** @internal */
   readonly requester?: Requester | undefined
+  /** @internal The application may pause the read between its rows. */
+  readonly isStream?: boolean | undefined
   /** @internal Set if the read is timed. */
   readonly statement?: StatementKey | undefined
   /** Publish no event for this read. See `Session.quiet`. */

@@ -192,6 +192,36 @@ describe('a request', () => {
     expect(await during(() => read())).toBe('a')
   })
 
+  test.each([
+    ['the primary is silent', (cluster: SimulatedCluster) => cluster.freeze('a')],
+    ['the replicas have recovered', (cluster: SimulatedCluster) => ['b', 'c'].map(id => cluster.resumeReplay(id))],
+  ])('stops waiting for a slot when %s', async (_, change) => {
+    const { cluster, db, during, pass, primary, read, moved } = await withPool(2)
+    primary.waitLimitMs = 15_000
+    const report = db.session().transaction(() => cluster.simulation.sleep(20_000), { readOnly: true })
+    report.catch(() => {})
+    await pass(100)
+    const waiting = read(moved)
+    await pass(100)
+
+    change(cluster)
+    expect(await during(() => waiting)).toMatch(/b|c/)
+  })
+
+  test('reads beside its own stream, which holds the only slot', async () => {
+    const { db, during, primary, read, moved } = await withPool(3)
+    primary.waitLimitMs = 5_000
+    const stream = () =>
+      db.core.executor.read(moved, { isStream: true }, async lease => {
+        await read(moved)
+        lease.release()
+        return { result: moved.lastOutcome }
+      })
+
+    expect(await during(stream)).toMatchObject({ node: 'a', waitedMs: 0 })
+    expect(await during(() => read())).toBe('a')
+  })
+
   test('goes back if the primary dies', async () => {
     const { cluster, during, times, read, moved } = await withPool(10)
     cluster.crash('a')
