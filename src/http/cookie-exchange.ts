@@ -2,6 +2,7 @@
 import type { Session } from '../core/session/session.js'
 import { type Bursts, browserOf, sharedToken } from './bursts.js'
 import { tokenName } from './carrier.js'
+import { confirmationKey, confirmationsOf } from './confirmations.js'
 import type { Cookie, TokenCookies } from './cookies.js'
 import type { HeaderReader } from './headers.js'
 import { fallbackCookie, lastCookie, newStamp } from './lasting-cookies.js'
@@ -22,8 +23,11 @@ export interface CookieContext {
 
 /** A response's headers may be drafted first, so each method can be called twice. */
 export class CookieExchange {
-  /** A token cookie may have expired, so the session must become uncertain. */
+  /** A token cookie may have expired, so the session must take {@link remembered} or become uncertain. */
   readonly hasLapsed: boolean
+  /** A token that includes the expired ones: see `confirmations.ts`. */
+  readonly remembered: string | undefined
+  readonly #confirmationKey: string | undefined
   readonly #context: CookieContext
   readonly #beganAt: number
   #stamp: string | undefined
@@ -35,6 +39,16 @@ export class CookieExchange {
     this.#context = context
     this.#beganAt = session.codec.now()
     this.hasLapsed = received.lasting.haveLapsed(session, received.cookies, this.#beganAt)
+
+    this.#confirmationKey = this.hasLapsed ? confirmationKey(session, received) : undefined
+    this.remembered = this.#confirmationKey && confirmationsOf(session).get(this.#confirmationKey)
+  }
+
+  /** Keeps the position that a lapsed session has learned, in case the browser gets no `seen` cookie. */
+  remember(): void {
+    const { session } = this.#context
+    if (this.#confirmationKey === undefined || session.history.uncertain) return
+    confirmationsOf(session).set(this.#confirmationKey, session.clientToken())
   }
 
   /** Gives `token` to the browser, and removes the tokens that it replaces. A burst drops a token that `canWait`. */

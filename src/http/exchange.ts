@@ -223,8 +223,8 @@ export function tokenExchange<S extends HttpSession>(
     const lacksTokens = received.incomplete && !sameHistory(session.history, EMPTY_HISTORY)
     if (lacksTokens) session.causal.doubt()
     const browser = new CookieExchange({ session, request, received, cookies, bursts, overTls: client.overTls ?? false })
-    facts.hasExpiredTokens = browser.hasLapsed
-    if (browser.hasLapsed) session.merge(fallbackCookie(session.codec).value)
+    facts.hasExpiredTokens = browser.hasLapsed && browser.remembered === undefined
+    if (browser.hasLapsed) session.merge(browser.remembered ?? fallbackCookie(session.codec).value)
     const { doubts, history: brought } = session.causal
     const reply: Reply = { session, received, lacksTokens, header }
     const late = new LateWrites(session, client)
@@ -288,6 +288,7 @@ export function tokenExchange<S extends HttpSession>(
     function finish(): void {
       // A streamed page reads after its headers.
       if (watched && !isCounted) problems.read(watched)
+      if (browser.hasLapsed && !sameHistory(session.history, brought)) browser.remember()
       facts.end()
       late.closed()
     }

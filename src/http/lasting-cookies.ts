@@ -162,6 +162,11 @@ export class LastingCookies {
     return this.#groupsOf(session).some(group => group.last.length > 0 && group.confirmation === undefined)
   }
 
+  /** One stamp per secret of the session's database. It is empty without `last`. */
+  stampsOf(session: Session): readonly string[] {
+    return this.#groupsOf(session).map(group => group.stamp)
+  }
+
   /** The `seen` cookies. `token` must include every token that the client had, or be uncertain. */
   confirmedBy(session: Session, token: string): readonly Cookie[] {
     const stamped = this.#groupsOf(session).filter(group => group.last.length > 0)

@@ -12,7 +12,7 @@ const at = (lsn: number) => Position.at('7000000000000000001/1', BigInt(lsn))
 const NGINX_REQUEST_BYTES = 8_192
 const MINUTE = 60_000
 
-type Work = 'read' | 'write' | 'write-in-doubt' | 'stream' | 'log-out' | 'nothing'
+type Work = 'read' | 'cacheable-read' | 'streamed-read' | 'write' | 'write-in-doubt' | 'stream' | 'log-out' | 'nothing'
 interface Reply {
   readonly lines: readonly string[]
   /** The LSN of the write that the response acknowledges, or 0. */
@@ -60,16 +60,19 @@ class Site {
   serve(work: Work, cookie = this.cookie): Reply {
     this.now++
     this.#requests++
-    const { session, apply } = this.open(cookie)
+    const { session, apply, finish } = this.open(cookie)
+    const read = () => session.history.uncertain && session.settle(at(this.lsn), session.causal.doubts)
     const wrote = work.startsWith('write') ? ++this.lsn : 0
     if (work === 'write') void session.wrote(at(wrote))
     if (work === 'write-in-doubt') session.causal.doubt()
-    if (work === 'read' && session.history.uncertain) session.settle(at(this.lsn), session.causal.doubts)
+    if (work === 'read' || work === 'cacheable-read') read()
     if (work === 'stream') session.expectLateWrites(30_000)
     if (work === 'log-out') session.end()
 
-    const response = new Headers()
+    const response = new Headers(work === 'cacheable-read' ? { 'Cache-Control': 'public, max-age=60' } : {})
     apply(response)
+    if (work === 'streamed-read') read()
+    finish()
     return { lines: response.getSetCookie(), wrote }
   }
 
@@ -130,6 +133,30 @@ describe('an ordinary visitor', () => {
     site.visit('read')
     site.now += 10 * MINUTE
     expect(site.history.uncertain).toBe(false)
+  })
+
+  test.each(['cacheable-read', 'streamed-read'] as const)('returns to the replicas after a %s, which sets no cookie', work => {
+    const site = new Site()
+    site.burst(2)
+    site.now += MINUTE
+
+    expect(site.visit(work).lines).toEqual([])
+    expect(site.history).toMatchObject({ uncertain: false, writes: at(site.lsn) })
+    expect(site.open().session.needsOf().reason).toBeUndefined()
+    expect(site.visit('nothing').lines).toEqual([expect.stringMatching(/^tidemark\.seen-/)])
+
+    site.burst(2)
+    site.now += MINUTE
+    expect(site.history.uncertain).toBe(true)
+  })
+
+  test('who only reads gets no cookie, and never needs the primary', () => {
+    const site = new Site()
+    site.burst(20, 'read')
+    site.now += 10 * MINUTE
+
+    expect(site.cookie).toBe('login=ann')
+    expect(site.history).toEqual(EMPTY_HISTORY)
   })
 
   test('is no burst, however many writes follow each other', () => {
@@ -297,7 +324,7 @@ describe('old cookies', () => {
 })
 
 test('no order of requests, responses and expiry loses a write', { timeout: 120_000 }, () => {
-  const work = fc.constantFrom<Work>('read', 'write', 'write', 'write-in-doubt', 'nothing')
+  const work = fc.constantFrom<Work>('read', 'cacheable-read', 'write', 'write', 'write-in-doubt', 'nothing')
   const step = fc.oneof(
     { weight: 3, arbitrary: fc.record({ work }) },
     { weight: 3, arbitrary: fc.record({ arrives: fc.nat(20) }) },
