@@ -139,6 +139,17 @@ describeEachFlavor('switchover', flavor => {
     expect(await cluster.query('primary', 'SELECT id FROM notes WHERE id = 2')).toHaveLength(1)
   })
 
+  test('after a transaction was refused, the next one waits', async () => {
+    await using db = await open(PATIENT)
+    const INSERT = 'INSERT INTO notes VALUES (6)'
+    const refused = db.session().transaction(each => setReadOnly(true).then(() => each.query(INSERT)))
+    await expect(refused).rejects.toMatchObject({ errno: 1290 })
+
+    const next = db.session().transaction(each => each.query(INSERT))
+    await Promise.race([next, hasWaiters(db, 1)]).finally(() => setReadOnly(false))
+    await next
+  })
+
   test('a list of statements that was refused halfway is not sent again', async () => {
     await using db = await open({ failoverWaitMs: 1_000, pool: { multipleStatements: true } })
     const gate = await db.session().pool.promise().getConnection()

@@ -17,6 +17,8 @@ import { NoPrimaryError } from './errors.js'
 import type { FailoverWait, PrimaryNeed } from './failover-wait.js'
 
 export class FailoverRetry {
+  /** A request waits only once for `FailoverWait.confirming`, so that the errors of others cannot starve it. */
+  hasAwaitedPoll = false
   readonly #failover: FailoverWait
   readonly #ownLimitMs: number | undefined
   readonly #startedAt: number
@@ -68,6 +70,12 @@ export class FailoverRetry {
 
     await untilAborted(this.#failover.confirmReadOnly(), signal)
     return !this.#hasSamePrimary('write') && this.waitForPrimary('write', signal)
+  }
+
+  awaitPoll(poll: Promise<void>, signal: AbortSignal | undefined): Promise<void> {
+    this.hasAwaitedPoll = true
+    this.#firstWaitAt ??= this.#failover.context.clock.now()
+    return untilAborted(poll, signal)
   }
 
   /** Resolves to whether there is a primary before the request's time is up. */

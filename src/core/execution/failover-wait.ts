@@ -35,6 +35,8 @@ export class FailoverWait {
   readonly limitMs: number
   /** How often the primary has gone, come back, restarted or been replaced. */
   changes = 0
+  /** Set while {@link confirmReadOnly} polls the primary. Never rejects. */
+  confirming: Promise<void> | undefined
   readonly #waiters = new Set<Waiter>()
   /** `undefined` until a server has answered, so that a wrong address fails at once. */
   #budgetMs: number | undefined
@@ -73,7 +75,12 @@ export class FailoverWait {
   /** Call this when the primary has refused a write as read-only. Later writes then wait before the next poll is due. */
   async confirmReadOnly(): Promise<void> {
     const { cluster, monitor } = this.context
-    if (this.limitMs > 0 && cluster.primary !== undefined && this.hasPrimaryFor('write')) await monitor.ask(cluster.primary)
+    if (this.limitMs === 0 || cluster.primary === undefined || !this.hasPrimaryFor('write')) return
+
+    const poll = monitor.ask(cluster.primary)
+    this.confirming = poll
+    await poll
+    if (this.confirming === poll) this.confirming = undefined
   }
 
   /** Resolves to whether a primary has come within `timeoutMs`. `false` also after {@link close}, or when `signal` aborts. */

@@ -105,9 +105,13 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
 
     try {
       const leased = await this.acquire(signal, session, caller, retry.spentMs)
-      const hasBecomeReadOnly = !isHeld && need === 'write' && this.failover.holdsWrites
-      if (!hasBecomeReadOnly) return leased
+      if (isHeld || need === 'read') return leased
+
+      // The primary may have become read-only meanwhile. A transaction that began there would fail at its first write.
+      const confirming = retry.hasAwaitedPoll ? undefined : this.failover.confirming
+      if (confirming === undefined && !this.failover.holdsWrites) return leased
       leased.lease.release()
+      if (confirming !== undefined) await retry.awaitPoll(confirming, signal)
     } catch (error) {
       if (!(await retry.afterError(error, signal))) throw error
     }
