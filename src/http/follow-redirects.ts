@@ -8,43 +8,71 @@
 /** Sends one request without following redirects. */
 export type SendRequest = (url: URL, method: string, init: RequestInit) => Promise<Response>
 
+interface SentRequest {
+  readonly url: URL
+  readonly method: string
+  readonly init: RequestInit
+  /** An unsent copy of the request, if `init` does not have its body. */
+  readonly spare?: Request | undefined
+}
+
 const MAX_REDIRECTS = 20
+const REDIRECT_STATUSES = [301, 302, 303, 307, 308]
 /** Headers that identify the client. They must not go to another origin. */
 const CREDENTIALS = ['Authorization', 'Proxy-Authorization', 'Cookie', 'Host']
-const OF_THE_BODY = ['Content-Encoding', 'Content-Language', 'Content-Location', 'Content-Type', 'Content-Length']
+const BODY_HEADERS = ['Content-Encoding', 'Content-Language', 'Content-Location', 'Content-Type', 'Content-Length']
 
 /**
  * Follows redirects, beginning with the given response to the request `from`. Rejects with a `TypeError` in the
- * same cases as `fetch`. `spare`: an unsent copy of the request, if `init` does not have its body.
+ * same cases as `fetch`.
  */
-export async function followRedirects(
-  response: Response,
-  from: { readonly url: URL; readonly method: string; readonly init: RequestInit; readonly spare?: Request | undefined },
-  send: SendRequest,
-): Promise<Response> {
-  let { url, method, init, spare } = from
-  let answer = response
+export async function followRedirects(response: Response, from: SentRequest, send: SendRequest): Promise<Response> {
+  let request = from
+  let current = response
+
   for (let redirects = 0; ; redirects++) {
-    const location = [301, 302, 303, 307, 308].includes(answer.status) ? answer.headers.get('Location') : null
+    const location = locationOf(current)
     if (location === null) break
-    await answer.body?.cancel()
-    const next = new URL(location, url)
+    await current.body?.cancel()
+
+    const url = new URL(location, request.url)
     if (redirects === MAX_REDIRECTS) throw new TypeError(`more than ${MAX_REDIRECTS} redirects from ${from.url}`)
-    if (!/^https?:$/.test(next.protocol)) throw new TypeError(`cannot follow a redirect to ${next}, which is not HTTP`)
-    const headers = new Headers(init.headers)
-    const becomesGet = answer.status === 303 ? !/^(GET|HEAD)$/.test(method) : answer.status < 303 && method === 'POST'
-    if (becomesGet) {
-      method = 'GET'
-      for (const name of OF_THE_BODY) headers.delete(name)
-    } else if (init.body instanceof ReadableStream)
-      throw new TypeError(`cannot follow a redirect to ${next}: the request's body is a stream and cannot be sent again`)
-    if (next.origin !== url.origin) for (const name of CREDENTIALS) headers.delete(name)
-    url = next
-    init = { ...init, method, headers, body: becomesGet ? null : (init.body ?? (await spare?.blob()) ?? null) }
-    spare = undefined
-    answer = await send(url, method, init)
+    const becomesGet = changesToGet(current.status, request.method)
+    checkRedirect(request, url, becomesGet)
+
+    const method = becomesGet ? 'GET' : request.method
+    const init: RequestInit = { ...request.init, method, headers: headersFor(request, url, becomesGet), body: null }
+    if (!becomesGet) init.body = request.init.body ?? (await request.spare?.blob()) ?? null
+
+    request = { url, method, init }
+    current = await send(url, method, init)
   }
+
   // `fetch` sets this property on a response that it was redirected to.
-  if (answer !== response) Object.defineProperty(answer, 'redirected', { value: true })
-  return answer
+  if (current !== response) Object.defineProperty(current, 'redirected', { value: true })
+  return current
+}
+
+function locationOf(response: Response): string | null {
+  return REDIRECT_STATUSES.includes(response.status) ? response.headers.get('Location') : null
+}
+
+function changesToGet(status: number, method: string): boolean {
+  if (status === 303) return method !== 'GET' && method !== 'HEAD'
+  return status < 303 && method === 'POST'
+}
+
+function checkRedirect(request: SentRequest, target: URL, becomesGet: boolean): void {
+  if (!/^https?:$/.test(target.protocol)) throw new TypeError(`cannot follow a redirect to ${target}, which is not HTTP`)
+
+  if (!becomesGet && request.init.body instanceof ReadableStream) {
+    throw new TypeError(`cannot follow a redirect to ${target}: the request's body is a stream and cannot be sent again`)
+  }
+}
+
+function headersFor(request: SentRequest, target: URL, becomesGet: boolean): Headers {
+  const headers = new Headers(request.init.headers)
+  if (becomesGet) for (const name of BODY_HEADERS) headers.delete(name)
+  if (target.origin !== request.url.origin) for (const name of CREDENTIALS) headers.delete(name)
+  return headers
 }
