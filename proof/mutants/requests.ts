@@ -27,9 +27,14 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
     ['stream-keeps-its-token', 'request.isOver &&', 'false &&', through('Express', 'an event stream sees a later write')],
   ]),
   ...mutantsOf('src/http/exchange.ts', [
-    ['response-never-ends', 'afterBody(sent, finish)', '', through('Fetch', 'work after the response sees a later write')],
-    ['page-ends-at-once', 'afterBody(sent, finish)', 'finish()', through('Fetch', 'a streamed page stays on the replica')],
-    ['inner-request-alone', 'session.nestIn(outer)', 'void 0', INNER],
+    ['response-never-ends', 'afterBody(sent, this.finish)', '', through('Fetch', 'work after the response sees a later write')],
+    [
+      'page-ends-at-once',
+      'afterBody(sent, this.finish)',
+      'this.finish()',
+      through('Fetch', 'a streamed page stays on the replica'),
+    ],
+    ['inner-request-alone', 'this.session.nestIn(outer)', 'void 0', INNER],
   ]),
   ...mutantsOf('src/http/lasting-cookies.ts', [
     ['any-stamp-confirms', 'stamp === this.stamp', 'true', ANY_ORDER],

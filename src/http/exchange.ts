@@ -4,8 +4,8 @@
  *
  * **Example.** A POST writes at LSN 90. Its response sets a cookie with that LSN, and the next GET brings it back.
  *
- * **Read in this order:** this file, `request-facts.ts`, `carrier.ts`, `late-writes.ts`, `lasting-cookies.ts`, then an
- * adapter such as `express.ts`.
+ * **Read in this order:** this file, `request-facts.ts`, `carrier.ts`, `response-tokens.ts`, `late-writes.ts`,
+ * `lasting-cookies.ts`, then an adapter such as `express.ts`.
  *
  * - **A missing token proves nothing.** One pure function says what a request needs
  *   (`core/session/request-needs.ts`).
@@ -14,19 +14,17 @@
  * - **A changed login is saved before the headers go out** (`http/save-login.ts`).
  * - **Give a function a name before you assign it to a request's property.** V8 creates
  *   `res.writeHead = () => …` in the old generation, where it keeps the whole request alive.
- * - **Between services, a lost answer makes the session uncertain,** like a lost answer to COMMIT.
+ * - **Between services, a lost response makes the session uncertain,** like an in-doubt commit.
  */
 
-import { MAX_OFFSET } from '../core/position/position.js'
 import type { Session, SessionOptions, Tokens } from '../core/session/session.js'
 import { type UserId, userOf } from '../core/session/user-id.js'
 import { checkDatabase } from '../core/support/check-database.js'
 import { ConfigurationError } from '../core/support/errors.js'
 import { ANYTHING, FLAG, GUARANTEE, HEADER, LADDER, number, oneOf, TEXT } from '../core/support/kinds.js'
 import { checkOptions, type Kind, type Kinds } from '../core/support/options.js'
-import { allWrites, EMPTY_HISTORY, type History, sameHistory } from '../core/token/history.js'
-import { burstsOf } from './bursts.js'
-import { isCacheable, isForSharedCaches, keepFromSharedCaches } from './cache-control.js'
+import { EMPTY_HISTORY, sameHistory } from '../core/token/history.js'
+import { type Bursts, burstsOf } from './bursts.js'
 import { TOKEN_HEADER } from './carrier.js'
 import { CookieExchange } from './cookie-exchange.js'
 import { type CookieOptions, cookieParts, type SetCookie, TokenCookies } from './cookies.js'
@@ -35,10 +33,10 @@ import { afterBody, isStreamed, withMutableHeaders } from './fetch-response.js'
 import type { HeaderReader, HeaderWriter } from './headers.js'
 import { fallbackCookie } from './lasting-cookies.js'
 import { LateWrites } from './late-writes.js'
-import { combinedToken } from './replaced-tokens.js'
 import { HttpRequestFacts, isEventStream, mayWrite } from './request-facts.js'
-import { requestProblemsOf } from './request-problems.js'
-import { carriersOf, type Line, linesFor, logoutLines, type Reply, readTokens } from './token-headers.js'
+import { type RequestProblems, requestProblemsOf, type WatchedRequest } from './request-problems.js'
+import { ResponseTokens } from './response-tokens.js'
+import { type Carrier, type Received, readTokens } from './token-headers.js'
 
 /** A session whose method `run` makes it the current session (`db.currentSession`) while a function runs. */
 export interface HttpSession extends Session {
@@ -68,7 +66,7 @@ export interface ExchangeOptions extends Pick<SessionOptions, 'ladder'> {
   /**
    * How to send new tokens. They are always read from both cookies and headers. Default `auto`.
    *
-   * `auto` answers in the client's own way. If the request has the token header, even an empty one, the
+   * `auto` uses the same carrier as the client. If the request has the token header, even an empty one, the
    * response has it, too. If the request has token cookies, or neither, the response sets a cookie.
    */
   readonly carrier?: 'auto' | 'cookie' | 'header' | 'both'
@@ -77,15 +75,16 @@ export interface ExchangeOptions extends Pick<SessionOptions, 'ladder'> {
   /** The cookies that carry tokens. */
   readonly cookie?: CookieOptions
   /**
-   * How long a handler may go on writing after the headers of its response have left. It holds for streamed responses to
+   * How long a handler may keep writing after the headers of its response were sent. It applies to streamed responses to
    * methods other than GET, HEAD and OPTIONS. For this time, and 5 seconds more, that client's reads are `latest`. A
-   * later write is a line in the log. With 0, every late write is. Milliseconds, default 30 000.
+   * later write logs a warning. With 0, every late write does. Milliseconds, default 30 000.
    */
   readonly lateWritesMs?: number
   /** As `lateWritesMs`, for a response that switches to a WebSocket (status 101). Milliseconds, default 86 400 000 (a day). */
   readonly socketWritesMs?: number
 }
 
+const SWITCHING_PROTOCOLS = 101
 const DEFAULTS = Object.freeze({ lateWritesMs: 30_000, socketWritesMs: 86_400_000 })
 /** No longer than browsers keep a cookie. */
 const WINDOW = number({ min: 0, max: 400 * 86_400_000 })
@@ -100,7 +99,7 @@ export interface Client {
   readonly address?: SessionOptions['address']
   /** The request's method. All but GET, HEAD and OPTIONS may write, and so read from the primary. Default: one that may write. */
   readonly method?: string | undefined
-  /** The request's URL, or its path and query: for credentials, and for lines in the log. Default: none. */
+  /** The request's URL, or its path and query: for credentials, and for log messages. Default: none. */
   readonly url?: string | undefined
   /** @internal The response's headers, as far as the handler has set them. */
   readonly response?: HeaderReader
@@ -110,7 +109,7 @@ export interface Client {
 
 /** What the caller of {@link Exchange.apply} knows about the response. */
 export interface ApplyOptions {
-  /** The handler goes on after the headers have left, and may still write: see `lateWritesMs`. Default false. */
+  /** The handler continues after the headers were sent, and may still write: see `lateWritesMs`. Default false. */
   readonly streams?: boolean | undefined
 }
 
@@ -142,15 +141,15 @@ export interface Exchange<S extends HttpSession = HttpSession> {
   /**
    * Call this when the response's headers are about to be sent. It adds headers if the client needs a new token, and
    * then also keeps the response out of shared caches. The token covers later writes only with `streams`, or with the
-   * status 101. Other later writes are a line in the log.
+   * status 101. Other later writes log a warning.
    *
-   * Never throws, because the session may have committed. Headers that cannot be changed are a line in the log: use
+   * Never throws, because the session may have committed. Immutable headers cause a warning in the log: use
    * {@link respond} for them.
    */
   apply(headers: HeaderWriter, status?: number, options?: ApplyOptions): void
   /**
    * As {@link apply}, for a `Response` of the Fetch API. Returns the response to send, which is a copy if the headers are
-   * immutable, as those of `Response.redirect()`. Finds out by itself whether the body is streamed.
+   * immutable, as those of `Response.redirect()`. Detects whether the body is streamed.
    */
   respond(response: Response): Response
   /**
@@ -159,10 +158,10 @@ export interface Exchange<S extends HttpSession = HttpSession> {
    *
    * - A thrown `Response` gets the token.
    * - For another thrown object with a `status` of 300 to 399, `setCookie` gets the token's cookies.
-   * - In all other cases the token is lost, and a write is a line in the log.
+   * - In all other cases the token is lost, and a write logs a warning.
    */
   handle(handler: () => Response | Promise<Response>, setCookie?: SetCookie): Promise<Response>
-  /** @internal Adds the headers as they would be now. {@link apply} follows before they leave. */
+  /** @internal Adds the headers as they would be now. {@link apply} follows before they are sent. */
   draft(headers: HeaderWriter, status: number): void
   /** @internal The names of the cookies and of the header. */
   readonly carriers: readonly string[]
@@ -202,142 +201,216 @@ export function tokenExchange<S extends HttpSession>(
 ): (request: HeaderReader, client?: Client) => Exchange<S> {
   checkDatabase('the middleware', db, 'session')
   checkOptions<ExchangeOptions>('the middleware', options, { ...OPTIONS, ...own })
-  const { carrier = 'auto', header = TOKEN_HEADER, guarantee, ladder } = options
-  const { lateWritesMs = DEFAULTS.lateWritesMs, socketWritesMs = DEFAULTS.socketWritesMs } = options
-  const cookies = new TokenCookies(options.cookie)
-  const carriers = [`cookie ${options.cookie?.name ?? 'tidemark'}`, header.toLowerCase()]
-  const credentialsOf = credentialFinder(options.credentials, header)
-  const problems = requestProblemsOf(db)
-  const isHostOnly = options.cookie?.domain === undefined
-  const bursts = burstsOf(db)
 
+  const mount = mountOf(db, options, own)
   return (request, client = {}) => {
     checkOptions('the client of a request', client, CLIENT)
-    const received = readTokens(request, header, cookies)
-    const facts = new HttpRequestFacts(request, client, credentialsOf(request, client.url), client.response)
-    const { address } = client
-    const session = db.session(received.tokens, { user: userOf(client.user), address, guarantee, ladder, request: facts })
-    // Some of the client's tokens were not read, so the session may have a write that is not known. It becomes
-    // uncertain, but only if at least one token was valid. Otherwise anybody could direct reads to the primary
-    // by sending garbage.
-    const lacksTokens = received.incomplete && !sameHistory(session.history, EMPTY_HISTORY)
-    if (lacksTokens) session.causal.doubt()
-    const browser = new CookieExchange({ session, request, received, cookies, bursts, overTls: client.overTls ?? false })
-    facts.hasExpiredTokens = browser.hasLapsed && browser.remembered === undefined
-    if (browser.hasLapsed) session.merge(browser.remembered ?? fallbackCookie(session.codec).value)
-    const { doubts, history: brought } = session.causal
-    const reply: Reply = { session, received, lacksTokens, header }
-    const late = new LateWrites(session, client)
-    const outer = client.isFromNetwork ? undefined : db.currentSession
-    if (outer !== undefined) session.nestIn(outer)
-    facts.inherit(outer?.needsOf().reason)
-    // An inner request needs no token: the outer response carries its writes.
-    const watched = outer ? undefined : { session, headers: request, facts, client, number: problems.begin(session) }
-    let isCounted = false
-
-    /** Without a new token, the client could miss a write. */
-    function mayHaveWritten(): boolean {
-      return late.mayHaveWritten || (session.history.uncertain && session.causal.doubts !== doubts)
-    }
-
-    function tokenLines(response: HeaderReader, status: number): readonly Line[] {
-      // A new reason to be uncertain, such as a write of unknown position, needs a new token even if the session was
-      // uncertain before. A concurrent request may make the session certain without knowing of that write.
-      const changed = session.changed || session.causal.doubts !== doubts
-      if (!changed && received.tokens.length === 0) return []
-
-      const isOwed = changed && (mayHaveWritten() || hasDroppedWrites(brought, session.history))
-      const hasNewPosition = changed && (mayHaveWritten() || session.guarantee === 'monotonic-reads')
-      const canWait = !isOwed && !hasNewPosition
-      if ((!isOwed && isForSharedCaches(response)) || (canWait && isCacheable(request, response))) return []
-
-      const token = changed ? session.clientToken() : combinedToken(session, received.tokens)
-      if (token === undefined) return browser.confirm()
-
-      const by = carriersOf(carrier, received, status)
-      const inHeader = by.header ? linesFor(token, reply) : []
-      // A new token cookie would lapse in its turn, and a rare visitor would never return to the replicas.
-      const onlyConfirms = !by.cookie || (browser.hasLapsed && canWait && received.cookies.length <= 1)
-      return [...(onlyConfirms ? browser.confirm() : browser.issue(token, !hasNewPosition)), ...inHeader]
-    }
-
-    function draft(response: HeaderWriter, status: number): void {
-      const lines = session.ended ? [...browser.logOut(), ...logoutLines(reply)] : tokenLines(response, status)
-      if (lines.length > 0) keepFromSharedCaches(response)
-      for (const [name, value] of lines) response.append(name, value)
-    }
-
-    function apply(response: HeaderWriter, status = 200, options?: ApplyOptions): void {
-      try {
-        const expected = status === 101 ? socketWritesMs : options?.streams && mayWrite(client.method) ? lateWritesMs : 0
-        if (expected > 0) late.expect(expected, status === 101 ? 'socketWritesMs' : 'lateWritesMs')
-        draft(response, status)
-        late.sent()
-        if (status === 101 || isEventStream(response.get('Content-Type'))) facts.end()
-        if (session.changed) outer?.merge(session)
-        if (watched) problems[late.hasWritten ? 'wrote' : 'read'](watched)
-        if (watched && late.hasWritten && isHostOnly && carriersOf(carrier, received, status).cookie)
-          problems.setHostCookie(watched)
-        isCounted = late.hasWritten || session.lastOutcome !== undefined
-        if (watched && exchange.expectsUser) problems.answered(watched, status)
-      } catch (error) {
-        late.refused(error)
-      }
-    }
-
-    function finish(): void {
-      // A streamed page reads after its headers.
-      if (watched && !isCounted) problems.read(watched)
-      if (browser.hasLapsed && !sameHistory(session.history, brought)) browser.remember()
-      facts.end()
-      late.closed()
-    }
-
-    function respond(response: Response): Response {
-      const sent = withMutableHeaders(response)
-      apply(sent.headers, sent.status, { streams: mayWrite(client.method) && isStreamed(sent) })
-      afterBody(sent, finish)
-      return sent
-    }
-
-    const exchange: Exchange<S> = {
-      session,
-      apply,
-      respond,
-      handle: (handler, setCookie) => handle(exchange, late, handler, carrier === 'header' ? undefined : setCookie),
-      draft,
-      carriers,
-      // Adapters have the option `user`. A caller of this function names the user itself.
-      expectsUser: 'user' in ('user' in own ? options : client),
-      finish,
-    }
-    return exchange
+    return new RequestExchange(mount, request, client)
   }
 }
 
-/** Whether a loss was reported, which the old token would report again. A placeholder that became exact is no loss. */
-function hasDroppedWrites(before: History, after: History): boolean {
-  const kept = allWrites(after)
-  return allWrites(before).entries.some(({ lineage, offset }) => {
-    const keptOffset = kept.offsetIn(lineage)
-    return keptOffset === undefined || (offset !== MAX_OFFSET && keptOffset < offset)
-  })
+/** What all requests of one middleware share. */
+interface Mount<S extends HttpSession> {
+  readonly db: HttpDatabase<S>
+  readonly guarantee: SessionOptions['guarantee']
+  readonly ladder: SessionOptions['ladder']
+  readonly lateWritesMs: number
+  readonly socketWritesMs: number
+  readonly carrier: Carrier
+  readonly header: string
+  readonly cookies: TokenCookies
+  readonly hasCookieDomain: boolean
+  readonly carriers: Exchange['carriers']
+  readonly credentialsOf: ReturnType<typeof credentialFinder>
+  readonly expectsUser: (client: Client) => boolean
+  readonly problems: RequestProblems
+  readonly bursts: Bursts
 }
 
-/** See {@link Exchange.handle}. */
-async function handle(exchange: Exchange, late: LateWrites, ...[handler, setCookie]: Parameters<Exchange['handle']>) {
-  try {
-    const response = await exchange.session.run(handler)
-    if (exchange.session.storing !== undefined) await exchange.session.storing
-    return exchange.respond(response)
-  } catch (thrown) {
-    await exchange.session.storing
-    if (thrown instanceof Response) throw exchange.respond(thrown)
+function mountOf<S extends HttpSession>(db: HttpDatabase<S>, options: ExchangeOptions, own: object): Mount<S> {
+  const { carrier = 'auto', header = TOKEN_HEADER, guarantee, ladder } = options
+  const { lateWritesMs = DEFAULTS.lateWritesMs, socketWritesMs = DEFAULTS.socketWritesMs } = options
+
+  return {
+    db,
+    guarantee,
+    ladder,
+    lateWritesMs,
+    socketWritesMs,
+    carrier,
+    header,
+    cookies: new TokenCookies(options.cookie),
+    hasCookieDomain: options.cookie?.domain !== undefined,
+    carriers: [`cookie ${options.cookie?.name ?? 'tidemark'}`, header.toLowerCase()],
+    credentialsOf: credentialFinder(options.credentials, header),
+    // Adapters have the option `user`. A direct caller of `tokenExchange` names the user per request.
+    expectsUser: client => 'user' in ('user' in own ? options : client),
+    problems: requestProblemsOf(db),
+    bursts: burstsOf(db),
+  }
+}
+
+/** The public methods are arrow functions, because callers destructure them and pass them as listeners. */
+class RequestExchange<S extends HttpSession> implements Exchange<S> {
+  readonly session: S
+  readonly carriers: readonly string[]
+  expectsUser: boolean
+  readonly #mount: Mount<S>
+  readonly #client: Client
+  readonly #facts: HttpRequestFacts
+  readonly #late: LateWrites
+  readonly #tokens: ResponseTokens
+  /** The session of the request that has made this request, in the same process. */
+  readonly #outer: Session | undefined
+  /** `undefined` for an inner request. It needs no token, because the outer response carries its writes. */
+  readonly #watched: WatchedRequest | undefined
+  /** Whether `RequestProblems` has seen a write or a read of this request. */
+  #isCounted = false
+
+  /** Opens the session with the client's tokens, allows for tokens that are missing, and joins an outer request. */
+  constructor(mount: Mount<S>, request: HeaderReader, client: Client) {
+    const { db, guarantee, ladder, carrier, header, cookies, bursts, problems } = mount
+    this.#mount = mount
+    this.#client = client
+    this.carriers = mount.carriers
+    this.expectsUser = mount.expectsUser(client)
+
+    const received = readTokens(request, header, cookies)
+    const facts = new HttpRequestFacts(request, client, mount.credentialsOf(request, client.url), client.response)
+    const user = userOf(client.user)
+    const session = db.session(received.tokens, { user, address: client.address, guarantee, ladder, request: facts })
+    this.#facts = facts
+    this.session = session
+
+    const lacksTokens = hasUnreadTokens(session, received)
+    if (lacksTokens) session.causal.doubt()
+
+    const browser = new CookieExchange({ session, request, received, cookies, bursts, overTls: client.overTls ?? false })
+    if (browser.hasLapsed) this.#replaceExpiredTokens(browser)
+
+    this.#late = new LateWrites(session, client)
+    this.#tokens = new ResponseTokens({ session, request, received, lacksTokens, carrier, header, browser, late: this.#late })
+
+    this.#outer = client.isFromNetwork ? undefined : db.currentSession
+    if (this.#outer !== undefined) this.#joinOuterRequest(this.#outer)
+    else this.#watched = { session, headers: request, facts, client, number: problems.begin(session) }
+  }
+
+  readonly apply = (response: HeaderWriter, status = 200, options?: ApplyOptions): void => {
+    try {
+      this.#announceLateWrites(status, options)
+      this.#tokens.addTo(response, status)
+      this.#late.sent()
+
+      const outlivesRequest = status === SWITCHING_PROTOCOLS || isEventStream(response.get('Content-Type'))
+      if (outlivesRequest) this.#facts.end()
+      if (this.session.changed) this.#outer?.merge(this.session)
+
+      if (this.#watched !== undefined) this.#detectProblems(this.#watched, status)
+    } catch (error) {
+      this.#late.refused(error)
+    }
+  }
+
+  readonly respond = (response: Response): Response => {
+    const sent = withMutableHeaders(response)
+    const streams = mayWrite(this.#client.method) && isStreamed(sent)
+
+    this.apply(sent.headers, sent.status, { streams })
+    afterBody(sent, this.finish)
+    return sent
+  }
+
+  readonly handle: Exchange['handle'] = async (handler, setCookie) => {
+    const { session } = this
+    try {
+      const response = await session.run(handler)
+      if (session.storing !== undefined) await session.storing
+      return this.respond(response)
+    } catch (thrown) {
+      await session.storing
+      if (thrown instanceof Response) throw this.respond(thrown)
+
+      this.#applyWithoutResponse(thrown, setCookie)
+      this.finish()
+      throw thrown
+    }
+  }
+
+  readonly finish = (): void => {
+    // A streamed page reads after its headers.
+    if (this.#watched !== undefined && !this.#isCounted) this.#mount.problems.read(this.#watched)
+
+    this.#tokens.finish()
+    this.#facts.end()
+    this.#late.closed()
+  }
+
+  draft(response: HeaderWriter, status: number): void {
+    this.#tokens.addTo(response, status)
+  }
+
+  /** The fallback token makes the session uncertain. */
+  #replaceExpiredTokens({ remembered }: CookieExchange): void {
+    this.#facts.hasExpiredTokens = remembered === undefined
+    this.session.merge(remembered ?? fallbackCookie(this.session.codec).value)
+  }
+
+  #joinOuterRequest(outer: Session): void {
+    this.session.nestIn(outer)
+    this.#facts.inherit(outer.needsOf().reason)
+  }
+
+  #announceLateWrites(status: number, options: ApplyOptions | undefined): void {
+    const isSocket = status === SWITCHING_PROTOCOLS
+    const mayWriteLate = isSocket || (options?.streams && mayWrite(this.#client.method))
+    if (!mayWriteLate) return
+
+    const option = isSocket ? 'socketWritesMs' : 'lateWritesMs'
+    const ms = this.#mount[option]
+    if (ms > 0) this.#late.expect(ms, option)
+  }
+
+  #detectProblems(watched: WatchedRequest, status: number): void {
+    const { problems, hasCookieDomain } = this.#mount
+    const { hasWritten } = this.#late
+
+    if (hasWritten) problems.wrote(watched)
+    else problems.read(watched)
+
+    const setsHostCookie = hasWritten && !hasCookieDomain && this.#tokens.usesCookie(status)
+    if (setsHostCookie) problems.setHostCookie(watched)
+
+    this.#isCounted = hasWritten || this.session.lastOutcome !== undefined
+    if (this.expectsUser) problems.answered(watched, status)
+  }
+
+  /** The framework builds the response from `thrown`. Only a redirect can get the token, and only as cookies. */
+  #applyWithoutResponse(thrown: unknown, setCookie: SetCookie | undefined): void {
     const status = Number((thrown as { readonly status?: unknown } | null)?.status)
-    const append = (name: string, line: string) => name === 'Set-Cookie' && setCookie!(...cookieParts(line))
-    if (setCookie !== undefined && status >= 300 && status < 400) exchange.apply({ get: () => null, set() {}, append }, status)
-    else late.threw()
-    exchange.finish()
-    throw thrown
+    const isRedirect = status >= 300 && status < 400
+    const canSetCookies = setCookie !== undefined && this.#mount.carrier !== 'header'
+
+    if (isRedirect && canSetCookies) this.apply(cookieWriter(setCookie), status)
+    else this.#late.threw()
+  }
+}
+
+/**
+ * Whether some of the client's tokens were not read, so that the session may have an unknown write. At least one token
+ * must be valid. Otherwise anybody could direct reads to the primary by sending garbage.
+ */
+function hasUnreadTokens(session: Session, received: Received): boolean {
+  return received.incomplete && !sameHistory(session.history, EMPTY_HISTORY)
+}
+
+/** Passes cookies to the framework, and drops all other headers. */
+function cookieWriter(setCookie: SetCookie): HeaderWriter {
+  return {
+    get: () => null,
+    set() {},
+    append(name, line) {
+      if (name === 'Set-Cookie') setCookie(...cookieParts(line))
+    },
   }
 }

@@ -92,8 +92,10 @@ function isTokenCookie(cookie: Cookie): boolean {
   return cookie.name === tokenName(cookie.value) && isTokenText(cookie.value) && !isLasting(cookie)
 }
 
+export type Carrier = 'auto' | 'cookie' | 'header' | 'both'
+
 /** Whether to send new tokens by cookie, by header, or both. */
-export function carriersOf(option: 'auto' | 'cookie' | 'header' | 'both', received: Received, status: number) {
+export function carriersOf(option: Carrier, received: Received, status: number) {
   if (option !== 'auto') return { cookie: option !== 'header', header: option !== 'cookie' }
   // `fetch` follows a redirect by itself and does not show its headers to the client's code. A cookie arrives
   // all the same.

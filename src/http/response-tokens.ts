@@ -1,0 +1,122 @@
+/**
+ * Decides whether a response carries a token, and in which headers.
+ *
+ * A token makes the response `private`. So a response that shared caches may store gets one only if the client needs it.
+ */
+import { MAX_OFFSET } from '../core/position/position.js'
+import { allWrites, type History, sameHistory } from '../core/token/history.js'
+import { isCacheable, isForSharedCaches, keepFromSharedCaches } from './cache-control.js'
+import type { CookieExchange } from './cookie-exchange.js'
+import type { HeaderReader, HeaderWriter } from './headers.js'
+import type { LateWrites } from './late-writes.js'
+import { combinedToken } from './replaced-tokens.js'
+import { type Carrier, carriersOf, type Line, linesFor, logoutLines, type Reply } from './token-headers.js'
+
+interface TokenContext extends Reply {
+  readonly request: HeaderReader
+  readonly carrier: Carrier
+  readonly browser: CookieExchange
+  readonly late: LateWrites
+}
+
+/**
+ * Why the client gets a token:
+ *
+ * - `write`: without it, the client could miss a write.
+ * - `loss`: the old token would report a lost write again.
+ * - `read`: monotonic reads have reached a later position.
+ * - `optional`: it only saves work in later requests.
+ */
+type Purpose = 'write' | 'loss' | 'read' | 'optional'
+
+export class ResponseTokens {
+  readonly #context: TokenContext
+  readonly #doubtsAtStart: number
+  readonly #historyAtStart: History
+
+  /** The session must hold everything that the client has sent, and nothing else yet. */
+  constructor(context: TokenContext) {
+    this.#context = context
+    this.#doubtsAtStart = context.session.causal.doubts
+    this.#historyAtStart = context.session.history
+  }
+
+  /** Adds the token headers, if the client needs any, and then keeps the response out of shared caches. */
+  addTo(response: HeaderWriter, status: number): void {
+    const { session, browser } = this.#context
+    const lines = session.ended ? [...browser.logOut(), ...logoutLines(this.#context)] : this.#lines(response, status)
+
+    if (lines.length > 0) keepFromSharedCaches(response)
+    for (const [name, value] of lines) response.append(name, value)
+  }
+
+  /** Whether a response with this status sends its token as a cookie. */
+  usesCookie(status: number): boolean {
+    const { carrier, received } = this.#context
+    return carriersOf(carrier, received, status).cookie
+  }
+
+  /** Call this when the response has ended: see `confirmations.ts`. */
+  finish(): void {
+    const { session, browser } = this.#context
+    if (browser.hasLapsed && !sameHistory(session.history, this.#historyAtStart)) browser.remember()
+  }
+
+  #lines(response: HeaderReader, status: number): readonly Line[] {
+    const { session, received, carrier, browser } = this.#context
+    const hasChanged = session.changed || this.#hasNewUncertainty
+    if (!hasChanged && received.tokens.length === 0) return []
+
+    const purpose = hasChanged ? this.#purposeOfChange() : 'optional'
+    if (this.#staysCacheable(response, purpose)) return []
+
+    const token = hasChanged ? session.clientToken() : combinedToken(session, received.tokens)
+    if (token === undefined) return browser.confirm()
+
+    const by = carriersOf(carrier, received, status)
+    const headerLines = by.header ? linesFor(token, this.#context) : []
+    const cookieLines = by.cookie ? this.#cookieLines(token, purpose) : browser.confirm()
+    return [...cookieLines, ...headerLines]
+  }
+
+  /**
+   * A new reason to be uncertain, such as a write of unknown position, needs a new token even if the session was
+   * uncertain before. A concurrent request may make the session certain without knowing of that write.
+   */
+  get #hasNewUncertainty(): boolean {
+    return this.#context.session.causal.doubts !== this.#doubtsAtStart
+  }
+
+  #purposeOfChange(): Purpose {
+    const { session, late } = this.#context
+    if (late.mayHaveWritten || (session.history.uncertain && this.#hasNewUncertainty)) return 'write'
+    if (hasDroppedWrites(this.#historyAtStart, session.history)) return 'loss'
+    return session.guarantee === 'monotonic-reads' ? 'read' : 'optional'
+  }
+
+  #staysCacheable(response: HeaderReader, purpose: Purpose): boolean {
+    if (purpose === 'write' || purpose === 'loss') return false
+    if (isForSharedCaches(response)) return true
+    return purpose === 'optional' && isCacheable(this.#context.request, response)
+  }
+
+  #cookieLines(token: string, purpose: Purpose): readonly Line[] {
+    const { session, received, browser } = this.#context
+    const isOptional = purpose === 'optional'
+
+    // A new token cookie would expire too, so an infrequent visitor would never return to the replicas.
+    if (isOptional && browser.hasLapsed && received.cookies.length <= 1) return browser.confirm()
+
+    const onlyDropsWrites = purpose === 'loss' && session.guarantee !== 'monotonic-reads'
+    return browser.issue(token, isOptional || onlyDropsWrites)
+  }
+}
+
+/** Whether a loss was reported, which the old token would report again. A placeholder that became exact is no loss. */
+function hasDroppedWrites(before: History, after: History): boolean {
+  const kept = allWrites(after)
+  return allWrites(before).entries.some(({ lineage, offset }) => {
+    const keptOffset = kept.offsetIn(lineage)
+    return keptOffset === undefined || (offset !== MAX_OFFSET && keptOffset < offset)
+  })
+}
