@@ -38,17 +38,19 @@ const removal = (token: string) => `tidemark.${token.slice(-8)}=`
 
 describe('which way the answer goes', () => {
   const write = (session: { wrote(position: Position): unknown }) => void session.wrote(at(100))
-  const ways = (response: Headers) => [response.getSetCookie().length > 0 && 'cookie', response.has('tidemark-token') && 'header']
 
   test.each([
-    ['auto', {}, 200, ['cookie', false]],
-    ['auto', { 'tidemark-token': '' }, 200, [false, 'header']],
-    ['auto', { 'tidemark-token': '' }, 303, ['cookie', 'header']],
-    ['cookie', { 'tidemark-token': '' }, 200, ['cookie', false]],
-    ['header', {}, 200, [false, 'header']],
-    ['both', {}, 200, ['cookie', 'header']],
+    ['auto', {}, 200, { setsCookie: true, setsHeader: false }],
+    ['auto', { 'tidemark-token': '' }, 200, { setsCookie: false, setsHeader: true }],
+    ['auto', { 'tidemark-token': '' }, 303, { setsCookie: true, setsHeader: true }],
+    ['cookie', { 'tidemark-token': '' }, 200, { setsCookie: true, setsHeader: false }],
+    ['header', {}, 200, { setsCookie: false, setsHeader: true }],
+    ['both', {}, 200, { setsCookie: true, setsHeader: true }],
   ] as const)('%s, asked with %j, status %i', (carrier, headers, status, expected) => {
-    expect(ways(begin({ carrier }).answer(headers, write, status))).toEqual(expected)
+    const response = begin({ carrier }).answer(headers, write, status)
+
+    expect(response.getSetCookie().length > 0).toBe(expected.setsCookie)
+    expect(response.has('tidemark-token')).toBe(expected.setsHeader)
   })
 
   test('a client that uses both carriers gets the answer in both, and each names the tokens to remove', () => {
@@ -284,7 +286,8 @@ describe('more tokens than are read', () => {
     void alone.session.wrote(at(2))
     const answer = new Headers()
     alone.apply(answer)
-    expect([answer.has('tidemark-token'), answer.has('tidemark-token-replaces')]).toEqual([true, false])
+    expect(answer.has('tidemark-token')).toBe(true)
+    expect(answer.has('tidemark-token-replaces')).toBe(false)
   })
 })
 
@@ -508,7 +511,9 @@ describe('a handler that writes, and then throws', () => {
   test('a Response: it gets the token', async () => {
     const { caught, cookies, warnings } = await thrownBy(Response.redirect('http://127.0.0.1/next', 303))
     expect(names((caught as Response).headers)).toEqual([expect.stringMatching(/^tidemark\./)])
-    expect([(caught as Response).status, cookies, warnings]).toEqual([303, [], []])
+    expect((caught as Response).status).toBe(303)
+    expect(cookies).toEqual([])
+    expect(warnings).toEqual([])
   })
 
   test('a redirect of the framework: the framework sets the new cookie, and removes the old one', async () => {

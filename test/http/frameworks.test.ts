@@ -37,7 +37,8 @@ describe.each(APPS)('%s', (name, start) => {
   test('a write sets a cookie of its own name, and the next request has that write', async () => {
     const { db, origin } = await begin()
     const answer = await send(origin, 'POST', '/write', { 'content-type': 'application/json' }, '{"text":"x"}')
-    expect([answer.status, answer.body]).toEqual([200, '{"text":"x"}'])
+    expect(answer.status).toBe(200)
+    expect(answer.body).toBe('{"text":"x"}')
     const token = tokenIn(answer)
     expect(answer.tokenCookies[0]).toBe(`${cookieOf(token)}; Max-Age=60; Priority=Low; Path=/; HttpOnly; SameSite=lax`)
     expect(answer.all('tidemark-token')).toEqual([])
@@ -63,7 +64,8 @@ describe.each(APPS)('%s', (name, start) => {
   test('a redirect after a write carries the token', async () => {
     const { origin } = await begin()
     const answer = await send(origin, 'POST', '/redirect')
-    expect([answer.status, answer.all('location')]).toEqual([303, ['/session']])
+    expect(answer.status).toBe(303)
+    expect(answer.all('location')).toEqual(['/session'])
     tokenIn(answer)
     // Who asked by header gets the cookie too: fetch follows a redirect without showing its headers.
     const asked = await send(origin, 'POST', '/redirect', { 'tidemark-token': '' })
@@ -258,7 +260,8 @@ describe.each(APPS)('%s', (name, start) => {
     test('a NotReadyError is answered with 503 and Retry-After', async () => {
       const { origin } = await begin()
       const answer = await send(origin, 'GET', '/not-ready')
-      expect([answer.status, answer.all('retry-after')]).toEqual([503, ['2']])
+      expect(answer.status).toBe(503)
+      expect(answer.all('retry-after')).toEqual(['2'])
     })
   }
 })

@@ -128,8 +128,10 @@ describe("on Node's server", () => {
       res.end(']')
     })
     const [whole, streamed] = [await send(origin, 'POST', '/'), await send(origin, 'POST', '/stream')]
-    expect([whole.tokenCookies.length, whole.all('cache-control')]).toEqual([0, ['public']])
-    expect([streamed.tokenCookies.length, streamed.all('cache-control')]).toEqual([1, ['private']])
+    expect(whole.tokenCookies).toHaveLength(0)
+    expect(whole.all('cache-control')).toEqual(['public'])
+    expect(streamed.tokenCookies).toHaveLength(1)
+    expect(streamed.all('cache-control')).toEqual(['private'])
   })
 
   test('on HTTP/2, where writeHead sends the headers, a body of unknown length counts as streamed', async () => {
@@ -149,7 +151,8 @@ describe("on Node's server", () => {
         request.on('response', headers => resolve('set-cookie' in headers))
         request.resume().end()
       })
-    expect([await hasToken('/known'), await hasToken('/unknown')]).toEqual([false, true])
+    expect(await hasToken('/known')).toBe(false)
+    expect(await hasToken('/unknown')).toBe(true)
   })
 
   test('a write after the response has ended is warned about, once', async () => {
@@ -192,7 +195,8 @@ describe('a Response of the Fetch API', () => {
   test('with immutable headers gets its token from respond()', async () => {
     const { exchange } = await afterWrite()
     const response = exchange.respond(Response.redirect('http://127.0.0.1/next', 303))
-    expect([response.status, response.headers.get('location')]).toEqual([303, 'http://127.0.0.1/next'])
+    expect(response.status).toBe(303)
+    expect(response.headers.get('location')).toBe('http://127.0.0.1/next')
     expect(tokensSet(response.headers.getSetCookie())).toEqual([exchange.session.token()])
   })
 

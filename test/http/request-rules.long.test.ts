@@ -90,8 +90,10 @@ test("a second mount's guarantee counts, in both directions", async () => {
   const app = await serve(routes.use(nodeHandler(db)))
   onTestFinished(app.close)
   const finds = async (method, path) => (await (await fetch(`${app.origin}/${path}?id=${id}`, { method })).json()).found
-  expect([await finds('GET', ''), await finds('GET', 'latest')]).toEqual([false, true])
-  expect([await finds('POST', ''), await finds('POST', 'read-your-writes')]).toEqual([true, false])
+  expect(await finds('GET', '')).toBe(false)
+  expect(await finds('GET', 'latest')).toBe(true)
+  expect(await finds('POST', '')).toBe(true)
+  expect(await finds('POST', 'read-your-writes')).toBe(false)
 })
 
 test('the option credentials replaces the usual headers', async () => {

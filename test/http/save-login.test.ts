@@ -118,7 +118,8 @@ test('a changed login is covered by the token; a login that was only read is not
   const warnings = await warningsDuring(async () => {
     for (const body of ['1 in the cart', '2 in the cart']) {
       const answer = await visit('POST', '/cart')
-      expect([answer.status, answer.body]).toEqual([201, body])
+      expect(answer.status).toBe(201)
+      expect(answer.body).toBe(body)
       const { writes } = db.codec.decode(jar.tokens[0]!, { boundTo: 'ann' })
       expect(writes.includes(store.saves[0]!)).toBe(true)
       store.saves = []
@@ -141,7 +142,8 @@ test('if a login cannot be saved, a GET request is still answered, and other req
   for (const path of ['/cart', '/saved', '/careless']) {
     errors = []
     const refused = await visit('POST', path)
-    expect([refused.status, refused.body]).toEqual([500, 'failed'])
+    expect(refused.status).toBe(500)
+    expect(refused.body).toBe('failed')
     expect(errors).toEqual(['there is no primary'])
   }
 })
@@ -157,11 +159,13 @@ test('a login that is saved needs its store no more', async () => {
     fails = true
   }
   const answer = await visit('POST', '/saved')
-  expect([answer.status, answer.body]).toEqual([200, 'ok'])
+  expect(answer.status).toBe(200)
+  expect(answer.body).toBe('ok')
   expect(errors).toEqual([])
 })
 
 test('an error handler that answers while the login is being saved has its way, whole', async () => {
   const answer = await visit('GET', '/mistake')
-  expect([answer.status, answer.body]).toEqual([500, 'failed'])
+  expect(answer.status).toBe(500)
+  expect(answer.body).toBe('failed')
 })

@@ -100,7 +100,9 @@ test('other origins and redirects get no token, and tokens from them are ignored
     const headers = { authorization: 'Bearer of ours', 'x-own': 'mine' }
     await services.fetch(elsewhere, { headers })
     const led = await services.fetch(`${origin}/elsewhere`, { headers })
-    expect([led.status, led.redirected, led.url]).toEqual([200, true, `${elsewhere}/`])
+    expect(led.status).toBe(200)
+    expect(led.redirected).toBe(true)
+    expect(led.url).toBe(`${elsewhere}/`)
     expect(here.current.history).toBe(history)
   })
   expect(foreign.map(each => [each['tidemark-token'], each['x-own']])).toEqual(Array(2).fill([undefined, 'mine']))
@@ -110,7 +112,8 @@ test('other origins and redirects get no token, and tokens from them are ignored
 test('without a session in scope it is plain fetch', async () => {
   const { origin, services } = await begin()
   const answer = await services.fetch(`${origin}/write`, post)
-  expect([answer.status, answer.headers.has('tidemark-token')]).toEqual([200, false])
+  expect(answer.status).toBe(200)
+  expect(answer.headers.has('tidemark-token')).toBe(false)
 })
 
 describe('redirects', () => {
