@@ -36,8 +36,10 @@ export function askServerIfDue<L extends Lease>(
   const server = node.servers.get(lease.incarnation)
   const target = nodes.get(node)
   if (server === undefined || target === undefined || clock.now() - server.askedAt < ASK_AGAIN_MS) return undefined
+
   return settleWithin(clock, pollTimeoutMs, () => target.locate(lease), { signal, skipsStandstill: true }).then(settled => {
     if ('value' in settled) return cluster.noteServer(node, settled.value)
+
     target.cut(lease)
     lease.release(true)
     // Behind a pooler, another server may have answered. The read's next connection must not fail for the same reason.
@@ -57,10 +59,14 @@ export function leaveIfUnfit<L extends Lease>(
   const { servers } = node
   const { maxLagMs = cluster.lagLimits.maxLagMs } = rung
   const server = servers.get(connection.incarnation)
+
   const hasBetter = isUnfit(server, maxLagMs) && (server?.role === 'primary' || servers.behindMs <= maxLagMs)
   const closes = hasBetter && walk.reroutes < MAX_CLOSES && servers.takeClose(clock.now())
   walk.serverBehindMs = closes ? undefined : server?.backlog.ageMs
-  if (!closes && (walk.reroutes > MAX_CLOSES || router.moves.insteadOfStuck(walk, rung, node) === undefined)) return
+
+  const movesToPrimary = !closes && walk.reroutes <= MAX_CLOSES && router.moves.insteadOfStuck(walk, rung, node) !== undefined
+  if (!closes && !movesToPrimary) return
+
   connection.release(closes)
   throw new Reroute('new-incarnation')
 }

@@ -45,6 +45,7 @@ export async function gatherFreshest<L extends Lease>(
 ): Promise<NodeLease<L>> {
   const answers = await ask(step, context, signal)
   publish('tidemark:quorum', () => ({ db: context.cluster.name, size: answers.length }))
+
   const best = freshest(answers, fence, context.cluster)
   for (const answer of answers) if (answer !== best) answer.lease.release()
   if (best === undefined) throw new Reroute('not-caught-up')
@@ -64,6 +65,7 @@ function ask<L extends Lease>(
     signal?.throwIfAborted()
     let lastError: unknown
     let timer: Timer | undefined
+
     const fail = (error: unknown) => {
       if (over.signal.aborted) return
       end()
@@ -76,6 +78,7 @@ function ask<L extends Lease>(
       timer?.cancel()
       signal?.removeEventListener('abort', abort)
     }
+
     const askNext = (): void => {
       if (over.signal.aborted) return
       const node = rest.shift()
@@ -94,6 +97,7 @@ function ask<L extends Lease>(
       lastError = error
       askNext()
     }
+
     timer = context.clock.setTimer(() => fail(new Reroute('time-out', lastError)), timeoutMs, { keepAlive: true })
     signal?.addEventListener('abort', abort, { once: true })
     for (let i = 0; i < size; i++) askNext()
@@ -108,14 +112,15 @@ async function askOne<L extends Lease>(
 ): Promise<Answered<L>> {
   const target = nodes.get(node)!
   const lease = target.take() ?? (await target.acquired(undefined, signal))
+
   // A server that accepts the position query and never answers must not keep the connection.
   const cut = clock.setTimer(() => target.cut(lease), timeoutMs, { keepAlive: true })
   try {
     const seen = await target.locate(lease)
     cluster.observe(node, seen)
-    const isRemembered = seen.executed !== undefined && seen.incarnation === node.incarnation
-    const position = seen.executed === undefined ? cluster.positionOf(seen) : isRemembered ? cluster.appliedOn(node) : undefined
-    // A node that does not tell its position is not caught up. An old primary that came back is not in the quorum.
+
+    const position = reportedPosition(node, seen, cluster)
+    // A node that does not report its position is not caught up. An old primary that came back is not in the quorum.
     if (position === undefined || !node.usable) throw new Error(`${node.id} cannot say where it is`)
     return { node, lease, seen, position }
   } catch (error) {
@@ -126,18 +131,29 @@ async function askOne<L extends Lease>(
   }
 }
 
+/** A GTID set has a position only through the cluster's record of the node, which must be of the same incarnation. */
+function reportedPosition(node: Node, seen: Observation, cluster: Cluster): Position | undefined {
+  if (seen.executed === undefined) return cluster.positionOf(seen)
+  return seen.incarnation === node.incarnation ? cluster.appliedOn(node) : undefined
+}
+
 function freshest<L extends Lease>(answers: readonly Answered<L>[], fence: Fence, cluster: Cluster): Answered<L> | undefined {
   let best: Answered<L> | undefined
   for (const answer of answers) {
     if (answer.position.offsetIn(cluster.lineage ?? '') === undefined) return undefined
     if (!admits(fence, answer.node)) continue
+
     const order = best === undefined ? 'after' : answer.position.compare(best.position)
     if (order === 'incomparable') return undefined
-    // Of equally fresh nodes a replica is chosen, to spare the primary.
-    if (order === 'after' || (order === 'equal' && best!.node === cluster.primary)) best = answer
+    // Of equally fresh nodes a replica is chosen, to offload the primary.
+    if (order === 'after' || (order === 'equal' && best?.node === cluster.primary)) best = answer
   }
-  if (best === undefined || fence.kind !== 'at') return best
-  const { seen, node } = best
-  const isOpen = seen.executed === undefined ? covers(seen, fence) : seen.incarnation === node.incarnation && opens(fence, node)
-  return isOpen ? best : undefined
+
+  return best !== undefined && satisfiesFence(best, fence) ? best : undefined
+}
+
+function satisfiesFence({ seen, node }: Answered<Lease>, fence: Fence): boolean {
+  if (fence.kind !== 'at') return true
+  if (seen.executed === undefined) return covers(seen, fence)
+  return seen.incarnation === node.incarnation && opens(fence, node)
 }

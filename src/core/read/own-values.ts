@@ -58,11 +58,13 @@ export async function readOwn<R>(
   if (session.arriving !== undefined) await untilAborted(session.arriving, signal)
   const { caches, cluster } = context
   const { author } = session
+
   // Without an upper bound for the read, a cached value can never be proven fresh enough.
   if (session.causal.here.uncertain) {
     publishCacheUse(session, context, 'bypassed')
     return (await read(undefined)).result
   }
+
   const needed = neededBy(session.causal.here, session.guarantee, scopes)
   const monotonic = session.guarantee === 'monotonic-reads'
   let loaded = false
@@ -70,11 +72,13 @@ export async function readOwn<R>(
     loaded = true
     return loadOwn(session, own, needed, context, read)
   }
+
   // Only the session that loads remembers the bound of what the load has shown.
   const shares = !isAlone && !monotonic
   let served = await (shares ? caches.loadOnce(author, own.key, needed, load) : load())
   // The ladder of the loading read may allow stale results. This read has not chosen that.
   if (!loaded && served.outcome.guarantee === 'eventual') served = await load()
+
   const { result, outcome } = served
   // Each read publishes one event, also one that has waited for another read's load.
   if (!loaded && !session.quiet) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
@@ -95,24 +99,33 @@ async function loadOwn<R>(
   const { author } = session
   const { key } = own
   const monotonic = session.guarantee === 'monotonic-reads'
+
   const entry = caches.get(author, key)
-  const hasRead = !monotonic || (entry?.bound !== undefined && entry.floor?.includes(session.causal.here.reads) === true)
-  const serves = entry !== undefined && shows(entry, needed) && hasRead
-  const served = await read(serves ? entry : undefined)
-  const isHit = served.outcome.rung === 'sessionCache'
-  publishCacheUse(session, context, isHit ? 'hit' : serves ? 'bypassed' : entry === undefined ? 'miss' : 'refused')
-  if (isHit) {
+  const isFresh = entry !== undefined && shows(entry, needed) && (!monotonic || showsEarlierReads(entry, session))
+  const served = await read(isFresh ? entry : undefined)
+
+  if (served.outcome.rung === 'sessionCache') {
+    publishCacheUse(session, context, 'hit')
     // Another session of the same user may have cached this value, and the replicas may still lack its write. So this
     // session's later reads must see the value's position, too.
     if (monotonic && entry?.bound !== undefined) session.causal.saw(entry.bound)
     return served
   }
+
+  if (entry === undefined) publishCacheUse(session, context, 'miss')
+  else publishCacheUse(session, context, isFresh ? 'bypassed' : 'refused')
+  if (served.outcome.guarantee === 'eventual') return served
+
   // If a replica has served, it has the write, and the cached value is not needed any more. While only the primary
   // has the write, the value is kept up to date.
-  const keeps = served.outcome.node === cluster.primary?.id && served.outcome.guarantee !== 'eventual' && !needed.isZero
+  const keeps = served.outcome.node === cluster.primary?.id && !needed.isZero
   if (keeps) caches.put(author, key, { rows: own.rowsOf(served.result), position: needed, storedAt: clock.now() })
-  else if (served.outcome.guarantee !== 'eventual') caches.delete(author, key)
+  else caches.delete(author, key)
   return served
+}
+
+function showsEarlierReads({ bound, floor }: CacheEntry, session: Session): boolean {
+  return bound !== undefined && floor?.includes(session.causal.here.reads) === true
 }
 
 function publishCacheUse({ quiet }: Session, { cluster }: OwnValuesContext, result: Events['tidemark:cache']['result']): void {

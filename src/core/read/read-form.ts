@@ -79,7 +79,7 @@ export interface SentRead {
 
 /**
  * Updates the session after a read. For monotonic reads, the session remembers a position that includes what the read
- * has shown. If the primary has told its position, the session knows again where all its writes are.
+ * has shown. If the primary has reported its position, the session knows again where all its writes are.
  */
 export function enterRead<R>(session: Session, { form, fence, doubts, lineage }: SentRead, answer: ReadAnswer<R>): void {
   const monotonic = session.guarantee === 'monotonic-reads'

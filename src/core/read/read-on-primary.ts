@@ -51,11 +51,23 @@ export function needsPosition({ guarantee }: Session, fence: Fence, needs?: Read
  * takes over the primary's `position`, which includes them.
  */
 export function noteRead(read: PrimaryRead, position: Position | undefined, cluster: Cluster): Outcome {
-  const { session, needs, node, fence, doubts, reroutes, fallback = reroutes ? 'needs-primary' : undefined } = read
+  const { session, needs, node, fence, doubts } = read
   const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
-  if ((possiblyLost || fence.kind === 'primary') && position !== undefined)
-    session?.settle(position, doubts, fence.kind === 'possibly-lost' ? fence.position : undefined)
-  const plain: Outcome = {
+
+  const settlesSession = position !== undefined && (possiblyLost || fence.kind === 'primary')
+  if (settlesSession) session?.settle(position, doubts, fence.kind === 'possibly-lost' ? fence.position : undefined)
+
+  const outcome = withPrecaution(outcomeOnPrimary(read, possiblyLost), needs.reason)
+  if (session !== undefined) session.lastOutcome = outcome
+  if (session?.quiet !== true) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
+  return outcome
+}
+
+function outcomeOnPrimary(read: PrimaryRead, possiblyLost: boolean): Outcome {
+  const { needs, node, fence, reroutes } = read
+  const fallback = read.fallback ?? (reroutes ? 'needs-primary' : undefined)
+
+  return {
     node: node.id,
     rung: 'primary',
     fallback: fence.lacksAbroad ? 'other-region' : fallback,
@@ -69,10 +81,6 @@ export function noteRead(read: PrimaryRead, position: Position | undefined, clus
     tooOld: false,
     reroutes: reroutes ?? (fallback === undefined ? 0 : 1),
   }
-  const outcome = withPrecaution(plain, needs.reason)
-  if (session !== undefined) session.lastOutcome = outcome
-  if (session?.quiet !== true) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
-  return outcome
 }
 
 /**

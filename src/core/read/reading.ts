@@ -28,91 +28,58 @@
  * **Order of reading.**
  *
  * 1. This file, then `reads.ts`, which calls both halves.
- * 2. `still-serves.ts` (step 4), and `read-form.ts`: which position queries travel with the read.
- * 3. The special cases: `gather.ts` (quorums), `own-values.ts` (the session cache), `read-on-primary.ts`.
+ * 2. `read-request.ts` (step 1), `still-serves.ts` (step 4) and `attempt.ts` (step 5).
+ * 3. `read-form.ts`: which position queries travel with the read.
+ * 4. The special cases: `gather.ts` (quorums), `own-values.ts` (the session cache), `read-on-primary.ts`.
  */
 
 import type { CallerRead } from '../commit-wait/callers.js'
 import type { Outcome } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
-import type { ExecutionContext, NodeLease } from '../execution/execution-context.js'
+import type { NodeLease } from '../execution/execution-context.js'
 import type { FailoverRetry } from '../execution/failover-retry.js'
-import type { Fences } from '../execution/fences.js'
-import type { InFlight, Use } from '../execution/in-flight.js'
 import { rerouted } from '../execution/node-errors.js'
-import type { LatestFences } from '../latest/latest-fences.js'
 import type { Node } from '../node/node.js'
-import type { Position } from '../position/position.js'
-import { type Fence, isOvertaken, isReplaced, NO_FENCE } from '../routing/fence.js'
-import type { Cached, CacheEntry, Gather, Ladder } from '../routing/ladder.js'
+import { type Fence, isOvertaken } from '../routing/fence.js'
+import type { Cached, CacheEntry, Gather } from '../routing/ladder.js'
 import { NotServedError } from '../routing/not-served-error.js'
-import { primary, usesPrimary } from '../routing/primary.js'
+import { usesPrimary } from '../routing/primary.js'
 import { reasonWithoutReplicas } from '../routing/replicas-off.js'
 import { Reroute } from '../routing/reroute.js'
 import type { Stop } from '../routing/router.js'
-import { type ReadRequest, Walk } from '../routing/walk.js'
-import { type Bookmark, type Source, sourceOf } from '../session/bookmark.js'
-import type { ReadNeeds } from '../session/request-needs.js'
-import type { Session } from '../session/session.js'
+import { Walk } from '../routing/walk.js'
+import { type Source, sourceOf } from '../session/bookmark.js'
 import { returnController, takeController } from '../support/spare-controllers.js'
 import { untilAborted } from '../support/until-aborted.js'
+import { type Attempt, fenceOfAttempt, mayBeStale, type Pass } from './attempt.js'
 import { askServerIfDue, leaveIfUnfit } from './balanced-connection.js'
 import { gatherFreshest } from './gather.js'
-import { covers, enterRead, formOf, isOfUnknownTimeline, type ReadAnswer, readFloor, type SentRead } from './read-form.js'
-import type { RouteOptions } from './read-options.js'
+import { enterRead, formOf, type ReadAnswer, readFloor } from './read-form.js'
+import { fenceFor, ladderFor, type ReadingParts, requestFor, type WantedRead } from './read-request.js'
 import { stillServes } from './still-serves.js'
 
-const PRIMARY = primary()
+export type { Pass, ReadingParts, WantedRead }
 
-export interface ReadingParts<L extends Lease, N extends EngineNode<L>> {
-  readonly context: ExecutionContext<L, N>
-  readonly fences: Fences<L, N>
-  readonly latest: LatestFences<L, N>
-  readonly inFlight: InFlight<L>
-}
-
-export interface WantedRead {
-  readonly session: Session | undefined
-  readonly needs: ReadNeeds
-  readonly options: RouteOptions
-  /** The read only chooses the connection of a transaction, which judges its own reads. */
-  readonly isTransaction?: boolean
-  /** See `ReadRequest.isUncounted`. */
-  readonly isUncounted?: boolean
-  /** @internal Set if the read may wait for the next primary. */
-  retry?: FailoverRetry
-  /** Set when the read has been served. */
-  outcome?: Outcome
-}
-
-/** Allows a read to be sent on `lease`. Its facts are noted before sending, since the read may miss later commits. */
-export interface Pass<L extends Lease> extends SentRead, NodeLease<L> {
-  readonly kind: 'pass'
-  readonly source: Source
-  readonly bookmark: Bookmark | undefined
-  readonly floor: Position | undefined
-  readonly staleMs: number | undefined
-  /** `undefined`: a transaction registers its connection itself. */
-  readonly use: Use<L> | undefined
-}
+/** A connection that is ready now, or a promise that resolves when the current attempt has one. */
+type Connecting<L extends Lease> = NodeLease<L> | Promise<unknown>
 
 export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   readonly #parts: ReadingParts<L, N>
   readonly #read: WantedRead
   readonly #cached: CacheEntry | undefined
   readonly #callerRead: CallerRead | undefined
-  // The results of steps 1 to 4.
+  /** Set once the fence is known. */
   #walk: Walk | undefined
-  #stop: Stop | undefined
-  #connection: NodeLease<L> | undefined
-  #pass: Pass<L> | undefined
+  /** Set while the read has a destination. */
+  #attempt: Attempt<L> | undefined
   /** The timeline of the primary that the read has waited for as its last resort. */
-  #awaited: string | undefined
+  #awaitedTimeline: string | undefined
 
   constructor(parts: ReadingParts<L, N>, read: WantedRead, cached?: CacheEntry) {
     const { session, options, needs } = read
     const bookmark = options.bookmark ?? session?.bookmark
     const isBound = needs.guarantee === 'commit-wait' || (needs.guarantee !== 'latest' && options.bookmark !== undefined)
+
     this.#parts = parts
     this.#read = read
     this.#cached = cached
@@ -124,62 +91,70 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
    * {@link fail}. All three throw, or reject with, the error that ends the read.
    */
   choose(): Pass<L> | Cached | Promise<unknown> {
-    if (this.#walk === undefined) {
-      const fence = this.#fenceOf(this.#read)
-      if (fence instanceof Promise) return untilAborted(fence, this.#read.options.signal).then(known => this.#begin(known))
-      this.#begin(fence)
-    }
-    const { cluster } = this.#parts.context
+    const { cluster, router } = this.#parts.context
+
+    const walk = this.#walk ?? this.#computeFence()
+    if (!(walk instanceof Walk)) return walk
+
     for (;;) {
-      if (this.#awaited !== undefined && this.#awaited !== cluster.lineage) return this.#fenceAnew(this.#walk!)
-      const stop = this.#stop ?? this.#parts.context.router.next(this.#walk!)
-      if (stop instanceof Promise) return stop.then(known => (this.#stop = known))
-      this.#stop = stop
-      if (this.#walk!.isLastResort && this.#fence.kind !== 'possibly-lost') this.#awaited = cluster.lineage
+      const hasFailedOver = this.#awaitedTimeline !== undefined && this.#awaitedTimeline !== cluster.lineage
+      if (hasFailedOver) return this.#recomputeFence(walk)
+
+      const stop = this.#attempt?.stop ?? router.next(walk)
+      if (stop instanceof Promise) return stop.then(known => this.#beginAttempt(walk, known))
+
+      const attempt = this.#attempt ?? this.#beginAttempt(walk, stop)
+      const awaitsPrimary = walk.isLastResort && fenceOfAttempt(attempt).kind !== 'possibly-lost'
+      if (awaitsPrimary) this.#awaitedTimeline = cluster.lineage
       if (stop.to.kind === 'cached') return stop.to
+
       try {
-        const connecting = this.#connection === undefined ? this.#connect(stop.to) : undefined
-        return connecting?.catch(error => this.#moveOn(error)) ?? this.#check(stop, this.#connection!)
+        const connection = attempt.connection ?? this.#connect(attempt, stop.to)
+        if ('lease' in connection) return this.#check(attempt, connection)
+        return connection.catch(error => this.#failAttempt(error))
       } catch (error) {
-        this.#moveOn(error)
+        this.#failAttempt(error)
       }
     }
   }
 
   /** The second half. `undefined`: the answer does not count, and the caller must {@link choose} again. */
   accept(answer: ReadAnswer<unknown>): Outcome | undefined {
-    const { session, options } = this.#read
-    const { rung, keepSlot } = this.#stop!
-    const pass = this.#pass
-    try {
-      if (pass?.use !== undefined) this.#judge(pass, answer, rung.fenced)
-    } catch (error) {
-      this.fail(error)
-      return undefined
+    const attempt = this.#currentAttempt()
+    const { stop, pass } = attempt
+
+    // A cached value has no pass, and a transaction judges its own reads.
+    if (pass?.use !== undefined) {
+      try {
+        if (mayBeStale(pass, answer, stop.rung.fenced, this.#parts.context.cluster)) throw new Reroute('not-caught-up')
+        this.#noteSeen(pass, answer)
+      } catch (error) {
+        this.fail(error)
+        return undefined
+      }
     }
-    if (keepSlot !== undefined) options.onMoved?.(keepSlot())
-    this.#leave()
-    const outcome = this.#parts.context.router.served(this.#walk!, rung, pass?.node)
-    this.#read.outcome = outcome
-    if (session !== undefined) session.lastOutcome = outcome
-    options.onServed?.(outcome)
-    return outcome
+
+    if (stop.keepSlot !== undefined) this.#read.options.onMoved?.(stop.keepSlot())
+    this.#endAttempt(attempt)
+    return this.#reportOutcome(attempt)
   }
 
   /** For the proxy: call this when a read is sent, and the result when it has ended. The times show an overloaded replica. */
   time(): (() => void) | undefined {
     const { statement, on } = this.#read.options
     if (statement === undefined || on === 'replica') return undefined
-    return this.#parts.context.router.overload.time(statement, this.#pass!.node, this.#stop!.left)
+
+    const { stop, pass } = this.#currentAttempt()
+    return pass && this.#parts.context.router.overload.time(statement, pass.node, stop.left)
   }
 
   /** The server has given no answer. Returns if another node may serve: the caller must then {@link choose} again. */
   fail(error: unknown): void {
-    const use = this.#pass?.use
-    if (use === undefined) this.#moveOn(error)
-    else if (use.successor === undefined) this.#moveOn(rerouted(error, use.node, false, this.#parts.context))
+    const use = this.#attempt?.pass?.use
+    if (use === undefined) this.#failAttempt(error)
+    else if (use.successor === undefined) this.#failAttempt(rerouted(error, use.node, false, this.#parts.context))
     // Another server took over. If it has the same address, it may serve the read.
-    else this.#moveOn(new Reroute(use.successor === use.node.id ? 'new-incarnation' : 'unreachable', error))
+    else this.#failAttempt(new Reroute(use.successor === use.node.id ? 'new-incarnation' : 'unreachable', error))
   }
 
   /** @internal Whether the read needed the primary only for the token store's floor, and the primary has failed since. */
@@ -205,154 +180,179 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
 
   /** See `balanced-connection.ts`. A caller with sockets of its own calls this before it sends. */
   leaveIfUnfit(node: Node, connection: Pick<Lease, 'incarnation' | 'release'>): void {
-    leaveIfUnfit(this.#walk!, this.#stop!.rung, node, connection, this.#parts.context)
+    const { walk, stop } = this.#currentAttempt()
+    leaveIfUnfit(walk, stop.rung, node, connection, this.#parts.context)
   }
 
-  #fenceOf(read: WantedRead): Fence | Promise<Fence> {
-    const { session, options, needs } = read
-    const { latest, fences } = this.#parts
-    if (needs.guarantee === 'commit-wait') return latest.recent(session, options, this.#ladderOf(read))
-    if (needs.guarantee === 'latest') return latest.of(session, options, this.#ladderOf(read))
-    return needs.guarantee === 'eventual' ? NO_FENCE : fences.forLadder(session!, options.scopes, options.signal)
+  /** Step 1. With its fence, the read can start down the ladder. */
+  #computeFence(): Walk | Promise<Walk> {
+    const fence = fenceFor(this.#read, this.#parts)
+    if (fence instanceof Promise) return untilAborted(fence, this.#read.options.signal).then(known => this.#beginWalk(known))
+    return this.#beginWalk(fence)
   }
 
-  #ladderOf({ session, options, needs }: WantedRead, useReplicas = this.#parts.context.useReplicas): Ladder {
-    const { ladder, configuredLadder = ladder } = this.#parts.context
-    if (useReplicas === false) return ladder
-    const own = options.ladder ?? session?.ladder ?? configuredLadder
-    return needs.primary === 'by-ladder' ? own : [...own.filter(({ name }) => name !== 'notReady'), PRIMARY]
-  }
+  #beginWalk(fence: Fence): Walk {
+    const { context, latest } = this.#parts
+    if (this.#callerRead !== undefined) latest.callers.prepare(this.#callerRead, fence)
 
-  #requestOf(read: WantedRead, fence: Fence): ReadRequest {
-    const { session, options, needs } = read
-    return {
-      fence,
-      ladder: this.#ladderOf(fence.floor === 'blocks' ? { ...read, needs: { ...needs, primary: 'last-rung' } } : read),
-      guarantee: needs.guarantee === 'eventual' ? undefined : needs.guarantee,
-      precaution: needs.reason,
-      staysOnReplicas: options.on === 'replica',
-      signal: options.signal,
-      by: session,
-      requester: session?.bookmark ?? options.requester,
-      statement: options.statement,
-      isStream: options.isStream,
-      prefers: this.#callerRead?.bookmark,
-      quiet: session?.quiet,
-      mayRetry: read.retry !== undefined,
-      isUncounted: read.isUncounted ?? options.isUncounted,
-      cached: this.#cached,
-    }
-  }
-
-  #begin(fence: Fence): void {
-    const { router, useReplicas, commitWaitMs } = this.#parts.context
-    if (this.#callerRead !== undefined) this.#parts.latest.callers.prepare(this.#callerRead, fence)
-    const walk = new Walk(this.#requestOf(this.#read, fence))
+    const walk = new Walk(requestFor(this.#read, fence, context, this.#callerRead?.bookmark, this.#cached))
     walk.slotWaitMs = this.#read.retry?.spentMs ?? 0
     this.#walk = walk
-    if (useReplicas !== false) return
-    const ladder = this.#ladderOf(this.#read, true)
-    walk.primaryReason = reasonWithoutReplicas({ ...walk.request, ladder }, router, commitWaitMs)
+
+    if (context.useReplicas === false) {
+      const withReplicas = { ...walk.request, ladder: ladderFor(this.#read, context, true) }
+      walk.primaryReason = reasonWithoutReplicas(withReplicas, context.router, context.commitWaitMs)
+    }
+    return walk
   }
 
-  /** A quorum rung with `fenced: false` reads from its newest node, even behind the fence. The outcome says so. */
-  get #fence(): Fence {
-    const { to, rung } = this.#stop!
-    return to.kind === 'gather' && !rung.fenced ? NO_FENCE : this.#walk!.request.fence
+  /**
+   * The wait for a silent primary has ended in a failover. Before the new primary serves, this checks which of the session's
+   * writes it has.
+   */
+  async #recomputeFence(walk: Walk): Promise<void> {
+    this.#awaitedTimeline = undefined
+    if (this.#attempt !== undefined) {
+      this.#attempt.connection?.lease.release()
+      this.#endAttempt(this.#attempt)
+    }
+
+    const fence = await untilAborted(Promise.resolve(fenceFor(this.#read, this.#parts)), this.#read.options.signal)
+    walk.request = { ...walk.request, fence, cached: undefined }
+    walk.restartAt(0)
   }
 
-  #connect(to: Node | Gather): Promise<void> | undefined {
-    if (to.kind === 'gather') return this.#gather(to)
-    // At once, so that the caller's parallel reads choose the same replica.
+  /** Step 2 has found a destination. */
+  #beginAttempt(walk: Walk, stop: Stop): Attempt<L> {
+    this.#attempt = { walk, stop, connection: undefined, pass: undefined }
+    return this.#attempt
+  }
+
+  #currentAttempt(): Attempt<L> {
+    if (this.#attempt === undefined) throw new TypeError('the read has no destination: call choose() first')
+    return this.#attempt
+  }
+
+  /** Step 3. */
+  #connect(attempt: Attempt<L>, to: Node | Gather): Connecting<L> {
+    if (to.kind === 'gather') return this.#connectToFreshest(attempt, to)
+
+    // Noted at once, so that the caller's parallel reads choose the same replica.
     if (this.#callerRead !== undefined && to.role === 'replica') this.#callerRead.bookmark.replica = to
-    const target = this.#parts.context.nodes.get(to)!
-    const lease = target.take()
-    if (lease === undefined) return this.#acquire(to, target)
-    return this.#keep({ node: to, lease })
+
+    const pool = this.#parts.context.nodes.get(to)!
+    const lease = pool.take()
+    if (lease === undefined) return this.#waitForConnection(attempt, to, pool)
+    return this.#keepConnection(attempt, { node: to, lease })
   }
 
-  async #acquire(node: Node, target: N): Promise<void> {
+  /** Waits in the pool's queue. If the replica is overloaded, the read may move to another server meanwhile. */
+  async #waitForConnection(attempt: Attempt<L>, node: Node, pool: N): Promise<unknown> {
     const { context, inFlight } = this.#parts
     const { signal } = this.#read.options
-    const { rung, caller, mayMove, keepSlot } = this.#stop!
-    const walk = this.#walk!
+    const { walk, stop } = attempt
     const wait = takeController()
-    let moved: Promise<void> | undefined
+
+    let moved: Promise<unknown> | undefined
     const tryMove = () => {
-      const stop = wait.signal.aborted ? undefined : context.router.moves.fromOverloaded(walk, rung, node)
-      if (stop === undefined) return false
+      const next = wait.signal.aborted ? undefined : context.router.moves.fromOverloaded(walk, stop.rung, node)
+      if (next === undefined) return false
       wait.abort('moved')
-      moved = this.#moveTo(stop, stop.to as Node)
+      moved = this.#moveTo(attempt, next, next.to as Node)
       return true
     }
-    const unwatch = mayMove ? context.router.overload.watch(node, tryMove, inFlight) : undefined
-    const acquire = (own: AbortSignal): Promise<L> => {
-      const askedAt = context.clock.now()
-      return target.acquired(undefined, own, caller, walk.leftMsOn(node, keepSlot !== undefined)).catch(error => {
-        const isBusy = mayMove && !own.aborted && context.engine.rerouteReasonOf(error, true) === 'busy'
-        if (isBusy && context.router.overload.asksAgain(node, askedAt, walk.request.ladder)) return acquire(own)
-        throw error
-      })
-    }
+    const unwatch = stop.mayMove ? context.router.overload.watch(node, tryMove, inFlight) : undefined
+
     let lease: L | undefined
     try {
-      lease = await inFlight.arrival(node, acquire, signal, wait)
+      lease = await inFlight.arrival(node, own => this.#acquire(attempt, node, pool, own), signal, wait)
     } catch (error) {
       if (moved === undefined) throw signal?.aborted ? error : rerouted(error, node, true, context)
     } finally {
       unwatch?.(lease !== undefined)
       returnController(wait)
     }
+
     if (moved !== undefined) {
       lease?.release()
       return moved
     }
     if (lease === undefined) throw new Reroute(node.reachable ? 'new-incarnation' : 'unreachable')
-    return this.#keep({ node, lease })
+    return this.#keepConnection(attempt, { node, lease })
   }
 
-  async #moveTo(stop: Stop, node: Node): Promise<void> {
-    this.#leave()
-    this.#stop = stop
-    return this.#connect(node)
+  /** Asks the pool for a connection. Retries after a timeout while a busy replica's queue advances (`overload.ts`). */
+  #acquire(attempt: Attempt<L>, node: Node, pool: N, signal: AbortSignal): Promise<L> {
+    const { clock, engine, router } = this.#parts.context
+    const { walk, stop } = attempt
+    const askedAt = clock.now()
+    const isMoved = stop.keepSlot !== undefined
+
+    return pool.acquired(undefined, signal, stop.caller, walk.leftMsOn(node, isMoved)).catch(error => {
+      const isBusy = stop.mayMove && !signal.aborted && engine.rerouteReasonOf(error, true) === 'busy'
+      if (isBusy && router.overload.asksAgain(node, askedAt, walk.request.ladder))
+        return this.#acquire(attempt, node, pool, signal)
+      throw error
+    })
   }
 
-  #keep(connection: NodeLease<L>): Promise<void> | undefined {
-    this.#connection = connection
-    return connection.node.balanced ? askServerIfDue(connection, this.#parts.context, this.#read.options.signal) : undefined
+  async #moveTo(from: Attempt<L>, stop: Stop, node: Node): Promise<unknown> {
+    this.#endAttempt(from)
+    return this.#connect(this.#beginAttempt(from.walk, stop), node)
+  }
+
+  #keepConnection(attempt: Attempt<L>, connection: NodeLease<L>): Connecting<L> {
+    attempt.connection = connection
+    if (!connection.node.balanced) return connection
+    return askServerIfDue(connection, this.#parts.context, this.#read.options.signal) ?? connection
   }
 
   /** For a quorum read: asks several nodes for their positions, and keeps the connection of the newest. */
-  async #gather(to: Gather): Promise<void> {
-    this.#connection = await gatherFreshest(to, this.#fence, this.#parts.context, this.#read.options.signal)
-    this.#connection.node.inFlight++
+  async #connectToFreshest(attempt: Attempt<L>, to: Gather): Promise<void> {
+    attempt.connection = await gatherFreshest(to, fenceOfAttempt(attempt), this.#parts.context, this.#read.options.signal)
+    attempt.connection.node.inFlight++
   }
 
-  #check({ rung, to }: Stop, { node, lease }: NodeLease<L>): Pass<L> | Promise<void> {
-    const { session, options, isTransaction } = this.#read
-    const { clock, cluster } = this.#parts.context
+  /** Step 4. Unless it returns a pass, it has released the connection. */
+  #check(attempt: Attempt<L>, connection: NodeLease<L>): Pass<L> | Promise<void> {
+    const { cluster } = this.#parts.context
     const { callers } = this.#parts.latest
-    const fence = this.#fence
-    const callerRead = this.#callerRead
+    const { rung, to } = attempt.stop
+    const { node, lease } = connection
+    const fence = fenceOfAttempt(attempt)
+
     if (node.balanced) this.leaveIfUnfit(node, lease)
+
     // The server may have restarted or changed its role while the read waited.
     const hasChanged = to === node && !stillServes(cluster, node, lease, rung, fence)
     if (hasChanged || (rung.fenced && isOvertaken(fence, cluster, node))) {
       lease.release()
       throw new Reroute(hasChanged ? 'new-incarnation' : 'not-caught-up')
     }
-    const source = (node.balanced && options.serverBehind?.(node)) || sourceOf(node, lease)
-    if (rung.fenced && callerRead !== undefined && !callers.allows(callerRead, source)) {
+
+    const source = (node.balanced && this.#read.options.serverBehind?.(node)) || sourceOf(node, lease)
+    const callerRead = this.#callerRead
+    const mayGoBackwards = rung.fenced && callerRead !== undefined && !callers.allows(callerRead, source)
+    if (mayGoBackwards) {
       lease.release()
-      return this.#raise(this.#walk!, source).finally(() => this.#leave())
+      return this.#raiseFence(attempt.walk, callerRead, source).finally(() => this.#endAttempt(attempt))
     }
-    this.#pass = {
+
+    attempt.pass = this.#issuePass(connection, fence, source)
+    return attempt.pass
+  }
+
+  #issuePass({ node, lease }: NodeLease<L>, fence: Fence, source: Source): Pass<L> {
+    const { session, isTransaction } = this.#read
+    const { clock, cluster } = this.#parts.context
+
+    return {
       kind: 'pass',
       node,
       lease,
       fence,
       source,
-      bookmark: callerRead?.bookmark,
+      bookmark: this.#callerRead?.bookmark,
       form: formOf(fence, session, node.balanced, node === cluster.primary),
       lineage: node.lineage,
       doubts: session?.causal.doubts ?? 0,
@@ -360,61 +360,58 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       staleMs: session && cluster.stalenessMs(node, clock.now()),
       use: isTransaction ? undefined : this.#parts.inFlight.enter(node, lease, true),
     }
-    return this.#pass
   }
 
   /** Puts the read back on its first rung, with a fence that includes what its caller has seen. */
-  async #raise(walk: Walk, source: Source): Promise<void> {
+  async #raiseFence(walk: Walk, callerRead: CallerRead, source: Source): Promise<void> {
     const { session, options } = this.#read
     const { context, latest } = this.#parts
     const { request } = walk
+
     const startedAt = context.clock.now()
-    const raised = await latest.callers.raise(this.#callerRead!, source, request.fence, options.signal)
+    const raised = await latest.callers.raise(callerRead, source, request.fence, options.signal)
     walk.waitedMs += context.clock.now() - startedAt
+
     const fence = raised ?? (await untilAborted(Promise.resolve(latest.of(session, options, request.ladder)), options.signal))
     walk.request = { ...request, fence }
     walk.restartAt(0)
   }
 
-  /**
-   * The wait for a silent primary has ended in a failover. Before the new primary serves, this checks which of the session's
-   * writes it has.
-   */
-  async #fenceAnew(walk: Walk): Promise<void> {
-    this.#awaited = undefined
-    this.#connection?.lease.release()
-    if (this.#stop !== undefined) this.#leave()
-    const fence = await untilAborted(Promise.resolve(this.#fenceOf(this.#read)), this.#read.options.signal)
-    walk.request = { ...walk.request, fence, cached: undefined }
-    walk.restartAt(0)
-  }
+  /** Step 6. */
+  #noteSeen(pass: Pass<L>, answer: ReadAnswer<unknown>): void {
+    if (pass.bookmark !== undefined) this.#parts.latest.callers.saw(pass.bookmark, pass.source)
 
-  #judge(pass: Pass<L>, answer: ReadAnswer<unknown>, isFenced: boolean): void {
     const { session } = this.#read
-    const { cluster } = this.#parts.context
-    const { node, fence, form, bookmark } = pass
-    if (form === 'checked' && !covers(answer.checked, fence, cluster)) throw new Reroute('not-caught-up')
-    if (isReplaced(fence, cluster, node)) throw new Reroute('not-caught-up')
-    if (isFenced && isOvertaken(fence, cluster, node)) throw new Reroute('not-caught-up')
-    if (isFenced && isOfUnknownTimeline(pass, answer, node, cluster)) throw new Reroute('not-caught-up')
-    if (bookmark !== undefined) this.#parts.latest.callers.saw(bookmark, pass.source)
     if (session === undefined) return
     enterRead(session, pass, answer)
     session.served.readFrom(pass.floor, pass.staleMs)
   }
 
-  #moveOn(error: unknown): void {
-    const stop = this.#stop!
-    this.#leave()
-    this.#parts.context.router.failed(this.#walk!, stop, error)
+  #reportOutcome({ walk, stop, pass }: Attempt<L>): Outcome {
+    const { session, options } = this.#read
+    const outcome = this.#parts.context.router.served(walk, stop.rung, pass?.node)
+
+    this.#read.outcome = outcome
+    if (session !== undefined) session.lastOutcome = outcome
+    options.onServed?.(outcome)
+    return outcome
   }
 
-  #leave(): void {
-    const stop = this.#stop!
-    if (this.#pass?.use !== undefined) this.#parts.inFlight.leave(this.#pass.use)
-    if (stop.to.kind === 'gather' && this.#connection !== undefined) this.#connection.node.inFlight--
-    this.#stop = this.#connection = this.#pass = undefined
+  /** Throws unless another node may serve. It looks the attempt up, because the read may have moved while it waited. */
+  #failAttempt(error: unknown): void {
+    const attempt = this.#currentAttempt()
+    this.#endAttempt(attempt)
+    this.#parts.context.router.failed(attempt.walk, attempt.stop, error)
+  }
+
+  /** Stops counting the read as in flight, and frees its slot. Does not release the connection. */
+  #endAttempt({ stop, connection, pass }: Attempt<L>): void {
+    if (pass?.use !== undefined) this.#parts.inFlight.leave(pass.use)
+    if (stop.to.kind === 'gather' && connection !== undefined) connection.node.inFlight--
+    this.#attempt = undefined
     stop.leave()
-    if (stop.left !== undefined || stop.keepSlot !== undefined) this.#parts.context.router.overload.moveOverdue()
+
+    const wasMoved = stop.left !== undefined || stop.keepSlot !== undefined
+    if (wasMoved) this.#parts.context.router.overload.moveOverdue()
   }
 }

@@ -14,7 +14,7 @@ import { isTokenless } from '../token/history.js'
 import { type OwnValue, ownResult, readOwn } from './own-values.js'
 import type { ReadAnswer, ReadForm } from './read-form.js'
 import type { ReadOptions } from './read-options.js'
-import { Reading, type ReadingParts, type WantedRead } from './reading.js'
+import { type Pass, Reading, type ReadingParts, type WantedRead } from './reading.js'
 
 const WITHOUT_PRIMARY =
   'the primary is not available, so a replica has served a GET that has credentials and no token. Its reads may be old, and ' +
@@ -61,29 +61,30 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
    */
   read<R>(read: Read<L, R>, cached?: CacheEntry, reading = new Reading(this.#parts, read, cached)): Promise<R> {
     const { options, send, attempt } = read
-    const goOn = () => this.read(read, cached, reading)
-    const accept = (answer: ReadAnswer<R>) => (reading.accept(answer) === undefined ? goOn() : answer.result)
+    const chooseAgain = () => this.read(read, cached, reading)
+    const accept = (answer: ReadAnswer<R>) => (reading.accept(answer) === undefined ? chooseAgain() : answer.result)
     const fail = (error: unknown) => {
       try {
         reading.fail(error)
       } catch (final) {
         return this.#retry(read, reading, final)
       }
-      return goOn()
+      return chooseAgain()
     }
+
     let to: ReturnType<typeof reading.choose>
     try {
       to = reading.choose()
-      if (to instanceof Promise) return to.then(goOn, error => this.#retry(read, reading, error))
+      if (to instanceof Promise) return to.then(chooseAgain, error => this.#retry(read, reading, error))
       if (to.kind === 'cached') return Promise.resolve(accept({ result: ownResult(options.own!, to.entry) }))
     } catch (error) {
       return this.#retry(read, reading, error)
     }
+
     try {
       if (send === undefined)
         return Promise.resolve(attempt!(to.lease, to.node, to.fence)).then(result => accept({ result }), fail)
-      const sending = Promise.resolve(send(to.lease, to.node, to.form, to.fence))
-      return (options.isStream ? this.#parts.latest.callers.stream(to.bookmark, to.source, sending) : sending).then(accept, fail)
+      return this.#send(send, to, options).then(accept, fail)
     } catch (error) {
       return Promise.reject(error).catch(fail)
     }
@@ -91,14 +92,20 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
 
   /** Runs a read by its needs: from the session cache, or from any replica while there is no primary, where they allow it. */
   run<R>(read: Read<L, R>): Promise<R> {
-    const { session, options, needs } = read
+    const { session, needs } = read
+    const { own } = read.options
     const { failover } = this.#parts
     if (failover.limitMs > 0) read.retry ??= new FailoverRetry(failover)
 
     // No value in the session cache is known to show the commits of others.
-    const isOwn = session !== undefined && options.own !== undefined && !isTokenless(needs.guarantee)
-    const reading = isOwn ? this.#readOwn(session, options.own!, read) : this.read(read)
+    const usesCache = session !== undefined && own !== undefined && !isTokenless(needs.guarantee)
+    const reading = usesCache ? this.#readOwn(session, own, read) : this.read(read)
     return needs.fallsBack ? reading.catch(error => this.#fallBack(read, error)) : reading
+  }
+
+  #send<R>(send: SendRead<L, R>, pass: Pass<L>, { isStream }: ReadOptions<R>): Promise<ReadAnswer<R>> {
+    const sending = Promise.resolve(send(pass.lease, pass.node, pass.form, pass.fence))
+    return isStream ? this.#parts.latest.callers.stream(pass.bookmark, pass.source, sending) : sending
   }
 
   /** Starts a read over on the next primary, with a new fence and without its cached value. Otherwise rejects with `error`. */
@@ -117,9 +124,10 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     return readOwn(session, own, scopes, this.#parts.context, load, signal, isAlone)
   }
 
-  /** A full pool is no reason: the primary is well, and a plain pool would show no old rows. */
+  /** A full pool is no reason: the primary is healthy, and a plain pool would show no stale rows. */
   async #fallBack<R>(read: Read<L, R>, error: unknown): Promise<R> {
     if (!(error instanceof NotServedError) || this.#parts.context.cluster.writable) throw error
+
     const result = await this.read(Object.assign(read, { needs: needsOf('eventual') }))
     read.session!.warn(WITHOUT_PRIMARY)
     return result

@@ -11,8 +11,11 @@ export function stillServes(cluster: Cluster, node: Node, lease: Lease, rung: Ru
   // A silent primary serves a read on any connection that it would take a write on.
   if (node === cluster.primary && !node.reachable)
     return lease.incarnation === node.incarnation && lease.writes === cluster.lineage
-  if (!node.usable || (!node.balanced && lease.incarnation !== node.incarnation)) return false
+
+  const hasRestarted = !node.balanced && lease.incarnation !== node.incarnation
+  if (!node.usable || hasRestarted) return false
   if (node === cluster.primary) return true
+
   if (rung.fallback) return false
   if (!rung.fenced || node.balanced || fence.kind === 'none') return node.role === 'replica'
   return opens(fence, node)

@@ -1,0 +1,46 @@
+/** The state of a read at one destination, and the checks that depend only on that state. `reading.ts` has their order. */
+
+import type { Cluster } from '../cluster/cluster.js'
+import type { Lease } from '../execution/engine.js'
+import type { NodeLease } from '../execution/execution-context.js'
+import type { Use } from '../execution/in-flight.js'
+import type { Position } from '../position/position.js'
+import { type Fence, isOvertaken, isReplaced, NO_FENCE } from '../routing/fence.js'
+import type { Stop } from '../routing/router.js'
+import type { Walk } from '../routing/walk.js'
+import type { Bookmark, Source } from '../session/bookmark.js'
+import { covers, isOfUnknownTimeline, type ReadAnswer, type SentRead } from './read-form.js'
+
+/** A read's attempt at one destination. Each step adds its result. After a failure, the read begins a new attempt. */
+export interface Attempt<L extends Lease> {
+  readonly walk: Walk
+  readonly stop: Stop
+  connection: NodeLease<L> | undefined
+  pass: Pass<L> | undefined
+}
+
+/** Allows a read to be sent on `lease`. Its facts are noted before sending, since the read may miss later commits. */
+export interface Pass<L extends Lease> extends SentRead, NodeLease<L> {
+  readonly kind: 'pass'
+  readonly source: Source
+  readonly bookmark: Bookmark | undefined
+  readonly floor: Position | undefined
+  readonly staleMs: number | undefined
+  /** `undefined`: a transaction registers its connection itself. */
+  readonly use: Use<L> | undefined
+}
+
+/** A quorum rung with `fenced: false` reads from its newest node, even behind the fence. The outcome says so. */
+export function fenceOfAttempt({ walk, stop }: Attempt<Lease>): Fence {
+  const ignoresFence = stop.to.kind === 'gather' && !stop.rung.fenced
+  return ignoresFence ? NO_FENCE : walk.request.fence
+}
+
+/** Whether the answer must be discarded. The cluster may have changed while the server worked. */
+export function mayBeStale(pass: Pass<Lease>, answer: ReadAnswer<unknown>, isFenced: boolean, cluster: Cluster): boolean {
+  const { node, fence, form } = pass
+  const wasBehindFence = form === 'checked' && !covers(answer.checked, fence, cluster)
+  if (wasBehindFence || isReplaced(fence, cluster, node)) return true
+
+  return isFenced && (isOvertaken(fence, cluster, node) || isOfUnknownTimeline(pass, answer, node, cluster))
+}

@@ -1,0 +1,95 @@
+/** Turns what a caller wants into the router's request: the read's fence and its ladder. */
+
+import type { Outcome } from '../events/outcome.js'
+import type { EngineNode, Lease } from '../execution/engine.js'
+import type { ExecutionContext } from '../execution/execution-context.js'
+import type { FailoverRetry } from '../execution/failover-retry.js'
+import type { Fences } from '../execution/fences.js'
+import type { InFlight } from '../execution/in-flight.js'
+import type { LatestFences } from '../latest/latest-fences.js'
+import { type Fence, NO_FENCE } from '../routing/fence.js'
+import type { CacheEntry, Ladder } from '../routing/ladder.js'
+import { primary } from '../routing/primary.js'
+import type { ReadRequest } from '../routing/walk.js'
+import type { Bookmark } from '../session/bookmark.js'
+import type { ReadNeeds } from '../session/request-needs.js'
+import type { Session } from '../session/session.js'
+import type { RouteOptions } from './read-options.js'
+
+const PRIMARY = primary()
+
+export interface ReadingParts<L extends Lease, N extends EngineNode<L>> {
+  readonly context: ExecutionContext<L, N>
+  readonly fences: Fences<L, N>
+  readonly latest: LatestFences<L, N>
+  readonly inFlight: InFlight<L>
+}
+
+export interface WantedRead {
+  readonly session: Session | undefined
+  readonly needs: ReadNeeds
+  readonly options: RouteOptions
+  /** The read only chooses the connection of a transaction, which judges its own reads. */
+  readonly isTransaction?: boolean
+  /** See `ReadRequest.isUncounted`. */
+  readonly isUncounted?: boolean
+  /** @internal Set if the read may wait for the next primary. */
+  retry?: FailoverRetry
+  /** Set when the read has been served. */
+  outcome?: Outcome
+}
+
+type Ladders = Pick<ExecutionContext<Lease, EngineNode<Lease>>, 'ladder' | 'configuredLadder' | 'useReplicas'>
+
+/** The position that a server must have reached to serve the read. */
+export function fenceFor<L extends Lease, N extends EngineNode<L>>(
+  read: WantedRead,
+  { context, latest, fences }: ReadingParts<L, N>,
+): Fence | Promise<Fence> {
+  const { session, options, needs } = read
+  if (needs.guarantee === 'commit-wait') return latest.recent(session, options, ladderFor(read, context))
+  if (needs.guarantee === 'latest') return latest.of(session, options, ladderFor(read, context))
+  if (needs.guarantee === 'eventual') return NO_FENCE
+
+  if (session === undefined) throw new TypeError(`a read with the guarantee ${needs.guarantee} needs a session`)
+  return fences.forLadder(session, options.scopes, options.signal)
+}
+
+/** The read's ladder. It ends with the primary if the read must not be refused. */
+export function ladderFor({ session, options, needs }: WantedRead, context: Ladders, useReplicas = context.useReplicas): Ladder {
+  if (useReplicas === false) return context.ladder
+
+  const chosen = options.ladder ?? session?.ladder ?? context.configuredLadder ?? context.ladder
+  if (needs.primary === 'by-ladder') return chosen
+  return [...chosen.filter(({ name }) => name !== 'notReady'), PRIMARY]
+}
+
+export function requestFor(
+  read: WantedRead,
+  fence: Fence,
+  context: Ladders,
+  bookmark: Bookmark | undefined,
+  cached: CacheEntry | undefined,
+): ReadRequest {
+  const { session, options, needs } = read
+  const isBlockedByFloor = fence.floor === 'blocks'
+  const ladder = ladderFor(isBlockedByFloor ? { ...read, needs: { ...needs, primary: 'last-rung' } } : read, context)
+
+  return {
+    fence,
+    ladder,
+    guarantee: needs.guarantee === 'eventual' ? undefined : needs.guarantee,
+    precaution: needs.reason,
+    staysOnReplicas: options.on === 'replica',
+    signal: options.signal,
+    by: session,
+    requester: session?.bookmark ?? options.requester,
+    statement: options.statement,
+    isStream: options.isStream,
+    prefers: bookmark,
+    quiet: session?.quiet,
+    mayRetry: read.retry !== undefined,
+    isUncounted: read.isUncounted ?? options.isUncounted,
+    cached,
+  }
+}
