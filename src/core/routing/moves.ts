@@ -160,7 +160,7 @@ export class Moves {
   async #waitForSlot(walk: Walk, requester: Requester, primary: Node, mustFollow: () => boolean): Promise<Leave> {
     const startedAt = this.#clock.now()
     const budgetMs = walk.leftMsOn(primary, false) ?? primary.waitLimitMs ?? SLOT_WAIT_MS
-    walk.leavePlace()
+    walk.freeSlot()
     const slot = await this.slots.wait(requester, primary, mustFollow, budgetMs, walk.request.signal)
 
     const waitedMs = this.#clock.now() - startedAt

@@ -23,10 +23,12 @@ export function pickReplica(
   { region, maxLagMs = Number.POSITIVE_INFINITY }: Choice = {},
 ): Node | undefined {
   if (fence.kind === 'primary' || fence.kind === 'possibly-lost') return undefined
+
   const { nodes } = cluster
   let best: Node | undefined
   let unproven: Node | undefined
   let freshest: Node | undefined
+
   // Each read starts at another node, so reads are spread over nodes that are otherwise equal.
   for (let i = 0; i < nodes.length; i++) {
     const node = nodes[(i + turn) % nodes.length]!
@@ -34,13 +36,19 @@ export function pickReplica(
     // Several servers share a balanced address, so no position is known in advance. The engine checks the server on
     // the connection that carries the read.
     if (!node.balanced && !opens(fence, node)) continue
+
     if (isTooOld(node, maxLagMs, cluster)) {
-      if (freshest === undefined || node.servers.behindMs < freshest.servers.behindMs) freshest = node
+      freshest = fresherOf(node, freshest)
     } else if (node.balanced) {
       if (unproven === undefined || node === preferred) unproven = node
     } else if (best === undefined || isBetter(node, best, cluster.region, preferred)) best = node
   }
+
   return best ?? unproven ?? freshest
+}
+
+function fresherOf(node: Node, other: Node | undefined): Node {
+  return other === undefined || node.servers.behindMs < other.servers.behindMs ? node : other
 }
 
 /** Whether the node is a working replica that has not failed this read. */

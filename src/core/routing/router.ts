@@ -47,9 +47,9 @@ export class Router {
   readonly moves: Moves
   readonly #clock: Clock
   /** Limits how many reads use the primary at the same time. */
-  readonly #turns: FairQueue
+  readonly #primarySlots: FairQueue
   #pinShare = 0
-  #turn = 0
+  #roundRobin = 0
   /** The minimum number of nodes, including the primary, that have applied a write when it is acknowledged. */
   writeQuorum: () => number = () => 1
 
@@ -59,7 +59,7 @@ export class Router {
     this.overload = new Overload(clock)
     this.moves = new Moves(this, clock)
     this.#clock = clock
-    this.#turns = new FairQueue(clock)
+    this.#primarySlots = new FairQueue(clock)
   }
 
   /**
@@ -69,21 +69,21 @@ export class Router {
    */
   next(walk: Walk): Stop | Promise<Stop> {
     const { request } = walk
-    if (request.signal?.aborted) walk.leavePlace()
+    if (request.signal?.aborted) walk.freeSlot()
     request.signal?.throwIfAborted()
-    // A replica that has failed the read may have been promoted since. It is then the read's last resort.
-    const { primary } = this.cluster
-    if (primary !== undefined && primary !== walk.triedPrimary) walk.excluded?.delete(primary)
-    // A caller that stays takes no turn. Otherwise pages of two reads would all begin on the same one of two replicas.
-    walk.turn ??= request.prefers?.replica === undefined ? this.#turn++ : this.#turn
+
+    this.#readmitPromoted(walk)
+    walk.turn ??= this.#nextRoundRobin(request)
     const situation = this.situation(request, walk, walk.turn)
     const [rung, step] = this.#choose(walk, situation)
+
     if (step.kind === 'node') {
       const moved = mayLeave(walk, step) ? this.moves.insteadOf(walk, rung, step, situation.now) : undefined
       return moved ?? this.stopAt(walk, rung, step)
     }
-    // The read may have waited for a place on the primary. It goes elsewhere now, so it gives the place back.
-    walk.leavePlace()
+
+    // The read may have waited for a slot on the primary. It goes elsewhere now, so it gives the slot back.
+    walk.freeSlot()
     if (step.kind === 'refusal') throw this.#refused(walk, step.error)
     if (step.kind === 'wait' || step.kind === 'turn') return this.#wait(walk, rung, step)
     return { rung, to: step, leave: NOTHING_TO_LEAVE }
@@ -92,7 +92,7 @@ export class Router {
   /** @internal Makes `node` the read's next destination. */
   stopAt(walk: Walk, rung: Rung, node: Node): Stop {
     const mayMove = mayLeave(walk, node) && isFull(node)
-    const caller = needsPlace(walk, rung) ? undefined : callerOf(walk.request)
+    const caller = needsSlot(walk, rung) ? undefined : callerOf(walk.request)
     return { rung, to: node, leave: this.#enter(node, rung, walk), caller, mayMove }
   }
 
@@ -115,25 +115,43 @@ export class Router {
    */
   failed(walk: Walk, { rung, to }: Stop, error: unknown): void {
     if (!(error instanceof Reroute)) throw error
+
     const { reason, cause } = error
     const node = to.kind === 'node' ? to : undefined
     publish('tidemark:reroute', () => ({ db: this.cluster.name, node: node?.id ?? rung.name, reason, cause }))
+
     if (++walk.reroutes > MAX_REROUTES) throw cause ?? this.notServed(walk)
     walk.lastCause = cause ?? walk.lastCause
     walk.primaryReason = error.primaryReason ?? walk.primaryReason
+
     if (node === undefined) {
-      // Another try would not find a quorum sooner.
+      // A retry would not find a quorum sooner.
       walk.index++
       return
     }
-    // The node has a new incarnation, and has just told its new position. It may well qualify again.
+
+    // The node has a new incarnation, and has just reported its new position. It may well qualify again.
     if (reason !== 'new-incarnation') walk.exclude(node)
     walk.needsPrimary ||= reason === 'needs-primary'
     walk.restartAt(reason === 'needs-primary' ? primaryRung(walk) : 0)
   }
 
+  /** A replica that has failed the read may have been promoted since. It is then the read's last resort. */
+  #readmitPromoted(walk: Walk): void {
+    const { primary } = this.cluster
+    if (primary !== undefined && primary !== walk.triedPrimary) walk.excluded?.delete(primary)
+  }
+
+  /**
+   * A caller that stays with its replica does not advance the counter. Otherwise pages of two reads would all begin on the same
+   * one of two replicas.
+   */
+  #nextRoundRobin({ prefers }: ReadRequest): number {
+    return prefers?.replica === undefined ? this.#roundRobin++ : this.#roundRobin
+  }
+
   /** How many of the primary's connections may serve reads at the same time. One is left to writes, if there are several. */
-  get #connections(): number {
+  get #connectionsForReads(): number {
     return Math.max(1, (this.cluster.primary?.connectionsFor(undefined) || Number.POSITIVE_INFINITY) - 1)
   }
 
@@ -148,8 +166,10 @@ export class Router {
         walk.isLastResort = true
         walk.index = 0
       }
+
       const rung = walk.request.ladder[walk.index]
       if (rung === undefined) throw this.notServed(walk)
+
       const step = walk.isLastResort ? lastResortOf(walk, rung, situation) : rung.step(situation)
       if (step === undefined) continue
       if (step.kind !== 'vain') return [rung, step]
@@ -159,8 +179,9 @@ export class Router {
 
   /** Everything that a rung may base its decision on. */
   situation(request: ReadRequest, walk?: Walk, turn = 0): Situation {
-    const { taken } = this.#turns
-    const own = taken === 0 ? 0 : this.#turns.takenBy(callerOf(request))
+    const { taken } = this.#primarySlots
+    const own = taken === 0 ? 0 : this.#primarySlots.takenBy(callerOf(request))
+
     return {
       cluster: this.cluster,
       fence: request.fence,
@@ -168,8 +189,8 @@ export class Router {
       excluded: walk?.excluded,
       fallbacksInFlight: taken,
       ownInFlight: own,
-      lacksConnection: taken > 0 && !hasFairShare(taken, own, this.#connections),
-      hasTurn: walk?.place !== undefined,
+      lacksConnection: taken > 0 && !hasFairShare(taken, own, this.#connectionsForReads),
+      hasTurn: walk?.slot !== undefined,
       hasWaited: walk?.wait === 'timed-out',
       needsPrimary: walk?.needsPrimary,
       pinShare: this.#pinShare,
@@ -181,7 +202,7 @@ export class Router {
   }
 
   /**
-   * Waits until a node satisfies the fence, or until it is this read's turn on the primary. Then looks for the read's
+   * Waits until a node satisfies the fence, or until the read has a slot on the primary. Then looks for the read's
    * next destination again.
    *
    * That may find no node after all: the node that ended the wait may have failed this read before, or may have left
@@ -191,17 +212,19 @@ export class Router {
   async #wait(walk: Walk, rung: Rung, step: Wait | Turn): Promise<Stop> {
     const startedAt = this.#clock.now()
     const leftMs = walk.deadlineOf(rung, step.kind, startedAt + step.budgetMs) - startedAt
+
     const woken = await (step.kind === 'wait'
       ? this.#waitForReplica(walk.request, leftMs, walk.request.signal, step.target)
-      : this.#turnOrReplica(walk, step, Math.min(leftMs, this.#slotLimitMs(rung) - walk.slotWaitMs)))
+      : this.#waitForSlotOrReplica(walk, step, Math.min(leftMs, this.#slotLimitMs(rung) - walk.slotWaitMs)))
+
     if (step.kind === 'turn') walk.slotWaitMs += this.#clock.now() - startedAt
     walk.waitedMs += this.#clock.now() - startedAt
-    this.#moveAfterWait(walk, rung, step, woken)
+    this.#setRungAfterWait(walk, rung, step, woken)
     return this.next(walk)
   }
 
   /**
-   * The user's time limit for a connection also covers the wait for a slot. Slots are fewer than connections, so a read could
+   * The user's connection timeout also covers the wait for a slot. Slots are fewer than connections, so a read could
    * use up that time where a plain pool has room. Half of it is therefore kept for the last resort (`primary.ts`).
    */
   #slotLimitMs({ hasDefaultLimits }: Rung): number {
@@ -209,16 +232,19 @@ export class Router {
   }
 
   /** Sets the rung at which the read goes on after a wait. */
-  #moveAfterWait(walk: Walk, rung: Rung, step: Wait | Turn, woken: Woken | 'in-turn'): void {
-    if (woken === 'timed-out' || (step.kind === 'wait' && walk.wakes >= MAX_REROUTES)) {
+  #setRungAfterWait(walk: Walk, rung: Rung, step: Wait | Turn, woken: Woken | 'has-slot'): void {
+    const wasWokenTooOften = step.kind === 'wait' && walk.wakes >= MAX_REROUTES
+    if (woken === 'timed-out' || wasWokenTooOften) {
       if (step.kind === 'wait') walk.wait = 'timed-out'
-      // The rung stands for other ways as well, and those have still to be tried.
+      // A rung such as `fastest()` has other destinations, which have still to be tried.
       if (step.kind === 'turn' || rung.isAnyWay !== true) walk.index++
       return
     }
+
     walk.wakes++
-    // The read stays at this rung. From the first rung on it might have to wait again, and would lose its place.
-    if (woken === 'in-turn') return
+    // The read stays at this rung. From the first rung on it might have to wait again, and would lose its slot.
+    if (woken === 'has-slot') return
+
     walk.wait = 'succeeded'
     walk.servedByWait = rung
     walk.restartAt(0)
@@ -230,58 +256,61 @@ export class Router {
   }
 
   /**
-   * Waits for a turn on the primary, or for a replica that has caught up, whichever comes first. If the ladder uses no
-   * replicas, waits only for a turn.
+   * Waits for a slot on the primary, or for a replica that has caught up, whichever comes first. If the ladder uses no
+   * replicas, waits only for a slot.
    */
-  async #turnOrReplica(walk: Walk, { maxInFlight }: Turn, leftMs: number): Promise<Woken | 'in-turn'> {
+  async #waitForSlotOrReplica(walk: Walk, { maxInFlight }: Turn, leftMs: number): Promise<Woken | 'has-slot'> {
     const { request } = walk
     const ended = new AbortController()
     const onAbort = () => ended.abort(request.signal?.reason)
     request.signal?.addEventListener('abort', onAbort, { once: true })
-    const limit = Math.min(maxInFlight, this.#connections)
-    const turn = this.#turns.wait(callerOf(request), (taken, own) => hasFairShare(taken, own, limit), leftMs, ended.signal)
-    const isWelcome =
-      !walk.needsPrimary && walk.wakes < MAX_REROUTES && request.ladder.slice(0, walk.index + 1).some(takesReplicas)
-    const replica = isWelcome && request.fence.kind === 'at' ? [this.#waitForReplica(request, leftMs, ended.signal)] : []
+
+    const limit = Math.min(maxInFlight, this.#connectionsForReads)
+    const hasRoom = (taken: number, own: number) => hasFairShare(taken, own, limit)
+    const waits: Promise<Leave | Woken | undefined>[] = [
+      this.#primarySlots.wait(callerOf(request), hasRoom, leftMs, ended.signal),
+    ]
+    if (replicaMayTakeOver(walk)) waits.push(this.#waitForReplica(request, leftMs, ended.signal))
+
     try {
-      const woken = await Promise.race([turn, ...replica])
+      const woken = await Promise.race(waits)
       if (typeof woken !== 'function') return woken ?? 'timed-out'
-      walk.place = woken
-      return 'in-turn'
+      walk.slot = woken
+      return 'has-slot'
     } finally {
       request.signal?.removeEventListener('abort', onAbort)
       ended.abort()
-      // A place that comes too late is given back, for the next read.
-      for (const each of [turn, ...replica]) {
-        each.then(
-          late => {
-            if (typeof late === 'function' && late !== walk.place) late()
-          },
-          () => {},
-        )
-      }
+      for (const wait of waits) freeLateSlot(wait, walk)
     }
   }
 
-  /** Counts the read as in progress on its node. The caller must call the returned function when the read has ended. */
+  /** Counts the read as in flight on its node. The caller must call the returned function when the read has ended. */
   #enter(node: Node, rung: Rung, walk: Walk): Leave {
     const onPrimary = node === this.cluster.primary
-    if (onPrimary) walk.triedPrimary = node
-    if (!onPrimary) walk.leavePlace()
-    else if (couldUseReplica(walk)) this.waitingRoom.passedBy(walk.request.fence.kind === 'at' ? walk.request.fence : undefined)
-    const place = walk.place ?? (onPrimary && needsPlace(walk, rung) ? this.#turns.enter(callerOf(walk.request)) : undefined)
-    walk.place = undefined
-    if (isMovedStream(walk)) place?.()
+    if (onPrimary) this.#notePrimaryRead(node, walk)
+    else walk.freeSlot()
+
+    const takesSlot = onPrimary && needsSlot(walk, rung)
+    const slot = walk.slot ?? (takesSlot ? this.#primarySlots.enter(callerOf(walk.request)) : undefined)
+    walk.slot = undefined
+    if (isMovedStream(walk)) slot?.()
+
     node.inFlight++
     this.#pinShare += (Number(rung.pins === true && onPrimary) - this.#pinShare) / PIN_WINDOW
     return () => {
       node.inFlight--
-      place?.()
+      slot?.()
     }
   }
 
+  #notePrimaryRead(primary: Node, walk: Walk): void {
+    const { fence } = walk.request
+    walk.triedPrimary = primary
+    if (couldUseReplica(walk)) this.waitingRoom.passedBy(fence.kind === 'at' ? fence : undefined)
+  }
+
   #refused(walk: Walk, error: TidemarkError): TidemarkError {
-    walk.leavePlace()
+    walk.freeSlot()
     const isFinal = !(walk.request.mayRetry && error instanceof NotServedError)
     if (isFinal) this.publishRefusal(walk, error)
     return error
@@ -295,8 +324,24 @@ export class Router {
 
 /** Asks a rung again when no rung has served the read: see `primary.ts`. */
 function lastResortOf(walk: Walk, rung: Rung, situation: Situation): Step {
-  const hasTurn = situation.hasTurn || !needsPlace(walk, rung)
+  const hasTurn = situation.hasTurn || !needsSlot(walk, rung)
   return usesPrimary(rung) ? rung.step({ ...situation, isLastResort: true, hasTurn }) : undefined
+}
+
+/** Whether a replica that catches up may serve a read that is waiting for a slot on the primary. */
+function replicaMayTakeOver({ needsPrimary, wakes, index, request }: Walk): boolean {
+  if (needsPrimary || wakes >= MAX_REROUTES || request.fence.kind !== 'at') return false
+  return request.ladder.slice(0, index + 1).some(takesReplicas)
+}
+
+/** Frees a slot that is granted after the read has stopped waiting, so that the next read can have it. */
+function freeLateSlot(wait: Promise<Leave | Woken | undefined>, walk: Walk): void {
+  wait.then(
+    late => {
+      if (typeof late === 'function' && late !== walk.slot) late()
+    },
+    () => {},
+  )
 }
 
 function mayLeave({ request, needsPrimary }: Walk, { role }: Node): boolean {
@@ -308,7 +353,7 @@ function isMovedStream({ request, primaryReason }: Walk): boolean {
   return request.isStream === true && (primaryReason === 'replica-stuck' || primaryReason === 'replica-overloaded')
 }
 
-function needsPlace({ isLastResort }: Walk, { hasDefaultLimits }: Rung): boolean {
+function needsSlot({ isLastResort }: Walk, { hasDefaultLimits }: Rung): boolean {
   return !isLastResort || hasDefaultLimits !== true
 }
 

@@ -75,8 +75,8 @@ export class Walk {
   slotWaitMs = 0
   /** When each rung's budget for waiting ends, by the kind of wait. */
   #deadlines: Readonly<Record<'wait' | 'turn', Map<Rung, number>>> | undefined
-  /** Gives back the read's place on the primary. `undefined` while the read has none. */
-  place: Leave | undefined
+  /** Gives back the read's slot on the primary. `undefined` while the read has none. */
+  slot: Leave | undefined
   /** Nodes that have failed or refused the read. */
   excluded: Set<Node> | undefined
   /** The last node that the read has gone to as the primary. */
@@ -126,9 +126,9 @@ export class Walk {
     if (mayDeadlock) return BESIDE_TRANSACTION_MS
     return role === 'primary' && waitLimitMs && this.slotWaitMs > 0 ? Math.max(1, waitLimitMs - this.slotWaitMs) : undefined
   }
-  leavePlace(): void {
-    this.place?.()
-    this.place = undefined
+  freeSlot(): void {
+    this.slot?.()
+    this.slot = undefined
   }
   exclude(node: Node): void {
     this.excluded ??= new Set()
