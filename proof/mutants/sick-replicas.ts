@@ -1,9 +1,9 @@
 /** The rules for stuck, overloaded and promoted replicas. */
 import { mutantsOf, type SourceMutant } from './mutant.js'
 
-const simulated = (name: string) => ['src/engines/simulated/sick-replicas.test.ts', name] as const
+const simulated = (name: string) => ['src/core/routing/moves.test.ts', name] as const
 const real = (name: string) => ['test/engines/sick-replicas.long.test.ts', name] as const
-const overloaded = (name: string) => ['src/engines/simulated/overload.test.ts', name] as const
+const overloaded = (name: string) => ['src/core/routing/overload.test.ts', name] as const
 const ONLY_GAINS = overloaded('timed reads: only the statement that gains leaves, and only until the replica has recovered')
 const HALF_POOL = simulated(
   'a request finds no slot while moved transactions hold half of the pool, and then stays on the replicas',

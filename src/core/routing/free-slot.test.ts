@@ -7,8 +7,9 @@ import { NO_FENCE } from './fence.js'
 import { Router } from './router.js'
 import type { ReadRequest } from './walk.js'
 
-function hasSlot(size: number | undefined, inFlight: number, own: Partial<ReadRequest> = {}): boolean {
-  const [cluster, clock] = [clusterAt(0, 0), new VirtualClock()]
+function hasSlot({ size, inFlight }: { size?: number; inFlight: number }, own: Partial<ReadRequest> = {}): boolean {
+  const cluster = clusterAt(0, 0)
+  const clock = new VirtualClock()
   Object.assign(cluster.primary!, { inFlight, connectionsFor: () => size })
   const request = { fence: NO_FENCE, ladder: DEFAULT_LADDER, guarantee: undefined, ...own }
   const router = new Router(cluster, new WaitingRoom(cluster, clock), clock)
@@ -16,13 +17,17 @@ function hasSlot(size: number | undefined, inFlight: number, own: Partial<ReadRe
 }
 
 test('the last connection is left to writes', () => {
-  expect([hasSlot(10, 8), hasSlot(10, 9)]).toEqual([true, false])
+  expect(hasSlot({ size: 10, inFlight: 8 })).toBe(true)
+  expect(hasSlot({ size: 10, inFlight: 9 })).toBe(false)
 })
 
 test('an idle pool of one takes a read, and no transaction', () => {
-  expect([hasSlot(1, 0), hasSlot(1, 1), hasSlot(1, 0, { isUncounted: true })]).toEqual([true, false, false])
+  expect(hasSlot({ size: 1, inFlight: 0 })).toBe(true)
+  expect(hasSlot({ size: 1, inFlight: 1 })).toBe(false)
+  expect(hasSlot({ size: 1, inFlight: 0 }, { isUncounted: true })).toBe(false)
 })
 
 test('without a pool, the requests in progress count', () => {
-  expect([hasSlot(undefined, 30), hasSlot(undefined, 31)]).toEqual([true, false])
+  expect(hasSlot({ inFlight: 30 })).toBe(true)
+  expect(hasSlot({ inFlight: 31 })).toBe(false)
 })

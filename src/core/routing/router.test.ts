@@ -58,7 +58,8 @@ class Bench {
   async expectIdle(): Promise<void> {
     await this.clock.advance(0)
     expect(this.cluster.nodes.map(node => node.inFlight)).toEqual(this.cluster.nodes.map(() => 0))
-    expect([this.room.size, this.clock.pendingTimers]).toEqual([0, 0])
+    expect(this.room.size).toBe(0)
+    expect(this.clock.pendingTimers).toBe(0)
     const fallbacks: number[] = []
     const probe: Rung = {
       name: 'probe',
@@ -107,7 +108,8 @@ describe('why a later rung served', () => {
   test('a replica refused what is no read', async () => {
     const bench = new Bench(clusterAt(100, 100, 100))
     const { outcome } = await bench.read({ fence: at(95), ladder }, refusedBy('needs-primary'))
-    expect([bench.tried.length, outcome.fallback]).toEqual([2, 'needs-primary'])
+    expect(bench.tried).toHaveLength(2)
+    expect(outcome.fallback).toBe('needs-primary')
   })
 
   test('those that have it could not serve it: none is behind', async () => {
@@ -126,7 +128,8 @@ describe('why a later rung served', () => {
     await bench.clock.advance(20)
     await refused
     const { waits, reads } = stats.snapshot()
-    expect([waits['timed-out'], reads.refused]).toEqual([1, { TIDEMARK_NOT_READY: 1 }])
+    expect(waits['timed-out']).toBe(1)
+    expect(reads.refused).toEqual({ TIDEMARK_NOT_READY: 1 })
   })
 
   test('moved as often as it may be, it is refused, and that is told', async () => {
@@ -143,7 +146,8 @@ describe('down the ladder', () => {
     const bench = new Bench(clusterAt(100, 90, 100))
     const heard = listen('tidemark:read')
     const { result, outcome } = await bench.read({ fence: at(95) })
-    expect([result, outcome]).toEqual(['r2', expected({ node: 'r2' })])
+    expect(result).toBe('r2')
+    expect(outcome).toEqual(expected({ node: 'r2' }))
     expect(heard).toEqual([{ db: 'default', ...outcome }])
     await bench.expectIdle()
   })

@@ -1,12 +1,12 @@
 /** Stuck and promoted replicas, with the default limits. `test/engines/sick-replicas.long.test.ts` has real servers. */
 import { describe, expect, test, vi } from 'vitest'
 import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
-import { fastest } from '../../core/routing/fastest.js'
-import { primary } from '../../core/routing/primary.js'
-import { replica } from '../../core/routing/replica.js'
-import { SimulatedCluster } from './cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from './simulated-database.js'
-import type { ReadOptions } from './simulated-session.js'
+import { SimulatedCluster } from '../../engines/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../engines/simulated/simulated-database.js'
+import type { ReadOptions } from '../../engines/simulated/simulated-session.js'
+import { fastest } from './fastest.js'
+import { primary } from './primary.js'
+import { replica } from './replica.js'
 
 const ALONE = [{ id: 'a' }, { id: 'b' }]
 const BALANCED = [{ id: 'a' }, { id: 'reader', balanced: true }]
@@ -71,7 +71,9 @@ describe('a stuck replica', () => {
     await work(1)
     expect(await visit()).toMatchObject({ node, isNew: true, tooOld: false })
     await work(35)
-    expect(['every replica', 'every replica is stuck', 'new data again'].map(told)).toEqual([1, 1, 1])
+    expect(told('every replica')).toBe(1)
+    expect(told('every replica is stuck')).toBe(1)
+    expect(told('new data again')).toBe(1)
   })
 
   test('costs the primary nothing beside a healthy one', async () => {

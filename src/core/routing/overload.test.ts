@@ -1,10 +1,10 @@
 /** An overloaded replica, in virtual time. `a` is the primary. Each pool has ten connections. */
 import { expect, test } from 'vitest'
 import { readInHalves, simulatedWorld } from '../../../test/engines/simulated-kit.js'
-import { fastest } from '../../core/routing/fastest.js'
-import { replica } from '../../core/routing/replica.js'
-import { SimulatedCluster } from './cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from './simulated-database.js'
+import { SimulatedCluster } from '../../engines/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../engines/simulated/simulated-database.js'
+import { fastest } from './fastest.js'
+import { replica } from './replica.js'
 
 async function opened(readMs: Record<string, number>, options: Partial<SimulatedDatabaseConfig> = {}) {
   const { cluster, simulation, during, pass } = simulatedWorld(simulation => new SimulatedCluster(simulation))
@@ -148,7 +148,9 @@ test.each([
   await pass(2_000)
   if (has === 'has') void cluster.simulation.sleep(50).then(() => cluster.resumeReplay('c'))
   const all = await reads(20, 0, () => author.fork())
-  expect(['b', taker, spared].map(id => shareOf(id, all))).toEqual([0.5, 0.5, 0])
+  expect(shareOf('b', all)).toBe(0.5)
+  expect(shareOf(taker, all)).toBe(0.5)
+  expect(shareOf(spared, all)).toBe(0)
 })
 
 test('a ladder without the primary keeps its reads on the replica', async () => {
@@ -171,5 +173,6 @@ test('a burst stays on a distant replica while the first connections open', asyn
   cluster.delay('b', 'router', 280)
   const all = await reads(20, 0)
   expect(longest(all)).toBeGreaterThan(2_000)
-  expect([shareOf('b', all), log]).toEqual([1, []])
+  expect(shareOf('b', all)).toBe(1)
+  expect(log).toEqual([])
 })

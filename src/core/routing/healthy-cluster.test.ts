@@ -1,9 +1,9 @@
 /** No workload within its capacity makes a healthy replica look stuck or overloaded. `a` is the primary. */
 import { expect, test } from 'vitest'
 import { readInHalves, simulatedWorld } from '../../../test/engines/simulated-kit.js'
-import { SimulatedCluster } from './cluster.js'
-import { Random } from './random.js'
-import { simulatedDatabase } from './simulated-database.js'
+import { SimulatedCluster } from '../../engines/simulated/cluster.js'
+import { Random } from '../../engines/simulated/random.js'
+import { simulatedDatabase } from '../../engines/simulated/simulated-database.js'
 
 const SEEDS = Array.from({ length: 12 }, (_, index) => index + 1)
 const PHASES = 3
