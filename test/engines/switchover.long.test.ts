@@ -140,12 +140,21 @@ describeEachFlavor('switchover', flavor => {
   })
 
   test('after a transaction was refused, the next one waits', async () => {
-    await using db = await open(PATIENT)
+    await using db = await open({ ...PATIENT, pollTimeoutMs: 60_000 })
     const INSERT = 'INSERT INTO notes VALUES (6)'
-    const refused = db.session().transaction(each => setReadOnly(true).then(() => each.query(INSERT)))
+    const refused = db.session().transaction(async each => {
+      // The poll of a read-only primary asks the replicas, too. So this delays the confirmation.
+      await cluster.freeze('replica-1')
+      await setReadOnly(true)
+      await each.query(INSERT)
+    })
     await expect(refused).rejects.toMatchObject({ errno: 1290 })
 
     const next = db.session().transaction(each => each.query(INSERT))
+    next.catch(() => {})
+    // These round trips outlast a transaction that does not wait.
+    for (let i = 0; i < 30; i++) await cluster.query('primary', 'SELECT 1')
+    await cluster.thaw('replica-1')
     await Promise.race([next, hasWaiters(db, 1)]).finally(() => setReadOnly(false))
     await next
   })
