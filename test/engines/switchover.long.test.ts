@@ -142,6 +142,8 @@ describeEachFlavor('switchover', flavor => {
   test('after a transaction was refused, the next one waits', async () => {
     await using db = await open({ ...PATIENT, pollTimeoutMs: 60_000 })
     const INSERT = 'INSERT INTO notes VALUES (6)'
+    // The check of a new connection would wait for the frozen replica, too.
+    await Promise.all([1, 2, 3].map(() => db.session().transaction(each => each.query(INSERT))))
     const refused = db.session().transaction(async each => {
       // The poll of a read-only primary asks the replicas, too. So this delays the confirmation.
       await cluster.freeze('replica-1')
