@@ -1,4 +1,4 @@
-// Puts the files that the package reads into its code: the SQL parser's WebAssembly, the dashboard's page, and an example's SQL. A file
+// Puts the files that the package reads into its code: the SQL parser's WebAssembly, the web pages, and an example's SQL. A file
 // that lies beside the code is left behind by bundlers, and by what collects the files of an application for a container or a serverless
 // function.
 // `node scripts/embed-files.mjs [compiled]`: into what tsc has compiled, by default dist.
@@ -13,6 +13,8 @@ const read = (path, encoding = 'utf8') => readFile(resolve(root, path), encoding
 
 await writeFile(`${compiled}/engines/postgres/statement/libpg-query.js`, await parser('node_modules/libpg-query'))
 await writeFile(`${compiled}/dashboard/page-file.js`, await page('src/dashboard/page', 'node_modules/uplot'))
+const demoFiles = JSON.stringify(await filesIn('src/cli/demo/page'))
+await writeFile(`${compiled}/cli/demo/page-file.js`, `const FILES = ${demoFiles}\nexport const pageFile = name => FILES[name]\n`)
 const converge = JSON.stringify(await read('examples/regions/converge.sql'))
 await writeFile(`${compiled}/cli/demo/regions/converge-sql.js`, `export const CONVERGE_SQL = ${converge}\n`)
 
@@ -57,11 +59,15 @@ ${library}`
 
 /** Our own files and uPlot's, so that the page needs no internet. */
 async function page(own, uplot) {
-  const files = Object.fromEntries(
-    await Promise.all((await readdir(resolve(root, own))).map(async name => [name, await read(`${own}/${name}`)])),
-  )
+  const files = await filesIn(own)
   files['uplot.css'] = await read(`${uplot}/dist/uPlot.min.css`)
   // MIT: the notice goes with the copy.
   files['uplot.js'] = `/*!\n${await read(`${uplot}/LICENSE`)}*/\n${await read(`${uplot}/dist/uPlot.iife.min.js`)}`
   return `const FILES = ${JSON.stringify(files, null, 1)}\nexport const pageFile = async name => Buffer.from(FILES[name])\n`
+}
+
+/** The text of each file in a folder, by name. */
+async function filesIn(folder) {
+  const names = await readdir(resolve(root, folder))
+  return Object.fromEntries(await Promise.all(names.map(async name => [name, await read(`${folder}/${name}`)])))
 }

@@ -6,9 +6,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Script } from 'node:vm'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { APP_SCRIPT } from '../../src/cli/demo/assets/app-script.js'
 import { Browser, UnavailableError } from '../../src/cli/demo/browser.js'
 import { judge } from '../../src/cli/demo/once.js'
 import type { DemoState } from '../../src/cli/demo/pages.js'
@@ -74,33 +72,36 @@ describe('the page', () => {
     expect(response.headers.get('content-security-policy')).toContain("default-src 'none'; script-src 'self'")
     expect(page).toMatch(/The author[\s\S]*A follower/)
     expect(page).not.toMatch(/<script(?! src="\/app\.js" type="module"><\/script>)|style=|https?:/)
-    for (const [path, type] of Object.entries({ '/app.js': 'text/javascript', '/style.css': 'text/css' })) {
+    for (const [path, type] of Object.entries({
+      '/app.js': 'text/javascript',
+      '/shared.js': 'text/javascript',
+      '/style.css': 'text/css',
+    })) {
       const asset = await fetch(url + path)
       expect([asset.status, asset.headers.get('content-type')]).toEqual([200, `${type}; charset=utf-8`])
     }
-    expect(() => new Script(`(async () => {${APP_SCRIPT}})`)).not.toThrow()
   })
 
   test('an author misses the own photo with any replica; a follower does not know', async () => {
     await settings({ policy: 'any replica', reset: '1' })
     const author = new Browser(url, NO_SIGNAL)
-    expect(await author.post('/photos', { caption: 'First light' })).toMatch(/Your photo is missing!.*replica-\d/)
+    expect(await author.post('/photos', { caption: 'First light' })).toMatch(/Your photo is missing!.*db-[23]/)
     expect(await new Browser(url, NO_SIGNAL).get('/feed')).not.toContain('is missing')
     await expect.poll(() => author.get('/me'), POLL).toMatch(/Your photo is here/)
     const { writes, violations, followerReadsByNode } = await scoreOf('any replica')
     expect(writes).toBe(1)
     expect(violations).toBeGreaterThan(0)
-    expect(followerReadsByNode.primary).toBe(0)
+    expect(followerReadsByNode['db-1']).toBe(0)
   })
 
   test('with Tidemark the photo is there at once, from the primary, and later from a replica', async () => {
     await settings({ policy: 'tidemark', reset: '1' })
     const author = new Browser(url, NO_SIGNAL)
-    expect(await author.post('/photos', { caption: 'Second light' })).toMatch(/Your photo is here.*<b>primary<\/b>/)
-    expect(await new Browser(url, NO_SIGNAL).get('/feed')).toMatch(/served by <b>replica-\d<\/b>/)
-    await expect.poll(() => author.get('/me'), POLL).toMatch(/Your photo is here.*<b>replica-\d<\/b>/)
+    expect(await author.post('/photos', { caption: 'Second light' })).toMatch(/Your photo is here.*<b>db-1<\/b>/)
+    expect(await new Browser(url, NO_SIGNAL).get('/feed')).toMatch(/served by <b>db-[23]<\/b>/)
+    await expect.poll(() => author.get('/me'), POLL).toMatch(/Your photo is here.*<b>db-[23]<\/b>/)
     const { ownReads, violations, readsByNode } = await scoreOf('tidemark')
-    expect([violations, ownReads > 1, readsByNode.primary! > 0]).toEqual([0, true, true])
+    expect([violations, ownReads > 1, readsByNode['db-1']! > 0]).toEqual([0, true, true])
   })
 
   test('a photo posted under one policy is not held against another', async () => {
@@ -124,7 +125,7 @@ describe('the page', () => {
     }
     await sees(/"name":"primary","writes":0,/)
     await new Browser(url, NO_SIGNAL).post('/photos', { caption: 'Fourth light' })
-    await sees(/"name":"primary","writes":1,"reads":1,"ownReads":1,"violations":0,"readsByNode":\{"primary":1,/)
+    await sees(/"name":"primary","writes":1,"reads":1,"ownReads":1,"violations":0,"readsByNode":\{"db-1":1,/)
     leaving.abort()
   })
 
@@ -225,7 +226,7 @@ describe('a failover', () => {
 
   test('under load, requests fail, but no author misses a photo with Tidemark; then further failovers, until no replica is left', async () => {
     await settings({ policy: 'tidemark' })
-    expect(await state()).toMatchObject({ preset: 'token-fence', primary: 'primary', down: [] })
+    expect(await state()).toMatchObject({ preset: 'token-fence', primary: 'db-1', down: [] })
     const stop = load()
     await expect.poll(async () => (await tidemarkScore()).ownReads, POLL).toBeGreaterThan(3)
     const promoted = promote()
@@ -237,8 +238,8 @@ describe('a failover', () => {
     await expect.poll(async () => (await tidemarkScore()).ownReads, POLL).toBeGreaterThan(ownReads + 3)
     await stop()
     const { primary, failover, scores } = await state()
-    expect([primary.startsWith('replica-'), failover.promotions]).toEqual([true, 1])
-    expect(failover.story).toMatch(/^“primary” was killed and “replica-\d” promoted: no primary for \d+\.\d s\./)
+    expect([/^db-[23]$/.test(primary), failover.promotions]).toEqual([true, 1])
+    expect(failover.story).toMatch(/^“db-1” was killed and “db-[23]” promoted: no primary for \d+\.\d s\./)
     expect([scores[2]!.violations, scores[2]!.failedRequests > 0]).toEqual([0, true])
     expect(stderr.split('\n').length).toBeLessThan(20)
   })

@@ -6,6 +6,7 @@ import { type DemoEngine, demoEngine } from './demo-engine.js'
 import { Failover, type FailoverState } from './failover.js'
 import { anyReplica, type NamedPool, onlyPrimary, type Policy, type Roles } from './policies.js'
 import type { PolicyName } from './scoreboard.js'
+import { serverName } from './server-name.js'
 import { TidemarkPolicy } from './tidemark-policy.js'
 
 export interface BackendOptions {
@@ -41,7 +42,7 @@ export class Backend {
       for (const sql of ofDemo.schema) await cluster.query('primary', sql)
       await cluster.caughtUp()
       for (const node of cluster.replicas) await cluster.lag(node, lagMs)
-      const address = (node: string) => ({ url: cluster.url(node), name: node })
+      const address = (node: string) => ({ url: cluster.url(node), name: serverName(cluster, node) })
       // All presets share one secret, so authors' tokens stay valid when the preset changes.
       const secret = randomBytes(32).toString('base64url')
       const policy = await TidemarkPolicy.start(preset, each =>
@@ -66,20 +67,21 @@ export class Backend {
     this.#tidemark = policy
     this.#failover = new Failover(cluster, node => cluster.lag(node, this.#lagMs))
     this.#lagMs = lagMs
-    this.nodes = cluster.nodes
-    this.#pools = cluster.nodes.map(node => ({ node, pool: engine.openPool(cluster.url(node)) }))
+    this.nodes = cluster.nodes.map(node => serverName(cluster, node))
+    this.#pools = cluster.nodes.map(node => ({ node: serverName(cluster, node), pool: engine.openPool(cluster.url(node)) }))
     const roles = () => this.#roles()
     this.policies = [anyReplica(roles), onlyPrimary(roles), policy].map(each => engine.translating(each))
   }
 
   /** The name of the current primary. While there is none, the name of the last primary. */
   get primary(): string {
-    return this.#cluster.primary
+    return serverName(this.#cluster, this.#cluster.primary)
   }
 
   /** The stopped nodes. */
   get down(): string[] {
-    return this.nodes.filter(node => !this.#cluster.isRunning(node))
+    const stopped = this.#cluster.nodes.filter(node => !this.#cluster.isRunning(node))
+    return stopped.map(node => serverName(this.#cluster, node))
   }
 
   get failover(): FailoverState {
@@ -126,9 +128,9 @@ export class Backend {
   }
 
   #roles(): Roles {
-    const running = new Set(this.#failover.standbys)
+    const running = new Set(this.#failover.standbys.map(node => serverName(this.#cluster, node)))
     return {
-      primary: this.#pools.find(({ node }) => node === this.#cluster.primary)!,
+      primary: this.#pools.find(({ node }) => node === this.primary)!,
       replicas: this.#pools.filter(({ node }) => running.has(node)),
     }
   }

@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { APP_SCRIPT } from './assets/app-script.js'
 import type { Backend } from './backend.js'
+import { pageFile } from './page-file.js'
 import type { DemoState } from './pages.js'
 import { demoPage } from './pages.js'
 import { photoRoutes } from './photo-app.js'
@@ -36,7 +36,7 @@ export class DemoServer {
     this.#policy = backend.policies[0]!
     const routes = new Map<string, Handler>([
       ['GET /', (req, res) => this.#showPage(req, res)],
-      ['GET /app.js', (_, res) => send(res, 200, 'text/javascript', APP_SCRIPT)],
+      ['GET /app.js', (_, res) => send(res, 200, 'text/javascript', pageFile('replicas.js'))],
       ['POST /settings', (req, res) => this.#change(req, res)],
       ['POST /promote', (_, res) => this.#promote(res)],
     ])

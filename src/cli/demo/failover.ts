@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cluster } from '../../testing/index.js'
 import { mostAdvancedReplica } from '../../verify/most-advanced-replica.js'
+import { serverName } from './server-name.js'
 
 /**
  * After the demo has killed the primary, it waits this long before it promotes a replica. A real cluster manager
@@ -73,8 +74,9 @@ export class Failover {
 
   /** Kills the primary and promotes a replica. Returns a sentence about this failover, for the demo's page. */
   async #failOver(old: string): Promise<string> {
+    const oldName = serverName(this.#cluster, old)
     this.#step = 'promoting'
-    this.#story = `“${old}” was killed. There is no primary until a replica is promoted.`
+    this.#story = `“${oldName}” was killed. There is no primary until a replica is promoted.`
     const startedAt = performance.now()
     try {
       // An earlier promotion may have failed after it killed the primary.
@@ -84,24 +86,25 @@ export class Failover {
       await this.#cluster.promote(next)
       this.#promotions++
       const seconds = ((performance.now() - startedAt) / 1_000).toFixed(1)
-      return `“${old}” was killed and “${next}” promoted: no primary for ${seconds} s.`
+      return `“${oldName}” was killed and “${serverName(this.#cluster, next)}” promoted: no primary for ${seconds} s.`
     } catch (error) {
       this.#step = 'none'
-      this.#story = `“${old}” was killed, but no replica could be promoted. The demo’s terminal has the error. Try again.`
+      this.#story = `“${oldName}” was killed, but no replica could be promoted. The demo’s terminal has the error. Try again.`
       throw error
     }
   }
 
   async #bringBack(old: string, told: string, onError: (message: string, error: unknown) => void): Promise<void> {
+    const oldName = serverName(this.#cluster, old)
     try {
       this.#step = 'rejoining'
-      this.#story = `${told} “${old}” is coming back as a standby.`
+      this.#story = `${told} “${oldName}” is coming back as a standby.`
       await this.#cluster.rejoin(old)
       await this.#onStandby(old)
-      this.#story = `${told} “${old}” is back as a standby.`
+      this.#story = `${told} “${oldName}” is back as a standby.`
     } catch (error) {
-      this.#story = `${told} “${old}” could not be brought back, so there is one replica fewer.`
-      onError(`${old} could not be brought back`, error)
+      this.#story = `${told} “${oldName}” could not be brought back, so there is one replica fewer.`
+      onError(`${oldName} could not be brought back`, error)
     } finally {
       this.#step = 'none'
     }

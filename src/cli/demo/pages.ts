@@ -153,7 +153,7 @@ export function failurePage(what: string, reason: string): Html {
 
 function servedBy({ node, onPrimary, elapsedMs }: Shown): Html {
   if (node === SESSION_CACHE) return html`served from <b>memory</b> in ${duration(elapsedMs)}.`
-  const role = onPrimary && node !== 'primary' ? ', the primary,' : ''
+  const role = onPrimary ? ', the primary,' : ''
   return html`served by <b>${node}</b>${role} in ${duration(elapsedMs)}.`
 }
 

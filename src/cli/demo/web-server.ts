@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { STYLE_SHEET } from './assets/style-sheet.js'
+import { pageFile } from './page-file.js'
 import { send, sendEventStream, sendText } from './respond.js'
 
 const PUBLISH_MS = 250
@@ -35,7 +35,8 @@ export class WebServer {
   #published = ''
   #toldAt = Number.NEGATIVE_INFINITY
   readonly #routes: ReadonlyMap<string, Handler> = new Map<string, Handler>([
-    ['GET /style.css', (_, res) => send(res, 200, 'text/css', STYLE_SHEET)],
+    ['GET /style.css', (_, res) => send(res, 200, 'text/css', pageFile('style.css'))],
+    ['GET /shared.js', (_, res) => send(res, 200, 'text/javascript', pageFile('shared.js'))],
     ['GET /favicon.ico', (_, res) => res.writeHead(204).end()],
     ['GET /state', (_, res) => this.sendState(res)],
     ['GET /events', (req, res) => this.#watch(req, res)],

@@ -1,11 +1,11 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import { pageFile } from '../page-file.js'
 import { type PhotoAppContext, photoRoutes, type Route } from '../photo-app.js'
 import { readForm, send, sendHtml, sendText } from '../respond.js'
 import { Scoreboard } from '../scoreboard.js'
 import { type Handler, type ListenOptions, WebServer } from '../web-server.js'
-import { MAP_SCRIPT } from './assets/map-script.js'
-import { MAP_STYLE_SHEET } from './assets/map-style-sheet.js'
 import { changeCaption } from './captions.js'
+import { cityStyles } from './city-styles.js'
 import { PLACES, REGIONS, type Region } from './places.js'
 import { POLICIES, type PolicyName } from './region-policies.js'
 import { type RegionsBackend, tableOf } from './regions-backend.js'
@@ -37,8 +37,8 @@ export class RegionsServer {
     this.#backend = backend
     const routes = new Map<string, Handler>([
       ['GET /', (_, res) => sendHtml(res, regionsPage(this.state))],
-      ['GET /app.js', (_, res) => send(res, 200, 'text/javascript', MAP_SCRIPT)],
-      ['GET /map.css', (_, res) => send(res, 200, 'text/css', MAP_STYLE_SHEET)],
+      ['GET /app.js', (_, res) => send(res, 200, 'text/javascript', pageFile('regions.js'))],
+      ['GET /map.css', (_, res) => send(res, 200, 'text/css', pageFile('map.css') + cityStyles())],
       ['POST /plug', (req, res) => this.#plug(req, res)],
     ])
     for (const policy of POLICIES) {

@@ -1,15 +1,11 @@
-import { PAGE_SCRIPT } from '../../assets/page-script.js'
-import { PLACES } from '../places.js'
-import { POLICIES } from '../region-policies.js'
+// The page with the map compares several policies, which decide which server answers a read. Each click of the author sends
+// one request under each policy. The requests of one policy run one after the other.
+import { CAPTIONS, find, repeat, show, showCounts } from './shared.js'
 
-/**
- * The browser script for the demo of three regions, whose page shows a map. The page compares several policies: a
- * policy decides which server answers a read. Each click of the author sends one request under each policy. The
- * requests of one policy run one after the other.
- */
-export const MAP_SCRIPT = `${PAGE_SCRIPT}
-const POLICIES = ${JSON.stringify(POLICIES)}
-const CITIES = ${JSON.stringify(Object.fromEntries(Object.entries(PLACES).map(([region, { city }]) => [region, city])))}
+const POLICIES = Array.from(document.querySelectorAll('[data-policy]'), card => card.dataset.policy)
+const CITIES = Object.fromEntries(
+  Array.from(document.querySelectorAll('.city'), label => [label.dataset.region, label.textContent.trim()]),
+)
 const STEP_MS = 2500
 const FEED_EVERY_MS = 300
 const regions = Object.keys(CITIES)
@@ -20,13 +16,13 @@ let posted = 0
 /** The author's newest photo, and the regions in which a follower has seen it. */
 let newest = { caption: '', at: 0, seen: new Set() }
 
-/** Sends the author's request under each policy, and shows her profile. \`there\`: the region that shows it. */
+/** Sends the author's request under each policy, and shows her profile. `there`: the region that shows it. */
 async function asAuthor(path, there, request = () => undefined) {
   const all = POLICIES.map(policy => {
-    const profile = find('[data-policy=' + policy + '] [data-profile]')
+    const profile = find(`[data-policy=${policy}] [data-profile]`)
     requests[policy] = (requests[policy] ?? Promise.resolve()).then(async () => {
       profile.ariaBusy = 'true'
-      const isShown = await show(profile, fetch('/' + policy + path, request()))
+      const isShown = await show(profile, fetch(`/${policy}${path}`, request()))
       profile.ariaBusy = 'false'
       return isShown
     })
@@ -36,16 +32,16 @@ async function asAuthor(path, there, request = () => undefined) {
   showServer(there)
   return Promise.all(all)
 }
-const look = () => asAuthor('/me?in=' + whereabouts(), whereabouts())
+const look = () => asAuthor(`/me?in=${whereabouts()}`, whereabouts())
 
-/** Sends a photo or another caption. Her next page comes from the region \`there\`. */
+/** Sends a photo or another caption. Her next page comes from the region `there`. */
 function send(path, caption, there) {
   const here = whereabouts()
   newest = { caption, at: performance.now(), seen: new Set() }
   for (const delay of document.querySelectorAll('[data-value=delay]')) delay.textContent = 'Her newest photo is on its way'
-  find('[name=region][value=' + there + ']').checked = true
+  find(`[name=region][value=${there}]`).checked = true
   const request = () => ({ method: 'POST', body: new URLSearchParams({ caption }) })
-  return asAuthor(path + '?in=' + here + '&then=' + there, there, request)
+  return asAuthor(`${path}?in=${here}&then=${there}`, there, request)
 }
 const postAndTravel = caption => send('/photos', caption, regions.at(regions.indexOf(whereabouts()) - 1))
 const editCaption = caption => send('/caption', caption, whereabouts())
@@ -61,13 +57,13 @@ function showServer(here) {
 }
 
 async function follow(region) {
-  const card = find('.followers [data-region=' + region + ']')
-  const isShown = await show(card.querySelector('[data-feed]'), fetch('/tidemark/feed?in=' + region, { credentials: 'omit' }))
+  const card = find(`.followers [data-region=${region}]`)
+  const isShown = await show(card.querySelector('[data-feed]'), fetch(`/tidemark/feed?in=${region}`, { credentials: 'omit' }))
   const { caption, at, seen } = newest
   if (card.querySelector('.tiles span')?.textContent === caption && !seen.has(region)) {
     seen.add(region)
     const delay = ((performance.now() - at) / 1000).toFixed(1)
-    card.querySelector('[data-value=delay]').textContent = 'A follower saw her newest photo after ' + delay + ' s'
+    card.querySelector('[data-value=delay]').textContent = `A follower saw her newest photo after ${delay} s`
   }
   return isShown
 }
@@ -93,18 +89,21 @@ for (const button of document.querySelectorAll('[data-plug]')) {
 
 function showState({ unplugged, scores }) {
   for (const score of scores) {
-    const set = showCounts(find('[data-policy=' + score.name + ']'), score)
-    set('share', score.reads === 0 ? '' : Math.round(100 * score.localReads / score.reads) + '% local')
+    const set = showCounts(find(`[data-policy=${score.name}]`), score)
+    set('share', score.reads === 0 ? '' : `${Math.round((100 * score.localReads) / score.reads)}% local`)
   }
   for (const region of regions) {
     const isCut = unplugged.includes(region)
-    const button = find('.followers [data-region=' + region + '] button')
+    const button = find(`.followers [data-region=${region}] button`)
     button.dataset.plug = isCut ? 'in' : 'out'
     button.textContent = (isCut ? 'Plug in ' : 'Unplug ') + CITIES[region]
-    find('.city[data-region=' + region + ']').classList.toggle('cut', isCut)
+    find(`.city[data-region=${region}]`).classList.toggle('cut', isCut)
   }
   for (const part of document.querySelectorAll('.map [data-ends]')) {
-    part.classList.toggle('cut', part.dataset.ends.split(' ').some(region => unplugged.includes(region)))
+    part.classList.toggle(
+      'cut',
+      part.dataset.ends.split(' ').some(region => unplugged.includes(region)),
+    )
   }
   const story = storyOf(unplugged.map(region => CITIES[region]))
   if (find('#story').textContent !== story) find('#story').textContent = story
@@ -113,7 +112,7 @@ function showState({ unplugged, scores }) {
 function storyOf(cities) {
   if (cities.length === 0) return 'Posts go to the region where the author is, and reach the others a little later.'
   const [are, they] = cities.length === 1 ? ['is', 'it'] : ['are', 'them']
-  return cities.join(' and ') + ' ' + are + ' cut off. People there still post and read. The other regions get these photos when you plug ' + they + ' in.'
+  return `${cities.join(' and ')} ${are} cut off. People there still post and read. The other regions get these photos when you plug ${they} in.`
 }
 
 new EventSource('/events').addEventListener('message', event => showState(JSON.parse(event.data)))
@@ -125,9 +124,8 @@ look()
 repeat(STEP_MS, async () => {
   if (!auto.checked) return
   posted++
-  const caption = '#' + posted + ' ' + CAPTIONS[posted % CAPTIONS.length]
+  const caption = `#${posted} ${CAPTIONS[posted % CAPTIONS.length]}`
   await postAndTravel(caption)
   await new Promise(resolve => setTimeout(resolve, STEP_MS))
-  if (auto.checked) await editCaption(caption + ' (edited)')
+  if (auto.checked) await editCaption(`${caption} (edited)`)
 })
-`

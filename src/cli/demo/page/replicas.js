@@ -1,14 +1,8 @@
-import { PAGE_SCRIPT } from './page-script.js'
+// The demo's main page shows two pages of the photo application side by side: the author's profile and a follower's feed.
+// The feed is fetched without cookies, so the follower counts as somebody who has posted nothing. The author's requests run
+// one after the other, like a person's clicks.
+import { CAPTIONS, find, repeat, show, showCounts } from './shared.js'
 
-/**
- * The browser script of the demo's main page. It shows two pages of the photo application side by side: the author's
- * profile, and a follower's feed. The feed is fetched without cookies, so the follower counts as somebody who has
- * posted nothing.
- *
- * The script is a string because it is not compiled. The author's requests run one after the other, like a person's
- * clicks.
- */
-export const APP_SCRIPT = `${PAGE_SCRIPT}
 const POST_EVERY_MS = 1300
 const LOOK_AGAIN_AFTER_MS = 1000
 const FEED_EVERY_MS = 650
@@ -57,7 +51,7 @@ find('#failover').addEventListener('submit', event => {
 find('#controls').addEventListener('submit', event => event.preventDefault())
 
 function showLag(ms) {
-  for (const output of [find('#lag-text'), find('#lag-value')]) output.textContent = (ms / 1000).toFixed(1) + ' s'
+  for (const output of [find('#lag-text'), find('#lag-value')]) output.textContent = `${(ms / 1000).toFixed(1)} s`
 }
 
 function showState(state) {
@@ -68,11 +62,13 @@ function showState(state) {
   find('[data-policy=tidemark] [data-value=about]').textContent = about
   find('[data-legend=session-cache]').hidden = state.preset !== 'write-through-cache'
   showFailover(state)
-  for (const score of state.scores) showScore(find('[data-policy="' + score.name + '"]'), score, score.name === state.policy)
+  for (const score of state.scores) showScore(find(`[data-policy="${score.name}"]`), score, score.name === state.policy)
 }
 
 function showFailover({ nodes, primary, down, failover }) {
-  const set = (element, text) => { if (element.textContent !== text) element.textContent = text }
+  const set = (element, text) => {
+    if (element.textContent !== text) element.textContent = text
+  }
   promote.disabled = failover.blocked !== null
   set(find('#blocked'), failover.blocked ?? '')
   const replicas = nodes.filter(node => node !== primary && !down.includes(node)).length
@@ -80,7 +76,7 @@ function showFailover({ nodes, primary, down, failover }) {
   if (failover.story !== null) set(find('#story'), failover.story)
   for (const node of nodes) {
     const role = down.includes(node) ? ' (down)' : node === primary ? ' (the primary)' : ''
-    set(find('[data-legend="' + node + '"] small'), role)
+    set(find(`[data-legend="${node}"] small`), role)
   }
 }
 
@@ -88,8 +84,8 @@ function showScore(card, score, current) {
   const set = showCounts(card, score)
   card.querySelector('input').checked = current
   for (const part of card.querySelectorAll('[data-node]')) part.style.flexGrow = score.readsByNode[part.dataset.node] ?? 0
-  const onPrimary = Math.round(100 * score.primaryReads / score.reads)
-  set('share', score.reads === 0 ? 'no reads yet' : score.reads + ' reads, ' + onPrimary + '% on the primary')
+  const onPrimary = Math.round((100 * score.primaryReads) / score.reads)
+  set('share', score.reads === 0 ? 'no reads yet' : `${score.reads} reads, ${onPrimary}% on the primary`)
 }
 
 new EventSource('/events').addEventListener('message', event => showState(JSON.parse(event.data)))
@@ -98,7 +94,7 @@ repeat(FEED_EVERY_MS, lookAtFeed)
 repeat(POST_EVERY_MS - LOOK_AGAIN_AFTER_MS, async () => {
   if (!autoPost.checked) return
   posted++
-  if (!(await post('#' + posted + ' ' + CAPTIONS[posted % CAPTIONS.length]))) return false
+  if (!(await post(`#${posted} ${CAPTIONS[posted % CAPTIONS.length]}`))) return false
   await new Promise(resolve => setTimeout(resolve, LOOK_AGAIN_AFTER_MS))
   return lookAgain()
 })
@@ -106,8 +102,10 @@ repeat(TURN_MS, async () => {
   if (!takeTurns.checked) return
   const choices = [...document.querySelectorAll('[name=policy]')]
   const next = choices[(choices.findIndex(choice => choice.checked) + 1) % choices.length]
-  return change({ policy: next.value }).then(response => response.ok, () => false)
+  return change({ policy: next.value }).then(
+    response => response.ok,
+    () => false,
+  )
 })
 lookAgain()
 lookAtFeed()
-`

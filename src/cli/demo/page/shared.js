@@ -1,13 +1,28 @@
-/** JavaScript for the pages of `tidemark demo`, with and without `--regions`. It is a string because it runs in the browser. */
-export const PAGE_SCRIPT = `const MAX_BACK_OFF_MS = 4000
-const CAPTIONS = ['Low tide', 'The lighthouse', 'Ripples in the sand', 'Seals', 'A red buoy', 'Driftwood', 'The ferry', 'Evening sail',
-  'Oyster catchers', 'High water', 'Fishing nets', 'The old pier', 'Salt marsh', 'Spring tide', 'A crab', 'North wind']
+// What the pages of `tidemark demo` have in common, with and without `--regions`.
+const MAX_BACK_OFF_MS = 4000
+export const CAPTIONS = [
+  'Low tide',
+  'The lighthouse',
+  'Ripples in the sand',
+  'Seals',
+  'A red buoy',
+  'Driftwood',
+  'The ferry',
+  'Evening sail',
+  'Oyster catchers',
+  'High water',
+  'Fishing nets',
+  'The old pier',
+  'Salt marsh',
+  'Spring tide',
+  'A crab',
+  'North wind',
+]
 
-
-const find = selector => document.querySelector(selector)
+export const find = selector => document.querySelector(selector)
 
 /** Shows the main part of a page of the application. Returns whether the request succeeded. */
-async function show(target, request) {
+export async function show(target, request) {
   try {
     const response = await request
     const page = new DOMParser().parseFromString(await response.text(), 'text/html')
@@ -19,16 +34,18 @@ async function show(target, request) {
     else target.replaceChildren(...panel.childNodes)
     return response.ok
   } catch (error) {
-    target.textContent = 'The demo does not answer: ' + error.message
+    target.textContent = `The demo does not answer: ${error.message}`
     return false
   }
 }
 
 /** Shows the counts that all policies have. Returns a function that sets the text of another element of the card. */
-function showCounts(card, score) {
-  const set = (name, text) => { card.querySelector('[data-value="' + name + '"]').textContent = text }
+export function showCounts(card, score) {
+  const set = (name, text) => {
+    card.querySelector(`[data-value="${name}"]`).textContent = text
+  }
   for (const name of ['violations', 'ownReads', 'failedRequests', 'lostWritesReported']) set(name, score[name])
-  set('p50', score.p50Ms === null ? '' : 'p50 ' + score.p50Ms.toFixed(1) + ' ms')
+  set('p50', score.p50Ms === null ? '' : `p50 ${score.p50Ms.toFixed(1)} ms`)
   card.querySelector('.score').dataset.verdict = score.violations > 0 ? 'bad' : score.ownReads > 0 ? 'good' : 'none'
   return set
 }
@@ -37,7 +54,7 @@ function showCounts(card, score) {
  * Calls the action repeatedly while the page is visible, never two calls at once. After each failure in a row the pause doubles,
  * up to MAX_BACK_OFF_MS.
  */
-async function repeat(everyMs, action) {
+export async function repeat(everyMs, action) {
   let failures = 0
   for (;;) {
     const pauseMs = failures === 0 ? everyMs : Math.max(everyMs, Math.min(125 * 2 ** failures, MAX_BACK_OFF_MS))
@@ -46,4 +63,3 @@ async function repeat(everyMs, action) {
     failures = (await action()) === false ? failures + 1 : 0
   }
 }
-`
