@@ -1,49 +1,72 @@
-// Prints the functions between a warm call on db.pool and the socket, in order: `npm run trace -- read`. Any operation of
-// cases.mjs can be traced. The last line counts the files whose code the whole operation runs.
-import { Session } from 'node:inspector/promises'
-import net from 'node:net'
-import { pathToFileURL } from 'node:url'
+// Prints the calls of one warm operation on db.pool in order, with their source lines: `npm run trace -- read`. Any operation
+// of cases.mjs can be traced. `--all` adds the core's bookkeeping, and the helpers that call nothing else.
+import { createHook } from 'node:async_hooks'
+import { register } from 'node:module'
+import { parseArgs } from 'node:util'
 
-Error.stackTraceLimit = 100
-const [what = 'read'] = process.argv.slice(2)
-const dist = pathToFileURL(`${import.meta.dirname}/../dist/`).href
+const RUNS = 30
+const SOURCE = new URL('../src/', import.meta.url).href
+const BOOKKEEPING = /^src\/core\/(support|position|token|events|node|cluster|fairness)\//
 
-const inspector = new Session()
-inspector.connect()
-await inspector.post('Profiler.enable')
-await inspector.post('Profiler.startPreciseCoverage', { callCount: true })
+const { values, positionals } = parseArgs({ options: { all: { type: 'boolean' } }, allowPositionals: true })
+const [operation = 'read'] = positionals
+
+Error.stackTraceLimit = Number.POSITIVE_INFINITY
+register('./trace/instrument.mjs', import.meta.url)
 const { withPaths } = await import('./cases.mjs')
 
-/** Our own functions in a stack, each as `[name, place]`, the outermost first. */
-function framesOf(stack) {
-  const lines = stack.split('\n').filter(line => line.includes(dist))
-  return lines.reverse().map(line => {
-    const [, name = '(callback)', place] = /^\s*at (?:(.+) \()?(\S+):\d+\)?$/.exec(line.replace(dist, ''))
-    return [name, place]
-  })
-}
-
-/** Runs the operation once. Returns the stack of its last statement with values, and the files that have run. */
-async function observe(run) {
-  let frames
-  const { write } = net.Socket.prototype
-  net.Socket.prototype.write = function (bytes, ...rest) {
-    if (bytes.includes('WHERE id = $1')) frames = framesOf(new Error().stack)
-    return write.call(this, bytes, ...rest)
-  }
-  await inspector.post('Profiler.takePreciseCoverage')
-  await run()
-  const { result } = await inspector.post('Profiler.takePreciseCoverage')
-  net.Socket.prototype.write = write
-  return { frames, files: result.map(({ url }) => url).filter(url => url.startsWith(dist)) }
-}
-
 await withPaths(async paths => {
-  if (paths[what] === undefined) throw new Error(`"${what}" cannot be traced; choose one of ${Object.keys(paths).join(', ')}`)
+  if (!Object.hasOwn(paths, operation)) {
+    console.error(`"${operation}" cannot be traced; choose one of ${Object.keys(paths).join(', ')}`)
+    process.exitCode = 1
+    return
+  }
+
+  const [, throughTidemark] = paths[operation]
   const runs = []
-  for (let i = 0; i < 200; i++) runs.push(await observe(paths[what][1]))
-  // In other runs the monitor has worked meanwhile, or a connection was opened.
-  const { frames, files } = runs.reduce((least, run) => (run.files.length < least.files.length ? run : least))
-  for (const [i, [name, place]] of frames.entries()) console.log(`${String(i + 1).padStart(2)}  ${name.padEnd(32)} ${place}`)
-  console.log(`${frames.length} calls deep, ${files.length} files`)
+  for (let i = 0; i < RUNS; i++) runs.push(await record(throughTidemark))
+
+  // In longer runs the monitor has worked meanwhile, or a connection was opened.
+  print(runs.reduce((shortest, run) => (run.length < shortest.length ? run : shortest)))
 })
+
+/** Runs the operation once, and returns its calls. */
+async function record(run) {
+  const calls = []
+  let callers = []
+  const onNewStack = createHook({ before: () => callers.splice(0) }).enable()
+
+  globalThis.traceCall = call => {
+    const depth = stackDepth()
+    callers = callers.filter(caller => caller.depth < depth)
+
+    const isShown = call.name !== undefined && (values.all || !BOOKKEEPING.test(call.file))
+    const recorded = { ...call, isShown, depth, indent: callers.length, isLeaf: true }
+    for (const caller of callers) caller.isLeaf = false
+    calls.push(recorded)
+    if (isShown) callers.push(recorded)
+  }
+
+  try {
+    await run()
+    return calls
+  } finally {
+    globalThis.traceCall = undefined
+    onNewStack.disable()
+  }
+}
+
+function stackDepth() {
+  const frames = new Error().stack.split('\n')
+  return frames.filter(frame => frame.includes(SOURCE) && !frame.includes('at async ')).length
+}
+
+function print(calls) {
+  const rows = calls
+    .filter(call => call.isShown && (values.all || !call.isLeaf))
+    .map(call => ({ ...call, label: ' '.repeat(call.indent) + call.name }))
+  const width = Math.max(...rows.map(({ label }) => label.length))
+
+  for (const { label, file, line } of rows) console.log(`${label.padEnd(width)}  ${file}:${line}`)
+  console.log(`${rows.length} calls in ${new Set(rows.map(({ file }) => file)).size} files`)
+}
