@@ -65,6 +65,8 @@ function todaysNames() {
         const symbol = each.aliasSymbol ?? each.symbol
         // A context is what a database gives its sessions. No program builds one.
         if (symbol?.name.endsWith('Context')) return false
+        // An intersection has no symbol, and a method that returns `this` leads back to it.
+        if (symbol === undefined && each.isIntersection()) return !met.has(each) && met.add(each)
         return symbol === undefined || (isOurs(symbol) && !met.has(symbol) && met.add(symbol))
       })
       if (!exportedSymbols.has(type.aliasSymbol)) visit(name + step, fresh, false)
@@ -116,7 +118,11 @@ function isOurs(symbol) {
 
 function isPublic(symbol) {
   const hidden = ts.ModifierFlags.Private | ts.ModifierFlags.Protected
-  return isPublicSignature(symbol) && !symbol.declarations?.some(each => ts.getCombinedModifierFlags(each) & hidden)
+  if (symbol.declarations?.some(each => ts.getCombinedModifierFlags(each) & hidden)) return false
+
+  // A public getter may have an internal setter.
+  const getter = symbol.declarations?.find(ts.isGetAccessor)
+  return getter ? !ts.getJSDocTags(getter).some(tag => tag.tagName.text === 'internal') : isPublicSignature(symbol)
 }
 
 function isPublicSignature(signature) {

@@ -40,11 +40,14 @@ const checker = program.getTypeChecker()
 const printer = ts.createPrinter({ removeComments: true })
 const problems = new Set()
 
+/** The symbols that have a heading or a link. See `labelOf`. */
+const labels = new Map()
+
 /** Where each exported name is described: the page and the heading. The first page that exports a name has it. */
 const places = new Map()
 for (const [page, { subpaths }] of Object.entries(PAGES)) {
   for (const each of subpaths.flatMap(exportsOf)) {
-    const anchor = isError(each) ? 'errors' : isConstant(each) ? 'constants' : each.name.toLowerCase()
+    const anchor = isError(each) ? 'errors' : isConstant(each) ? 'constants' : labelOf(each.symbol)
     if (!places.has(each.symbol)) places.set(each.symbol, { page, anchor })
   }
 }
@@ -52,8 +55,9 @@ for (const [page, { subpaths }] of Object.entries(PAGES)) {
 /** The pages of the folder that this script does not write, with their titles. */
 const WRITTEN = { 'metrics.md': 'Metrics and events', 'verify.md': 'A run of `tidemark verify`', 'histories.md': 'Histories' }
 
-const pages = new Map(Object.entries(PAGES).map(([page, about]) => [`${page}.md`, pageOf(page, about)]))
-pages.set('README.md', contents())
+const drafts = new Map(Object.entries(PAGES).map(([page, about]) => [`${page}.md`, pageOf(page, about)]))
+drafts.set('README.md', contents())
+const pages = withAnchors(drafts)
 
 if (problems.size > 0) {
   console.error([...problems].join('\n'))
@@ -68,6 +72,40 @@ if (problems.size > 0) {
   mkdirSync(OUTPUT, { recursive: true })
   for (const file of readdirSync(OUTPUT)) if (!pages.has(file) && !(file in WRITTEN)) rmSync(OUTPUT + file)
   for (const [file, text] of pages) writeFileSync(OUTPUT + file, text)
+}
+
+/**
+ * Stands for a symbol's anchor until all pages are drafted. The name alone does not give the anchor, because GitHub numbers
+ * headings that collide, such as the function `tidemark` and the class `Tidemark`.
+ */
+function labelOf(symbol) {
+  if (!labels.has(symbol)) labels.set(symbol, `⟦${labels.size}⟧`)
+  return labels.get(symbol)
+}
+
+/** Replaces the labels in links by anchors, and removes them from the headings. */
+function withAnchors(drafts) {
+  const anchors = new Map([...drafts].map(([file, text]) => [file, anchorsByLabel(text)]))
+  const resolve = (file, text) =>
+    text
+      .replaceAll(/\(([\w.-]*)#(⟦\d+⟧)\)/g, (_, target, label) => `(${target}#${anchors.get(target || file).get(label)})`)
+      .replaceAll(/⟦\d+⟧/g, '')
+  return new Map([...drafts].map(([file, text]) => [file, resolve(file, text)]))
+}
+
+function anchorsByLabel(text) {
+  const anchors = new Map()
+  const uses = new Map()
+  for (const [, heading, label] of text.matchAll(/^#+ (.+?)(⟦\d+⟧)?$/gm)) {
+    const slug = heading
+      .toLowerCase()
+      .replaceAll(/[^\w -]/g, '')
+      .replaceAll(' ', '-')
+    const earlier = uses.get(slug) ?? 0
+    uses.set(slug, earlier + 1)
+    if (!anchors.has(label)) anchors.set(label, earlier === 0 ? slug : `${slug}-${earlier}`)
+  }
+  return anchors
 }
 
 function contents() {
@@ -86,7 +124,7 @@ function contents() {
       .map(([file, title]) => `- [${title}](${file})`)
       .join('\n'),
     '[Errors](../errors.md) has every error code. [How it works](../advanced/how-it-works.md#the-eight-words) explains the words *position*, *fence*, *rung* and *ladder*.',
-    'Times are in milliseconds. The [guides](../../README.md#pages) say when to use which.',
+    'Times are in milliseconds. The [guides](../README.md) say when to use which.',
   ].join('\n\n')}\n`
 }
 
@@ -122,7 +160,7 @@ function pageOf(page, { title, subpaths, first = [] }) {
   })
   const parts = subpaths.map(importOf).map(name => `[${name}](#${name.replaceAll(/[`/]/g, '')})`)
   const index = parts.length > 1 ? [`On this page: ${parts.join(', ')}.`] : []
-  return `${[`# ${title}`, '[All pages](README.md). Made from the types by `npm run docs:reference`.', ...index, ...sections].join('\n\n')}\n`
+  return `${[`# ${title}`, '[All pages](README.md). Made from the types by `npm run docs:reference`.', ...index, ...sections.filter(Boolean)].join('\n\n')}\n`
 }
 
 function exportsOf(subpath) {
@@ -137,7 +175,10 @@ function exportsOf(subpath) {
     .sort((a, b) => (a.name < b.name ? -1 : 1))
 }
 
+/** A public getter may have an internal setter. */
 function isInternal(symbol) {
+  const getter = symbol.declarations?.find(ts.isGetAccessor)
+  if (getter) return ts.getJSDocTags(getter).some(tag => tag.tagName.text === 'internal')
   return symbol.getJsDocTags(checker).some(({ name }) => name === 'internal')
 }
 
@@ -166,7 +207,7 @@ function isError({ symbol }) {
 function functionSection({ name, symbol }, place) {
   const declaration = symbol.declarations.find(each => ts.isFunctionDeclaration(each))
   return [
-    `### ${name}`,
+    `### ${name}${labelOf(symbol)}`,
     `\`${name}${signatureOf(declaration)}\``,
     ...proseOf(symbol, place.page),
     ...optionTables(declaration.parameters, place),
@@ -176,9 +217,31 @@ function functionSection({ name, symbol }, place) {
 function classSection({ name, symbol }, place) {
   const declaration = symbol.declarations.find(ts.isClassDeclaration)
   const members = [...publicMembers(declaration), ...inheritedMembers(symbol)]
-  const lines = members.map(member => instantiated(memberLine(member, place.page), symbol))
+  const lines = members.filter(member => !isMethod(member)).map(member => memberLine(member, place.page))
+  const methods = methodSections(name, members.filter(isMethod), place.page)
+  const body = [lines.join('\n'), ...methods].map(text => instantiated(text, symbol))
   const parameters = members.flatMap(member => [...(member.parameters ?? [])])
-  return [`### ${name}`, ...proseOf(symbol, place.page), lines.join('\n'), ...optionTables(parameters, place)]
+  return [`### ${name}${labelOf(symbol)}`, ...proseOf(symbol, place.page), ...body, ...optionTables(parameters, place)]
+}
+
+function isMethod(declaration) {
+  return ts.isMethodDeclaration(declaration) || ts.isMethodSignature(declaration)
+}
+
+/** A heading for each method, so that it has an anchor. Overloads share their heading. */
+function methodSections(owner, declarations, page) {
+  const names = new Set(declarations.map(each => each.name.getText()))
+  return [...names].flatMap(name => {
+    const all = declarations.filter(each => each.name.getText() === name)
+    const overloads = all.filter(each => each.body === undefined)
+    const signatures = (overloads.length > 0 ? overloads : all).map(each => {
+      const isStatic = ts.getCombinedModifierFlags(each) & ts.ModifierFlags.Static
+      return codeOf(`${isStatic ? 'static ' : ''}${name}${each.questionToken ? '?' : ''}${signatureOf(each)}`)
+    })
+
+    const heading = name.startsWith('[') ? `#### \`${owner}${name}()\`` : `#### ${owner}.${name}()`
+    return [heading, ...signatures, ...proseOf(checker.getSymbolAtLocation(all[0].name), page)]
+  })
 }
 
 /** The members that a class has from its base classes, unless it overrides them. */
@@ -202,7 +265,7 @@ function publicMembers(declaration) {
   return declaration.members.filter(member => {
     const symbol = member.name && checker.getSymbolAtLocation(member.name)
     const hidden = ts.ModifierFlags.Private | ts.ModifierFlags.Protected
-    if (ts.getCombinedModifierFlags(member) & hidden) return false
+    if (ts.getCombinedModifierFlags(member) & hidden || ts.isSetAccessor(member)) return false
     if (ts.isConstructorDeclaration(member)) return !ts.getJSDocTags(member).some(tag => tag.tagName.text === 'internal')
     return symbol && !ts.isPrivateIdentifier(member.name) && !isInternal(symbol)
   })
@@ -215,8 +278,7 @@ function memberLine(member, page) {
   const isStatic = ts.getCombinedModifierFlags(member) & ts.ModifierFlags.Static
   const owner = isStatic ? `${member.parent.name.text}.` : ''
   const symbol = checker.getSymbolAtLocation(member.name)
-  const called = member.parameters && !ts.isGetAccessor(member) ? signatureOf(member) : typeSuffix(member, symbol)
-  return listItem(`${owner}${member.name.getText()}${called}`, symbol, page)
+  return listItem(`${owner}${member.name.getText()}${typeSuffix(member, symbol)}`, symbol, page)
 }
 
 /** Keeps the comment's paragraphs, lists and examples. */
@@ -244,7 +306,7 @@ function constantLine({ name, symbol }, page) {
 
 function typeSection({ name, symbol }, page) {
   const declaration = symbol.declarations[0]
-  const heading = [`### ${name}`, ...proseOf(symbol, page)]
+  const heading = [`### ${name}${labelOf(symbol)}`, ...proseOf(symbol, page)]
   if (ts.isInterfaceDeclaration(declaration)) {
     const properties = checker
       .getDeclaredTypeOfSymbol(symbol)
@@ -252,7 +314,10 @@ function typeSection({ name, symbol }, page) {
       .filter(each => isOurs(each) && !isInternal(each) && !each.name.startsWith('#'))
     const isOptions = isNamedAsOptions(name)
     if (isOptions) return [...heading, tableOf(properties, page)]
-    return [...heading, properties.map(property => propertyLine(property, page)).join('\n')]
+
+    const fields = properties.filter(property => !property.declarations.some(isMethod))
+    const methods = properties.flatMap(property => property.declarations.filter(isMethod))
+    return [...heading, fields.map(field => propertyLine(field, page)).join('\n'), ...methodSections(name, methods, page)]
   }
   if (declaration.type?.operator === ts.SyntaxKind.KeyOfKeyword) {
     const keys = checker.getTypeAtLocation(declaration.type.type).getProperties()
@@ -265,7 +330,7 @@ function typeSection({ name, symbol }, page) {
 function propertyLine(property, page, owner = '') {
   const declaration = property.valueDeclaration ?? property.declarations[0]
   const name = `${owner}${declaration.name.getText()}${declaration.questionToken ? '?' : ''}`
-  if (ts.isMethodSignature(declaration) || ts.isMethodDeclaration(declaration)) {
+  if (isMethod(declaration)) {
     return listItem(name + signatureOf(declaration), property, page)
   }
   const inner =
@@ -284,12 +349,12 @@ function optionTables(parameters, { page, shown }) {
       const symbol = each.aliasSymbol ?? each.symbol
       if (!symbol || !isOurs(symbol) || !isNamedAsOptions(symbol.name)) continue
       if (shown.has(symbol)) {
-        if (isParameter) elsewhere.add(`[\`${symbol.name}\`](#${symbol.name.toLowerCase()})`)
+        if (isParameter) elsewhere.add(`[\`${symbol.name}\`](#${labelOf(symbol)})`)
         continue
       }
       shown.add(symbol)
       const properties = each.getProperties().filter(property => isOurs(property) && !isInternal(property))
-      found.push([`#### ${symbol.name}`, ...proseOf(symbol, page), tableOf(properties, page)])
+      found.push([`#### ${symbol.name}${labelOf(symbol)}`, ...proseOf(symbol, page), tableOf(properties, page)])
       for (const property of properties) {
         const own = checker.getNonNullableType(checker.getTypeOfSymbol(property))
         visit(own)
@@ -328,14 +393,13 @@ function tableOf(properties, page) {
     else if (isOptional && byDefault === undefined && isNumberOrFlag(property)) {
       problems.add(`${where} names no default`)
     }
-    // A short default has a column of its own. Its sentence goes only if it is the last: a later one may refer to it.
-    const isShort = byDefault !== undefined && byDefault.length <= 24
-    const isRepeated = isShort && /^\sDefault/.test(sentence) && text.endsWith(sentence)
+    // The default has a column of its own. Its sentence goes only if it is the last: a later one may refer to it.
+    const isRepeated = byDefault !== undefined && /^\sDefault/.test(sentence) && text.endsWith(sentence)
     const about = isRepeated ? text.slice(0, -sentence.length).trim() : text
-    const shownDefault = !isOptional ? '**required**' : isShort ? byDefault : byDefault === undefined ? 'not set' : 'see text'
+    const shownDefault = isOptional ? (byDefault ?? 'not set') : '**required**'
     const fullType = declaration.type ? textOf(declaration.type) : checker.typeToString(checker.getTypeOfSymbol(property))
     const type = codeOf(fullType.replace(/ \| undefined$/, '').replaceAll('readonly ', ''))
-    return `| \`${property.name}\` | ${inline(shownDefault, page)} | ${[cell(inline(about, page)), cell(type)].filter(Boolean).join('<br>')} |`
+    return `| \`${property.name}\` | ${cell(inline(shownDefault, page))} | ${[cell(inline(about, page)), cell(type)].filter(Boolean).join('<br>')} |`
   })
   return ['| option | default | meaning and type |', '|---|---|---|', ...rows].join('\n')
 }
@@ -404,12 +468,17 @@ function inline(text, page) {
 
 /** `{@link X}` leads to where X is described, and `docs/x.md` to that page of the manual. */
 function linked(text, page) {
-  const withPages = text.replaceAll(/(?<=\s)docs\/([\w/-]+\.md)(#[\w-]+)?/g, '[$1](../$1$2)')
+  const withPages = escapeTags(text).replaceAll(/(?<=\s)docs\/([\w/-]+\.md)(#[\w-]+)?/g, '[$1](../$1$2)')
   return withPages.replaceAll(/\{@link[\s*]+([\w.]+)\s*\}/g, (_, name) => {
     const symbols = [...places.keys()].filter(each => each.name === name.split('.')[0])
     // Each framework has its own `readYourWrites`.
     return symbols.length === 1 ? linkTo(symbols[0], name, page) : `\`${name}\``
   })
+}
+
+/** Outside code, Markdown would take a placeholder such as <name> for HTML, and hide it. */
+function escapeTags(text) {
+  return text.replaceAll(/(`+)[\s\S]*?\1|<(?=\w)/g, match => (match === '<' ? '&lt;' : match))
 }
 
 function linkTo(symbol, name, fromPage) {

@@ -68,7 +68,7 @@ export function readDocument(path: string): Document {
     const prose = line.replaceAll(/`[^`]*`/g, '')
     for (const [, target] of prose.matchAll(/\]\(([^()\s]+)\)/g)) links.push({ line: i + 1, target: target! })
     const heading = /^#+ +(.*)$/.exec(line)?.[1]
-    if (heading !== undefined) anchors.add(anchorOf(heading))
+    if (heading !== undefined) anchors.add(numbered(anchorOf(heading), anchors))
   }
   return { blocks, excerpts, newFiles, links, anchors }
 }
@@ -86,4 +86,11 @@ function anchorOf(heading: string): string {
     .replaceAll(/[^\p{L}\p{N}\s_-]/gu, '')
     .trim()
     .replaceAll(/\s/g, '-')
+}
+
+/** GitHub appends a number to an anchor that an earlier heading has taken. */
+function numbered(anchor: string, taken: ReadonlySet<string>): string {
+  let free = anchor
+  for (let n = 1; taken.has(free); n++) free = `${anchor}-${n}`
+  return free
 }

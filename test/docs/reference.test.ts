@@ -17,9 +17,12 @@ test('the reference is up to date, and every option has a description and a defa
 test.each([
   ['a default that begins on a new line', 'http.md', '| `name` | `tidemark` |'],
   ['a default that another sentence follows', 'http.md', 'Default `lax`. `none` is for'],
-  ['a method that is named by a symbol', 'proxy.md', '- `[Symbol.asyncDispose]()'],
-  ['an inherited method', 'postgres.md', '- `setGuarantee(guarantee: Guarantee)'],
-  ["a method's example", 'postgres.md', '\n  ```ts\n  console.table(db.reasons())\n'],
+  ['a method that is named by a symbol', 'proxy.md', '\n`[Symbol.asyncDispose]()'],
+  ['an inherited method', 'postgres.md', '#### PostgresSession.setGuarantee()\n\n`setGuarantee(guarantee: Guarantee)'],
+  ["a method's example", 'postgres.md', '\n```ts\nconsole.table(db.reasons())\n'],
+  ['a getter whose setter is internal', 'strategies.md', '- `lastOutcome: Outcome | undefined`'],
+  ['a long default', 'observe.md', "| prom-client's global registry |"],
+  ['a class that is named like a function', 'README.md', '[`Tidemark`](postgres.md#tidemark-1)'],
   ['a property within a property', 'strategies.md', '- `reads.onPrimary: Counts`: '],
 ])('the reference shows %s', (_, page, text) => {
   expect(readFileSync(join(FOLDER, page), 'utf8')).toContain(text)
