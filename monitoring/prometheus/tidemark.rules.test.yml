@@ -272,7 +272,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, db: shop }
             exp_annotations:
-              summary: 'A replica of shop is overloaded: the primary serves as far as it has room'
+              summary: 'A replica of shop is overloaded: the primary serves reads while it has spare capacity'
               runbook: docs/operation/runbook.md#tidemarkreplicaoverloaded
 
   - name: reads that keep the reason replica-stuck; not those of one minute, nor other reasons
@@ -288,7 +288,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, db: shop }
             exp_annotations:
-              summary: 'The replicas of shop are stuck: the primary serves as far as it has room'
+              summary: 'The replicas of shop are stuck: the primary serves reads while it has spare capacity'
               runbook: docs/operation/runbook.md#tidemarkreplicasstuck
 
   - name: reads that keep the reason replica-promoted; not those of one minute, nor other reasons

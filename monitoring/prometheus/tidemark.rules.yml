@@ -117,7 +117,7 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: 'A replica of {{ $labels.db }} is overloaded: the primary serves as far as it has room'
+          summary: 'A replica of {{ $labels.db }} is overloaded: the primary serves reads while it has spare capacity'
           runbook: docs/operation/runbook.md#tidemarkreplicaoverloaded
 
       - alert: TidemarkReplicasStuck
@@ -125,7 +125,7 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: 'The replicas of {{ $labels.db }} are stuck: the primary serves as far as it has room'
+          summary: 'The replicas of {{ $labels.db }} are stuck: the primary serves reads while it has spare capacity'
           runbook: docs/operation/runbook.md#tidemarkreplicasstuck
 
       - alert: TidemarkReplicaPromoted

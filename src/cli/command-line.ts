@@ -36,10 +36,10 @@ Commands:
 ${COMMANDS.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n')}
 
 Options:
-  -h, --help     Show this, or the help of a command
+  -h, --help     Show this help, or a command's help
   -v, --version  Show the version
 
-Exit codes: 0 success, 1 failure, 2 the command line is wrong.`
+Exit codes: 0 success, 1 failure, 2 invalid arguments.`
 
 /** Runs one command line and resolves to its exit code. Never rejects. */
 export async function runCommandLine([name = '', ...args]: readonly string[], terminal: Terminal): Promise<number> {

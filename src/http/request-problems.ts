@@ -36,7 +36,7 @@ const LINES: Readonly<Record<Problem, string>> = {
   'token-not-returned': `has written, and comes back without the new token. Its reads may miss its own writes. ${WAYS_OUT}. Or give this route guarantee: 'latest'`,
   'no-token': `has written, and comes back without a token. It sees its writes, but each request asks the primary. ${WAYS_OUT}`,
   'no-user':
-    'has credentials, but the option user has never named anybody. So a second device may miss writes, and a token store has no effect. ' +
+    'has credentials, but the option user has never returned a user. So a second device may miss writes, and a token store has no effect. ' +
     'Mount the middleware after authentication, or call db.currentSession.identify(id) there. Or use withConsistency, or commit wait',
 }
 

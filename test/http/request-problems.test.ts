@@ -81,7 +81,7 @@ test.each([
   for (let i = 0; i < 6; i++) await call('GET', { authorization: 'Bearer wrong' }, '/missing')
   await call('GET', { 'x-user': 'ann' })
   for (let i = 0; i < 6; i++) await call('GET', { authorization: 'Bearer ann' })
-  expect(log).toEqual(Array(lines).fill(expect.stringMatching(/GET \/notes: .* user has never named anybody/)))
+  expect(log).toEqual(Array(lines).fill(expect.stringMatching(/GET \/notes: .* user has never returned a user/)))
 })
 
 test('a whole body with its length announces no late writes', async () => {

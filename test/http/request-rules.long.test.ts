@@ -255,7 +255,7 @@ test('without a primary, only a GET that lacks its token reads from a replica', 
   await expect(read('GET', STREAM)).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
   await expect(read('POST', BEARER, { guarantee: 'read-your-writes' })).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
   expect(await read('GET', BEARER)).toMatchObject({ found: false, rung: 'replica', guarantee: 'eventual' })
-  expect(log).toContainEqual(expect.stringContaining('Its reads may be old'))
+  expect(log).toContainEqual(expect.stringContaining('Its reads may be stale'))
 
   const { session } = tokenExchange(db)(new Headers(), { method: 'POST' })
   await expect(session.query(`select id from rule_notes where id = ${id}`)).rejects.toThrow(/connect|ECONN/i)

@@ -221,7 +221,7 @@ describe('Tidemark.open: a pool at once', () => {
     try {
       await expect(own.pool.query('select 1')).rejects.toThrow()
       await own.ready
-      expect(warnings.join()).toContain('is not used until it can be')
+      expect(warnings.join()).toContain('skipping ')
     } finally {
       await own.close()
     }

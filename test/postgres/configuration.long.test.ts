@@ -155,7 +155,7 @@ describe('a replica that may give other answers serves, with one line', () => {
     const replicas = withOptions('replica-1', '-c timezone=Etc/UTC -c work_mem=77MB -c statement_timeout=1h')
     const { db, lines } = await open({ primary: withOptions('primary', '-c timezone=UTC'), replicas })
     await replicaServes(db)
-    expect(lines.join()).not.toContain('other answers')
+    expect(lines.join()).not.toContain('different results')
   })
 })
 

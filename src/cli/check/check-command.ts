@@ -16,14 +16,14 @@ const HELP = `Checks a history of reads and writes: which guarantees hold, and w
 
 Usage: tidemark check FILE… [options]
 
-Each file has one JSON object a line; docs/reference/histories.md describes the format. Several files count as one history.
+Each file has one JSON object per line; docs/reference/histories.md describes the format. Several files count as one history.
 Blank lines are skipped. '-' is standard input.
 
 Options:
       --json  Print the report as one JSON object
-  -h, --help  Show this
+  -h, --help  Show this help
 
-Exit codes: 0 no violations, 1 violations, 2 a file cannot be read or is malformed, or there is nothing to judge.`
+Exit codes: 0 no violations, 1 violations, 2 a file cannot be read or is malformed, or there is nothing to check.`
 
 export const checkCommand: Command = {
   name: 'check',

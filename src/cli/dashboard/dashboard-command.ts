@@ -22,17 +22,17 @@ Usage: tidemark dashboard URL… [options]
 Connects to each node as the user in its URL (postgres://…, mysql://… or mariadb://…),
 and shows its role, lag and staleness. The page is read-only.
 
-The page counts the reads and writes of this process, so it shows none. To see those of your application, mount
+The page shows no reads or writes, because it only counts those of its own process. To see your traffic, mount
 dashboard(db) in the application.
 
-The page has no authentication. So it listens on this machine only, unless you set --host.
-Set TIDEMARK_SECRET to the application's secret, and the page can explain the application's tokens.
+The page has no authentication, so it listens on localhost only, unless you set --host.
+Set TIDEMARK_SECRET to the application's secret to let the page explain the application's tokens.
 
 Options:
-      --port PORT   The port to listen on (default: ${DEFAULT_PORT}; 0 takes any free port)
+      --port PORT   The port to listen on (default: ${DEFAULT_PORT}; 0 picks a free port)
       --host HOST   The address to listen on (default: 127.0.0.1)
-      --name NAME   What the page calls the database
-  -h, --help        Show this
+      --name NAME   The database name shown on the page
+  -h, --help        Show this help
 
 Press Ctrl-C to stop.`
 
@@ -40,7 +40,7 @@ const OPTIONS = { port: { type: 'string' }, host: { type: 'string' }, name: { ty
 
 export const dashboardCommand: Command = {
   name: 'dashboard',
-  summary: 'Serve a live page that shows a cluster',
+  summary: 'Serve a live dashboard for a cluster',
   help: HELP,
   async run(args, terminal) {
     const { values, positionals: nodes } = parse(args, OPTIONS)

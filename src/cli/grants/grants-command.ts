@@ -4,24 +4,25 @@ import { tableLogGrantsFor } from '../../engines/postgres/server/table-log-grant
 import { type Command, EXIT, parse } from '../command.js'
 import { UsageError } from '../errors.js'
 
-const ON_MYSQL = 'On MySQL, run GRANT REPLICATION CLIENT ON *.* TO app instead; on MariaDB, REPLICA MONITOR'
+const ON_MYSQL = 'On MySQL, run GRANT REPLICATION CLIENT ON *.* TO app instead; on MariaDB, REPLICA MONITOR, BINLOG MONITOR'
 
 const HELP = `Prints the SQL that grants the privileges Tidemark needs on PostgreSQL, and no other privileges.
 ${ON_MYSQL}.
+On both, also run GRANT TRIGGER ON your_database.* TO app, or every write is followed by a connection reset.
 
 Usage: tidemark grants [--tables] [--auth-query] ROLE…
        tidemark grants app | psql -v ON_ERROR_STOP=1 postgres://postgres@db-1/app
 
 ROLE is the role that Tidemark connects as: the application's role, or the user of the option 'monitor'.
 Run the SQL on the primary, in each database that the application uses. Standbys get the privileges by replication.
-It takes a superuser, or an administrator who may create roles and schemas, and grant pg_monitor.
-The SQL is one statement: after an error nothing has changed. You can run it again.
+Run it as a superuser, or as an administrator who can create roles and schemas and grant pg_monitor.
+The SQL is a single statement, so it changes nothing if it fails. It is safe to run again.
 It also creates the table tidemark_store.mark, which keeps the guarantee while a token store fails.
 
 Options:
-  --tables      Add a statement for the option 'latestByTable'. It takes a superuser.
-  --auth-query  Add a statement for the proxy's --auth-query. It takes a superuser.
-  -h, --help    Show this`
+  --tables      Add a statement for the option 'latestByTable'. Requires a superuser.
+  --auth-query  Add a statement for the proxy's --auth-query. Requires a superuser.
+  -h, --help    Show this help`
 
 export const grantsCommand: Command = {
   name: 'grants',

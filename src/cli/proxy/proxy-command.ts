@@ -9,43 +9,43 @@ import { describeError, usageErrorOf } from '../errors.js'
 import { serveHttp } from './http-port.js'
 import { DRAIN_SECONDS, MEGABYTE, settingsOf } from './settings.js'
 
-const HELP = `Serves PostgreSQL's protocol. Replicas answer reads, and no read misses an acknowledged write.
+const HELP = `Runs a read/write splitting proxy for PostgreSQL. Replicas serve reads, and no read misses an acknowledged write.
 
 Usage: tidemark proxy URL… [options]
 
 Give the URLs of the primary and its replicas, in any order. Then point the application's URL at the proxy.
-The user of the URLs may log in, with the same password.
+Clients can log in with the user name and password of those URLs.
 
 Options:
-      --listen HOST:PORT       Where clients connect (default: ${PROXY_DEFAULTS.host}:${PROXY_DEFAULTS.port})
+      --listen HOST:PORT       The address to listen on (default: ${PROXY_DEFAULTS.host}:${PROXY_DEFAULTS.port})
       --balanced URL           One address in front of several replicas, such as a reader endpoint. May be repeated
-      --servers FILE           More URLs, one on each line. "balanced" may stand before one
+      --servers FILE           More URLs, one per line. Prefix a load-balanced address with "balanced"
       --users FILE             More users, in the format of PgBouncer's auth_file
-      --auth-query SQL         Ask the primary for other users' secrets. See: tidemark grants --auth-query
-      --tls-cert FILE          The proxy's certificate, in PEM. Other machines must then use TLS
-      --tls-key FILE           Its key, in PEM
-      --allow-plaintext        Let other machines connect without TLS
-      --http HOST:PORT         Serve /metrics, /health and the dashboard there, without authentication (default: nowhere)
-      --authority URL          Who names the primary: Patroni's REST API, or an address that leads to it (default: nobody)
+      --auth-query SQL         Look up other users' password hashes on the primary. See: tidemark grants --auth-query
+      --tls-cert FILE          The proxy's certificate, in PEM. Remote clients must then use TLS
+      --tls-key FILE           The certificate's private key, in PEM
+      --allow-plaintext        Let remote clients connect without TLS
+      --http HOST:PORT         Serve /metrics, /health and the dashboard, without authentication (default: off)
+      --authority URL          Patroni's REST API, or an address that always points to the primary (default: none)
       --guarantee NAME         latest: each read asks the primary. commit-wait: writes wait for replicas (default: latest)
-      --commit-wait-ms N       How long a write waits for replicas at most (default: 100 with commit-wait, else not at all)
-      --failover-wait-ms N     How long clients wait for a primary, from the start of an outage (default: 5 s for each client)
+      --commit-wait-ms N       Maximum time a write waits for replicas (default: 100 with commit-wait, otherwise no wait)
+      --failover-wait-ms N     How long clients wait for a primary, from the start of an outage (default: 5 s per client)
       --no-replicas            Send every read to the primary, and count those that a replica could have served
       --wait-ms N              How long a read may wait for a replica to catch up (default: 10, and longer while the primary is busy)
       --by-table               A read waits only for writes to its own tables. Needs: tidemark grants --tables
-      --no-defer-begin         Run whole transactions on the primary, also their first reads
-      --max-clients N          Refuse further clients (default: ${PROXY_DEFAULTS.maxClients})
-      --catalog-connections N  Own connections to further databases (default: ${LEAST_CATALOG_CONNECTIONS}, and one for each ten clients)
-      --max-message-mb N       End a client that sends a larger message (default: ${BACKEND_DEFAULTS.maxMessageBytes / MEGABYTE})
-      --login-timeout SECONDS  End a login that takes longer (default: ${PROXY_DEFAULTS.loginTimeoutMs / 1_000})
-      --drain-timeout SECONDS  How long open transactions may go on after SIGTERM or Ctrl-C (default: ${DRAIN_SECONDS})
-  -h, --help                   Show this
+      --no-defer-begin         Run whole transactions on the primary, including their first reads
+      --max-clients N          Maximum number of client connections (default: ${PROXY_DEFAULTS.maxClients})
+      --catalog-connections N  Maximum internal connections to other databases (default: ${LEAST_CATALOG_CONNECTIONS}, plus one per ten clients)
+      --max-message-mb N       Disconnect a client that sends a larger message (default: ${BACKEND_DEFAULTS.maxMessageBytes / MEGABYTE})
+      --login-timeout SECONDS  Maximum time to complete a login (default: ${PROXY_DEFAULTS.loginTimeoutMs / 1_000})
+      --drain-timeout SECONDS  How long open transactions may continue after SIGTERM or Ctrl-C (default: ${DRAIN_SECONDS})
+  -h, --help                   Show this help
 
 Each option has an environment variable, such as TIDEMARK_PROXY_MAX_CLIENTS=100 or TIDEMARK_PROXY_BY_TABLE=true.
-TIDEMARK_PROXY_URLS holds the URLs, so that no password stands in the command line. The command line wins.
-TIDEMARK_PROXY_SECRET signs tokens. To rotate it, give several with commas: the first signs, and all are accepted.
-SIGHUP reads the files of --servers, --users, --tls-cert and --tls-key again.
-To switch replicas off or on without a restart, add or remove the line "no-replicas" in the file of --servers, and send SIGHUP.`
+TIDEMARK_PROXY_URLS holds the URLs, which keeps passwords off the command line. Arguments override variables.
+TIDEMARK_PROXY_SECRET signs tokens. To rotate it, give a comma-separated list: the first signs, and all are accepted.
+SIGHUP reloads the --servers, --users, --tls-cert and --tls-key files.
+To switch replicas off or on without a restart, add or remove the line "no-replicas" in the --servers file, and send SIGHUP.`
 
 const GUARANTEE_LINES = {
   latest: 'The guarantee is latest: each read asks the primary first. To relieve the primary, use --guarantee commit-wait.',
@@ -57,7 +57,7 @@ const offLines = (offBy: string | undefined) =>
 
 export const proxyCommand: Command = {
   name: 'proxy',
-  summary: 'Give an application in any language replica reads that miss no write',
+  summary: 'Run a read/write splitting proxy for applications in any language',
   help: HELP,
   async run(args, terminal) {
     const logger: Logger = { info: message => terminal.warn(message), warn: message => terminal.warn(`warning: ${message}`) }

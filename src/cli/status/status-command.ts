@@ -7,30 +7,30 @@ import { Observer } from './observer.js'
 
 const DEFAULT_INTERVAL_S = 2
 
-const HELP = `Shows what Tidemark sees of a cluster, and what endangers the guarantee.
+const HELP = `Shows each server's role and replication lag, and any problems that put the guarantee at risk.
 
 Usage: tidemark status URL… [options]
 
 Connects to each node as the user in its URL: postgres://…, mysql://… or mariadb://…
-PostgreSQL’s nodes may belong to several regions that take writes.
-Each finding has three parts: the finding, why it matters, and what to do.
+PostgreSQL nodes may belong to several writable regions.
+Each finding says what is wrong, why it matters, and how to fix it.
 Other users of this machine can see a password in a URL. Use PGPASSWORD, a .pgpass file or MYSQL_PWD instead.
 
 Options:
       --authority URL    The authority that names the primary: an address that leads to the primary (postgres://…),
                          or Patroni's REST API (http://…; repeat the option for each member).
-                         Default: Tidemark decides by itself
+                         Default: Tidemark detects the primary
       --watch [SECONDS]  Print a new report every SECONDS until Ctrl-C (default: ${DEFAULT_INTERVAL_S})
-      --json             Print one JSON object; with --watch, one on each line
-  -h, --help             Show this
+      --json             Print one JSON object; with --watch, one per line
+  -h, --help             Show this help
 
-Exit codes: 0 the guarantee can be given, 1 Tidemark can use no node, or no primary, in the cluster or in one region.`
+Exit codes: 0 Tidemark can provide the guarantee, 1 the cluster or one of its regions has no usable node or no primary.`
 
 const OPTIONS = { authority: { type: 'string', multiple: true }, watch: { type: 'string' }, json: { type: 'boolean' } } as const
 
 export const statusCommand: Command = {
   name: 'status',
-  summary: 'Show what Tidemark sees of a cluster, and what endangers the guarantee',
+  summary: 'Show the roles, replication lag and problems of a cluster',
   help: HELP,
   async run(args, terminal) {
     const { values, positionals: urls } = parse(withInterval(args), OPTIONS)

@@ -9,16 +9,16 @@ const HELP = `Decodes a token and explains it.
 
 Usage: tidemark token TOKEN [options]
 
-A token is signed, not encrypted, so you can read it without the secret. If the environment has the secret, the signature
-is checked too.
+A token is signed, not encrypted, so you can read it without the secret. If the secret is set in the environment,
+the signature is verified too.
 
-Exit codes: 0 success, 1 the text is not a token, or the application would refuse the token.
+Exit codes: 0 success, 1 the text is not a token, or the application would reject the token.
 
 Options:
       --secret-env NAME  The environment variable that holds the secret (default: TIDEMARK_SECRET)
       --user USER        The user or tenant that the token should be bound to
       --json             Print one JSON object
-  -h, --help             Show this`
+  -h, --help             Show this help`
 
 const OPTIONS = {
   'secret-env': { type: 'string' },

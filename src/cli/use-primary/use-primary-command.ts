@@ -25,16 +25,16 @@ Usage: tidemark use-primary NAME URL… [--older-releases] [--json]
        tidemark use-primary db-2 postgres://app@db-1/app postgres://app@db-2/app
 
 NAME is the host of one of the URLs, or its host:port. Give the URLs of all servers, with the application's database.
-The server must take writes already: this command promotes nothing.
+The server must already accept writes, because this command does not promote it.
 
 The decision is stored on that server. Running processes follow it within seconds, idle processes at their next request.
-Processes with the option 'authority' ignore it: change the primary at the authority.
+Processes with the 'authority' option ignore it. For those, change the primary at the authority.
 
 Options:
       --older-releases  Also store the decision as a large object, for builds before 0.1.0, which read nothing else.
-                        This happens by itself if a server has such an object
+                        This is automatic if a server already has such an object
       --json            Print one JSON object
-  -h, --help            Show this
+  -h, --help            Show this help
 
 Exit codes: 0 the decision is stored, 1 it is not.`
 

@@ -80,9 +80,7 @@ test('when the primary falls silent, the authority is asked at once, then at mos
   const count = await world.askedWithin(MINUTE_MS)
   expect(count).toBeGreaterThanOrEqual(45)
   expect(count).toBeLessThanOrEqual(90)
-  expect(world.warnings).toEqual([
-    'the authority is to say who the primary is, and does not: no leader. Its last word stands: p.',
-  ])
+  expect(world.warnings).toEqual(['the authority did not name a usable primary: no leader. Its last answer still applies: p.'])
 })
 
 test.each([10, 3_000])('a server whose role keeps changing causes no flood of questions that take %i ms', async answerMs => {
@@ -183,5 +181,5 @@ test('after an idle time, a silent authority delays requests only for one time-o
   const waited = world.follower.start().then(() => world.clock.now() - from)
   await world.clock.advance(MINUTE_MS)
   expect(await waited).toBe(1_000)
-  expect(world.warnings).toEqual([expect.stringContaining('no answer within 5000 ms. Its last word stands: p')])
+  expect(world.warnings).toEqual([expect.stringContaining('no answer within 5000 ms. Its last answer still applies: p')])
 })

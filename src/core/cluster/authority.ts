@@ -295,9 +295,9 @@ export class AuthorityFollower {
       this.#named = node
     } else {
       // The node that was named before is not the primary any more either: the authority has replaced it.
-      const problem = `${chosen.name} is none of the nodes that can be reached`
+      const problem = `${chosen.name} is not among the reachable nodes`
       this.#named = this.#nobody(problem)
-      this.#report(problem, problem, 'Writes are refused. Add that server to the nodes, or mend the way to it')
+      this.#report(problem, problem, 'Writes are refused. Add that server to the nodes, or fix the connection to it')
     }
     this.#appoint()
   }
@@ -310,7 +310,7 @@ export class AuthorityFollower {
       this.#named = this.#nobody(`it has not answered yet: ${problem}`)
       this.#appoint()
     }
-    const effect = primary === undefined ? 'Writes are refused until it answers' : `Its last word stands: ${primary}`
+    const effect = primary === undefined ? 'Writes are refused until it answers' : `Its last answer still applies: ${primary}`
     this.#report(problem, 'silent', effect)
   }
 
@@ -319,7 +319,7 @@ export class AuthorityFollower {
     this.#problem = problem
     if (kind === this.#warned) return
     this.#warned = kind
-    this.#context.warn(`${this.#authority.name} is to say who the primary is, and does not: ${problem}. ${effect}.`)
+    this.#context.warn(`${this.#authority.name} did not name a usable primary: ${problem}. ${effect}.`)
   }
 }
 

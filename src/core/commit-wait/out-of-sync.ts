@@ -56,7 +56,7 @@ export function syncLogger(inSync: InSync, cluster: Cluster, clock: Clock, log: 
     tellOfUnknown()
     const own = cluster.nodes.length > 1 || inSync.failure !== undefined ? ownProblem(inSync) : undefined
     if (own !== undefined || inSync.hasPeriod)
-      tell(inSync, own && String(inSync.isHidden), own, 'commit wait shows its entry again')
+      tell(inSync, own && String(inSync.isHidden), own, 'commit wait can publish its entry on the primary again')
     if (isOff(inSync)) return
     for (const node of cluster.nodes) {
       const out = outOfSync(node, inSync, cluster)
@@ -79,7 +79,7 @@ function unknownReplicaLogger(inSync: InSync, clock: Clock, log: Pick<OperatorLo
     const isLasting = since !== undefined && clock.now() - since >= DIFFERENCE_MS
     if (isLasting === isTold) return
     isTold = isLasting
-    if (reader === undefined) log.info('this process knows every replica that others read from again')
+    if (reader === undefined) log.info('this process again knows all replicas that other processes read from')
     else
       log.warn(
         `commit wait holds each write for the whole ${inSync.boundMs} ms, because another process (${reader.by}) reads from a replica that this one does not list or cannot reach. List that replica here, or repair the connection`,
@@ -90,9 +90,9 @@ function unknownReplicaLogger(inSync: InSync, clock: Clock, log: Pick<OperatorLo
 function ownProblem({ failure, isHidden }: InSync): string | undefined {
   const cost = 'So its writes wait for every replica, also for a dead one'
   if (isHidden)
-    return `this process can show no entry of commit wait on the primary, as behind a pooler. ${cost}. Connect it to the servers directly, or use sessions`
+    return `this process cannot publish its commit wait entry on the primary, for example because of a pooler. ${cost}. Connect it to the servers directly, or use sessions`
   if (failure?.isLasting !== true) return undefined
-  return `this process cannot show its entry of commit wait on the primary (${describeError(failure.cause)}). ${cost}, and it reads as with latest`
+  return `this process cannot publish its entry of commit wait on the primary (${describeError(failure.cause)}). ${cost}, and it reads as with latest`
 }
 
 const ADVICE: Readonly<Record<OutOfSync['reason'], string>> = {
@@ -112,7 +112,8 @@ function warningOf(node: Node, out: OutOfSync | undefined, inSync: InSync): stri
 }
 
 function whyWaited(node: Node, inSync: InSync): string | undefined {
-  if (ownProblem(inSync) !== undefined) return 'this process shows no entry. Repair the replica, or stop it and remove it'
+  if (ownProblem(inSync) !== undefined)
+    return 'this process cannot publish its commit wait entry. Repair the replica, or stop it and remove it'
   if (inSync.others.some(({ oldServers }) => oldServers !== undefined)) return 'another process runs Tidemark 0.2.0. Upgrade it'
   const isCutOff = inSync.choice.isCutOff(node, inSync.others)
   return isCutOff ? 'other processes still read from it. Repair the connection from this process' : undefined

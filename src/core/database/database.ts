@@ -222,7 +222,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       await Promise.all([polled, this.#authority?.start(polled.catch(() => {}))])
       if (this.#closed === undefined) await this.#inSync?.start()
     } catch (error) {
-      this.warn('the servers could not be asked after a time without requests', error)
+      this.warn('could not poll the servers after an idle period', error)
     }
   }
 

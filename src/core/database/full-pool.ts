@@ -4,7 +4,7 @@ import type { CommitWait } from '../commit-wait/commit-wait.js'
 /** Without this line, a pool whose clients are never released would hang in silence. */
 export function describeLongWait(waitedMs: number, commitWait: CommitWait | undefined): string {
   const held = commitWait?.isHolding === true ? ', perhaps by writes that commit wait holds' : ''
-  return `requests have waited for over ${waitedMs} ms for a connection to the primary, and wait on. It is slow, or all connections of the pool are in use${held}. To limit the wait, set connectTimeoutMs`
+  return `requests have waited for over ${waitedMs} ms for a connection to the primary, and are still waiting. The primary is slow, or all connections of the pool are in use${held}. To limit the wait, set connectTimeoutMs`
 }
 
 /** Programs compare the message and the code of the driver's error. So the words go into its `cause`, and into the log. */

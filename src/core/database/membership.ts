@@ -63,7 +63,7 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
       await this.remove(spec.id)
       throw new ConfigurationError(`${twinOf.id} and ${node.id} are two addresses of the same server; list it once`)
     }
-    if (!node.usable) warn(`a node is not used until it can be: ${node.id}: ${node.problem?.reason}`)
+    if (!node.usable) warn(`skipping ${node.id}: ${node.problem?.reason}`)
   }
 
   /**

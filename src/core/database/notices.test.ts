@@ -7,11 +7,11 @@ import { VirtualClock } from '../support/virtual-clock.js'
 import { Notices } from './notices.js'
 
 const BEHIND =
-  'warn: r1 has been more than 1 s behind for 30 s: authors are served elsewhere, other readers there see older data. ' +
+  'warn: r1 has been more than 1 s behind for 30 s: users with newer writes read from other servers, and its remaining readers see stale data. ' +
   'Look for paused replay, a long query on it, or a broken connection to its primary.'
 
 const OLD =
-  'warn: every replica has been more than 10 s behind for 30 s: sessions that have written nothing see data that is as old. With commit wait or latest, the primary serves instead.'
+  'warn: every replica has been more than 10 s behind for 30 s: sessions that have written nothing see stale data. With commit wait or latest, the primary serves instead.'
 
 /** What a node answers at a given second: where it is. The primary writes 10 a second. */
 type Behaviour = (second: number) => number | 'silent' | 'not asked'
@@ -73,7 +73,7 @@ test('a replica of an idle primary is not behind, nor is one whose primary is si
   await pass(1, missesTheLastWrite, () => 11)
   await pass(600, missesTheLastWrite, () => 'silent')
   expect(lines).toEqual([
-    'warn: no server has taken writes for 30 s: all writes fail. Check the network first: the primary may be well. If it is down, start it, or promote a standby. Of p is known: no answer',
+    'warn: no server has taken writes for 30 s: all writes fail. Check the network first: the primary may be healthy. If it is down, start it, or promote a standby. Last known problem of p: no answer',
   ])
   await pass(600)
   expect(lines.slice(1)).toEqual(['info: writes work again: p is the primary'])

@@ -100,9 +100,9 @@ export class Outages {
     if (!this.#unwritable.update(Number(!writable), now)) return
     if (writable) this.#log.info(`writes work again${primary === undefined ? '' : `: ${primary.id} is the primary`}`)
     else {
-      const reason = primary === undefined ? '' : ` Of ${primary.id} is known: ${primary.problem?.reason}`
+      const reason = primary === undefined ? '' : ` Last known problem of ${primary.id}: ${primary.problem?.reason}`
       this.#log.warn(
-        `no server has taken writes for ${HELD}: ${this.#effectOfNoPrimary}. Check the network first: the primary may be well. If it is down, start it, or promote a standby.${reason}`,
+        `no server has taken writes for ${HELD}: ${this.#effectOfNoPrimary}. Check the network first: the primary may be healthy. If it is down, start it, or promote a standby.${reason}`,
       )
     }
   }
@@ -120,14 +120,14 @@ export class Outages {
     if (!this.#stuck.raised && this.#stuck.update(Number(areStuck), now)) {
       this.#old.set(true)
       this.#log.warn(
-        `every replica is stuck, more than ${stuckMs / 1_000} s behind: the primary serves their reads as far as it has room, and the other reads see old data. Run tidemark status.`,
+        `every replica is stuck, more than ${stuckMs / 1_000} s behind: the primary serves their reads while it has spare capacity, and the other reads see stale data. Run tidemark status.`,
       )
     } else if (this.#old.update(Number(areStuck || replicas.every(node => isTooOld(node, maxLagMs, this.#cluster))), now)) {
       this.#stuck.set(false)
       if (!this.#old.raised) this.#log.info('readers see new data again')
       else
         this.#log.warn(
-          `every replica has been more than ${maxLagMs / 1_000} s behind for ${HELD}: sessions that have written nothing see data that is as old. With commit wait or latest, the primary serves instead.`,
+          `every replica has been more than ${maxLagMs / 1_000} s behind for ${HELD}: sessions that have written nothing see stale data. With commit wait or latest, the primary serves instead.`,
         )
     }
   }
@@ -140,7 +140,7 @@ export class Outages {
     if (!isUnfit(server, maxLagMs)) return void unfit.update(0, now)
     const where = server.role === 'primary' ? 'a primary' : `a server that is more than ${maxLagMs / 1_000} s behind`
     if (!unfit.raised)
-      this.#log.warn(`${node.id} has led to ${where}: Tidemark connects anew to find a better one. Check the balancer's servers.`)
+      this.#log.warn(`${node.id} has led to ${where}: Tidemark reconnects to find a better one. Check the balancer's servers.`)
     unfit.set(true)
   }
 
@@ -174,7 +174,7 @@ export class Outages {
         ? `has not been seen to follow the primary ${primary?.id}`
         : `has been more than ${FAR_BEHIND_MS / 1_000} s behind`
     const effect = this.#usesReplicas()
-      ? 'authors are served elsewhere, other readers there see older data'
+      ? 'users with newer writes read from other servers, and its remaining readers see stale data'
       : 'no read is affected while replicas are switched off'
     this.#log.warn(
       `${node.id} ${how} for ${HELD}: ${effect}. ` +

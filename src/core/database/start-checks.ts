@@ -41,7 +41,7 @@ export function tellProblems(cluster: Cluster, warn: (message: string) => void, 
   }
   if (dispute !== undefined) warn(`no server is used as the primary: ${dispute}`)
   for (const reason of reasons) {
-    if (dispute === undefined || !reason.includes(dispute)) warn(`a node is not used until it can be: ${reason}`)
+    if (dispute === undefined || !reason.includes(dispute)) warn(`skipping ${reason}`)
   }
   if (nodes.length > unusable.length && !nodes.some(node => node.role === 'replica')) {
     warn('no replica can be used: every read goes to the primary')

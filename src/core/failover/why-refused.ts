@@ -37,7 +37,7 @@ export function whyNoPrimary(refusal: NoPrimaryReason): string {
     case 'split-brain': {
       const { node } = refusal.writers[0]!
       const repoint = node.executed ? '' : 'point the standbys at the right one, '
-      return `${namesOf(refusal.writers)} take writes, and ${FOLLOWED[refusal.followed]}: nothing here tells which is the primary, so none is used (split brain). Stop the wrong one, ${repoint}or ${howToChoose(node)}`
+      return `${namesOf(refusal.writers)} take writes, and ${FOLLOWED[refusal.followed]}: Tidemark cannot determine which is the primary, so none is used (split brain). Stop the wrong one, ${repoint}or ${howToChoose(node)}`
     }
   }
 }
@@ -48,21 +48,21 @@ export function whyRefused({ node, epoch, isStray }: Claim, choice: Choice, { in
   const next = choice.action === 'renumber' ? choice.claim.node : undefined
   if (next === node) return 'was promoted, and is about to be used'
   const chosen = appointed?.node ?? next
-  if (chosen !== undefined) return `takes writes, and ${chosen.id} was chosen as the primary. It gets nothing.`
+  if (chosen !== undefined) return `takes writes, and ${chosen.id} was chosen as the primary. It receives no queries.`
   if (inUse === undefined) return 'takes writes, but it is not known yet whether it is the primary'
   if (node.executed !== undefined && (isStray || epoch <= inUse.epoch)) {
     const what = isStray ? 'is a stray: it was promoted while' : 'takes writes, as an old primary would, although'
-    return `${what} ${inUse.node.id} is the primary (split brain), and gets nothing. Make it a read-only replica. If it is to be the primary, point the replicas at it.`
+    return `${what} ${inUse.node.id} is the primary (split brain), and receives no queries. Make it a read-only replica. If it is to be the primary, point the replicas at it.`
   }
   if (epoch < inUse.epoch && node === inUse.node)
     return `is an old primary: it writes timeline ${epoch}, and its address led to timeline ${inUse.epoch} before. Check the address. If it is to be the primary, ${howToChoose(node)}`
   if (epoch < inUse.epoch || (epoch === inUse.epoch && !isStray && !isLive(inUse)))
     return `is an old primary: it writes timeline ${epoch}, and ${inUse.node.id} was promoted to timeline ${inUse.epoch}. Rejoin it as a standby before using it.`
   if (!isStray && epoch === inUse.epoch)
-    return `is one of two primaries (split brain): it takes writes on the same timeline as ${inUse.node.id}, like a copy that follows no server, and gets nothing. Rebuild it as a standby.`
+    return `is one of two primaries (split brain): it takes writes on the same timeline as ${inUse.node.id}, like a copy that follows no server, and receives no queries. Rebuild it as a standby.`
   if (!isStray) return `was promoted, and the primary ${inUse.node.id} is asked whether it still is one`
   return (
-    `is a stray: it was promoted (timeline ${epoch}) while the primary ${inUse.node.id} went on (split brain), and gets nothing. Rebuild it as a standby. ` +
+    `is a stray: it was promoted (timeline ${epoch}) while the primary ${inUse.node.id} kept running (split brain), and receives no queries. Rebuild it as a standby. ` +
     `If it is to be the primary, run: npx tidemark use-primary NAME URL…`
   )
 }

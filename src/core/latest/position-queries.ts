@@ -151,5 +151,5 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
 
 function unanswered({ id }: Node, error: unknown): string {
   const reason = error instanceof Error ? error.message : String(error)
-  return `${id} did not tell its position (${reason}). Until it does, no replica serves a read with the guarantee latest or commit-wait`
+  return `${id} did not report its position (${reason}). Until it does, no replica serves a read with the guarantee latest or commit-wait`
 }

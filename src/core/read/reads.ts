@@ -17,7 +17,7 @@ import type { ReadOptions } from './read-options.js'
 import { type Pass, Reading, type ReadingParts, type WantedRead } from './reading.js'
 
 const WITHOUT_PRIMARY =
-  'the primary is not available, so a replica has served a GET that has credentials and no token. Its reads may be old, and ' +
+  'the primary is not available, so a replica has served a GET that has credentials and no token. Its reads may be stale, and ' +
   "their outcomes say 'eventual'. Where such a read should fail instead, give the middleware guarantee: 'latest'"
 
 /** Runs several reads on one connection, and releases it. Throws a `Reroute` when another node should serve them. */

@@ -135,7 +135,7 @@ export class Overload {
     this.#seenAt.set(replica, now)
     if (now - seenAt < QUIET_MS) return
     this.warn(
-      `${replica.id} is overloaded: its reads are slow, or wait for a connection. Other servers take them as far as they have room. Look for heavy queries on it, or add a replica.`,
+      `${replica.id} is overloaded: its reads are slow, or wait for a connection. Other servers take them while they have spare capacity. Look for heavy queries on it, or add a replica.`,
     )
   }
 }

@@ -108,7 +108,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     if (position !== undefined || this.#hasToldOfMissing) return
     this.#hasToldOfMissing = true
     this.#context.warn(
-      `the token store lacks a write, because ${node.id} has not told its position within ${LOCATE_TIMEOUT_MS} ms. The user's other devices may miss it until the replicas have it`,
+      `the token store lacks a write, because ${node.id} did not report its position within ${LOCATE_TIMEOUT_MS} ms. The user's other devices may miss it until the replicas have it`,
     )
   }
 

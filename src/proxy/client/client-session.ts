@@ -240,7 +240,8 @@ export class ClientSession implements Client, Receiver {
       const client = `a client of ${JSON.stringify(this.#database)} from ${this.#socket!.remoteAddress}`
       this.context.database.sessions.warn?.(`${client} was closed: ${error.message}. Raise --max-message-mb to allow that`)
     }
-    if (!(error instanceof Refusal)) this.context.database.warn('the proxy has closed a client after an error of its own', error)
+    if (!(error instanceof Refusal))
+      this.context.database.warn('the proxy closed a client connection after an internal error', error)
     this.end(error instanceof Refusal ? error : new Refusal({ code: 'XX000', message: 'internal error in the proxy' }))
   }
 

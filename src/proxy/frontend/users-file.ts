@@ -25,7 +25,7 @@ export function parseUsersFile(bytes: Buffer, fileName: string, warn: (message: 
     }
     if (MEANT.test(line.replace(ENTRY, ''))) {
       const advice = 'Put each user on a line of its own, and write a quote within a password twice'
-      warn(`${fileName}, line ${index + 1}: the text behind the password is ignored. ${advice}`)
+      warn(`${fileName}, line ${index + 1}: the text after the password is ignored. ${advice}`)
     }
     users.set(user, secret)
   }

@@ -29,7 +29,7 @@ const options = (authority: TidemarkConfig['authority']): Partial<TidemarkConfig
 })
 const save = () => settled(db.session().query("INSERT INTO notes VALUES ('x')"), 'a write')
 const read = () => settled(db.eventual.query('SELECT 1'), 'a read')
-const ofAuthority = () => warnings.filter(message => /is to say who the primary is/.test(message))
+const ofAuthority = () => warnings.filter(message => /did not name a usable primary/.test(message))
 
 test('writes are refused until its first answer, with its name and its problem; reads go on', async () => {
   let answer: string | undefined
@@ -64,10 +64,10 @@ test('if it names a server that is not a node, no server gets writes, and one wa
       return 'db-9'
     }),
   )
-  const isKnown = /the server that the function given as authority names \("db-9" is none of the nodes/
+  const isKnown = /the server that the function given as authority names \("db-9" is not among the reachable nodes/
   expect(await failure(save())).toMatchObject({ code: 'TIDEMARK_NO_PRIMARY', message: expect.stringMatching(isKnown) })
   await until(() => asked >= 3, 'it is asked again')
-  expect(ofAuthority()).toEqual([expect.stringMatching(/"db-9" is none of the nodes.*Add that server/)])
+  expect(ofAuthority()).toEqual([expect.stringMatching(/"db-9" is not among the reachable nodes.*Add that server/)])
 })
 
 test.each(['replica-1', 'db-9'])('once it names %s instead, the old primary gets no more writes', async next => {

@@ -60,7 +60,7 @@ test('a standby is promoted by mistake', async () => {
   await settled(db.session().query(SAVE, ['one']), 'a write')
   await aMinute()
   expect(log).toEqual([
-    'warn: shop: replica-1 is a stray: it was promoted (timeline 2) while the primary primary went on (split brain), and gets nothing. ' +
+    'warn: shop: replica-1 is a stray: it was promoted (timeline 2) while the primary primary kept running (split brain), and receives no queries. ' +
       'Rebuild it as a standby. If it is to be the primary, run: npx tidemark use-primary NAME URL…',
   ])
 })
@@ -99,7 +99,7 @@ test('the replay of a replica is paused, and goes on', async () => {
   await untilLines(2)
   await aMinute()
   expect(log).toEqual([
-    'warn: shop: replica-1 has been more than 1 s behind for 30 s: authors are served elsewhere, other readers there see older data. ' +
+    'warn: shop: replica-1 has been more than 1 s behind for 30 s: users with newer writes read from other servers, and its remaining readers see stale data. ' +
       'Look for paused replay, a long query on it, or a broken connection to its primary.',
     'info: shop: replica-1 has caught up again',
   ])

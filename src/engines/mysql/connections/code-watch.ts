@@ -145,4 +145,4 @@ export class CodeWatch {
 const NO_LIST =
   'each statement is followed by a reset of its connection, because the primary does not list its views and triggers'
 const HIDDEN_TRIGGERS =
-  'each write is followed by a reset of its connection, because MySQL hides triggers from this user. For faster writes, grant him TRIGGER on his database'
+  'each write is followed by a reset of its connection, because MySQL hides triggers from this user. For faster writes, grant the user TRIGGER on its database'

@@ -54,7 +54,7 @@ export async function checkRegions(database: Database<Lease, PostgresNodeSpec, P
   const [unruled] = regions >= NEEDS_RULE ? await ask<WithoutRule>(WITHOUT_RULE) : []
   if (unruled?.tables) {
     database.warn(
-      `no rule decides which version of a row wins in ${unruled.tables}. With three regions, an older version can arrive last and replace the newer one, and nobody is told. If users edit these rows, see docs/advanced/regions.md`,
+      `no rule decides which version of a row wins in ${unruled.tables}. With three regions, an older version can arrive last and replace the newer one, without any error. If users edit these rows, see docs/advanced/regions.md`,
     )
   }
 }

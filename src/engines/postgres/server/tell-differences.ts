@@ -23,7 +23,7 @@ export function tellDifferences(cluster: Cluster, warn: (message: string) => voi
     if (differences.length === 0) return
     told.set(node, new Set([...(told.get(node) ?? []), ...differences]))
     warn(
-      `${node.id} may give other answers than the primary: its connections have ${differences.join('; ')}. It serves reads all the same. Give both the same settings, privileges and row-level policies`,
+      `${node.id} may return different results than the primary: its connections have ${differences.join('; ')}. It still serves reads. Give both the same settings, privileges and row-level policies`,
     )
   }
   for (const node of cluster.nodes) compare(node)

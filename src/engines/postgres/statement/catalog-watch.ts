@@ -243,7 +243,7 @@ export class CatalogWatch {
       for (const node of this.#options.nodes()) node.resetConnections()
     const { obstacle } = known.catalog
     if (obstacle !== undefined && !hadObstacle)
-      this.#options.warn(`every read runs on the primary, because the function ${obstacle}. Label it STABLE if it is`)
+      this.#options.warn(`every read runs on the primary, because the function ${obstacle}. Declare it STABLE if it qualifies`)
     if (refusal !== undefined) throw refusal
   }
 
