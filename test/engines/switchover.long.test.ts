@@ -139,6 +139,22 @@ describeEachFlavor('switchover', flavor => {
     expect(await cluster.query('primary', 'SELECT id FROM notes WHERE id = 2')).toHaveLength(1)
   })
 
+  test.each([
+    { what: 'a placeholder for its table', id: 7, text: 'INSERT INTO ?? VALUES (7)', values: ['notes'] },
+    { what: 'a text too long to parse', id: 8, text: `INSERT INTO notes VALUES (8${' '.repeat(300_000)})`, values: [] },
+  ])('a refused write with $what waits, too', async ({ id, text, values }) => {
+    await using db = await open({ ...PATIENT, pollIntervalMs: 1_000 })
+    // Without a session, this fills the pool and causes no poll.
+    await db.pool.promise().query('DO 1')
+    await setReadOnly(true)
+
+    const write = db.session().query(text, values)
+    await Promise.race([write, hasWaiters(db, 1)]).finally(() => setReadOnly(false))
+    await write
+
+    expect(await cluster.query('primary', `SELECT id FROM notes WHERE id = ${id}`)).toHaveLength(1)
+  })
+
   test('after a transaction was refused, the next one waits', async () => {
     await using db = await open({ ...PATIENT, pollTimeoutMs: 60_000 })
     const INSERT = 'INSERT INTO notes VALUES (6)'

@@ -10,6 +10,7 @@ import type { WriteOptions, WritePlan } from '../../../core/write/writes.js'
 import type { Classifier as SqlClassifier } from '../../sql/classified.js'
 import { Interrupt } from '../../sql/interrupt.js'
 import type { QueryOptions } from '../../sql/query-options.js'
+import { skim } from '../../sql/skim.js'
 import type { Input } from '../../sql/sql-types.js'
 import { type PendingStatement, PrimaryNeeded, SqlStatements, type SqlStatementsOptions } from '../../sql/statements.js'
 import { CodeWatch, type CodeWatchContext } from '../connections/code-watch.js'
@@ -214,7 +215,7 @@ export class Statements extends SqlStatements<MysqlTypes> {
     return {
       result: [answer.rows, answer.fields] as Result,
       error,
-      isRefused: isReadOnlyServer(error) && isSingleRowChange(statement),
+      isRefused: isReadOnlyServer(error) && isSingleRowChange(statement, request.sql),
       captured: position instanceof Promise ? await position : position,
       release: () => finish(lease, target, interrupt, error),
     }
@@ -222,8 +223,10 @@ export class Statements extends SqlStatements<MysqlTypes> {
 }
 
 /** Such a statement commits as a whole or not at all. A procedure or a list of statements may have committed a part. */
-function isSingleRowChange({ isMulti, words }: Statement): boolean {
-  return !isMulti && /^(insert|update|delete|replace)$/.test(words?.[0] ?? '')
+function isSingleRowChange({ isMulti, words }: Statement, text: string): boolean {
+  // The words are not known if the text has `??`, or is too long to parse.
+  if (words === undefined) return skim(text) === 'write'
+  return !isMulti && /^(insert|update|delete|replace)$/.test(words[0] ?? '')
 }
 
 /** Gives the connection back. Returns the error for the caller, or a promise of it while a KILL may be under way. */
