@@ -34,7 +34,7 @@ export const STORE_MARK_MUTANTS: readonly Mutant[] = [
   {
     name: 'missing-mark-is-over',
     breaks: 'the store is trusted although a crash has removed the mark',
-    edits: [{ file: READER, find: "await row.set('')", replace: 'UNAVAILABLE' }],
+    edits: [{ file: READER, find: 'await this.#replaceMissingRow()', replace: 'UNAVAILABLE' }],
     focus,
   },
 ]

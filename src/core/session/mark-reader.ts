@@ -8,6 +8,10 @@ import { LEASE_MS, type Mark, type MarkContext, RENEW_MS, termOf, UNAVAILABLE } 
 
 /** A single failed query is normal when the primary restarts. */
 const FAILURES_TO_LOG = 3
+/** A crash or a failover removes the row once. */
+const RESETS_TO_LOG = 10
+const KEEPS_RESETTING =
+  'the token store is not trusted, because its mark on the primary is reset again and again. On MySQL, this happens while the primary applies transactions from another server'
 
 interface Answer {
   readonly sent: Moment
@@ -22,6 +26,8 @@ export class MarkReader {
   /** Spares a new floor for each query if this process cannot save it in the row. */
   #ownFloor: { readonly version: string; readonly position: Position } | undefined
   #failures = 0
+  /** How many queries in a row have found no row. */
+  #resets = 0
   #hasLoggedDistrust = false
 
   constructor(context: MarkContext) {
@@ -62,14 +68,29 @@ export class MarkReader {
   }
 
   async #readFloor(): Promise<Position | undefined> {
-    const { row } = this.#context
-    const mark = (await row.read()) ?? (await row.set(''))
+    const found = await this.#context.row.read()
+    if (found !== undefined) this.#resets = 0
+
+    const mark = found ?? (await this.#replaceMissingRow())
     if (mark === UNAVAILABLE) return Position.zero
     if (mark === undefined) return undefined
 
     this.#logChange(mark)
     if (!mark.isOver) return undefined
     return this.#knownFloor(mark) ?? this.#takeFloor(mark)
+  }
+
+  /**
+   * A process that may not set the row takes a floor of its own, because the lost row may have been a mark. If it waited for
+   * another process to set the row, it might never trust the store again.
+   */
+  async #replaceMissingRow(): Promise<Mark | undefined> {
+    const { row, cluster, log } = this.#context
+    const answer = await row.set('')
+    if (answer === UNAVAILABLE) return { version: termOf(cluster), isOver: true, writer: '', floor: undefined }
+
+    if (++this.#resets === RESETS_TO_LOG) log.warn(KEEPS_RESETTING)
+    return undefined
   }
 
   /** A floor from another timeline, as in a restored dump, says nothing about this primary. */

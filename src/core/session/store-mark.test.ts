@@ -98,6 +98,27 @@ test.each([
   expect(await stored.floor()).toEqual(expected)
 })
 
+test('a process that may only read the table takes its own floor when a crash has removed the row', async () => {
+  const { row, stored } = bench()
+  row.read = async () => undefined
+  row.set = async () => UNAVAILABLE
+  expect(await stored.floor()).toEqual(at(9))
+})
+
+test('a row that keeps vanishing is logged, but a single failover is not', async () => {
+  const { clock, lines, row, stored } = bench()
+  row.read = async () => undefined
+  async function readMark(times: number): Promise<void> {
+    for (let i = 0; i < times; i++) await Promise.all([stored.floor(), clock.advance(1_500)])
+  }
+
+  await readMark(3)
+  expect(lines).toEqual([])
+
+  await readMark(20)
+  expect(lines).toEqual([expect.stringContaining('is reset again and again')])
+})
+
 test('a failing store is logged at once, once, and again when it works', async () => {
   const { clock, lines, store, stored, write } = bench()
   await stored.get('ann')
