@@ -45,9 +45,10 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
   /** Returns a free connection to the primary, if there is one now. */
   take(): NodeLease<L> | undefined {
     const node = this.#context.cluster.primary
-    const lease = node && this.#context.nodes.get(node)!.take()
+    const lease = node && this.#context.nodes.get(node)?.take()
     if (node === undefined || lease === undefined) return undefined
-    if (this.#writesHere(lease, node) && this.#begin(lease) === undefined) return { lease, node }
+
+    if (this.#writesHere(lease, node) && this.#announceTimeline(lease) === undefined) return { lease, node }
     lease.release()
     return undefined
   }
@@ -55,44 +56,47 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
   /**
    * Waits for a connection to the primary. If `session` knows of a newer primary than this process, that one is looked
    * for first. Rejects with the driver's error, or {@link NoPrimaryError}. While all connections are in use, `caller`
-   * takes turns with other callers. `spentMs`: the part of the user's connection timeout that the request has used already.
+   * shares them fairly with others. `spentMs`: the part of the user's connection timeout that the request has used already.
    */
   async acquire(signal?: AbortSignal, session?: Session, caller = session?.caller, spentMs = 0): Promise<NodeLease<L>> {
-    const { cluster, nodes, monitor, judge } = this.#context
+    const { cluster, monitor, judge } = this.#context
     const finding = session === undefined ? undefined : judge.findLaterPrimary(session)
     if (finding !== undefined) await untilAborted(finding, signal)
+
     let hasReconnected = false
-    // Nothing has been sent yet, so another try repeats no write.
+    // Nothing has been sent yet, so a retry repeats no write.
     for (let tries = 0; tries < MAX_TRIES + Number(hasReconnected); tries++) {
-      const atHand = this.take()
-      if (atHand !== undefined) return atHand
+      const free = this.take()
+      if (free !== undefined) return free
+
       if (cluster.isRenumbering) {
         await untilAborted(this.#renumbered(), signal)
         continue
       }
+
       const node = cluster.primary ?? this.#declared()
-      // A primary that answers and is refused may belong to a new system. The other addresses decide that (`system-check.ts`).
-      const isMissing = node === undefined || (node === cluster.primary && node.reachable && !node.usable)
-      const asking = isMissing && !hasReconnected ? monitor.reconnect() : undefined
+      const asking = this.#isMissing(node) && !hasReconnected ? monitor.reconnect() : undefined
       if (asking !== undefined) {
         hasReconnected = true
         await untilAborted(asking, signal)
         continue
       }
       if (node === undefined) break
-      const leftMs = spentMs > 0 && node.waitLimitMs !== undefined ? Math.max(1, node.waitLimitMs - spentMs) : undefined
-      const acquire = (wait: AbortSignal) => nodes.get(node)!.acquired(undefined, wait, caller, leftMs)
-      const lease = await this.#inFlight.arrival(node, acquire, signal).catch(error => {
-        if (!signal?.aborted) noteError(error, node, true, this.#context)
-        throw error
-      })
+
+      const lease = await this.#waitForConnection(node, signal, caller, spentMs)
       if (lease === undefined) continue
-      const isRight = this.#writesHere(lease, node)
-      const beginning = isRight ? this.#begin(lease) : undefined
-      if (isRight && beginning === undefined) return { lease, node }
+
+      if (!this.#writesHere(lease, node)) {
+        lease.release()
+        continue
+      }
+
+      const announcing = this.#announceTimeline(lease)
+      if (announcing === undefined) return { lease, node }
       lease.release()
-      if (beginning !== undefined) await untilAborted(beginning, signal)
+      await untilAborted(announcing, signal)
     }
+
     monitor.nudge()
     throw new NoPrimaryError(cluster)
   }
@@ -130,15 +134,38 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
         .get(node)
         ?.locate(lease)
         .catch(() => undefined)
+
       const counts = seen !== undefined && use.successor === undefined && this.#writesHere(lease, node)
       this.#inFlight.leave(use)
       lease.release(!counts)
       return counts ? cluster.positionOf(seen) : undefined
     }
+
     return untilAborted(
       this.acquire(signal).then(ask, () => undefined),
       signal,
     )
+  }
+
+  /** A primary that answers and is refused may belong to a new system. The other addresses decide that (`system-check.ts`). */
+  #isMissing(node: Node | undefined): boolean {
+    return node === undefined || (node === this.#context.cluster.primary && node.reachable && !node.usable)
+  }
+
+  /** Waits in the pool of `node`. Resolves to `undefined` if the node is replaced or lost meanwhile. */
+  #waitForConnection(
+    node: Node,
+    signal: AbortSignal | undefined,
+    caller: Caller | undefined,
+    spentMs: number,
+  ): Promise<L | undefined> {
+    const leftMs = spentMs > 0 && node.waitLimitMs !== undefined ? Math.max(1, node.waitLimitMs - spentMs) : undefined
+    const acquire = (wait: AbortSignal) => this.#context.nodes.get(node)!.acquired(undefined, wait, caller, leftMs)
+
+    return this.#inFlight.arrival(node, acquire, signal).catch(error => {
+      if (!signal?.aborted) noteError(error, node, true, this.#context)
+      throw error
+    })
   }
 
   /**
@@ -154,11 +181,11 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
    * With several regions, a new primary must tell the other regions of its new timeline before it takes any write.
    * Returns a promise until that is done: see `regions/region-rows.ts`.
    */
-  #begin({ writes }: L): Promise<void> | undefined {
+  #announceTimeline({ writes }: L): Promise<void> | undefined {
     return writes === undefined ? undefined : this.#context.regions?.ownLog.begin(writes)
   }
 
-  /** Resolves when the chosen server's timeline has its new number, or after a poll's time-out. All callers share one wait. */
+  /** Resolves when the chosen server's timeline has its new number, or after a poll's timeout. All callers share one wait. */
   #renumbered(): Promise<unknown> {
     const { cluster, clock, pollTimeoutMs } = this.#context
     let stop: Unsubscribe | undefined
@@ -166,6 +193,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
       new Promise<void>(resolve => {
         stop = cluster.onChange(() => cluster.isRenumbering || resolve())
       })
+
     this.#renumbering ??= settleWithin(clock, pollTimeoutMs, done).finally(() => {
       stop?.()
       this.#renumbering = undefined

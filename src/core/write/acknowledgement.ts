@@ -21,7 +21,7 @@ export interface AcknowledgementContext {
 }
 
 /**
- * Waits until the write policy is met, or its time limit is over. Never rejects: after a time-out,
+ * Waits until the write policy is met, or its time limit is over. Never rejects: after a timeout,
  * {@link throwUnreached} decides whether to throw an error. An aborted signal ends the wait; the write stays
  * committed.
  */
@@ -32,8 +32,9 @@ export async function acknowledge(
   signal: AbortSignal | undefined,
 ): Promise<LastWrite> {
   const entries = position?.entries ?? []
-  const said = { position: position?.toString(), policy: policy.name }
-  if (entries.length === 0) return { ...said, acknowledged: false, waitedMs: 0 }
+  const write = { position: position?.toString(), policy: policy.name }
+  if (entries.length === 0) return { ...write, acknowledged: false, waitedMs: 0 }
+
   const startedAt = clock.now()
   let reached = entries.every(({ lineage, offset }) => policy.target.reached(cluster, lineage, offset))
   if (!reached) {
@@ -41,9 +42,10 @@ export async function acknowledge(
     const waited = router.waitingRoom.waitForAll(entries, policy.timeoutMs, signal, policy.target)
     reached = (await waited.catch(() => 'timed-out')) === 'caught-up'
   }
+
   const waitedMs = clock.now() - startedAt
   publish('tidemark:acknowledged', () => ({ db: cluster.name, policy: policy.name, reached, waitedMs }))
-  return { ...said, acknowledged: reached, waitedMs }
+  return { ...write, acknowledged: reached, waitedMs }
 }
 
 /** Throws {@link NotAppliedError} if the write policy was not met in time, unless the policy's `onTimeout` is `return`. */

@@ -31,7 +31,7 @@ const ASK_AGAIN_MS = 50
 
 export class Commits<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
-  #hasToldOfMissing = false
+  #hasLoggedMissing = false
 
   constructor(context: ExecutionContext<L, N>) {
     this.#context = context
@@ -51,27 +51,37 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     scopes: readonly ScopeId[] | undefined,
     { node, sentAt, lineage, acknowledged, isPending, isSkimmedRead }: SentCommit,
   ): Promise<void> | undefined {
-    const { caches, cluster, monitor } = this.#context
-    if (position !== undefined) {
-      const entry = position.entries[0]!
-      for (const { lineage, offset } of position.entries) cluster.primaryAt(lineage, offset, sentAt)
-      // Tidemark's own (`quiet`) sessions read the primary's position, too. Nobody in another region waits for those
-      // positions. Announcing each in a row of `tidemark_regions` would move the log, and so ask for the next row.
-      if (session?.quiet !== true) this.#context.regions?.ownLog.wrote(entry)
-      monitor.nudge()
-    }
+    const { caches, cluster } = this.#context
+    if (position !== undefined) this.#advancePrimary(position, sentAt, session)
+
     // No event for a statement that only read, or failed. Its position is recorded all the same: the statement may have
     // written after all.
     if (position === undefined || (acknowledged && !isSkimmedRead)) {
       publish('tidemark:write', () => ({ db: cluster.name, node: node.id, position: position?.toString() }))
     }
+
     if (session === undefined) return undefined
     caches.wrote(session.author, position)
     if (position !== undefined) return session.wrote(position, scopes, acknowledged && !isPending)
+
     session.causal.doubt(lineage, acknowledged)
     session.onWrite?.(!isPending)
     if (node.refusal !== undefined) return undefined
-    return acknowledged && lineage !== undefined && session.isStored ? this.#askAgain(session, node, lineage) : undefined
+
+    const storeNeedsPosition = acknowledged && lineage !== undefined && session.isStored
+    return storeNeedsPosition ? this.#askAgain(session, node, lineage) : undefined
+  }
+
+  /** Notes that the primary's log has reached `position`, and has the replicas polled for it. */
+  #advancePrimary({ entries }: Position, sentAt: number, session: Session | undefined): void {
+    const { cluster, monitor, regions } = this.#context
+    for (const { lineage, offset } of entries) cluster.primaryAt(lineage, offset, sentAt)
+
+    // Tidemark's own (`quiet`) sessions read the primary's position, too. Nobody in another region waits for those
+    // positions. Announcing each in a row of `tidemark_regions` would move the log, and so ask for the next row.
+    const entry = entries[0]
+    if (entry !== undefined && session?.quiet !== true) regions?.ownLog.wrote(entry)
+    monitor.nudge()
   }
 
   /**
@@ -97,6 +107,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     const { clock } = this.#context
     const until = clock.now() + LOCATE_TIMEOUT_MS
     let position: Position | undefined
+
     await settleWithin(clock, LOCATE_TIMEOUT_MS, async () => {
       while (clock.now() < until) {
         position = await this.#locate(node, lineage).catch(() => undefined)
@@ -105,8 +116,9 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
         await new Promise<void>(resolve => clock.setTimer(resolve, ASK_AGAIN_MS, { keepAlive: true }))
       }
     })
-    if (position !== undefined || this.#hasToldOfMissing) return
-    this.#hasToldOfMissing = true
+
+    if (position !== undefined || this.#hasLoggedMissing) return
+    this.#hasLoggedMissing = true
     this.#context.warn(
       `the token store lacks a write, because ${node.id} did not report its position within ${LOCATE_TIMEOUT_MS} ms. The user's other devices may miss it until the replicas have it`,
     )
@@ -116,12 +128,10 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     const { cluster, nodes } = this.#context
     const { primary = node } = cluster
     const target = nodes.get(primary)!
-    return positionOfWriter(
-      await target.acquired(),
-      target,
-      this.#context,
-      primary === node && !node.executed ? lineage : undefined,
-    )
+    const lease = await target.acquired()
+
+    const expectedTimeline = primary === node && !node.executed ? lineage : undefined
+    return positionOfWriter(lease, target, this.#context, expectedTimeline)
   }
 
   /**
@@ -139,13 +149,16 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     const note = (write: LastWrite) => {
       for (const session of sessions) session.lastWrite = session.causal.lacksEarlier ? { ...write, lacksEarlier: true } : write
     }
+
     if (held !== undefined) return held.then(policy ? () => this.acknowledged(sessions, position, policy, signal) : note)
+
     if (policy !== undefined) {
       return acknowledge(policy, position, this.#context, signal).then(write => {
         note(write)
         throwUnreached(policy, write)
       })
     }
+
     note({ position: position?.toString(), policy: undefined, acknowledged: position !== undefined, waitedMs: 0 })
     return undefined
   }

@@ -41,8 +41,10 @@ import { keepWritten, type OwnValue } from '../read/own-values.js'
 import { needsPosition, noteRead } from '../read/read-on-primary.js'
 import type { SendRead } from '../read/reads.js'
 import { type Fence, NO_FENCE } from '../routing/fence.js'
+import type { KeptWrite } from '../routing/session-cache.js'
 import type { WritePolicy } from '../routing/write-policy.js'
-import { type Bookmark, sourceOf } from '../session/bookmark.js'
+import { type Bookmark, type Seen, type Source, sourceOf } from '../session/bookmark.js'
+import type { LastWrite } from '../session/last-write.js'
 import type { ReadNeeds } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import { untilAborted } from '../support/until-aborted.js'
@@ -107,7 +109,7 @@ export interface WritePlan {
 /** Sends a statement to the primary, and never repeats it. The connection stays in use until `Sent.release`. */
 export type SendWrite<L extends Lease, R> = (lease: L, node: Node, plan: WritePlan) => Promise<Sent<R>>
 
-/** Lets a read go the way of a write. `send` releases the connection itself. */
+/** Adapts a read to the write path. `send` releases the connection itself. */
 export function asWrite<L extends Lease, R>(send: SendRead<L, R>): SendWrite<L, R> {
   return (lease, node, { capture }) =>
     send(lease, node, capture ? 'settling' : 'plain').then(
@@ -116,9 +118,42 @@ export function asWrite<L extends Lease, R>(send: SendRead<L, R>): SendWrite<L, 
     )
 }
 
+/** A statement with its defaults resolved, before it has a connection. */
+interface WriteRequest<R, L extends Lease> {
+  readonly options: WriteOptions<R, L>
+  readonly session: Session | undefined
+  readonly isRead: boolean
+  /** Also true for a read that calls a function which may write. */
+  readonly mayWrite: boolean
+  /** Set only for a read. */
+  readonly needs: ReadNeeds | undefined
+  readonly fence: Fence
+  readonly policy: WritePolicy | undefined
+  /** Whether commit wait holds this statement, provided that the database has commit wait. */
+  readonly wantsCommitWait: boolean
+}
+
+/** A statement's connection, and the state just before it is sent. The answer says nothing about later changes of that state. */
+interface Attempt<L extends Lease> extends NodeLease<L> {
+  readonly plan: WritePlan
+  readonly sentAt: number
+  /** The session's count of in-doubt commits. */
+  readonly doubts: number
+  /** Set if the returned rows are meant for the session cache. */
+  readonly cacheWrite: KeptWrite | undefined
+  /** For commit wait: the caller's bookmark, what the caller had seen, and the server that answers now. */
+  readonly bookmark: Bookmark | undefined
+  readonly seen: Seen | undefined
+  readonly source: Source
+}
+
 /** Whether a statement that has failed after it was sent may run again, on the next primary. It must have changed nothing. */
-async function mayStartOver<R>(options: WriteOptions<R>, sent: Sent<R>, retry: FailoverRetry): Promise<boolean> {
-  const { on, isStream, signal, isRead = false, mayWrite = !isRead } = options
+async function mayStartOver<R>(
+  { options, mayWrite }: WriteRequest<R, Lease>,
+  sent: Sent<R>,
+  retry: FailoverRetry,
+): Promise<boolean> {
+  const { on, isStream, signal } = options
   // A caller's own connection has state that a new one would lack, and a stream may have delivered rows.
   if (on !== undefined || isStream) return false
 
@@ -153,85 +188,53 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     this.#callers = callers
   }
 
+  /** Calls itself to start over after a failover, but only if the statement has changed nothing. */
   async write<R>(
     scope: Scope,
     options: WriteOptions<R, L>,
     send: SendWrite<L, R>,
     retry = new FailoverRetry(this.#primary.failover),
   ): Promise<R> {
-    const { own, signal, isRead = false, mayWrite = !isRead } = options
+    const { signal, isRead = false } = options
     signal?.throwIfAborted()
-    const { caches, clock, cluster } = this.#context
+
     const session = typeof scope === 'object' ? scope : undefined
     const needs = isRead ? (options.needs ?? needsOf(scope, { guarantee: options.guarantee })) : undefined
     const judged = this.#fenceOf(session, isRead, signal)
     const fence = judged instanceof Promise ? await untilAborted(judged, signal) : judged
-    const ownPolicy = options.writePolicy ?? session?.writePolicy
-    const policy = mayWrite ? policyOf(ownPolicy, this.#context) : undefined
-    const commitWait = mayWrite && waitsWith(ownPolicy) ? this.#commitWait : undefined
+    const request = this.#requestOf(options, session, needs, fence)
 
-    const leased = options.on ?? this.#primary.take() ?? (await this.#acquire(isRead, signal, session, retry))
+    // 1. Get a connection to the primary.
+    const leased = options.on ?? this.#primary.take() ?? (await this.#acquire(request, retry))
     if (leased === undefined) return this.write(scope, options, send, retry)
-    const { lease, node } = options.on ?? checkArrived(session, leased)
-    // The session has written in a later timeline. So this server is not the primary any more, and lacks that write.
-    if (fence.kind === 'at' && isLater(fence.lineage, cluster.lineage)) {
-      lease.release()
-      throw this.#refused(new NoPrimaryError(cluster), session)
-    }
-    const doubts = session?.causal.doubts ?? 0
-    const keepsOwn = own !== undefined && session !== undefined && !isRead
-    const cacheWrite = keepsOwn ? caches.begin(session.author, own.key, cluster.reached) : undefined
-    const sentAt = clock.now()
-    const capture =
-      (policy ?? commitWait) !== undefined || (session !== undefined && (mayWrite || needsPosition(session, fence, needs)))
-    const bookmark = options.bookmark ?? session?.bookmark
-    const seen = bookmark?.seen
-    const source = sourceOf(node, lease)
-    const sending = this.#send(send, { lease, node }, { capture, policy }, !mayWrite && options.on === undefined, signal)
-    const sent = await (options.isStream ? this.#callers.stream(bookmark, source, sending) : sending)
+    this.#checkPrimary(request, leased)
+
+    // 2. Send the statement.
+    const attempt = this.#beginAttempt(request, leased)
+    const sending = this.#send(request, attempt, send)
+    const sent = await (options.isStream ? this.#callers.stream(attempt.bookmark, attempt.source, sending) : sending)
     if (sent === undefined) return this.write(scope, options, send, retry)
 
-    const { captured, error } = sent
-    if (mayWrite && !isRead && waitsWith(ownPolicy)) this.#context.onUnheldWrite?.()
-    if (bookmark !== undefined) this.#callers.sawPrimary(bookmark, source, captured, seen)
-    const held = commitWait?.hold(captured, session && [session], options.isPending)
-    if (error !== undefined) noteError(error, node, false, this.#context)
-    else if (needs !== undefined) {
-      const { fallback, reason, reroutes } = options
-      const read = { session, node, fence, doubts, fallback, reason, reroutes, needs }
-      const outcome = noteRead(read, captured, cluster)
-      options.onServed?.(outcome)
-    }
-    session?.served.readFrom(Position.zero, 0)
-    // Check for other writes of this user first: once recorded, this commit would count as one of them.
-    const isAlone = cacheWrite === undefined || caches.isAlone(cacheWrite)
-    const commit = {
-      node,
-      sentAt,
-      lineage: lease.writes,
-      acknowledged: mayWrite && error === undefined,
-      isPending: options.isPending,
-      isSkimmedRead: options.isSkimmedRead,
-    }
-    const stored = capture ? this.#commits.entered(session, captured, options.scopes, commit) : undefined
-    if (cacheWrite !== undefined) {
-      const rows = isAlone && sent.result !== undefined ? own!.rowsOf(sent.result) : undefined
-      keepWritten(cacheWrite, rows, captured, this.#context)
-    }
-    // Released first: no connection is held while the write waits for replicas or for the token store.
+    // 3. Record the position, also after an error.
+    const held = this.#startCommitWait(request, attempt, sent)
+    this.#noteOutcome(request, attempt, sent)
+    const stored = this.#recordCommit(request, attempt, sent)
+
+    // 4. Release the connection, so that none is in use during the waits for the token store and for replicas.
     const released = sent.release()
     const callerError = released instanceof Promise ? await released : released
     if (stored !== undefined) await stored
+
     if (callerError !== undefined) {
       // The statement may have committed before it failed, or its error may reveal another user's row.
       await held
-      if (await mayStartOver(options, sent, retry)) return this.write(scope, options, send, retry)
+      if (await mayStartOver(request, sent, retry)) return this.write(scope, options, send, retry)
       throw callerError
     }
-    const sessions = session === undefined ? [] : [session]
-    const acknowledged = mayWrite ? this.#commits.acknowledged(sessions, captured, policy, signal, held) : undefined
+
+    const acknowledged = this.#waitForReplicas(request, sent, held)
     if (acknowledged !== undefined) await acknowledged
-    return sent.result!
+    return sent.result as R
   }
 
   /**
@@ -244,20 +247,78 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     return this.#context.judge.findLaterPrimary(session)?.then(() => NO_FENCE) ?? NO_FENCE
   }
 
+  #requestOf<R>(
+    options: WriteOptions<R, L>,
+    session: Session | undefined,
+    needs: ReadNeeds | undefined,
+    fence: Fence,
+  ): WriteRequest<R, L> {
+    const { isRead = false, mayWrite = !isRead } = options
+    const ownPolicy = options.writePolicy ?? session?.writePolicy
+    const policy = mayWrite ? policyOf(ownPolicy, this.#context) : undefined
+    const wantsCommitWait = mayWrite && waitsWith(ownPolicy)
+    return { options, session, isRead, mayWrite, needs, fence, policy, wantsCommitWait }
+  }
+
+  /** Resolves to `undefined` if the request has waited out a failover, and must start over. */
+  #acquire<R>({ options, session, isRead }: WriteRequest<R, L>, retry: FailoverRetry): Promise<NodeLease<L> | undefined> {
+    const need = isRead ? 'read' : 'write'
+    return this.#primary.acquireOrWait({ need, retry, signal: options.signal, caller: session?.caller }).catch(error => {
+      throw isRead && error instanceof NoPrimaryError ? this.#refused(error, session) : error
+    })
+  }
+
+  /** Releases the connection and throws if its server may lack a write of the session. */
+  #checkPrimary<R>({ options, session, fence }: WriteRequest<R, L>, leased: NodeLease<L>): void {
+    const { cluster } = this.#context
+    if (options.on === undefined) checkArrived(session, leased)
+
+    // The session has written in a later timeline. So this server is not the primary any more, and lacks that write.
+    if (fence.kind === 'at' && isLater(fence.lineage, cluster.lineage)) {
+      leased.lease.release()
+      throw this.#refused(new NoPrimaryError(cluster), session)
+    }
+  }
+
+  #beginAttempt<R>(request: WriteRequest<R, L>, { lease, node }: NodeLease<L>): Attempt<L> {
+    const { caches, clock, cluster } = this.#context
+    const { options, session, isRead } = request
+    const { own } = options
+    const cachesRows = own !== undefined && session !== undefined && !isRead
+    const bookmark = options.bookmark ?? session?.bookmark
+
+    return {
+      lease,
+      node,
+      doubts: session?.causal.doubts ?? 0,
+      cacheWrite: cachesRows ? caches.begin(session.author, own.key, cluster.reached) : undefined,
+      sentAt: clock.now(),
+      plan: this.#planFor(request),
+      bookmark,
+      seen: bookmark?.seen,
+      source: sourceOf(node, lease),
+    }
+  }
+
+  #planFor<R>({ session, mayWrite, needs, fence, policy, wantsCommitWait }: WriteRequest<R, L>): WritePlan {
+    const waitsForReplicas = policy !== undefined || (wantsCommitWait && this.#commitWait !== undefined)
+    const sessionNeedsPosition = session !== undefined && (mayWrite || needsPosition(session, fence, needs))
+    return { capture: waitsForReplicas || sessionNeedsPosition, policy }
+  }
+
   /**
-   * Sends the statement. If another server becomes the primary before the answer, it is not known whether a write was
-   * done, and the result says so. `movesOn`: the statement changes nothing. Then `undefined` tells the caller to run it
-   * again on the new primary.
+   * Sends the statement. If another server becomes the primary before the answer, a write is in doubt, and the result says
+   * so. For a statement that changes nothing, `undefined` tells the caller to retry it on the new primary.
    */
   async #send<R>(
+    { options, mayWrite }: WriteRequest<R, L>,
+    { lease, node, plan }: Attempt<L>,
     send: SendWrite<L, R>,
-    { lease, node }: NodeLease<L>,
-    plan: WritePlan,
-    movesOn: boolean,
-    signal: AbortSignal | undefined,
   ): Promise<Sent<R> | undefined> {
+    const canMove = !mayWrite && options.on === undefined
+
     node.inFlight++
-    const use = this.#inFlight.enter(node, lease, movesOn)
+    const use = this.#inFlight.enter(node, lease, canMove)
     let sent: Sent<R>
     try {
       sent = await send(lease, node, plan)
@@ -266,23 +327,78 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     }
     node.inFlight--
     this.#inFlight.leave(use)
+
     if (use.successor === undefined) return sent
-    if (!movesOn) return unanswered(sent, new OutcomeUnknownError(node.id, use.successor), signal)
+    if (!canMove) return unanswered(sent, new OutcomeUnknownError(node.id, use.successor), options.signal)
     if (sent.error === undefined) return sent
+
     await sent.release()
     return undefined
   }
 
-  #acquire(
-    isRead: boolean,
-    signal: AbortSignal | undefined,
-    session: Session | undefined,
-    retry: FailoverRetry,
-  ): Promise<NodeLease<L> | undefined> {
-    const need = isRead ? 'read' : 'write'
-    return this.#primary.acquireOrWait({ need, retry, signal, caller: session?.caller }).catch(error => {
-      throw isRead && error instanceof NoPrimaryError ? this.#refused(error, session) : error
-    })
+  /** Notes that the caller has seen the primary's data. Returns a promise if commit wait holds the answer. */
+  #startCommitWait<R>(request: WriteRequest<R, L>, attempt: Attempt<L>, { captured }: Sent<R>): Promise<LastWrite> | undefined {
+    const { options, session, isRead, wantsCommitWait } = request
+    const { bookmark, source, seen } = attempt
+
+    if (wantsCommitWait && !isRead) this.#context.onUnheldWrite?.()
+    if (bookmark !== undefined) this.#callers.sawPrimary(bookmark, source, captured, seen)
+    return wantsCommitWait ? this.#commitWait?.hold(captured, session && [session], options.isPending) : undefined
+  }
+
+  /** Reports an error of the node, or counts a read that it has served. */
+  #noteOutcome<R>(request: WriteRequest<R, L>, { node, doubts }: Attempt<L>, { captured, error }: Sent<R>): void {
+    const { options, session, fence, needs } = request
+
+    if (error !== undefined) {
+      noteError(error, node, false, this.#context)
+    } else if (needs !== undefined) {
+      const { fallback, reason, reroutes } = options
+      const read = { session, node, fence, doubts, fallback, reason, reroutes, needs }
+      const outcome = noteRead(read, captured, this.#context.cluster)
+      options.onServed?.(outcome)
+    }
+
+    session?.served.readFrom(Position.zero, 0)
+  }
+
+  /** Gives the position to the session, and the rows to the session cache. Returns a promise while the token store writes. */
+  #recordCommit<R>(request: WriteRequest<R, L>, attempt: Attempt<L>, sent: Sent<R>): Promise<void> | undefined {
+    const { options, session, mayWrite } = request
+    const { lease, node, plan, sentAt, cacheWrite } = attempt
+    const { captured, error, result } = sent
+
+    // Check for other writes of this user first: once recorded, this commit would count as one of them.
+    const isAlone = cacheWrite === undefined || this.#context.caches.isAlone(cacheWrite)
+
+    const commit = {
+      node,
+      sentAt,
+      lineage: lease.writes,
+      acknowledged: mayWrite && error === undefined,
+      isPending: options.isPending,
+      isSkimmedRead: options.isSkimmedRead,
+    }
+    const stored = plan.capture ? this.#commits.entered(session, captured, options.scopes, commit) : undefined
+
+    if (cacheWrite !== undefined) {
+      const rows = isAlone && result !== undefined ? options.own?.rowsOf(result) : undefined
+      keepWritten(cacheWrite, rows, captured, this.#context)
+    }
+    return stored
+  }
+
+  /** Waits for commit wait (`held`), and then for the write policy. `undefined`: there is nothing to wait for. */
+  #waitForReplicas<R>(
+    request: WriteRequest<R, L>,
+    sent: Sent<R>,
+    held: Promise<LastWrite> | undefined,
+  ): Promise<void> | undefined {
+    const { options, session, mayWrite, policy } = request
+    if (!mayWrite) return undefined
+
+    const sessions = session === undefined ? [] : [session]
+    return this.#commits.acknowledged(sessions, sent.captured, policy, options.signal, held)
   }
 
   /** Publishes that a read was refused because there is no primary, and returns the error. */
