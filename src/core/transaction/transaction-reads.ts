@@ -43,6 +43,7 @@ export class TransactionReads<L extends Lease> {
   lacksWritesOf(session: Session | undefined): boolean {
     const routed = this.#routed?.guarantee
     if (session === undefined || routed === 'eventual') return false
+
     // The session may have become `latest` since the transaction began.
     if (isTokenless(session.needsOf().guarantee)) return routed !== undefined && !isTokenless(routed)
     return !opens(fenceOf(session.causal.here, 'read-your-writes', this.#context.cluster), this.#node)
@@ -53,6 +54,7 @@ export class TransactionReads<L extends Lease> {
     const { statement, isOwn } = step
     if (statement.kind === 'begin') this.#reason ??= step.reason
     if (statement.kind !== 'read' || isOwn) return undefined
+
     const routed = this.#routed
     // The session may have learned of a write in another region since the transaction began.
     const isOutdated =
@@ -62,7 +64,8 @@ export class TransactionReads<L extends Lease> {
 
   /** No transaction is open any more, or the open one needs the primary from now on. */
   clear(): void {
-    this.#routed = this.#reason = undefined
+    this.#routed = undefined
+    this.#reason = undefined
   }
 
   #countRouted({ session }: Step, routed: Outcome): Outcome {
@@ -71,8 +74,11 @@ export class TransactionReads<L extends Lease> {
     // The snapshot may be as old as the transaction.
     const ageMs = reason === undefined ? clock.now() - this.#routedAt : 0
     const outcome = { ...routed, stalenessMs: stalenessMs === undefined ? undefined : stalenessMs + ageMs }
-    if (routed.wait !== undefined || routed.waitedMs + routed.reroutes > 0)
-      this.#routed = { ...routed, wait: undefined, waitedMs: 0, reroutes: 0 }
+
+    // Only the first read reports the wait for the node.
+    const reportsWait = routed.wait !== undefined || routed.waitedMs + routed.reroutes > 0
+    if (reportsWait) this.#routed = { ...routed, wait: undefined, waitedMs: 0, reroutes: 0 }
+
     if (session !== undefined) session.lastOutcome = outcome
     if (session?.quiet !== true) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
     return outcome
@@ -87,6 +93,7 @@ export class TransactionReads<L extends Lease> {
     const own = session && fenceOf(session.causal.here, session.guarantee, cluster)
     const plain: Fence = session?.causal.lacksAbroad ? { kind: 'none', lacksAbroad: true } : NO_FENCE
     const fence = own?.kind === 'possibly-lost' ? own : plain
+
     const read = { session, node: this.#node, fence, doubts: 0, fallback: FALLBACK_OF[reason], reroutes: 0, reason }
     return noteRead({ ...read, needs: needsOf(session ?? 'primary', { guarantee }) }, undefined, cluster)
   }

@@ -39,12 +39,16 @@ export class TransactionRecord<L extends Lease> {
   /** To be called before a statement is sent. */
   add({ statement, standby, session, scopes, writePolicy = session?.writePolicy, onlySets }: Step): void {
     if (session !== undefined) this.sessions.add(session)
+
     // A `session` statement counts as a write, too: FETCH runs the query of its cursor.
     if (standby || statement.kind === 'begin' || statement.kind === 'end') return
     this.mayHaveWritten = true
     this.policy = policyOf(writePolicy, this.#context)
-    if (waitsWith(writePolicy) && onlySets !== true) this.#context.onUnheldWrite?.()
-    this.mustWait ||= this.#context.commitWaitMs !== undefined && waitsWith(writePolicy) && onlySets !== true
+
+    const wantsCommitWait = waitsWith(writePolicy) && onlySets !== true
+    if (wantsCommitWait) this.#context.onUnheldWrite?.()
+    this.mustWait ||= wantsCommitWait && this.#context.commitWaitMs !== undefined
+
     if (scopes === undefined) this.scopes = undefined
     else for (const scope of scopes) this.scopes?.add(scope)
   }
@@ -57,6 +61,7 @@ export class TransactionRecord<L extends Lease> {
   holdOpen({ kind, readOnly }: StatementFacts): void {
     if (kind === 'begin') this.#isReadOnly = readOnly
     if (this.#isReadOnly && !this.mayHaveWritten) return
+
     for (const session of this.sessions) {
       if (!this.#held.has(session)) session.causal.openTransactions++
       this.#held.add(session)
@@ -91,6 +96,7 @@ export class TransactionRecord<L extends Lease> {
     // Check for other writes of this user first: once recorded, this commit would count as one of them.
     const staged = this.#staged.map(({ write, rows }) => ({ write, rows: context.caches.isAlone(write) ? rows : undefined }))
     this.#staged = []
+
     return position => {
       for (const { write, rows } of staged) keepWritten(write, rows, position, context)
     }
@@ -109,6 +115,7 @@ export class TransactionRecord<L extends Lease> {
     this.sessions.clear()
     this.scopes = new Set()
     this.policy = undefined
-    this.mayHaveWritten = this.mustWait = false
+    this.mayHaveWritten = false
+    this.mustWait = false
   }
 }

@@ -10,7 +10,7 @@
  * **The steps.**
  *
  * 1. Before a statement, its session joins the transaction. On the primary, the session's tokens say from now on that
- *    a write may be under way.
+ *    a write may be in flight.
  * 2. The engine sends it. An answer does not count if another server has become the primary meanwhile.
  * 3. If no transaction is open afterwards, the position is taken on the same connection. The
  *    server's answer decides that, not the text: a COMMIT may be answered with ROLLBACK, and DDL may commit.
@@ -36,6 +36,7 @@ import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
 import { noteLackingRead } from '../read/read-on-primary.js'
 import { NotServedError } from '../routing/not-served-error.js'
+import type { WritePolicy } from '../routing/write-policy.js'
 import { type Bookmark, type Seen, type Source, sourceOf } from '../session/bookmark.js'
 import type { LastWrite } from '../session/last-write.js'
 import type { Session } from '../session/session.js'
@@ -79,6 +80,18 @@ interface SentStep {
   readonly seen: Seen | undefined
   /** The outcome of a stream. It is counted when it begins, since its rows reach the application from then on. */
   readonly served?: Outcome | undefined
+}
+
+/** What a statement's answer means for the transaction. It is decided before any session learns of it. */
+interface Verdict {
+  /** Whether a transaction is open after the statement. */
+  readonly isOpen: boolean
+  /** The statement has failed, or has rolled back, perhaps only to a savepoint. */
+  readonly isUndone: boolean
+  /** A transaction that may have written has ended, so its sessions get the position. Also after a ROLLBACK. */
+  readonly recordsEnd: boolean
+  /** The session has monotonic reads, and must learn how new the returned rows are. */
+  readonly boundsRead: boolean
 }
 
 /**
@@ -168,6 +181,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     signal?: AbortSignal,
   ): Promise<void> | undefined {
     if (session === undefined || !(statement.kind === 'begin' || showsData(statement))) return undefined
+
     const mayWrite = statement.kind === 'begin' ? !statement.readOnly : !standby
     // A transaction holds locks. After one wait in vain it waits again only where a write would be refused.
     const hasGivenUp = mayWrite
@@ -193,7 +207,10 @@ export class Transaction<L extends Lease, K extends L = L> {
    * `ConfigurationError`, before anything is sent, if the statement's write policy cannot work.
    */
   async run<R>(step: Step, send: (plan: StepPlan) => Promise<StepAnswer<R>>): Promise<StepOutcome<R>> {
+    // 1. The statement's session joins the transaction.
     const sentStep = this.#begin(step)
+
+    // 2. Send the statement. The answer of a replaced primary does not count.
     const { policy, mayHaveWritten } = this.#record
     const { inFlight } = this.#host
     const use = step.canMove ? inFlight.enter(this.node, this.kept, true) : undefined
@@ -203,12 +220,15 @@ export class Transaction<L extends Lease, K extends L = L> {
     })
     const sent = await (step.isStream ? this.#host.callers.stream(sentStep.bookmark, this.#source, sending) : sending)
     if (use !== undefined) inFlight.leave(use)
+
     const replaced = this.#replaced()
     const answer: StepAnswer<R> = replaced === undefined ? sent : { error: replaced, isLost: true, position: () => undefined }
+
     const { cache, session, standby } = step
     if (cache !== undefined && session !== undefined && !standby && answer.error === undefined) {
       this.keepWhenCommitted(session, cache, answer.rows)
     }
+
     return await this.#end(sentStep, answer, (answer.rows?.length ?? 0) > 0)
   }
 
@@ -220,11 +240,13 @@ export class Transaction<L extends Lease, K extends L = L> {
   async stream<R>(step: Step, send: (onEnd: () => void) => Promise<StepAnswer<R>>): Promise<StepOutcome<R>> {
     const replaced = this.#replaced()
     if (replaced !== undefined) throw replaced
+
     const sentStep = { ...this.#begin(step), served: this.reads.count(step) }
     const sending = send(() => {
       if (!this.isOpen && this.#needsEndPosition) this.#record.doubt(this.lease)
     })
     const answer = await this.#host.callers.stream(sentStep.bookmark, this.#source, sending)
+
     const outcome = await this.#end(sentStep, answer, true)
     await this.held
     return outcome
@@ -247,23 +269,20 @@ export class Transaction<L extends Lease, K extends L = L> {
   async #catchUp(canMove: boolean, signal: AbortSignal | undefined): Promise<boolean> {
     if (this.#hasSnapshot) this.keepsSnapshot ??= await this.#link.keepsSnapshot?.(this.lease)
     if (this.#hasSnapshot && this.keepsSnapshot) return true
-    const { clock } = this.#host.context
-    const startedAt = clock.now()
-    const budgetMs = !canMove ? PINNED_WAIT_MS : this.#holdsLocks ? 0 : MOVABLE_WAIT_MS
-    const { callers } = this.#host
+
+    const { callers, context } = this.#host
+    const startedAt = context.clock.now()
+    const movableWaitMs = this.#holdsLocks ? 0 : MOVABLE_WAIT_MS
+    const budgetMs = canMove ? movableWaitMs : PINNED_WAIT_MS
+
     // Meanwhile the caller may have read on another connection.
     const hasSeenMore = this.bookmark !== undefined && !callers.allows(callers.beginRead(this.bookmark, true), this.#source)
-    const hasLatest = await this.#host.reachesLatest(
-      this.node,
-      this.lease,
-      budgetMs,
-      signal,
-      this.isRecentEnough && !hasSeenMore,
-      !canMove,
-    )
+    const isRecentEnough = this.isRecentEnough && !hasSeenMore
+    const hasLatest = await this.#host.reachesLatest(this.node, this.lease, budgetMs, signal, isRecentEnough, !canMove)
     if (hasLatest || canMove) return hasLatest
+
     const why = `${this.node.id} runs this read-only transaction, and is not known to have that commit`
-    throw new NotServedError('the latest commit', [why], clock.now() - startedAt)
+    throw new NotServedError('the latest commit', [why], context.clock.now() - startedAt)
   }
 
   #replaced(): OutcomeUnknownError | undefined {
@@ -279,63 +298,117 @@ export class Transaction<L extends Lease, K extends L = L> {
     const { statement, session } = step
     const { isOpen } = this
     const { clock, cluster } = this.#host.context
+
     this.#isFresh &&= statement.kind === (isOpen ? 'session' : 'begin')
     this.#record.add(step)
     this.#hasSnapshot ||= takesSnapshot(statement)
     this.#holdsLocks ||= takesSnapshot(statement) && statement.onlySetsLocally !== true
-    if (this.onPrimary && (isOpen || statement.transactionAfter === 'open')) this.#record.holdOpen(statement)
+
+    const isOpenOnPrimary = this.onPrimary && (isOpen || statement.transactionAfter === 'open')
     // A plain transaction on a replica may move, and then commit a token that was taken here.
-    if (!this.onPrimary && !isOpen && statement.kind === 'begin') this.#record.holdOpen(statement)
+    const beginsOnReplica = !this.onPrimary && !isOpen && statement.kind === 'begin'
+    if (isOpenOnPrimary || beginsOnReplica) this.#record.holdOpen(statement)
+
     if (session !== undefined && showsData(statement)) {
       // The age of a transaction's snapshot is not known.
       session.served.readFrom(undefined)
       if (this.onPrimary && session.causal.lacksAbroad && statement.kind !== 'read') noteLackingRead(session, this.node, cluster)
     }
+
     const expectsEnd = isOpen ? statement.transactionAfter === 'closed' : statement.transactionAfter !== 'open'
     const bookmark = session?.bookmark ?? this.bookmark
     return { step, expectsEnd, sentAt: clock.now(), bookmark, seen: bookmark?.seen }
   }
 
-  /** Tells the sessions which position the statement has committed, and how new the data is that it has shown. */
+  /** Steps 3 to 5: records which position the statement has committed, and how new the data is that it has shown. */
   async #end<R>(sentStep: SentStep, answer: StepAnswer<R>, hasRows: boolean): Promise<StepOutcome<R>> {
-    const { step, expectsEnd, sentAt } = sentStep
-    const { statement, session } = step
-    const { result, error, isLost = false } = answer
+    const { step, sentAt } = sentStep
+    const { result, error } = answer
     const record = this.#record
-    this.#isLost ||= isLost
+    if (answer.isLost) this.#isLost = true
     if (error !== undefined || hasRows) this.#isFresh = false
-    // Without an answer only the text can tell whether a transaction is open. A lost COMMIT may have been done.
-    const isOpen = isLost ? !expectsEnd : this.isOpen
-    const isLostRollback = isLost && statement.kind === 'end' && !statement.commits
-    const enters = !isOpen && !isLostRollback && this.#needsEndPosition
-    const bounds = error === undefined && needsBound(step, hasRows)
-    // A ROLLBACK TO a savepoint may have undone the statement of a staged value. So it drops all staged values, too.
-    const isUndone = error !== undefined || answer.isRolledBack === true
-    const position = enters || bounds ? await answer.position(bounds || isUndone ? 'shown' : 'commit') : undefined
-    if (enters || showsData(statement) || hasRows) this.#noteSeen(sentStep, enters ? position : undefined)
-    // An open transaction has locks. So commit wait holds a statement there only if it may have committed.
-    const waits = this.onPrimary && record.mustWait && (!isOpen || (step.mayCommit ?? mayHaveCommitted(statement, false)))
-    const held = waits ? this.#hold(enters ? position : undefined, enters ? [...record.sessions] : []) : undefined
+
+    // 3. Decide whether the transaction has ended, and take the position.
+    const verdict = this.#verdictOf(sentStep, answer, hasRows)
+    const { isOpen, isUndone, recordsEnd, boundsRead } = verdict
+    const need = boundsRead || isUndone ? 'shown' : 'commit'
+    const position = recordsEnd || boundsRead ? await answer.position(need) : undefined
+    const endPosition = recordsEnd ? position : undefined
+
+    // Commit wait starts now, so that it runs while the token store writes.
+    if (recordsEnd || showsData(step.statement) || hasRows) this.#noteSeen(sentStep, endPosition)
+    const held = this.#startCommitWait(step, verdict, endPosition)
+
+    // 4. Give the position to the sessions. A ROLLBACK TO may have undone the statement of a staged value, so it drops them all.
     const putStaged = isUndone || !isOpen ? record.takeStaged() : undefined
     const authors = isUndone || isOpen ? undefined : [...record.sessions]
     const { policy } = record
-    if (enters) await this.#enter(position, sentAt, !isUndone)
-    putStaged?.(enters && !isUndone ? position : undefined)
-    // COMMIT AND CHAIN has committed and begun the next transaction. A position query would take that
-    // one's snapshot.
-    if (isOpen && mayHaveCommitted(statement, isUndone) && record.mayHaveWritten) record.doubt(this.lease)
-    // An error tells of rows, too: a duplicate key, for example. The caller may look for them before it rolls back.
-    if (isOpen && !isLost && answer.isRefused && this.onPrimary && record.mayHaveWritten) session?.causal.sawUnbounded(undefined)
-    if (bounds && position !== undefined) session!.causal.saw(position)
-    else if (bounds) session!.causal.sawUnbounded(this.node.lineage)
-    const served = sentStep.served ?? (error === undefined ? this.reads.count(step) : undefined)
+    if (recordsEnd) await this.#enter(position, sentAt, !isUndone)
+    putStaged?.(isUndone ? undefined : endPosition)
+
+    if (isOpen) this.#noteUnknownPositions(step, answer, isUndone)
+    if (boundsRead) this.#boundRead(step, position)
+    const served = this.#countRead(sentStep, answer)
     if (!isOpen) this.#clear()
+
+    // 5. An error is held here. After a success the caller waits, and can release the connection first.
     if (held !== undefined && error !== undefined) await held
-    const acknowledge =
-      enters && authors
-        ? (signal?: AbortSignal) => this.#host.acknowledged(authors, position, policy, signal, held)
-        : held && (async () => void (await held))
+    const acknowledge = this.#acknowledgerOf(verdict, authors, position, policy, held)
     return { result, error, isOpen, served, authors, acknowledge }
+  }
+
+  #verdictOf({ step, expectsEnd }: SentStep, answer: StepAnswer<unknown>, hasRows: boolean): Verdict {
+    const { error, isLost = false } = answer
+    // Without an answer, only the text shows whether a transaction is open. A lost COMMIT may have succeeded.
+    const isOpen = isLost ? !expectsEnd : this.isOpen
+    const isLostRollback = isLost && step.statement.kind === 'end' && !step.statement.commits
+
+    return {
+      isOpen,
+      isUndone: error !== undefined || answer.isRolledBack === true,
+      recordsEnd: !isOpen && !isLostRollback && this.#needsEndPosition,
+      boundsRead: error === undefined && needsBound(step, hasRows),
+    }
+  }
+
+  /** Records what a statement has committed or revealed although a transaction is still open, so that no position is known. */
+  #noteUnknownPositions({ statement, session }: Step, answer: StepAnswer<unknown>, isUndone: boolean): void {
+    if (!this.#record.mayHaveWritten) return
+
+    // COMMIT AND CHAIN has committed and begun the next transaction. A position query would take that one's snapshot.
+    if (mayHaveCommitted(statement, isUndone)) this.#record.doubt(this.lease)
+
+    // An error reveals rows, too: a duplicate key, for example. The caller may look for them before it rolls back.
+    if (!answer.isLost && answer.isRefused && this.onPrimary) session?.causal.sawUnbounded(undefined)
+  }
+
+  /** Keeps the session's later reads from returning older data than this statement has. */
+  #boundRead({ session }: Step, position: Position | undefined): void {
+    if (session === undefined) return
+
+    if (position === undefined) session.causal.sawUnbounded(this.node.lineage)
+    else session.causal.saw(position)
+  }
+
+  /** Counts a successful read, unless it is a stream and was counted when it began. */
+  #countRead({ step, served }: SentStep, { error }: StepAnswer<unknown>): Outcome | undefined {
+    return served ?? (error === undefined ? this.reads.count(step) : undefined)
+  }
+
+  /** Only a commit waits for the write policy. Any other statement waits at most for commit wait (`held`). */
+  #acknowledgerOf(
+    { recordsEnd }: Verdict,
+    authors: readonly Session[] | undefined,
+    position: Position | undefined,
+    policy: WritePolicy | undefined,
+    held: Promise<LastWrite> | undefined,
+  ): StepOutcome<unknown>['acknowledge'] {
+    if (recordsEnd && authors !== undefined) return signal => this.#host.acknowledged(authors, position, policy, signal, held)
+    if (held === undefined) return undefined
+
+    return async () => {
+      await held
+    }
   }
 
   #noteSeen({ bookmark, seen }: SentStep, commit: Position | undefined): void {
@@ -348,11 +421,22 @@ export class Transaction<L extends Lease, K extends L = L> {
   #clear(): void {
     this.#record.clear()
     this.reads.clear()
-    this.#hasSnapshot = this.#holdsLocks = false
+    this.#hasSnapshot = false
+    this.#holdsLocks = false
     this.keepsSnapshot = undefined
   }
 
-  #hold(position: Position | undefined, authors?: readonly Session[]): Promise<LastWrite> | undefined {
+  /** Returns a promise if commit wait holds the statement's answer. */
+  #startCommitWait(step: Step, verdict: Verdict, position: Position | undefined): Promise<LastWrite> | undefined {
+    const record = this.#record
+    const mustWait = this.onPrimary && record.mustWait
+    if (!mustWait) return undefined
+
+    // An open transaction has locks. So commit wait holds a statement there only if it may have committed.
+    const mayCommit = step.mayCommit ?? mayHaveCommitted(step.statement, false)
+    if (verdict.isOpen && !mayCommit) return undefined
+
+    const authors = verdict.recordsEnd ? [...record.sessions] : []
     const held = this.#host.commitWait?.hold(position, authors)
     this.held = held
     void held?.then(() => {
