@@ -15,6 +15,13 @@
  * **The effect.** Some libraries check out a client for each statement: their reads can go to replicas. Other
  * programs keep a client for longer: like a plain pool, it gives them one connection to the primary.
  *
+ * **The steps of a statement** (`runNow`).
+ *
+ * 1. Wait until the previous commit is acknowledged and the database is ready, and classify the statement.
+ * 2. Choose the connection: none for a read that runs anywhere, otherwise a new one or the one that the client holds.
+ * 3. Send the statement.
+ * 4. Release the connection if the client does not need it any more.
+ *
  * A read-only transaction moves to the primary when its replica cannot go on: see `movable-transaction.ts`.
  * `plain-transaction.ts` says when a transaction without READ ONLY counts as one.
  */
@@ -98,7 +105,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   pinIfOnPrimary(): boolean {
     if (!this.isOnPrimary) return false
     this.#plain?.stay()
-    this.tied!.pin()
+    this.#connection.pin()
     return true
   }
 
@@ -140,6 +147,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     } catch (error) {
       throw this.failed(error)
     }
+
     const acknowledged = done.acknowledge?.(options.signal)
     if (acknowledged !== undefined) await acknowledged
     return done.result
@@ -149,19 +157,21 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   giveBack(discard = false): void {
     this.#released = true
     this.#discarded = discard
-    if (this.queue.isEmpty) this.untie()
-    else {
-      if (discard) {
-        this.queue.abort()
-        this.tied?.cut()
-      }
-      this.queue.finally(() => this.untie())
+    if (this.queue.isEmpty) {
+      this.untie()
+      return
     }
+
+    if (discard) {
+      this.queue.abort()
+      this.tied?.cut()
+    }
+    this.queue.finally(() => this.untie())
   }
 
   /** Puts rows into the session cache (the user's own recent values) if a transaction is open, and commits. */
   keepWhenCommitted(session: Session, key: string, rows: readonly Record<string, unknown>[]): void {
-    if (this.inTransaction) this.tied!.transaction.keepWhenCommitted(session, key, rows)
+    if (this.inTransaction) this.#connection.transaction.keepWhenCommitted(session, key, rows)
   }
 
   /** Returns the error that the application gets for a failed statement. */
@@ -171,7 +181,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
 
   /** Runs a single read outside a transaction, on the primary's connection that the client keeps. */
   protected readPinned(statement: ClientStatement<T>): Promise<T['result']> {
-    return this.tied!.read(statement)
+    return this.#connection.read(statement)
   }
 
   /** Whether a BEGIN has failed only because its connection leads to another server now. It is then sent once more. */
@@ -197,26 +207,31 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     })
   }
 
-  /** Runs a statement whose turn has come. */
+  /** Runs the statement at the head of the client's queue. `isRetry`: see {@link mayBeginAgain}. */
   protected async runNow(
     input: Input<T>,
     values: Values<T>,
     options: QueryOptions,
-    isLast = false,
+    isRetry = false,
   ): Promise<StatementResult<T['result']>> {
     const { statements } = this.#options
     const text = statements.textOf(input)
     const scope = this.#options.scope(text)
+
+    // 1. Wait, and classify.
     if (this.tied?.transaction.held !== undefined) await this.tied.transaction.held
     const opening = this.readyFor(scope, text, options)
     if (opening !== undefined) await opening
     this.queue.throwIfAborted()
     const classified = statements.classify(text, options, this.tied?.transaction.kept)
     let statement: ClientStatement<T> = { input, values, classified, scope, options: this.#asCaller(scope, options) }
+
+    // 2. Choose the connection.
     const wasOnPrimary = this.isOnPrimary
     if (this.tied === undefined) {
       const running = this.runUntied(statement)
       if (running !== undefined) return { result: await running }
+
       try {
         await this.#tieFor(statement, PlainTransaction.of(statement, statements.deferral))
       } catch (error) {
@@ -224,32 +239,56 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
         throw error
       }
     } else {
-      const leading = this.#plain?.add(statement)
-      if (leading !== undefined && this.#mayLeavePrimary(statement)) await this.#beginReadOnly(leading)
+      const restarting = this.#restartIfReadOnly(statement)
+      if (restarting !== undefined) await restarting
       if (this.#plain?.needsPrimaryFor(statement)) this.tied.pin()
       if (this.#movable !== undefined) statement = await this.#stayOrMove(statement, this.tied.effectOf(statement))
     }
     this.queue.throwIfAborted()
-    const tied = this.tied!
-    const facts = classified.statement
-    // Sent like any other read on the primary. So it settles the session, and has an outcome.
-    if (facts.kind === 'read' && !facts.isMulti && tied.onPrimary && !tied.inTransaction)
-      return { result: await this.readPinned(statement) }
+
+    // 3. Send. A single read goes like any other read on the primary, so it settles the session and has an outcome.
+    const tied = this.#connection
+    if (isSingleReadOnPrimary(classified, tied)) return { result: await this.readPinned(statement) }
+
     const arriving = wasOnPrimary ? tied.transaction.waitForOtherRegions(classified, sessionOf(scope), options.signal) : undefined
     if (arriving !== undefined) await arriving
+
     try {
-      const answer = await (tied.onPrimary ? tied.query(statement) : this.#runOnReplica(tied, statement))
+      const answer = await this.#send(tied, statement)
       this.#plain?.ran(statement, text, this.tied?.transaction.reads.outcome)
       return answer
     } catch (error) {
       this.#plain?.stay()
-      if (isLast || facts.transactionAfter !== 'open' || !this.mayBeginAgain(error)) throw error
+      const mayRetry = !isRetry && classified.statement.transactionAfter === 'open' && this.mayBeginAgain(error)
+      if (!mayRetry) throw error
+
       this.untie()
       return await this.runNow(input, values, options, true)
     } finally {
-      if (facts.kind === 'end' || !this.inTransaction) this.#plain = undefined
-      if (this.tied?.isNeeded === false) this.untie()
+      // 4. Release.
+      this.#releaseIfDone(classified)
     }
+  }
+
+  /** The connection that the client holds, for steps that run only while it has one. A move replaces it. */
+  get #connection(): C {
+    if (this.tied === undefined) throw new Error('Client holds no connection')
+    return this.tied
+  }
+
+  /** The read-only transaction, for steps that run only while one is open on a replica. */
+  get #replicaTransaction(): MovableTransaction<T> {
+    if (this.#movable === undefined) throw new Error('Client has no transaction on a replica')
+    return this.#movable
+  }
+
+  #send(connection: C, statement: ClientStatement<T>): Promise<StatementResult<T['result']>> {
+    return connection.onPrimary ? connection.query(statement) : this.#runOnReplica(connection, statement)
+  }
+
+  #releaseIfDone({ statement }: SqlClassified): void {
+    if (statement.kind === 'end' || !this.inTransaction) this.#plain = undefined
+    if (this.tied?.isNeeded === false) this.untie()
   }
 
   /**
@@ -264,12 +303,15 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     if (this.tied?.transaction.held !== undefined) await this.tied.transaction.held
     const opening = this.readyFor(scope, text)
     if (opening !== undefined) await opening
+
     const classify = () => this.#options.statements.classify(text, undefined, this.tied?.transaction.kept)
     const statement = () => ({ input: text ?? '', values: undefined, classified: classify(), scope, options: {} })
+
     this.#plain?.stay()
-    // A cursor cannot be repeated if its replica fails. So a deferred transaction opens it on the primary.
+    // A cursor cannot be retried if its replica fails. So a deferred transaction opens it on the primary.
     const isDeferred = this.#plain?.isDeferred === true
     if (isDeferred) this.tied?.pin()
+
     if (this.tied === undefined) await this.#tieForStream(scope, classify)
     else if (this.tied.onPrimary) await this.tied.transaction.waitForOtherRegions(classify(), sessionOf(scope))
     else {
@@ -278,7 +320,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
       await this.#stayOrMove(statement(), effect)
       await this.#movable?.ran(statement(), effect)
     }
-    const tied = this.tied!
+
+    const tied = this.#connection
     try {
       this.#plain?.ran(statement(), text, tied.transaction.reads.outcome)
       return await work(tied, statement)
@@ -301,6 +344,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   #asCaller<O extends QueryOptions>(scope: Scope, options: O): O & CallersOptions {
     const session = sessionOf(scope)
     if ((session?.guarantee ?? scope) !== 'commit-wait' || this.isOnPrimary) return options
+
     const bookmark = session?.bookmark ?? this.#bookmark ?? new Bookmark()
     if (this.#bookmark !== undefined) bookmark.include(this.#bookmark)
     this.#bookmark = bookmark
@@ -319,7 +363,10 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   protected untie(): void {
     const { tied } = this
     if (tied === undefined) return
-    this.tied = this.#movable = this.#plain = undefined
+
+    this.tied = undefined
+    this.#movable = undefined
+    this.#plain = undefined
     this.onTie(undefined)
     tied.release(this.#discarded)
   }
@@ -329,18 +376,27 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     const { scope, options, classified } = statement
     const { kind, hint } = classified.statement
     const readOnly = plain?.isDeferred || (kind === 'begin' && classified.statement.readOnly && !asksForPrimary(statement))
+
     try {
       await this.tie(scope, { ...options, on: options.on ?? hint, readOnly })
     } catch (error) {
-      if (plain === undefined || !readOnly || !(error instanceof NotServedError || error instanceof NotReadyError)) throw error
+      const isRefusedByLadder = readOnly && (error instanceof NotServedError || error instanceof NotReadyError)
+      if (plain === undefined || !isRefusedByLadder) throw error
       await this.tie(scope, options)
     }
     this.#plain = plain
   }
 
+  /** Returns a promise if `statement` makes an empty transaction read-only, so that it begins again and may use a replica. */
+  #restartIfReadOnly(statement: ClientStatement<T>): Promise<void> | undefined {
+    const leading = this.#plain?.add(statement)
+    if (leading?.[0] === undefined || !this.#mayLeavePrimary(statement)) return undefined
+    return this.#beginReadOnly(leading[0], leading.slice(1))
+  }
+
   /** Whether the ladder has not been asked for this transaction yet, and could choose a replica. */
   #mayLeavePrimary({ scope, options }: ClientStatement<T>): boolean {
-    return this.tied!.transaction.reads.outcome === undefined && sessionOf(scope)?.needsOf(options).primary !== 'only'
+    return this.#connection.transaction.reads.outcome === undefined && sessionOf(scope)?.needsOf(options).primary !== 'only'
   }
 
   /**
@@ -348,15 +404,17 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
    * again, and such transactions may hold its whole pool. If this fails, the client is like one with a broken connection.
    * Otherwise its next statements would run outside a transaction.
    */
-  async #beginReadOnly([first, ...others]: readonly ClientStatement<T>[]): Promise<void> {
-    const [primary, plain, { classified }] = [this.tied!, this.#plain, first!]
-    const begin = { ...first!, classified: { ...classified, statement: { ...classified.statement, readOnly: true } } }
+  async #beginReadOnly(first: ClientStatement<T>, others: readonly ClientStatement<T>[]): Promise<void> {
+    const primary = this.#connection
+    const plain = this.#plain
+    const { classified } = first
+    const begin = { ...first, classified: { ...classified, statement: { ...classified.statement, readOnly: true } } }
+
     try {
       await primary.rollBack()
       this.untie()
       await this.#tieFor(begin, plain)
-      for (const each of [begin, ...others])
-        await (this.isOnPrimary ? this.tied!.query(each) : this.#runOnReplica(this.tied!, each))
+      for (const each of [begin, ...others]) await this.#send(this.#connection, each)
     } catch (error) {
       this.queue.abort()
       throw error
@@ -366,6 +424,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   async #tieForStream(scope: Scope, classify: () => T['classified']): Promise<void> {
     const classified = classify()
     if (runsAnywhere(classified) && classified.standby) await this.tie(scope, { readOnly: true, on: classified.statement.hint })
+
     // On this connection a name may mean another object than expected.
     if (this.tied?.takes(classify()) === true) return
     this.untie()
@@ -374,14 +433,17 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
 
   /** Before a statement of a transaction on a replica: moves if that cannot go on. Returns the statement to send. */
   async #stayOrMove(statement: ClientStatement<T>, effect: Effect): Promise<ClientStatement<T>> {
-    const { transaction } = this.tied!
+    const { transaction } = this.#connection
     const { classified, scope, options } = statement
-    const canMove = this.#movable!.canMoveFor(statement)
+    const canMove = this.#replicaTransaction.canMoveFor(statement)
     const abort = (error: unknown) => this.#abortDeferred(statement, error)
-    if (canMove && this.#movable!.shouldLeave(statement, effect))
+
+    if (canMove && this.#replicaTransaction.shouldLeave(statement, effect))
       return this.#move(statement, primaryReasonOf(statement, true)).catch(abort)
-    if (canMove && (this.isClosed || !transaction.node.reachable))
-      return this.#reroute(statement, 'unreachable').catch(() => statement)
+
+    const isUnreachable = this.isClosed || !transaction.node.reachable
+    if (canMove && isUnreachable) return this.#reroute(statement, 'unreachable').catch(() => statement)
+
     const lacksOwn = canMove && takesSnapshot(classified.statement) && transaction.reads.lacksWritesOf(sessionOf(scope))
     const isBehind = lacksOwn || (await transaction.waitForLatest(classified.statement, canMove, options.signal)) === false
     return isBehind ? this.#reroute(statement, 'not-caught-up').catch(abort) : statement
@@ -393,7 +455,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
    */
   async #abortDeferred(statement: ClientStatement<T>, error: unknown): Promise<never> {
     if (this.#plain?.isDeferred) {
-      await this.tied!.abort()
+      await this.#connection.abort()
       this.#movable?.failed(statement, 'none')
     }
     throw error
@@ -405,7 +467,9 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     const isFirst = this.#movable === undefined
     this.#movable ??= new MovableTransaction(tied, executor.cluster, this.#plain)
     const movable = this.#movable
-    const [effect, canMove] = [tied.effectOf(statement), movable.canMoveFor(statement)]
+    const effect = tied.effectOf(statement)
+    const canMove = movable.canMoveFor(statement)
+
     try {
       const answer = await tied.query(statement, canMove)
       if (movable.hasWrongIsolation) throw new NeedsPrimaryError('its isolation level is not READ COMMITTED')
@@ -413,12 +477,14 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
       return answer
     } catch (error) {
       noteError(error, tied.transaction.node, false, executor.context)
+
       const { hasWrongIsolation } = movable
       const moves = canMove && !tied.isEnded && (hasWrongIsolation || this.mayWorkOnPrimary(statement.classified, error))
       // Without such a reason, the replica lacks a migration.
       const reason = hasWrongIsolation ? 'needs-primary' : (executor.rerouteReasonOf(error, true) ?? 'not-caught-up')
       const moved = moves && (await this.#reroute(statement, reason, error).catch(() => undefined))
-      if (moved) return await this.tied!.query(moved)
+      if (moved) return await this.#connection.query(moved)
+
       // The client's settings may have failed behind the BEGIN. A BEGIN that fails must leave no transaction.
       if (isFirst && tied.inTransaction) this.untie()
       if (error instanceof NeedsPrimaryError) return await this.#abortDeferred(statement, error)
@@ -428,7 +494,9 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   }
 
   async #reroute(statement: ClientStatement<T>, reason: RerouteReason, cause?: unknown): Promise<ClientStatement<T>> {
-    const [db, node] = [this.#options.statements.executor.cluster.name, this.tied!.transaction.node.id]
+    const db = this.#options.statements.executor.cluster.name
+    const node = this.#connection.transaction.node.id
+
     const moved = await this.#move(statement, new Reroute(reason).primaryReason ?? 'replica-failed')
     publish('tidemark:reroute', () => ({ db, node, reason, cause }))
     return moved
@@ -438,22 +506,29 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   async #move(statement: ClientStatement<T>, reason: PrimaryReason): Promise<ClientStatement<T>> {
     const { statements } = this.#options
     const { input, scope, options } = statement
-    const replica = this.tied!
+    const replica = this.#connection
     this.queue.throwIfAborted()
+
     const primary = await this.queue.waitFor(wait => this.connectFor(scope, { signal: options.signal ?? wait }))
     try {
-      // The other reasons are of one statement. The later reads are only pinned.
-      const isReplicas = reason === 'behind' || reason === 'replica-failed'
-      await this.#movable!.repeatOn(primary, statement, isReplicas ? reason : 'transaction')
+      // The other reasons apply to one statement. The later reads are only pinned.
+      const isAboutReplica = reason === 'behind' || reason === 'replica-failed'
+      await this.#replicaTransaction.repeatOn(primary, statement, isAboutReplica ? reason : 'transaction')
     } catch (error) {
       primary.release(true)
       throw error
     }
+
     this.onTie(undefined)
     await this.#keep(primary)
     await replica.leave()
     return { ...statement, reason, classified: statements.classify(statements.textOf(input), options, primary.transaction.kept) }
   }
+}
+
+/** Whether the statement is one read, outside a transaction, on a connection to the primary. */
+function isSingleReadOnPrimary<T extends SqlTypes>({ statement }: SqlClassified, connection: SqlTiedConnection<T>): boolean {
+  return statement.kind === 'read' && !statement.isMulti && connection.onPrimary && !connection.inTransaction
 }
 
 /**
