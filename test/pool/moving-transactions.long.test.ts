@@ -66,7 +66,8 @@ describe('its local settings travel', () => {
     await cluster.query('primary', "update plain set tenant = 'b'")
     onTestFinished(async () => void (await cluster.query('primary', "update plain set tenant = 'a'")))
     const { rows } = await client.query("select volatile(), current_setting('app.calls') as calls")
-    expect([rows[0].calls, calls]).toEqual(['1', 1])
+    expect(rows[0].calls).toBe('1')
+    expect(calls).toBe(1)
     expect(await notes()).toEqual(ON_PRIMARY)
   })
 

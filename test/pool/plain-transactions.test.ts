@@ -1,6 +1,6 @@
 /** A transaction without READ ONLY uses a replica after a leading SET TRANSACTION READ ONLY, or with `deferBegin`. */
 import type pg from 'pg'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { tidemark as openMysql } from '../../src/engines/mysql/index.js'
 import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.js'
 import { tokenExchange } from '../../src/http/index.js'
@@ -15,7 +15,14 @@ const WRITE = 'insert into log values (1)'
 const READ_ONLY = 'set transaction read only'
 const REPEATABLE = 'set transaction isolation level repeatable read'
 
+const DIVISION_BY_ZERO = '22012'
+const READ_ONLY_TRANSACTION = '25006'
+const IN_FAILED_TRANSACTION = '25P02'
+const DRIVER_ERROR = 'an error without a code'
+
 type Input = string | pg.QueryConfig
+/** A statement, and its column `answer` or its error code. Without either, the statement must succeed and return no answer. */
+type Step = readonly [input: Input, answer?: string | number]
 
 let cluster: Cluster
 let usual: Tidemark
@@ -33,21 +40,31 @@ afterAll(async () => {
   await cluster?.close()
 })
 
-/** The values of the column `answer`, and the codes of errors. */
-async function answersOf(client: pg.PoolClient, texts: readonly Input[]): Promise<string> {
-  const answers: unknown[] = []
-  for (const text of texts)
-    answers.push(
-      await client.query(text).then(
-        ({ rows }) => rows?.[0]?.answer,
-        error => error.code ?? 'error',
-      ),
-    )
-  return answers.filter(each => each !== undefined).join(' ')
+function answerOf(client: pg.PoolClient, input: Input): Promise<unknown> {
+  return client.query(input).then(
+    ({ rows }) => rows?.[0]?.answer,
+    error => error.code ?? DRIVER_ERROR,
+  )
 }
 
-const play = (session: PostgresSession, ...texts: Input[]) =>
-  withClient(session.pool, client => answersOf(client, [...texts, 'commit']))
+async function expectSteps(client: pg.PoolClient, steps: readonly Step[]): Promise<void> {
+  for (const [index, [input, answer]] of steps.entries()) {
+    const text = typeof input === 'string' ? input : input.text
+    expect(await answerOf(client, input), `step ${index + 1}: ${text}`).toBe(answer)
+  }
+}
+
+/** Checks the steps on one client, and then commits. */
+const check = (session: PostgresSession, steps: readonly Step[]) =>
+  withClient(session.pool, client => expectSteps(client, [...steps, ['commit']]))
+
+/** Runs the statements on one client, and then commits. Resolves to their answers. */
+const play = (session: PostgresSession, ...inputs: Input[]) =>
+  withClient(session.pool, async client => {
+    const answers: unknown[] = []
+    for (const input of [...inputs, 'commit']) answers.push(await answerOf(client, input))
+    return answers
+  })
 
 const request = (db: Tidemark, method: string, url = '/') =>
   tokenExchange(db, { guarantee: 'read-your-writes' })(new Headers(), { method, url }).session
@@ -58,45 +75,79 @@ async function pauseReplica(): Promise<void> {
 }
 
 describe('SET TRANSACTION READ ONLY', () => {
-  test.each([
-    ['replica 25006', ['begin', READ_ONLY, READ, WRITE]],
-    ['replica replica', ['start transaction', REPEATABLE, READ_ONLY, READ, 'commit', READ]],
-    [
-      'replica repeatable read',
-      ['begin', REPEATABLE, READ_ONLY, READ, "select current_setting('transaction_isolation') as answer"],
-    ],
-    ['replica primary 25006', ['begin', READ_ONLY, READ, 'select volatile()', READ, WRITE]],
-    ['primary', ['begin isolation level serializable', READ_ONLY, READ]],
-    ['primary', ['begin', READ_ONLY, 'set transaction read write', READ, WRITE]],
-    ['primary', ['begin', WRITE, READ_ONLY, READ]],
-    ['primary', ['/* tidemark: primary */ begin', READ_ONLY, READ]],
-    ['primary', ['set role member', 'begin', READ_ONLY, READ]],
-  ])('%s: %j', async (answers, texts) => {
-    for (const db of [usual, deferring]) expect(await play(db.session(), ...texts)).toBe(answers)
-  })
+  const scenario = (name: string, steps: readonly Step[]) =>
+    test(name, async () => {
+      for (const db of [usual, deferring]) await check(db.session(), steps)
+    })
+
+  scenario('reads on a replica, and refuses a write', [['begin'], [READ_ONLY], [READ, 'replica'], [WRITE, READ_ONLY_TRANSACTION]])
+
+  scenario('may follow an isolation level, and leaves the client unpinned', [
+    ['start transaction'],
+    [REPEATABLE],
+    [READ_ONLY],
+    [READ, 'replica'],
+    ['commit'],
+    [READ, 'replica'],
+  ])
+
+  scenario('keeps the isolation level', [
+    ['begin'],
+    [REPEATABLE],
+    [READ_ONLY],
+    [READ, 'replica'],
+    ["select current_setting('transaction_isolation') as answer", 'repeatable read'],
+  ])
+
+  scenario('stays read-only after a move to the primary', [
+    ['begin'],
+    [READ_ONLY],
+    [READ, 'replica'],
+    ['select volatile()'],
+    [READ, 'primary'],
+    [WRITE, READ_ONLY_TRANSACTION],
+  ])
+
+  scenario('uses the primary if the transaction is serializable', [
+    ['begin isolation level serializable'],
+    [READ_ONLY],
+    [READ, 'primary'],
+  ])
+
+  scenario('is undone by a later SET TRANSACTION READ WRITE', [
+    ['begin'],
+    [READ_ONLY],
+    ['set transaction read write'],
+    [READ, 'primary'],
+    [WRITE],
+  ])
+
+  scenario('stays on the primary after a write', [['begin'], [WRITE], [READ_ONLY], [READ, 'primary']])
+
+  scenario('obeys a comment that asks for the primary', [['/* tidemark: primary */ begin'], [READ_ONLY], [READ, 'primary']])
+
+  scenario('stays on the primary after SET ROLE', [['set role member'], ['begin'], [READ_ONLY], [READ, 'primary']])
 
   test("sees the session's write, with one connection to the primary", async () => {
     await pauseReplica()
     const session = usual.session()
     await session.query(WRITE)
-    expect(await play(session, 'begin', READ_ONLY, READ, WRITE)).toBe('primary 25006')
+    await check(session, [['begin'], [READ_ONLY], [READ, 'primary'], [WRITE, READ_ONLY_TRANSACTION]])
   })
 
   test('keeps a connection whose process id the application knows', () =>
     withClient(usual.session().pool, async client => {
       await client.query('begin')
       const { processID } = client as unknown as { processID: number }
-      expect(await answersOf(client, [READ_ONLY, READ, 'select pg_backend_pid() as answer', 'commit'])).toBe(
-        `primary ${processID}`,
-      )
+      await expectSteps(client, [[READ_ONLY], [READ, 'primary'], ['select pg_backend_pid() as answer', processID], ['commit']])
     }))
 })
 
 describe('deferBegin', () => {
   test('is off by default, and in a POST with sessions', async () => {
-    expect(await play(request(usual, 'GET'), 'begin', READ)).toBe('primary')
-    expect(await play(request(deferring, 'POST'), READ, 'begin', READ)).toBe('replica primary')
-    expect(await play(request(deferring, 'GET'), 'begin', READ)).toBe('replica')
+    await check(request(usual, 'GET'), [['begin'], [READ, 'primary']])
+    await check(request(deferring, 'POST'), [[READ, 'replica'], ['begin'], [READ, 'primary']])
+    await check(request(deferring, 'GET'), [['begin'], [READ, 'replica']])
   })
 
   test('applies to a POST with commit wait, which moves when it writes', async () => {
@@ -104,35 +155,87 @@ describe('deferBegin', () => {
     const post = () => tokenExchange(db)(new Headers(), { method: 'POST', url: '/' }).session
 
     // The replica serves once it is in sync.
-    await expect.poll(() => play(post(), 'begin', READ, WRITE, READ), { timeout: 30_000 }).toBe('replica primary')
-    expect(await play(request(db, 'POST'), 'begin', READ)).toBe('primary')
+    const steps: Step[] = [['begin'], [READ, 'replica'], [WRITE], [READ, 'primary']]
+    await vi.waitFor(() => check(post(), steps), { timeout: 30_000 })
+    await check(request(db, 'POST'), [['begin'], [READ, 'primary']])
   })
 
   test('is refused for MySQL, with the reason', async () => {
     await expect(openMysql({ deferBegin: true } as never)).rejects.toThrow('REPEATABLE READ')
   })
 
-  test.each([
-    ['replica primary', [READ, WRITE, READ]],
-    ['replica primary', [READ, `${READ} for update`]],
-    ['replica primary', [READ, `declare c cursor for ${READ}`, WRITE, 'fetch c']],
-    ['replica', [READ, '/* tidemark: replica */ select volatile()', WRITE]],
-    ['replica off', [READ, "select current_setting('transaction_read_only') as answer"]],
-    ['replica of b', ["set local role member; set local app.tenant = 'b'", READ, WRITE, 'select title as answer from notes']],
-    ['primary', [REPEATABLE, READ, WRITE]],
-    ['primary', ["set local transaction_isolation = 'repeatable read'", READ, WRITE]],
-    ['primary', ['set transaction read write', READ]],
-    ['replica 22012 25P02 primary', [READ, 'savepoint s', 'select 1 / 0', WRITE, 'rollback to s', WRITE, READ]],
-    ['22012 primary', ['select 1 / 0', 'rollback and chain', WRITE, READ]],
-  ])('fails nothing that works on the primary: %s: %j', async (answers, texts) => {
-    expect(await play(deferring.session(), 'begin', ...texts)).toBe(answers)
+  describe('fails nothing that works on the primary', () => {
+    const scenario = (name: string, steps: readonly Step[]) => test(name, () => check(deferring.session(), steps))
+
+    scenario('moves for a write', [['begin'], [READ, 'replica'], [WRITE], [READ, 'primary']])
+
+    scenario('moves for a row lock', [['begin'], [READ, 'replica'], [`${READ} for update`, 'primary']])
+
+    scenario('opens a cursor on the primary', [
+      ['begin'],
+      [READ, 'replica'],
+      [`declare c cursor for ${READ}`],
+      [WRITE],
+      ['fetch c', 'primary'],
+    ])
+
+    scenario('writes after a read that was forced to the replica', [
+      ['begin'],
+      [READ, 'replica'],
+      ['/* tidemark: replica */ select volatile()'],
+      [WRITE],
+    ])
+
+    scenario('does not appear to be read-only', [
+      ['begin'],
+      [READ, 'replica'],
+      ["select current_setting('transaction_read_only') as answer", 'off'],
+    ])
+
+    scenario('keeps its local settings through a move', [
+      ['begin'],
+      ["set local role member; set local app.tenant = 'b'"],
+      [READ, 'replica'],
+      [WRITE],
+      ['select title as answer from notes', 'of b'],
+    ])
+
+    scenario('uses the primary for REPEATABLE READ', [['begin'], [REPEATABLE], [READ, 'primary'], [WRITE]])
+
+    scenario('notices an isolation level in SET LOCAL', [
+      ['begin'],
+      ["set local transaction_isolation = 'repeatable read'"],
+      [READ, 'primary'],
+      [WRITE],
+    ])
+
+    scenario('uses the primary for READ WRITE', [['begin'], ['set transaction read write'], [READ, 'primary']])
+
+    scenario('moves after a rollback to a savepoint', [
+      ['begin'],
+      [READ, 'replica'],
+      ['savepoint s'],
+      ['select 1 / 0', DIVISION_BY_ZERO],
+      [WRITE, IN_FAILED_TRANSACTION],
+      ['rollback to s'],
+      [WRITE],
+      [READ, 'primary'],
+    ])
+
+    scenario('moves after ROLLBACK AND CHAIN', [
+      ['begin'],
+      ['select 1 / 0', DIVISION_BY_ZERO],
+      ['rollback and chain'],
+      [WRITE],
+      [READ, 'primary'],
+    ])
   })
 
   test.each<[string, Input]>([
     ['a value that cannot be encoded', { text: 'select $1::json', values: [{ id: 1n }] }],
     ['a type parser that throws', { text: READ, types: { getTypeParser: () => JSON.parse } as never }],
   ])('can write after an error of the driver: %s', async (_, failing) => {
-    expect(await play(deferring.session(), 'begin', READ, failing, WRITE, READ)).toBe('replica error primary')
+    await check(deferring.session(), [['begin'], [READ, 'replica'], [failing, DRIVER_ERROR], [WRITE], [READ, 'primary']])
   })
 
   test("leaves the primary's queue if its client is destroyed during a move", async () => {
@@ -140,11 +243,12 @@ describe('deferBegin', () => {
     const holders = await Promise.all([db.pool.connect(), db.pool.connect()])
     try {
       const client = await db.session().pool.connect()
-      expect(await answersOf(client, ['begin', READ])).toBe('replica')
+      await expectSteps(client, [['begin'], [READ, 'replica']])
       const write = client.query(WRITE).catch(error => error.message)
       await expect.poll(() => db.pool.waitingCount).toBe(1)
       client.release(true)
-      expect([await write, db.pool.waitingCount]).toEqual(['Connection terminated', 0])
+      expect(await write).toBe('Connection terminated')
+      expect(db.pool.waitingCount).toBe(0)
     } finally {
       for (const holder of holders) holder.release()
     }
@@ -155,21 +259,21 @@ describe('deferBegin', () => {
       config: { connectionString: cluster.url('primary'), options: '-c default_transaction_isolation=serializable' },
     }
     const db = await openFor(cluster, { deferBegin: true, nodes: [primary, cluster.url('replica-1')] })
-    expect(await play(db.session(), 'begin', READ)).toBe('primary')
-    expect(await play(db.session(), 'begin isolation level read committed', READ)).toBe('replica')
+    await check(db.session(), [['begin'], [READ, 'primary']])
+    await check(db.session(), [['begin isolation level read committed'], [READ, 'replica']])
   })
 
   test('its session and an early token see its write, even if the ladder omits the primary', async () => {
     await pauseReplica()
     const session = deferring.session(undefined, { ladder: [replica()] })
     const token = await withClient(session.pool, async client => {
-      expect(await answersOf(client, ['begin', READ])).toBe('replica')
+      await expectSteps(client, [['begin'], [READ, 'replica']])
       const early = session.token()
-      await answersOf(client, ['insert into log values (7)', 'commit'])
+      await expectSteps(client, [['insert into log values (7)'], ['commit']])
       return early
     })
     for (const each of [session, deferring.session(token)])
-      expect(await play(each, 'begin', 'select n as answer from log where n = 7', WRITE)).toBe('7')
+      await check(each, [['begin'], ['select n as answer from log where n = 7', 7], [WRITE]])
   })
 
   test('is aborted by a write that could not move', async () => {
@@ -201,14 +305,32 @@ test('a dry run counts as replicas-off the reads that a replica serves', async (
   const dry = await openFor(cluster, { name: 'dry', deferBegin: true, useReplicas: false })
   await pauseReplica()
   await cluster.query('primary', WRITE)
-  const texts = [
-    ...['set time zone 3', READ],
-    ...['begin', REPEATABLE, READ_ONLY, READ, 'commit', READ],
-    ...['begin', "set local app.tenant = 'a'", READ, 'commit'],
-    ...['begin', READ, WRITE, READ, 'commit', READ],
+  const stepsWith = (reader: string): Step[] => [
+    ['set time zone 3'],
+    [READ, reader],
+
+    ['begin'],
+    [REPEATABLE],
+    [READ_ONLY],
+    [READ, reader],
+    ['commit'],
+    [READ, reader],
+
+    ['begin'],
+    ["set local app.tenant = 'a'"],
+    [READ, reader],
+    ['commit'],
+
+    ['begin'],
+    [READ, reader],
+    [WRITE],
+    [READ, 'primary'],
+    ['commit'],
+    [READ, 'primary'],
   ]
-  expect(await play(deferring.session(), ...texts)).toBe(`${'replica '.repeat(5)}primary primary`)
-  expect(await play(dry.session(), ...texts)).toBe('primary '.repeat(7).trim())
+
+  await check(deferring.session(), stepsWith('replica'))
+  await check(dry.session(), stepsWith('primary'))
   expect(dry.stats().reads.onPrimary).toMatchObject({ 'replicas-off': 5, transaction: 1, 'connection-state': 1 })
 })
 
@@ -236,7 +358,7 @@ describe("a dry run's log", () => {
   ])('names once each statement that a replica refuses: %j', async ({ refused, texts }) => {
     const { db, lines } = await openLogging(REFUSED, { deferBegin: true })
     const live = await play(deferring.session(), ...texts)
-    expect(live.split(' ').filter(answer => answer === REFUSED)).toHaveLength(refused)
+    expect(live.filter(answer => answer === REFUSED)).toHaveLength(refused)
 
     for (let run = 0; run < 2; run++) expect(await play(db.session(), ...texts)).not.toContain(REFUSED)
     expect(lines).toHaveLength(refused)
