@@ -123,7 +123,7 @@ function contents() {
     Object.entries(WRITTEN)
       .map(([file, title]) => `- [${title}](${file})`)
       .join('\n'),
-    '[Errors](../errors.md) has every error code. [How it works](../advanced/how-it-works.md#the-eight-words) explains the words *position*, *fence*, *rung* and *ladder*.',
+    '[Errors](../errors.md) has every error code. [How it works](../advanced/how-it-works.md#glossary) explains the words *position*, *fence*, *rung* and *ladder*.',
     'Times are in milliseconds. The [guides](../README.md) say when to use which.',
   ].join('\n\n')}\n`
 }
