@@ -55,6 +55,15 @@ test('a write that the token store lacks may be missed only if it has no mark ei
   expect(await judge([FIRST, unmarked, read('first')])).toBe('read-your-writes')
 })
 
+test("a read without the store's floor may miss only an unstored write of another device", async () => {
+  const unstored = { ...SECOND, unstored: true }
+  const onPhone = read('first', { device: 'phone', lacksFloor: true })
+
+  expect(await judge([FIRST, unstored, onPhone])).toBe('excuse floor-dropped')
+  expect(await judge([FIRST, SECOND, onPhone])).toBe('read-your-writes')
+  expect(await judge([FIRST, unstored, read('first', { lacksFloor: true })])).toBe('read-your-writes')
+})
+
 describe('the rule for rival timelines', () => {
   const latest = { ...BOB, asked: 'latest' } as const
   const newDevice = { session: 'phone', device: 'phone', tokenless: true }

@@ -38,6 +38,8 @@ export const EXCUSES = Object.freeze({
   'lost-before-device-knew': 'limit',
   /** The writer reached neither the token store nor the primary after its commit, and logged that. Other devices may miss it. */
   'store-and-primary-lost': 'limit',
+  /** Without a primary, a read misses another device's write that the token store lacks. Its outcome says `eventual`. */
+  'floor-dropped': 'limit',
   /** A monotonic read in another region goes back behind a lost value, which came from a region that still has it. */
   'lost-after-read-abroad': 'limit',
   /** The network drops no response that reports a loss, since a loss is reported once. */
@@ -86,6 +88,7 @@ export function mayMiss(read: Noted, write: Write, held: 'position' | 'doubt' | 
   const isInTransaction = read.path === 'transaction'
   const isUnknown = (read.unaided === true || by.unstored === true) && by.device !== read.device
   if (isUnknown && held === 'position' && by.unmarked) return excuse('store-and-primary-lost')
+  if (isUnknown && held === 'position' && by.unstored && read.lacksFloor) return excuse('floor-dropped')
   if (!truth.isKept(key, value))
     return (isInTransaction && excuse('lost-in-transaction')) || (isUnknown && excuse('lost-before-device-knew'))
   const mustBeTold = held === 'position' && !isInTransaction && !isUnknown

@@ -41,6 +41,8 @@ export interface Noted {
   unstored?: boolean
   /** Besides, the primary took no mark in time, and the router logged that. */
   unmarked?: boolean
+  /** The read said `eventual`, because the token store's mark could not be read without a primary. */
+  lacksFloor?: boolean
   /** Replicas held rows of two primaries when the read ended. */
   mixes?: readonly Mix[]
   /** The ladder's pin had ended, but these replicas still lacked writes of the session. */
@@ -88,6 +90,7 @@ const UNTOLD: ReadonlySet<keyof Noted> = new Set([
   'unaided',
   'unstored',
   'unmarked',
+  'lacksFloor',
   'mixes',
   'served',
   'primaries',

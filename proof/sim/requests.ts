@@ -123,8 +123,11 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
           each.unstored = true
           each.unmarked = world.unmarkedWrites > unmarkedWrites
         }
-        // Without a primary nobody can read the token store's mark, so the stored position serves as `eventual`.
-        if (session.isStored && each.achieved === 'eventual' && lackedPrimary) each.mayDegrade = true
+        // Without a primary nobody can read the token store's mark, so the read says `eventual`. It still owes every stored write.
+        if (session.isStored && each.achieved === 'eventual' && lackedPrimary && !each.mayDegrade) {
+          each.achieved = asked
+          each.lacksFloor = true
+        }
         if (each.doubted) each.doubtedAt = simulation.now()
         if (each.reads !== undefined) each.mixes = world.mixesSince(each.start)
         // A single read without a token begins anew when the primary changes. So the last primary binds it.
