@@ -8,7 +8,9 @@ import type { Cluster } from './cluster.js'
 describe('rule 1: positions within one life of a node', () => {
   test('a node that has not answered yet has no proven position', () => {
     const node = newCluster().node('r1')
-    expect([node.usable, node.hasApplied(T1, 0n), node.problem?.reason]).toEqual([false, false, 'not heard of yet'])
+    expect(node.usable).toBe(false)
+    expect(node.hasApplied(T1, 0n)).toBe(false)
+    expect(node.problem?.reason).toBe('not heard of yet')
   })
 
   test('an applied position counts in its own history only', () => {
@@ -60,7 +62,9 @@ describe('rule 1: positions within one life of a node', () => {
     const cluster = clusterAt(100, 80)
     const node = cluster.node('r1')
     cluster.observe(node, answer('replica', 90, 10, { incarnation: 'life 2', ...unknown }))
-    expect([node.applied, node.lineage, node.hasApplied(T1, 0n)]).toEqual([undefined, undefined, false])
+    expect(node.applied).toBeUndefined()
+    expect(node.lineage).toBeUndefined()
+    expect(node.hasApplied(T1, 0n)).toBe(false)
   })
 
   test('a change of role is a new life', () => {
@@ -97,7 +101,9 @@ describe('rule 1: positions within one life of a node', () => {
     const node = cluster.node('reader')
     cluster.observe(cluster.node('p'), answer('primary', 100, 0))
     for (const at of [1, 2]) cluster.observe(node, answer('replica', 100, at))
-    expect([node.usable, node.applied, node.lineage]).toEqual([true, undefined, undefined])
+    expect(node.usable).toBe(true)
+    expect(node.applied).toBeUndefined()
+    expect(node.lineage).toBeUndefined()
     expect(cluster.stalenessMs(node, 10)).toBeUndefined()
     expect(cluster.expectedWaitMs(node, T1, 1n, 10)).toBe(Number.POSITIVE_INFINITY)
   })
@@ -121,9 +127,13 @@ describe('losing nodes', () => {
     const changes: boolean[] = []
     cluster.onChange(changed => changes.push(changed.usable))
     cluster.lose(node, { reason: 'cut' })
-    expect([node.usable, node.reachable, node.problem?.reason]).toEqual([false, false, 'cut'])
+    expect(node.usable).toBe(false)
+    expect(node.reachable).toBe(false)
+    expect(node.problem?.reason).toBe('cut')
     cluster.observe(node, answer('replica', 81, 10))
-    expect([node.usable, node.reachable, node.problem]).toEqual([true, true, undefined])
+    expect(node.usable).toBe(true)
+    expect(node.reachable).toBe(true)
+    expect(node.problem).toBeUndefined()
     expect(changes).toEqual([false, true])
   })
 
@@ -188,7 +198,8 @@ describe('rule 8: there is one primary', () => {
     expect([...primaryOf(cluster), cluster.isContested, strays.length]).toEqual(['p', T1, true, 0])
     // The question was sent before the promotion was seen, so its answer is no evidence.
     cluster.observe(cluster.node('p'), answer('primary', 101, 10))
-    expect([cluster.isContested, strays.length]).toEqual([true, 0])
+    expect(cluster.isContested).toBe(true)
+    expect(strays.length).toBe(0)
     cluster.observe(cluster.node('p'), answer('primary', 102, 12))
     expect([cluster.isContested, strays]).toMatchObject([false, [{ node: 'r1', primary: 'p', lineage: T2 }]])
     expect(cluster.node('r1').problem?.reason).toMatch(/is a stray: .*timeline 2.* while the primary p went on.*Rebuild it/)
@@ -246,10 +257,12 @@ describe('rule 8: there is one primary', () => {
     cluster.observe(cluster.node('r3'), answer('replica', 85, 20, { epoch: 2 }))
     fallSilent(cluster, 'p')
     // A dispute is logged only when no further answer is awaited.
-    expect([cluster.primary, cluster.isContested]).toEqual([undefined, false])
+    expect(cluster.primary).toBeUndefined()
+    expect(cluster.isContested).toBe(false)
     expect(cluster.dispute).toMatch(/^r1 \(timeline 2\) and r2 \(timeline 2\) take writes, and standbys may follow either/)
     fallSilent(cluster, wrong)
-    expect([cluster.decision?.node.id, cluster.dispute]).toEqual([right, undefined])
+    expect(cluster.decision?.node.id).toEqual(right)
+    expect(cluster.dispute).toBeUndefined()
   })
 
   test.each([
@@ -269,7 +282,8 @@ describe('rule 8: there is one primary', () => {
     for (const id of ['r1', 'r2']) cluster.observe(cluster.node(id), answer('primary', 85, 10, { epoch: 2, incarnation: id }))
     fallSilent(cluster, 'p')
     // A dispute is logged only when no further answer is awaited.
-    expect([cluster.primary, cluster.isContested]).toEqual([undefined, false])
+    expect(cluster.primary).toBeUndefined()
+    expect(cluster.isContested).toBe(false)
     expect(cluster.dispute).toMatch(/^r1 \(timeline 2\) and r2 \(timeline 2\) take writes, and no standby follows either/)
     fallSilent(cluster, 'r2')
     expect(primaryOf(cluster)).toEqual(['r1', T2])
@@ -283,14 +297,16 @@ describe('rule 8: there is one primary', () => {
       expect([cluster.primary?.id, cluster.decision]).toMatchObject([undefined, { node: { id: 'r2' }, number: 2, epoch: 2.001 }])
       // The old primary gets no writes meanwhile, also if it answers again.
       cluster.observe(cluster.node('p'), answer('primary', 100, 22))
-      expect([cluster.primary, cluster.node('p').problem?.reason]).toEqual([undefined, expect.stringContaining('r2 was chosen')])
+      expect(cluster.primary).toBeUndefined()
+      expect(cluster.node('p').problem?.reason).toEqual(expect.stringContaining('r2 was chosen'))
       cluster.leftDecision(cluster.decision!, isLeft)
       // If the server refuses the number, the server is used all the same. The two histories cannot be told apart then.
       if (isLeft) cluster.observe(cluster.node('r2'), answer('primary', 76, 25, { epoch: 2.001, decided: 2 }))
       expect(primaryOf(cluster)).toEqual(['r2', isLeft ? lineageOf(SYSTEM, 2.001) : T2])
       expect(cluster.verdict(T2, 60n)).toBe(isLeft ? 'unknown' : 'preserved')
       cluster.observe(cluster.node('r1'), answer('primary', 90, 30, { epoch: 2 }))
-      expect([cluster.primary?.id, cluster.node('r1').usable]).toEqual(['r2', false])
+      expect(cluster.primary?.id).toBe('r2')
+      expect(cluster.node('r1').usable).toBe(false)
     }
   })
 
@@ -345,7 +361,8 @@ describe('rule 8: there is one primary', () => {
 
     test('a single writer is not used if a standby knows of a newer history: writes there would be lost', () => {
       const cluster = started(answer('primary', 100, 0), answer('replica', undefined, 0, { epoch: undefined, record: 2 }))
-      expect([cluster.primary, cluster.writable]).toEqual([undefined, false])
+      expect(cluster.primary).toBeUndefined()
+      expect(cluster.writable).toBe(false)
       expect(reasons(cluster)[0]).toMatch(/: p \(timeline 1\) can be written to, but r1 knows of a newer primary/)
       cluster.observe(cluster.node('r1'), answer('replica', 100, 10, { incarnation: 'rebuilt', record: 1 }))
       expect(primaryOf(cluster)).toEqual(['p', T1])
@@ -363,7 +380,8 @@ describe('rule 8: there is one primary', () => {
       cluster.observe(cluster.node('p'), answer('primary', 110, 12, { incarnation: 'life 2' }))
       for (const [id, seen] of later) {
         // Until all have answered, nobody may write anywhere.
-        expect([cluster.primary, cluster.isContested]).toEqual([undefined, true])
+        expect(cluster.primary).toBeUndefined()
+        expect(cluster.isContested).toBe(true)
         cluster.observe(cluster.node(id), seen)
       }
       return cluster
@@ -462,7 +480,8 @@ describe('rule 8: there is one primary', () => {
       expect(primaryOf(silent)).toEqual(['r1', T2])
       const back = resumed(undefined, promoted())
       again(back)
-      expect([back.primary, back.dispute]).toEqual([undefined, expect.stringMatching(/take writes/)])
+      expect(back.primary).toBeUndefined()
+      expect(back.dispute).toEqual(expect.stringMatching(/take writes/))
     })
   })
 
@@ -491,11 +510,13 @@ describe('rule 8: there is one primary', () => {
       expect(decisionOf(missedIt)).toEqual(['r1', 1])
       sawIt.observe(sawIt.node('r1'), promoted(11, 1))
       sawIt.observe(sawIt.node('p'), old(13, 0))
-      expect([primaryOf(sawIt)[0], decisionOf(sawIt)]).toEqual(['p', ['p', 2]])
+      expect(primaryOf(sawIt)[0]).toBe('p')
+      expect(decisionOf(sawIt)).toEqual(['p', 2])
       missedIt.observe(missedIt.node('p'), old(14, 0))
       expect(primaryOf(missedIt)[0]).toBe('r1')
       missedIt.observe(missedIt.node('p'), old(15, 2))
-      expect([primaryOf(missedIt), decisionOf(missedIt)]).toEqual([['p', T1], undefined])
+      expect(primaryOf(missedIt)).toEqual(['p', T1])
+      expect(decisionOf(missedIt)).toBeUndefined()
     })
 
     test('may have the same number if made at the same time: then the followers count, or else the older history', () => {
@@ -600,9 +621,11 @@ describe('rule 8: there is one primary', () => {
       const cluster = clusterAt(100, 80)
       cluster.observe(cluster.node('r1'), answer('replica', 90, 20, { decided: 1 }))
       // An answer to an earlier question is no evidence.
-      expect([cluster.writable, cluster.needsDecisions(cluster.node('p'))]).toEqual([true, true])
+      expect(cluster.writable).toBe(true)
+      expect(cluster.needsDecisions(cluster.node('p'))).toBe(true)
       cluster.observe(cluster.node('p'), old(30, 0))
-      expect([cluster.primary, cluster.dispute]).toEqual([undefined, expect.stringMatching(/^p .* r1 knows of a newer primary/)])
+      expect(cluster.primary).toBeUndefined()
+      expect(cluster.dispute).toEqual(expect.stringMatching(/^p .* r1 knows of a newer primary/))
     })
 
     test('count more for a process that starts than the writer that standbys still follow', () => {
@@ -621,7 +644,8 @@ describe('rule 8: there is one primary', () => {
         cluster.observe(cluster.node('r1'), promoted(0, 0))
         cluster.observe(cluster.node('r2'), answer('replica', 100, 0, { decided: 1 }))
       })
-      expect([cluster.primary, cluster.dispute]).toEqual([undefined, expect.stringMatching(/^r1 .* r2 knows of a newer primary/)])
+      expect(cluster.primary).toBeUndefined()
+      expect(cluster.dispute).toEqual(expect.stringMatching(/^r1 .* r2 knows of a newer primary/))
       cluster.observe(cluster.node('p'), old(10, 1))
       expect(primaryOf(cluster)).toEqual(['p', T1])
     })
@@ -630,7 +654,8 @@ describe('rule 8: there is one primary', () => {
   test('until the server that the operator has chosen takes writes, no server gets any', () => {
     const cluster = clusterAt(100, 80)
     cluster.appoint(cluster.node('r1'))
-    expect([cluster.primary, cluster.node('p').usable]).toEqual([undefined, false])
+    expect(cluster.primary).toBeUndefined()
+    expect(cluster.node('p').usable).toBe(false)
     expect(cluster.dispute).toMatch(/^r1 was chosen as the primary, and does not take writes/)
     cluster.observe(cluster.node('r1'), answer('primary', 85, 10, { epoch: 2 }))
     expect(primaryOf(cluster)).toEqual(['r1', T2])
@@ -673,14 +698,16 @@ describe('rule 8: there is one primary', () => {
     // Not while the new primary cannot be reached either.
     cluster.lose(cluster.node('r1'), { reason: 'cut' })
     cluster.observe(cluster.node('p'), answer('primary', 1_001, 30))
-    expect([cluster.primary?.id, cluster.node('p').usable]).toEqual(['r1', false])
+    expect(cluster.primary?.id).toBe('r1')
+    expect(cluster.node('p').usable).toBe(false)
   })
 
   test('it is used again once it follows', () => {
     const cluster = clusterAt(100, 80)
     promote(cluster, 'r1', answer('primary', 85, 10, { epoch: 2 }))
     cluster.observe(cluster.node('p'), answer('replica', 85, 20, { epoch: 2, incarnation: 'life 2' }))
-    expect([cluster.node('p').usable, cluster.node('p').hasApplied(T2, 85n)]).toEqual([true, true])
+    expect(cluster.node('p').usable).toBe(true)
+    expect(cluster.node('p').hasApplied(T2, 85n)).toBe(true)
     expect(cluster.primary?.id).toBe('r1')
   })
 
@@ -691,14 +718,18 @@ describe('rule 8: there is one primary', () => {
       expect(cluster.node('r1').usable).toBe(false)
       expect(cluster.node('r1').problem?.reason).toMatch(/another system \(8\)/)
     }
-    expect([cluster.primary?.id, cluster.lineage, cluster.system]).toEqual(['p', T1, SYSTEM])
+    expect(cluster.primary?.id).toBe('p')
+    expect(cluster.lineage).toEqual(T1)
+    expect(cluster.system).toEqual(SYSTEM)
     expect(cluster.stalenessMs(cluster.node('r1'), 20)).toBeUndefined()
   })
 
   test('the primary is not used when another system answers at its address', () => {
     const cluster = clusterAt(100, 80)
     cluster.observe(cluster.node('p'), answer('primary', 1, 10, { system: '8' }))
-    expect([cluster.node('p').usable, cluster.lineage, cluster.log.newest]).toEqual([false, T1, 100n])
+    expect(cluster.node('p').usable).toBe(false)
+    expect(cluster.lineage).toEqual(T1)
+    expect(cluster.log.newest).toBe(100n)
   })
 
   test('a promoted node takes over when another system keeps answering at the address of the primary', () => {

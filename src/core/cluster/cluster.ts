@@ -102,57 +102,93 @@ export class Cluster extends ClusterPositions {
     this.changed(node)
   }
 
-  /** Takes in a node's answer about its role and position. Ignores the answer if it is older than the last one. */
+  /**
+   * Takes in a node's answer about its role and position: updates the node, checks that it may serve, chooses the primary,
+   * and notifies the listeners. Ignores the answer if it is older than the last one.
+   */
   observe(node: Node, seen: Observation): void {
+    const isLate = seen.sentAt < node.observedAt
     // Behind a balanced address, a late answer may be the newest one of its server.
-    if (node.balanced && seen.sentAt < node.observedAt) this.noteServer(node, seen)
+    if (isLate && node.balanced) this.noteServer(node, seen)
     // A node that has left the cluster may still answer an earlier position query.
-    if (seen.sentAt < node.observedAt || !this.nodes.includes(node)) return
+    if (isLate || !this.nodes.includes(node)) return
     if (isFromBeforePromotion(seen, this.#succession.claims.of(node))) return
-    const { observedAt: at, applied, lineage: previous, incarnation, role } = node
-    const before: KnownBefore = { at, applied, lineage: previous, incarnation, role }
-    node.observedAt = seen.sentAt
-    if (seen.applied !== undefined || isGtidSnapshot(seen)) node.locatedAt = seen.sentAt
-    node.reachable = true
-    node.refusal = seen.refusal
-    if (seen.decided !== undefined) node.toldAt = seen.sentAt
-    node.decided = seen.decided ?? (before.incarnation === seen.incarnation ? node.decided : 0)
-    node.noteLatency(seen.receivedAt - seen.sentAt)
 
-    if (this.#systemCheck.learn(node, seen)) this.#leaveSystem([node])
-    // If another system answers at this address, the cluster's own server is silent.
-    node.unanswered = seen.system === this.system ? 0 : node.unanswered + 1
-    // Decisions in another system say nothing about this one.
-    if (seen.system !== this.system) node.decided = 0
-    const lineage = seen.epoch === undefined ? undefined : lineageOf(seen.system, seen.epoch)
+    const { observedAt: at, applied, lineage, incarnation, role } = node
+    const before: KnownBefore = { at, applied, lineage, incarnation, role }
+    this.#recordContact(node, seen)
+    this.#recordSystem(node, seen)
+
     const isSameIncarnation = before.incarnation === seen.incarnation && node.role === seen.role
-    node.role = seen.role
-    node.record = Math.max((isSameIncarnation ? node.record : undefined) ?? 0, seen.record ?? 0, seen.epoch ?? 0)
-    node.incarnation = seen.incarnation
-    this.#resolveDuplicates(node)
-    if (isGtidSnapshot(seen) && seen.system === this.system) {
-      this.numbering ??= new GtidTracker(this.nodes, this.log)
-      this.numbering.observe(node, seen)
-    } else {
-      node.executed = node.origins = undefined
-      node.notePosition(lineage, seen.applied, isSameIncarnation)
-    }
-    if (seen.refusal !== undefined) node.lineage = lineage
-    // After a restore or a crash, the primary's WAL may end earlier than before.
-    const isRestart = node === this.#lastPrimary && !isSameIncarnation && seen.role === 'primary' && lineage === this.lineage
-    if (isRestart && seen.applied !== undefined && seen.applied < (this.log.newest ?? 0n)) this.log.clear()
-    const problem = this.#systemCheck.problemOf(node, seen) ?? duplicateProblemOf(node) ?? this.differenceOf(node)
-    this.setProblem(
-      node,
-      problem ?? this.#divergenceOf(node) ?? divergedStandbyProblem(node, this, this.#timelineSince, seen.sentAt),
-    )
-    if (problem === undefined) this.#enterRole(node, seen, before)
-    else this.#succession.withdraw(node)
+    this.#recordIdentity(node, seen, isSameIncarnation)
+    this.#recordPosition(node, seen, isSameIncarnation)
+
+    this.#checkUsable(node, seen, before)
     this.#choose()
+
     const isSameLog = before.lineage === node.lineage && node.lineage === this.lineage
     if (node.role === 'replica' && isSameIncarnation && isSameLog) learnLag(node, this.log, before, seen.sentAt)
     this.noteServer(node, seen)
     this.changed(node)
+  }
+
+  #recordContact(node: Node, seen: Observation): void {
+    node.observedAt = seen.sentAt
+    if (seen.applied !== undefined || isGtidSnapshot(seen)) node.locatedAt = seen.sentAt
+    node.reachable = true
+    node.refusal = seen.refusal
+
+    if (seen.decided !== undefined) node.toldAt = seen.sentAt
+    node.decided = seen.decided ?? (node.incarnation === seen.incarnation ? node.decided : 0)
+    node.noteLatency(seen.receivedAt - seen.sentAt)
+  }
+
+  #recordSystem(node: Node, seen: Observation): void {
+    if (this.#systemCheck.learn(node, seen)) this.#leaveSystem([node])
+
+    if (seen.system === this.system) {
+      node.unanswered = 0
+    } else {
+      // If another system answers at this address, the cluster's own server is silent.
+      node.unanswered++
+      // Decisions in another system say nothing about this one.
+      node.decided = 0
+    }
+  }
+
+  #recordIdentity(node: Node, seen: Observation, isSameIncarnation: boolean): void {
+    const earlierRecord = isSameIncarnation ? node.record : undefined
+    node.role = seen.role
+    node.record = Math.max(earlierRecord ?? 0, seen.record ?? 0, seen.epoch ?? 0)
+    node.incarnation = seen.incarnation
+    this.#resolveDuplicates(node)
+  }
+
+  #recordPosition(node: Node, seen: Observation, isSameIncarnation: boolean): void {
+    const lineage = seen.epoch === undefined ? undefined : lineageOf(seen.system, seen.epoch)
+    if (isGtidSnapshot(seen) && seen.system === this.system) {
+      this.numbering ??= new GtidTracker(this.nodes, this.log)
+      this.numbering.observe(node, seen)
+    } else {
+      node.executed = undefined
+      node.origins = undefined
+      node.notePosition(lineage, seen.applied, isSameIncarnation)
+    }
+    if (seen.refusal !== undefined) node.lineage = lineage
+
+    // After a restore or a crash, the primary's WAL may end earlier than before.
+    const isRestart = node === this.#lastPrimary && !isSameIncarnation && seen.role === 'primary' && lineage === this.lineage
+    if (isRestart && seen.applied !== undefined && seen.applied < (this.log.newest ?? 0n)) this.log.clear()
+  }
+
+  /** A node that has only diverged serves nothing, but its role still counts for the choice of the primary. */
+  #checkUsable(node: Node, seen: Observation, before: KnownBefore): void {
+    const mismatch = this.#systemCheck.problemOf(node, seen) ?? duplicateProblemOf(node) ?? this.differenceOf(node)
+    const problem = mismatch ?? this.#divergenceOf(node) ?? divergedStandbyProblem(node, this, this.#timelineSince, seen.sentAt)
+    this.setProblem(node, problem)
+
+    if (mismatch === undefined) this.#enterRole(node, seen, before)
+    else this.#succession.withdraw(node)
   }
 
   /** @internal Notes only the role and the backlog of the server that has given this answer at the node's address. */
