@@ -1,4 +1,4 @@
-/** Tells the operator which replicas are out of sync, why, and what that costs. */
+/** Logs which replicas are out of sync, why, and what that costs. */
 import type { Cluster } from '../cluster/cluster.js'
 import type { OperatorLog } from '../events/operator-log.js'
 import type { Node } from '../node/node.js'
@@ -11,13 +11,13 @@ export const OUT_OF_SYNC_REASONS = ['unusable', 'lagging', 'not-waited-for'] as 
 
 /** Why a replica serves reads with commit wait only as it would with `latest`. */
 export interface OutOfSync {
-  /** `not-waited-for`: the replica is well, but the writes of some process do not wait for it. */
+  /** `not-waited-for`: the replica is healthy, but the writes of some process do not wait for it. */
   readonly reason: (typeof OUT_OF_SYNC_REASONS)[number]
   /** The reason in words, to follow "because". */
   readonly because: string
 }
 
-/** Processes do not take a replica back at the same moment. So a difference is told only when it has lasted this long. */
+/** Processes do not take a replica back at the same moment. So a difference is logged only when it has lasted this long. */
 const DIFFERENCE_MS = 3 * LEASE_MS
 
 /** Whether this process neither reads from replicas, nor has a reason to wait for one. */
@@ -29,10 +29,12 @@ function isOff(inSync: InSync): boolean {
 /** `undefined`: the node is in sync, or is the primary, or all processes have switched replicas off. */
 export function outOfSync(node: Node, inSync: InSync, cluster: Cluster): OutOfSync | undefined {
   if (node === cluster.primary || isOff(inSync)) return undefined
+
   const { boundMs, choice, others } = inSync
   const reason = node.usable ? choice.health.troubleOf(node)?.reason : 'unusable'
   if (reason === 'unusable') return { reason, because: node.usable ? 'it has only just returned' : 'it cannot be used' }
   if (reason === 'lagging') return { reason, because: `it lags by more than ${boundMs} ms` }
+
   const { readsFrom } = choice.entry(others)
   if (readsFrom.length === 0) return undefined
   const key = choice.keyOf(node)
@@ -41,44 +43,79 @@ export function outOfSync(node: Node, inSync: InSync, cluster: Cluster): OutOfSy
   return other && { reason: 'not-waited-for', because: `another process does not wait for it (${other.by})` }
 }
 
+type Log = Pick<OperatorLog, 'info' | 'warn'>
+
 /** Returns the function to call after each exchange. It logs each state once. */
-export function syncLogger(inSync: InSync, cluster: Cluster, clock: Clock, log: Pick<OperatorLog, 'info' | 'warn'>) {
-  const told = new WeakMap<object, string | undefined>()
-  const inSyncAt = new WeakMap<Node, number>()
-  const tell = (about: object, state: string | undefined, warning: string | undefined, relief: string) => {
-    if (told.get(about) === state) return
-    told.set(about, state)
-    if (warning === undefined) log.info(relief)
-    else log.warn(warning)
-  }
-  const tellOfUnknown = unknownReplicaLogger(inSync, clock, log)
-  return (): void => {
-    tellOfUnknown()
-    const own = cluster.nodes.length > 1 || inSync.failure !== undefined ? ownProblem(inSync) : undefined
-    if (own !== undefined || inSync.hasPeriod)
-      tell(inSync, own && String(inSync.isHidden), own, 'commit wait can publish its entry on the primary again')
+export function syncLogger(inSync: InSync, cluster: Cluster, clock: Clock, log: Log): () => void {
+  const logUnknownReplica = unknownReplicaLogger(inSync, clock, log)
+  const logOwnEntry = ownEntryLogger(inSync, cluster, log)
+  const logReplica = replicaLogger(inSync, cluster, clock, log)
+
+  return () => {
+    logUnknownReplica()
+    logOwnEntry()
     if (isOff(inSync)) return
-    for (const node of cluster.nodes) {
-      const out = outOfSync(node, inSync, cluster)
-      if (out?.reason !== 'not-waited-for' || !inSyncAt.has(node)) inSyncAt.set(node, clock.now())
-      if (out?.reason === 'not-waited-for' && clock.now() - inSyncAt.get(node)! < DIFFERENCE_MS) continue
-      if (node === cluster.primary || (out?.reason === 'unusable' && node.usable)) continue
-      const warning = warningOf(node, out, inSync)
-      tell(node, out?.reason === 'not-waited-for' ? out.reason : warning, warning, `${node.id} is in sync again`)
+    for (const node of cluster.nodes) logReplica(node)
+  }
+}
+
+function ownEntryLogger(inSync: InSync, cluster: Cluster, log: Log): () => void {
+  let logged: 'shown' | 'hidden' | 'failing' = 'shown'
+
+  return () => {
+    const isRelevant = cluster.nodes.length > 1 || inSync.failure !== undefined
+    const problem = isRelevant ? ownProblem(inSync) : undefined
+
+    if (problem !== undefined) {
+      const state = inSync.isHidden ? 'hidden' : 'failing'
+      if (state === logged) return
+      logged = state
+      log.warn(problem)
+    } else if (inSync.hasPeriod && logged !== 'shown') {
+      logged = 'shown'
+      log.info('commit wait can publish its entry on the primary again')
     }
   }
 }
 
-/** After a replica's restart, the others name its old incarnation for a moment. So only a lasting difference is told. */
-function unknownReplicaLogger(inSync: InSync, clock: Clock, log: Pick<OperatorLog, 'info' | 'warn'>): () => void {
+function replicaLogger(inSync: InSync, cluster: Cluster, clock: Clock, log: Log): (node: Node) => void {
+  const logged = new WeakMap<Node, string | undefined>()
+  const lastNotSkippedAt = new WeakMap<Node, number>()
+
+  return node => {
+    const out = outOfSync(node, inSync, cluster)
+    const isSkipped = out?.reason === 'not-waited-for'
+    const now = clock.now()
+    const since = isSkipped ? (lastNotSkippedAt.get(node) ?? now) : now
+    lastNotSkippedAt.set(node, since)
+
+    const isSkippedBriefly = isSkipped && now - since < DIFFERENCE_MS
+    const hasJustReturned = out?.reason === 'unusable' && node.usable
+    if (isSkippedBriefly || hasJustReturned || node === cluster.primary) return
+
+    const warning = warningOf(node, out, inSync)
+    // It is no new state if a different process skips the replica.
+    const state = isSkipped ? out.reason : warning
+    if (logged.get(node) === state) return
+
+    logged.set(node, state)
+    if (warning === undefined) log.info(`${node.id} is in sync again`)
+    else log.warn(warning)
+  }
+}
+
+/** After a replica's restart, the others name its old incarnation for a moment. So only a lasting difference is logged. */
+function unknownReplicaLogger(inSync: InSync, clock: Clock, log: Log): () => void {
   let since: number | undefined
-  let isTold = false
+  let isLogged = false
+
   return () => {
     const reader = inSync.choice.readerOfUnknown(inSync.others, inSync.requiredWait.waitsFor)
     since = reader === undefined ? undefined : (since ?? clock.now())
     const isLasting = since !== undefined && clock.now() - since >= DIFFERENCE_MS
-    if (isLasting === isTold) return
-    isTold = isLasting
+    if (isLasting === isLogged) return
+
+    isLogged = isLasting
     if (reader === undefined) log.info('this process again knows all replicas that other processes read from')
     else
       log.warn(
