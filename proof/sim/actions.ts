@@ -110,7 +110,7 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
   const isLatest = plan.latest === true || isTokenless(session.guarantee)
   const isNarrow = plan.scoped || (isLatest && context.byTable)
   // Without the primary's answer, a `latest` read has no position either, so no pin.
-  const certain = !session.history.uncertain && session.arriving === undefined && !plan.scoped && !isLatest
+  const certain = !session.history.uncertain && session.startLookup() === undefined && !plan.scoped && !isLatest
   const needed = allWrites(session.history)
   const strategy = plan.ladder ?? context.strategy
   const before = certain && pinsFirst(strategy) ? context.replicas(needed) : undefined

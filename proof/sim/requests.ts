@@ -101,7 +101,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
   const noted: Noted[] = []
   const underWay: Promise<void>[] = []
   let isUnaided = false
-  void session.arriving?.then(() => {
+  void session.startLookup()?.then(() => {
     isUnaided = session.history.uncertain
   })
   let lackedPrimary = !db.core.cluster.writable

@@ -67,7 +67,8 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
   const call: Services['call'] = async (method, url, send) => {
     const session = db.currentSession
     if (session === undefined || !allowed.has(new URL(url).origin)) return send({})
-    if (session.arriving !== undefined) await session.arriving
+    const lookup = session.startLookup()
+    if (lookup !== undefined) await lookup
     // Sent even when empty, because the header asks the service to answer by header.
     const token = sameHistory(session.history, EMPTY_HISTORY) ? '' : session.token()
     try {

@@ -73,7 +73,11 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     name: 'store-failure-is-no-writes',
     breaks: 'if the token store fails or does not know a user, the user counts as one without writes',
     edits: [
-      { file: 'src/core/session/session.js', find: 'this.#unknown = true;\n            this.causal.doubt();', replace: '' },
+      {
+        file: 'src/core/session/session.js',
+        find: 'this.#isUnknownToStore = true;\n            this.causal.doubt();',
+        replace: '',
+      },
     ],
     focus: { store: true, faults: ['store-fails'] },
   },

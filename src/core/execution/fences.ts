@@ -39,8 +39,8 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
     signal: AbortSignal | undefined,
     onPrimary = false,
   ): Fence | Promise<Fence> {
-    const { arriving } = session
-    if (arriving !== undefined) return arriving.then(() => this.of(session, scopes, signal, onPrimary))
+    const lookup = session.startLookup()
+    if (lookup !== undefined) return lookup.then(() => this.of(session, scopes, signal, onPrimary))
     return this.#judged(session, scopes, signal, onPrimary)
   }
 

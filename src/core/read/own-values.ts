@@ -55,7 +55,8 @@ export async function readOwn<R>(
   signal: AbortSignal | undefined,
   isAlone: boolean,
 ): Promise<R> {
-  if (session.arriving !== undefined) await untilAborted(session.arriving, signal)
+  const lookup = session.startLookup()
+  if (lookup !== undefined) await untilAborted(lookup, signal)
   const { caches, cluster } = context
   const { author } = session
 

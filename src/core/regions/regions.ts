@@ -135,16 +135,16 @@ export class Regions {
    * when the request runs in this region. Never rejects.
    */
   before(session: Session): Promise<GoOn> | undefined {
-    const { arriving } = session
+    const lookup = session.startLookup()
     // The token store may know of more writes.
-    if (arriving !== undefined) return arriving.then(async () => (await this.before(session)) ?? (() => true))
+    if (lookup !== undefined) return lookup.then(async () => (await this.before(session)) ?? (() => true))
     const missing = this.#missing(session)
     return missing && this.#arrive(session, missing)
   }
 
   /** Whether {@link before} would wait. */
   mustWait(session: Session): boolean {
-    return session.arriving !== undefined || this.#missing(session) !== undefined
+    return session.startLookup() !== undefined || this.#missing(session) !== undefined
   }
 
   /**

@@ -29,7 +29,9 @@ describe('a new session', () => {
   test('has an empty history without a user and without a token', () => {
     const session = bench().session()
     expect(session.history).toBe(EMPTY_HISTORY)
-    expect([session.guarantee, session.changed, session.arriving]).toEqual(['read-your-writes', false, undefined])
+    expect(session.guarantee).toBe('read-your-writes')
+    expect(session.changed).toBe(false)
+    expect(session.startLookup()).toBeUndefined()
   })
 
   test('has the position of a token from the future: its signature is right, and the clocks of two hosts differ', () => {
@@ -99,7 +101,9 @@ describe('a session whose user becomes known later', () => {
     for (const tokens of [undefined, token(5), token(5, 'ann'), token(9, 'bob'), [token(5), token(7, 'ann'), token(9, 'bob')]]) {
       const [late, early] = [identified(session(tokens)), session(tokens, { user: 'ann' })]
       expect(late.history).toEqual(early.history)
-      expect([late.user, late.author, late.changed]).toEqual([early.user, early.author, false])
+      expect(late.user).toEqual(early.user)
+      expect(late.author).toEqual(early.author)
+      expect(late.changed).toBe(false)
       expect(late.accepted).toEqual(early.accepted)
     }
   })
@@ -135,16 +139,19 @@ describe('a session whose user becomes known later', () => {
     }
     const { session } = bench({ raise: (...args) => kept.raise(...args), get })
     const late = session()
-    expect(late.arriving).toBeUndefined()
+    expect(late.startLookup()).toBeUndefined()
     identified(identified(late))
-    await late.arriving
-    expect([written(late), late.history.uncertain, asked]).toEqual([`${T1}@30`, false, ['ann']])
+    await late.startLookup()
+    expect(written(late)).toBe(`${T1}@30`)
+    expect(late.history.uncertain).toBe(false)
+    expect(asked).toEqual(['ann'])
   })
 
   test('may change its user, after a login as another one', () => {
     const { session, token } = bench()
     const switched = identified(session(token(9, 'bob'), { user: 'bob' }))
-    expect([switched.user, switched.history]).toEqual(['ann', UNCERTAIN_HISTORY])
+    expect(switched.user).toBe('ann')
+    expect(switched.history).toEqual(UNCERTAIN_HISTORY)
     expect(() => identified(switched, String({}))).toThrow(/user must be the id of a user/)
   })
 })
@@ -203,7 +210,8 @@ describe('doubts', () => {
     const began = session.causal.doubts
     session.causal.doubt()
     session.settle(at(20), began)
-    expect([session.history.uncertain, written(session)]).toEqual([true, `${T1}@20`])
+    expect(session.history.uncertain).toBe(true)
+    expect(written(session)).toBe(`${T1}@20`)
     session.settle(at(21), session.causal.doubts)
     expect(session.history.uncertain).toBe(false)
   })
@@ -224,7 +232,8 @@ describe('doubts', () => {
     const { session, codec } = bench()
     const one = session(codec.encode(UNCERTAIN_HISTORY))
     one.settle(at(20), one.causal.doubts)
-    expect([one.history.uncertain, one.changed]).toEqual([false, true])
+    expect(one.history.uncertain).toBe(false)
+    expect(one.changed).toBe(true)
   })
 
   test('are settled without going back within a history', () => {
@@ -252,7 +261,8 @@ describe('doubts', () => {
     expect(session.history.writes.offsetIn(T2)).toBe(5n)
     // The next read of the primary settles it.
     session.settle(at(6, T2), session.causal.doubts, at(30))
-    expect([written(session), session.history.uncertain]).toEqual([`${T2}@6`, false])
+    expect(written(session)).toBe(`${T2}@6`)
+    expect(session.history.uncertain).toBe(false)
   })
 
   test('are settled also if a write in the same history came meanwhile', () => {
@@ -262,7 +272,8 @@ describe('doubts', () => {
     const began = session.causal.doubts
     session.wrote(at(5))
     session.settle(at(6), began)
-    expect([written(session), session.history.uncertain]).toEqual([`${T1}@6`, false])
+    expect(written(session)).toBe(`${T1}@6`)
+    expect(session.history.uncertain).toBe(false)
   })
 
   test.each([
@@ -275,7 +286,8 @@ describe('doubts', () => {
     one.wrote(at(9), scopes)
     // The primary served the read before the write.
     one.settle(at(5), began)
-    expect([one.history.uncertain, one.history.writes.includes(at(9))]).toEqual([true, true])
+    expect(one.history.uncertain).toBe(true)
+    expect(one.history.writes.includes(at(9))).toBe(true)
     one.settle(at(10), one.causal.doubts)
     expect(one.history).toEqual({ writes: at(10), reads: Position.zero, uncertain: false })
   })
@@ -286,7 +298,8 @@ describe('doubts', () => {
     const began = session.causal.doubts
     session.causal.saw(at(9))
     session.settle(at(5), began)
-    expect([session.history.uncertain, session.history.reads.includes(at(9))]).toEqual([true, true])
+    expect(session.history.uncertain).toBe(true)
+    expect(session.history.reads.includes(at(9))).toBe(true)
     session.settle(at(10), session.causal.doubts)
     expect(session.history).toEqual({ writes: at(10), reads: Position.zero, uncertain: false })
   })
@@ -298,7 +311,8 @@ describe('doubts', () => {
     const began = reading.causal.doubts
     writing.wrote(at(9))
     reading.settle(at(5), began)
-    expect([reading.changed, writing.changed]).toEqual([true, true])
+    expect(reading.changed).toBe(true)
+    expect(writing.changed).toBe(true)
     expect(session([reading.token(), writing.token()]).history).toMatchObject({ uncertain: true })
   })
 })
@@ -409,10 +423,11 @@ describe('with a token store', () => {
       [token(50, 'ann'), 50],
     ] as const) {
       const device = session(tokens, { user: 'ann' })
-      await device.arriving
-      expect([written(device), device.history.uncertain]).toEqual([`${T1}@${expected}`, false])
+      await device.startLookup()
+      expect(written(device)).toBe(`${T1}@${expected}`)
+      expect(device.history.uncertain).toBe(false)
       expect(device.changed).toBe(expected === 40)
-      expect(device.arriving).toBeUndefined()
+      expect(device.startLookup()).toBeUndefined()
     }
   })
 
@@ -420,33 +435,36 @@ describe('with a token store', () => {
     const asked: string[] = []
     const { session } = bench(storeOf({ get: async user => void asked.push(user), raise: async user => void asked.push(user) }))
     const stranger = session()
-    expect([stranger.arriving, stranger.wrote(at(1))]).toEqual([undefined, undefined])
+    expect(stranger.startLookup()).toBeUndefined()
+    expect(stranger.wrote(at(1))).toBeUndefined()
     expect(asked).toEqual([])
   })
 
   test('a user that the store does not know is uncertain, also with a token: another device may have written later', async () => {
     const { session, token } = bench(memoryTokenStore())
     const [without, with_] = [session(undefined, { user: 'ann' }), session(token(5, 'ann'), { user: 'ann' })]
-    await Promise.all([without.arriving, with_.arriving])
-    expect([without.history.uncertain, with_.history.uncertain]).toEqual([true, true])
+    await Promise.all([without.startLookup(), with_.startLookup()])
+    expect(without.history.uncertain).toBe(true)
+    expect(with_.history.uncertain).toBe(true)
   })
 
   test('the position that settles such a session is stored', async () => {
     const store = memoryTokenStore()
     const { session } = bench(store)
     const one = session(undefined, { user: 'ann' })
-    await one.arriving
+    await one.startLookup()
     one.settle(at(9), one.causal.doubts)
     expect((await store.get('ann'))?.toString()).toBe(`${T1}@9`)
     const other = session(undefined, { user: 'ann' })
-    await other.arriving
-    expect([written(other), other.history.uncertain]).toEqual([`${T1}@9`, false])
+    await other.startLookup()
+    expect(written(other)).toBe(`${T1}@9`)
+    expect(other.history.uncertain).toBe(false)
   })
 
   test('a store may answer null for an unknown user', async () => {
     const { session } = bench(storeOf({ get: async () => null as unknown as undefined }))
     const one = session(undefined, { user: 'ann' })
-    await one.arriving
+    await one.startLookup()
     expect(one.history.uncertain).toBe(true)
   })
 
@@ -467,7 +485,7 @@ describe('with a token store', () => {
     const { session, token, clock } = bench(storeOf(broken))
     const heard = listen('tidemark:warning')
     const one = session(token(5, 'ann'), { user: 'ann' })
-    await one.arriving
+    await one.startLookup()
     expect(one.history).toEqual({ writes: at(5), reads: Position.zero, uncertain: true })
     await expect(one.wrote(at(6))).resolves.toBeUndefined()
     expect(written(one)).toBe(`${T1}@6`)
@@ -480,8 +498,8 @@ describe('with a token store', () => {
     const store = memoryTokenStore()
     const { session } = bench(store)
     const [one, other] = [session(undefined, { user: 'ann' }), session(undefined, { user: 'ann' })]
-    await one.arriving
-    await other.arriving
+    await one.startLookup()
+    await other.startLookup()
     one.causal.doubt(T1, true)
     const began = one.causal.doubts
     // The primary has answered at 20, and before that is heard of the other device writes.
@@ -501,13 +519,14 @@ describe('with a token store', () => {
     await session(undefined, { user: 'ann' }).wrote(at(6))
     expect((await kept.get('ann'))?.toString()).toBe(`${T1}@1`)
     const device = session(undefined, { user: 'ann' })
-    await device.arriving
+    await device.startLookup()
     expect(device.history.uncertain).toBe(true)
     down = false
     await clock.advance(1_000)
     const later = session(undefined, { user: 'ann' })
-    await later.arriving
-    expect([later.history.uncertain, written(later)]).toEqual([false, `${T1}@6`])
+    await later.startLookup()
+    expect(later.history.uncertain).toBe(false)
+    expect(written(later)).toBe(`${T1}@6`)
     expect(clock.pendingTimers).toBe(0)
   })
 
@@ -515,9 +534,11 @@ describe('with a token store', () => {
     const { session, token, clock } = bench(storeOf({ get: never, raise: never }))
     const one = session(token(5, 'ann'), { user: 'ann' })
     await clock.advance(49)
-    expect([one.arriving !== undefined, one.history.uncertain]).toEqual([true, false])
+    expect(one.startLookup() !== undefined).toBe(true)
+    expect(one.history.uncertain).toBe(false)
     await clock.advance(1)
-    expect([one.arriving, one.history.uncertain]).toEqual([undefined, true])
+    expect(one.startLookup()).toBeUndefined()
+    expect(one.history.uncertain).toBe(true)
   })
 
   test('a late answer of the store changes nothing', async () => {
@@ -582,7 +603,7 @@ describe('writes of other devices', () => {
     await store.raise('ann', at(5))
     const { session } = bench(store)
     const first = session(undefined, { user: 'ann' })
-    await first.arriving
+    await first.startLookup()
     first.settle(at(3, T2), first.causal.doubts, at(5))
     expect(written(first)).toBe(`${T2}@3`)
     expect((await store.get('ann'))?.toString()).toBe(`${T2}@3`)

@@ -93,16 +93,16 @@ export class Session {
   /** The positions that the session began with. If they have changed since, the client needs a new token. */
   #received: History
   /** Resolves when the token store has answered for this user. Reads wait for it. `undefined`: nothing to wait for. */
-  #arriving: Promise<void> | undefined
-  /** Asks the token store. A request puts that off until a read needs the answer. A later answer only includes more. */
-  #ask: (() => Promise<void>) | undefined
+  #lookupInFlight: Promise<void> | undefined
+  /** Asks the token store. A request defers that until a read needs the answer. A later answer only includes more. */
+  #deferredLookup: (() => Promise<void>) | undefined
   /**
-   * The token store could not tell the user's position. So this session stores the primary's position there, as soon
-   * as the primary has told it.
+   * The token store did not return the user's position. So this session stores the primary's position there, as soon
+   * as the primary has reported it.
    */
-  #unknown = false
+  #isUnknownToStore = false
   /** Whether this session has fetched the primary's position. That position includes all earlier writes of the user. */
-  #settled = false
+  #hasPrimaryPosition = false
   /** Whether a write without scopes has given the session a position that includes the store's. */
   #coversStored = false
   /** With a token store: includes the writes of this session and its forks, for a user who is identified later. */
@@ -116,38 +116,53 @@ export class Session {
 
   constructor(context: SessionContext, tokens: Tokens, options: SessionOptions, origin?: Session) {
     checkOptions('session()', options, SESSION_OPTIONS)
+
     this.causal = new CausalHistory(context.clock)
     this.needs = new SessionNeeds(context, options, origin?.needs)
     this.#context = context
     this.#origin = origin
     this.bookmark = origin?.bookmark ?? new Bookmark()
+
     this.#user = origin === undefined ? options.user : origin.user
     this.ladder = options.ladder
     this.writePolicy = options.writePolicy
     this.quiet = options.quiet ?? false
     this.#client = origin === undefined ? { address: options.address } : origin.#client
     this.#author = origin?.author ?? authorOf(this.#user)
+
     if (origin === undefined) {
-      const brought = acceptTokens(tokens, this.#user, context.codec, this.db, (token, reason) =>
-        context.ignoredTokens?.note(token, reason, options, this.guarantee),
-      )
+      const brought = this.#acceptTokens(tokens, options)
       this.#brought = brought
-      this.causal.grewAt = brought.issuedAt
-      const { length } = brought.accepted
-      if (length > 0) publish('tidemark:token', () => ({ db: this.db, issued: 0, accepted: length, merged: length - 1 }))
-      this.#received = this.#hasOnlyCredentials ? UNCERTAIN_HISTORY : this.#withDoubt(brought.history, brought.ofUser)
+      this.#received = this.#hasOnlyCredentials ? UNCERTAIN_HISTORY : this.#withOtherDevices(brought.history, brought.ofUser)
+      this.#noteUnsure(this.#received, this.#isOnNewDevice)
     } else {
-      this.admitted = true
-      this.onWrite = isWrite => origin.onWrite?.(isWrite)
       this.#brought = origin.#brought
       this.#received = origin.history
-      this.causal.grewAt = origin.causal.grewAt
-      this.#shareLookUp(origin)
-      if (origin.#ask === undefined) void this.arriving
+      this.#forkFrom(origin)
     }
-    if (origin !== undefined) this.causal.isUnsureAbroad = origin.causal.isUnsureAbroad
-    else this.#noteUnsure(this.#received, this.#isOnNewDevice)
     this.causal.history = this.#received
+  }
+
+  #acceptTokens(tokens: Tokens, options: SessionOptions): AcceptedTokens {
+    const { codec, ignoredTokens } = this.#context
+    const brought = acceptTokens(tokens, this.#user, codec, this.db, (token, reason) =>
+      ignoredTokens?.note(token, reason, options, this.guarantee),
+    )
+    this.causal.grewAt = brought.issuedAt
+
+    const accepted = brought.accepted.length
+    if (accepted > 0) publish('tidemark:token', () => ({ db: this.db, issued: 0, accepted, merged: accepted - 1 }))
+    return brought
+  }
+
+  #forkFrom(origin: Session): void {
+    this.admitted = true
+    this.onWrite = isWrite => origin.onWrite?.(isWrite)
+    this.causal.grewAt = origin.causal.grewAt
+    this.causal.isUnsureAbroad = origin.causal.isUnsureAbroad
+
+    this.#shareLookup(origin)
+    if (origin.#deferredLookup === undefined) void this.startLookup()
   }
 
   /** The user or tenant of this session, if that is known. */
@@ -193,6 +208,7 @@ export class Session {
     const hasUser = this.#user !== undefined
     const hasToken = hasUser ? this.#brought.ofUser : this.accepted.length > 0
     const hasLateWrites = this.history.lateUntil !== undefined
+
     const facts = { guarantee, chosen, hasUser, hasToken, isStored: this.isStored, hasWritten: this.#hasWritten, hasLateWrites }
     return readNeeds(request, facts, read)
   }
@@ -233,10 +249,11 @@ export class Session {
     return this.#author
   }
 
-  /** @internal Who takes turns with others for this session: the user, the request's address, or the session itself. */
+  /** @internal Whom fair queueing counts this session's work against: the user, the request's address, or the session itself. */
   get caller(): Caller {
     if (this.#user !== undefined) return this.#author
     if (this.#visitor !== undefined) return this.#visitor
+
     const address = this.#address
     this.#visitor = address === undefined ? this.#author : `address ${address}`
     return this.#visitor
@@ -310,19 +327,24 @@ export class Session {
     const isAsBegun = !this.changed
     this.#user = user
     this.#author = authorOf(user)
+
     const left = acceptTokens(this.accepted, user, this.#context.codec, this.db)
     this.#brought = left
-    this.causal.history = this.#withDoubt(isAsBegun ? left.history : this.history, left.ofUser || this.#settled)
+    this.causal.history = this.#withOtherDevices(isAsBegun ? left.history : this.history, left.ofUser || this.#hasPrimaryPosition)
     if (isAsBegun) this.#received = this.history
     this.#noteUnsure(left.history, this.#isOnNewDevice)
-    if (this.#outer !== undefined) this.merge(this.#outer).#shareLookUp(this.#outer)
+
+    if (this.#outer !== undefined) {
+      this.merge(this.#outer)
+      this.#shareLookup(this.#outer)
+    }
   }
 
   /** @internal This session's request runs inside that of `outer`. It sees the writes of `outer`, and gives its own back. */
   nestIn(outer: Session): void {
     this.#outer = outer
     this.merge(outer)
-    this.#shareLookUp(outer)
+    this.#shareLookup(outer)
     if (outer.guarantee === 'latest' && this.needs.chosen === undefined) this.choose('latest', undefined)
     this.onWrite = isWrite => outer.merge(this).onWrite?.(isWrite)
   }
@@ -342,7 +364,7 @@ export class Session {
     return this.#context.codec
   }
 
-  /** @internal Tells the operator of a problem with this session. Never throws. */
+  /** @internal Logs a problem with this session. Never throws. */
   warn(message: string): void {
     if (this.#context.warn === undefined) publish('tidemark:warning', () => ({ db: this.db, message }))
     else this.#context.warn(message)
@@ -362,6 +384,7 @@ export class Session {
   get changed(): boolean {
     // No other process could read the token, and none needs it.
     if (this.#context.missSecret !== undefined && !this.needs.usesTokens) return false
+
     // If the session began uncertain, one more write of unknown position changes nothing visible. It still needs a new
     // token: another response, which knows nothing of this write, may replace the old token by a certain one.
     const history = this.causal.withoutFloor ?? this.history
@@ -373,8 +396,8 @@ export class Session {
    * token that is taken inside a transaction covers that transaction, for sessions that first read after its commit.
    */
   token(): ConsistencyToken {
-    // A job may not know the user, so it cannot make up for a look-up that this request has put off.
-    const lacksStored = this.#ask !== undefined && !this.#coversStored
+    // A job may not know the user, so it cannot make up for a lookup that this request has deferred.
+    const lacksStored = this.#deferredLookup !== undefined && !this.#coversStored
     return this.clientToken(lacksStored ? joinHistories(this.history, UNCERTAIN_HISTORY) : this.causal.forToken)
   }
 
@@ -403,18 +426,25 @@ export class Session {
    * next read goes to the primary.
    */
   merge(...others: readonly (Session | ConsistencyToken | null | undefined)[]): this {
-    const { codec } = this.#context
     for (const other of others) {
       if (other == null) continue
-      if (typeof other === 'object') this.bookmark.include(other.bookmark)
-      const { history = UNCERTAIN_HISTORY, issuedAt } =
-        typeof other === 'object'
-          ? { history: other.history, issuedAt: other.causal.grewAt }
-          : (openToken(other, { forAnybody: true }, codec, this.db) ?? {})
-      this.causal.joinAsOf(issuedAt, history)
-      this.#noteUnsure(history)
+      if (typeof other === 'object') this.#mergeSession(other)
+      else this.#mergeToken(other)
     }
     return this
+  }
+
+  #mergeSession({ bookmark, causal, history }: Session): void {
+    this.bookmark.include(bookmark)
+    this.causal.joinAsOf(causal.grewAt, history)
+    this.#noteUnsure(history)
+  }
+
+  #mergeToken(token: ConsistencyToken): void {
+    const opened = openToken(token, { forAnybody: true }, this.#context.codec, this.db)
+    const history = opened?.history ?? UNCERTAIN_HISTORY
+    this.causal.joinAsOf(opened?.issuedAt, history)
+    this.#noteUnsure(history)
   }
 
   /**
@@ -425,16 +455,17 @@ export class Session {
     const before = allWrites(this.history)
     this.causal.history = mapHistory(this.history, change)
     this.causal.doubt()
+
     const after = change(before)
     return after === before ? undefined : this.#store(after.without(before), before.without(after))
   }
 
   /** @internal Asks the token store once, and resolves when it has answered. `undefined`: nothing to wait for. Never rejects. */
-  get arriving(): Promise<void> | undefined {
-    const ask = this.#ask
-    this.#ask = undefined
-    if (ask !== undefined) this.#arriving = ask()
-    return this.#arriving
+  startLookup(): Promise<void> | undefined {
+    const start = this.#deferredLookup
+    this.#deferredLookup = undefined
+    if (start !== undefined) this.#lookupInFlight = start()
+    return this.#lookupInFlight
   }
 
   /** @internal Whether the token store keeps the positions of this session's writes, for the user's other devices. */
@@ -470,15 +501,16 @@ export class Session {
 
   /**
    * @internal Makes an uncertain session certain again: see `CausalHistory.settle`. Also removes lost writes from
-   * the token store, after the user was told of the loss.
+   * the token store, after the loss was reported to the user.
    */
   settle(position: Position, doubts: number, told = Position.zero): Position {
-    this.#settled ||= !position.isZero
+    this.#hasPrimaryPosition ||= !position.isZero
     const settled = this.causal.settle(position, doubts, told)
-    // The token store keeps all positions in the history that the primary writes now. None of them is a placeholder.
+
+    // The token store keeps all positions on the timeline that the primary writes now. None of them is a placeholder.
     // They may come from other devices, and be later than `position`.
     const left = Position.of(settled.entries.filter(({ lineage }) => position.offsetIn(lineage) === undefined))
-    if (!settled.isZero || this.#unknown) void this.#store(position, left)
+    if (!settled.isZero || this.#isUnknownToStore) void this.#store(position, left)
     return settled
   }
 
@@ -491,7 +523,9 @@ export class Session {
    * - Data that the session has written or read in another region have not arrived.
    */
   async ready(): Promise<boolean> {
-    if (this.arriving !== undefined) await this.arriving
+    const lookup = this.startLookup()
+    if (lookup !== undefined) await lookup
+
     return !this.history.uncertain && ((await this.#context.isCertain?.(this)) ?? true)
   }
 
@@ -535,28 +569,32 @@ export class Session {
    * store for the user's position. Without a store, the session becomes uncertain. Exception (`isCertain`): a token of
    * this user, or an answer of the primary, proves that no write is missing.
    */
-  #withDoubt(brought: History, isCertain: boolean): History {
+  #withOtherDevices(brought: History, isCertain: boolean): History {
     const { stored, clock } = this.#context
     const history = withoutPastLateWrites(brought, clock)
-    if (this.#user === undefined) return history
-    if (stored !== undefined) {
-      this.#ask = () => this.#lookUp(stored, this.#user!)
-      if (this.needs.request === undefined) void this.arriving
-      return history
-    }
-    return isCertain ? history : joinHistories(history, UNCERTAIN_HISTORY)
+    const user = this.#user
+    if (user === undefined) return history
+    if (stored === undefined) return isCertain ? history : joinHistories(history, UNCERTAIN_HISTORY)
+
+    this.#deferredLookup = () => this.#lookUp(stored, user)
+    if (this.needs.request === undefined) void this.startLookup()
+    return history
   }
 
-  /** The store's answer to `other` is for this session, too. Beside another user's look-up, the primary's position stands in. */
-  #shareLookUp(other: Session): void {
-    if ((other.#ask ?? other.#arriving) === undefined) return
-    if (this.#ask !== undefined && other.user !== this.user) this.causal.doubt()
-    this.#ask ??= async () => {
-      await other.arriving
+  /** The store's answer to `other` is for this session, too. Beside another user's lookup, the primary's position stands in. */
+  #shareLookup(other: Session): void {
+    const awaitsStore = other.#deferredLookup !== undefined || other.#lookupInFlight !== undefined
+    if (!awaitsStore) return
+
+    const looksUpAnotherUser = this.#deferredLookup !== undefined && other.user !== this.user
+    if (looksUpAnotherUser) this.causal.doubt()
+
+    this.#deferredLookup ??= async () => {
+      await other.startLookup()
       const { grewAt, withoutFloor } = other.causal
       this.causal.joinAsOf(grewAt, withoutFloor ?? other.history)
       if (withoutFloor !== undefined) this.causal.addFloor(other.history)
-      this.#arriving = undefined
+      this.#lookupInFlight = undefined
     }
   }
 
@@ -567,7 +605,7 @@ export class Session {
     if (position === undefined) {
       // The store failed, or does not know the user any more. So the user may have written anywhere. A token of the
       // client does not help: it may be older than what another device wrote.
-      this.#unknown = true
+      this.#isUnknownToStore = true
       this.causal.doubt()
     } else {
       const floor = await readingFloor
@@ -575,7 +613,7 @@ export class Session {
       this.causal.joinAsOf(undefined, { ...EMPTY_HISTORY, writes: position })
       this.causal.addFloor(floor === undefined ? UNCERTAIN_HISTORY : { ...EMPTY_HISTORY, writes: floor })
     }
-    this.#arriving = undefined
+    this.#lookupInFlight = undefined
   }
 }
 

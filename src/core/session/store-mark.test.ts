@@ -152,7 +152,7 @@ test("the floor reaches a job's token, but a client's only if it may hide a writ
   const writesIn = (token: string) => new Session(context, token, {}).history.writes
   await store.raise('ann', at(1))
   const session = new Session(context, undefined, { user: 'ann' })
-  await session.arriving
+  await session.startLookup()
 
   expect(writesIn(session.token())).toEqual(at(9))
   expect(writesIn(session.clientToken())).toEqual(at(1))

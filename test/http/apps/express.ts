@@ -21,7 +21,7 @@ export const startExpress: StartApp = async (db, options) => {
     res.send(db.describe())
   })
   app.get('/arrived', async (_req, res) => {
-    await db.current.arriving
+    await db.current.startLookup()
     res.send(db.describe())
   })
   app.get('/read-primary', async (_req, res) => {

@@ -12,7 +12,7 @@ export const startFastify: StartApp = async (db, options) => {
     return db.describe()
   })
   app.get('/arrived', async () => {
-    await db.current.arriving
+    await db.current.startLookup()
     return db.describe()
   })
   app.get('/read-primary', async () => {

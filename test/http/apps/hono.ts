@@ -23,7 +23,7 @@ export const startHono: StartApp = async (db, options) => {
     return c.text(db.describe())
   })
   app.get('/arrived', async c => {
-    await db.current.arriving
+    await db.current.startLookup()
     return c.text(db.describe())
   })
   app.get('/read-primary', async c => {

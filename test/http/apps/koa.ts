@@ -15,7 +15,7 @@ export const startKoa: StartApp = async (db, options) => {
       if (onKoa.sessionOf(db, ctx) !== db.current) throw new Error('not the session in scope')
       ctx.body = db.describe()
     } else if (path === '/arrived') {
-      await db.current.arriving
+      await db.current.startLookup()
       ctx.body = db.describe()
     } else if (path === '/read-primary') {
       db.readPrimary()

@@ -9,7 +9,7 @@ export const startNode: StartApp = async (db, options) => {
       if (onNode.sessionOf(db, req) !== db.current) throw new Error('not the session in scope')
       res.end(db.describe())
     } else if (path === '/arrived') {
-      await db.current.arriving
+      await db.current.startLookup()
       res.end(db.describe())
     } else if (path === '/read-primary') {
       db.readPrimary()
