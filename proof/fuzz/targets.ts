@@ -1,6 +1,7 @@
 import { commandLineTarget } from './command-line-target.js'
 import { configurationTarget } from './configuration-target.js'
 import { openDifferentialTarget } from './differential/differential-target.js'
+import { openEnvironmentsTarget } from './differential/environments-target.js'
 import { openLibraryTarget } from './differential/library-target.js'
 import { historyTarget } from './history-target.js'
 import { httpTarget } from './http-target.js'
@@ -25,4 +26,5 @@ export const TARGETS: readonly TargetSource[] = [
   { name: 'differential', open: () => openDifferentialTarget() },
   { name: 'differential-commit-wait', open: () => openDifferentialTarget(true) },
   { name: 'differential-library', open: () => openLibraryTarget() },
+  { name: 'differential-environments', open: () => openEnvironmentsTarget() },
 ]

@@ -2,8 +2,8 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { findingOf, reduce } from '../../proof/fuzz/differential/differential-target.js'
 import { drawClients } from '../../proof/fuzz/differential/draw-clients.js'
 import { drawScenario } from '../../proof/fuzz/differential/draw-scenario.js'
-import { playClients } from '../../proof/fuzz/differential/library-target.js'
 import { play } from '../../proof/fuzz/differential/play.js'
+import { bareRig, playClients } from '../../proof/fuzz/differential/play-clients.js'
 import type { Scenario, Step } from '../../proof/fuzz/differential/scenario.js'
 import { Stage } from '../../proof/fuzz/differential/stage.js'
 import { Tally } from '../../proof/fuzz/target.js'
@@ -36,10 +36,10 @@ test('sessions through the proxy equal direct ones', { timeout: 600_000 }, async
 test('clients of the library equal direct connections', { timeout: 600_000 }, async () => {
   const seen = new Tally()
   const options = { deferBegin: true, waitForCatalog: true }
-  for (const seed of [1, 2, 3]) expect(await playClients(stage, { ...drawClients(seed), options }, seen)).toBeUndefined()
+  for (const seed of [1, 2, 3]) expect(await playClients(bareRig(stage), { ...drawClients(seed), options }, seen)).toBeUndefined()
   for (const mark of ['a set-up', 'a plain BEGIN']) expect(seen.counts).toHaveProperty([`reads on the replica after ${mark}`])
   const steps = [{ kind: 'send', text: 'select inet_server_port()' }] as const
-  expect(await playClients(stage, { options, steps }, seen)).toMatchObject({ kind: 'accepted' })
+  expect(await playClients(bareRig(stage), { options, steps }, seen)).toMatchObject({ kind: 'accepted' })
 })
 
 test('a difference is found, shrunk and printed', async () => {

@@ -1,5 +1,6 @@
-/** Draws what a row of checked-out clients say: see `library-target.ts`. */
+/** Draws what a row of checked-out clients say: see `play-clients.ts`. */
 import type { TidemarkConfig } from '../../../src/engines/postgres/index.js'
+import { BARE, breaksCursors, type Environment } from '../../environments/environments.js'
 import { Random } from '../../random.js'
 import type { OperatorStep } from './scenario.js'
 import {
@@ -17,17 +18,30 @@ import {
   TENANT_SETTINGS,
 } from './statements.js'
 
+/** How a statement is passed to `query()`. Tracers treat each form differently. */
+type Form = 'object' | 'text' | 'named' | 'cursor'
+
+export type ClientStatement = Statement & { readonly form?: Form }
+
 /** The fuzzer counts the replica's reads that follow a statement with a `mark`. */
-type Marked = Statement & { readonly mark?: 'a set-up' | 'a plain BEGIN' | 'READ ONLY' }
+type Marked = ClientStatement & { readonly mark?: 'a set-up' | 'a plain BEGIN' | 'READ ONLY' }
 
 export type ClientStep =
   | ({ readonly kind: 'send' } & Marked)
+  | { readonly kind: 'query'; readonly statements: readonly ClientStatement[] }
   | { readonly kind: 'release' }
   | Extract<OperatorStep, { kind: 'replay' }>
 
 export interface LibraryScenario {
   readonly options: Pick<TidemarkConfig, 'deferBegin' | 'useReplicas' | 'waitForCatalog' | 'guarantee' | 'pool'>
   readonly steps: readonly ClientStep[]
+}
+
+interface Draw {
+  readonly random: Random
+  /** Behind a pooler in transaction mode, session state is a matter of chance with any pool, so clients leave none. */
+  readonly keepsState: boolean
+  readonly hasCursors: boolean
 }
 
 const CLIENTS = 25
@@ -45,6 +59,8 @@ const SHOWING = [
   'select * from items order by id',
   'select 1; select * from items order by id',
 ]
+/** Sent in one text with the BEGIN. */
+const WITH_BEGIN = ["set local app.tenant = 'ann'", "set local time zone 'Asia/Tokyo'", 'select count(*) from items']
 const CONTROL = [
   'set transaction read write',
   'rollback and chain',
@@ -52,47 +68,101 @@ const CONTROL = [
   'fetch c',
 ]
 
-export function drawClients(seed: number): LibraryScenario {
+const READS = [...TENANT_READS, ...PARAMETER_READS, ...OTHER_READS]
+/** The settings that PgBouncer restores for a client in each of its transactions. */
+const TRACKED = OTHER_SETTINGS.filter(([name]) => /^(TimeZone|DateStyle|standard_conforming_strings)$/.test(name))
+/** The setup and the code that leave no other setting behind. */
+const STATELESS = /^set (datestyle|time zone)|^insert into (stamps|calls)|travel\(\)|become\(\$1, true\)/
+/** A prepared statement keeps the meaning that its literals had on the connection's first use. */
+const PREPARABLE = /^(select|insert|update) [^';]*$/
+
+/** Without an environment, the size of the pool and the dry run are drawn, too. */
+export function drawClients(seed: number, environment?: Environment): LibraryScenario {
   const random = new Random(seed)
   const options = {
-    deferBegin: random.chance(0.85),
-    useReplicas: random.chance(0.85),
+    deferBegin: random.chance(environment === undefined ? 0.85 : 0.5),
+    useReplicas: environment === undefined ? random.chance(0.85) : environment.replicas !== 'dry run',
     waitForCatalog: random.chance(0.7),
-    guarantee: random.pick(['read-your-writes', 'read-your-writes', 'monotonic-reads', 'latest'] as const),
-    pool: { max: random.whole(1, 2) },
+    guarantee: random.pick(['read-your-writes', 'read-your-writes', 'monotonic-reads', 'latest', 'commit-wait'] as const),
+    pool: { max: environment?.poolSize ?? random.whole(1, 2) },
   }
-  const steps = Array.from({ length: CLIENTS }, () => drawClient(random)).flat()
+
+  const draw = { random, keepsState: environment?.pooler !== 'transaction', hasCursors: !breaksCursors(environment ?? BARE) }
+  const steps = Array.from({ length: CLIENTS }, () => [...drawClient(draw), ...drawPoolQueries(draw)]).flat()
   return { options, steps }
 }
 
-function drawClient(random: Random): ClientStep[] {
-  const setUp = upTo(random, 3, (): Marked[] => [
-    { ...(random.chance(0.3) ? { text: random.pick(SET_UPS) } : drawSet(random, random.pick(CARRIED), false)), mark: 'a set-up' },
-  ])
-  const work = upTo(random, 5, () => (random.chance(0.6) ? drawTransaction(random) : [drawStatement(random, false)]))
-  const steps = [...setUp, ...work].map((statement): ClientStep => ({ kind: 'send', ...statement }))
+function drawClient(draw: Draw): ClientStep[] {
+  const { random } = draw
+  const setUp = upTo(random, 3, (): Marked[] => [{ ...drawSetUp(draw), mark: 'a set-up' }])
+  const work = upTo(random, 5, () => (random.chance(0.6) ? drawTransaction(draw) : [drawStatement(draw, false)]))
+  const steps = [...setUp, ...work].map((statement): ClientStep => {
+    const isCursor = draw.hasCursors && PARAMETER_READS.includes(statement) && random.chance(0.3)
+    return { kind: 'send', ...statement, form: isCursor ? 'cursor' : drawForm(draw, statement) }
+  })
+
   const state = random.pick(['prompt', 'prompt', 'prompt', 'late', 'paused'] as const)
   if (random.chance(0.3)) steps.splice(random.whole(0, steps.length), 0, { kind: 'replay', state })
   return [...steps, { kind: 'release' }]
 }
 
-function drawTransaction(random: Random): Marked[] {
-  const control = () => (random.chance(0.7) ? random.pick(IN_TRANSACTION) : { text: random.pick(CONTROL) })
-  const statements: Marked[] = [
-    { ...random.pick(BEGINS), mark: 'a plain BEGIN' },
-    ...(random.chance(0.2) ? [{ text: 'set transaction read only' }] : []),
-    ...upTo(random, 7, () => [random.chance(0.25) ? control() : drawStatement(random, true)]),
-    { text: random.chance(0.8) ? 'commit' : 'rollback' },
-  ]
-  return statements.map(each => (each.text.endsWith('read only') ? { ...each, mark: 'READ ONLY' } : each))
+/** Only reads run concurrently, because the order of anything else would decide the answers. */
+function drawPoolQueries(draw: Draw): ClientStep[] {
+  const { random } = draw
+  return upTo(random, 1, (): ClientStep[] => {
+    const reads = () => Array.from({ length: random.whole(2, 4) }, () => drawRead(random))
+    const statements = random.chance(0.3) ? reads() : [drawStatement(draw, false)]
+    return [{ kind: 'query', statements: statements.map(each => ({ ...each, form: drawForm(draw, each) })) }]
+  })
 }
 
-function drawStatement(random: Random, inTransaction: boolean): Statement {
+function drawForm({ random, keepsState }: Draw, { text }: Statement): Form {
+  const isNamed = keepsState && PREPARABLE.test(text) && random.chance(0.4)
+  return isNamed ? 'named' : random.pick(['text', 'object'] as const)
+}
+
+function drawSetUp({ random, keepsState }: Draw): Statement {
+  if (random.chance(0.3)) return { text: random.pick(SET_UPS.filter(text => keepsState || STATELESS.test(text))) }
+  return keepsState ? drawSet(random, random.pick(CARRIED), false) : drawTrackedSet(random)
+}
+
+function drawTrackedSet(random: Random): Statement {
+  const statement = drawSet(random, random.pick(TRACKED), false)
+  return statement.text.includes("'app.") ? drawTrackedSet(random) : statement
+}
+
+function drawTransaction(draw: Draw): Marked[] {
+  const { random } = draw
+  const control = () => (random.chance(0.7) ? random.pick(IN_TRANSACTION) : { text: random.pick(CONTROL) })
+  const begin = random.pick(BEGINS).text + (random.chance(0.15) ? `; ${random.pick(WITH_BEGIN)}` : '')
+  const statements: Marked[] = [
+    { text: begin, mark: 'a plain BEGIN' },
+    ...(random.chance(0.2) ? [{ text: 'set transaction read only' }] : []),
+    ...upTo(random, 7, () => [random.chance(0.25) ? control() : drawStatement(draw, true)]),
+    { text: random.chance(0.8) ? 'commit' : 'rollback' },
+  ]
+  return statements.map(each => (each.text.includes('read only') ? { ...each, mark: 'READ ONLY' } : each))
+}
+
+function drawStatement({ random, keepsState }: Draw, inTransaction: boolean): Statement {
   const id = random.whole(10, 99)
   if (random.chance(0.1)) return drawWrite(random, 0, id)
-  if (random.chance(0.04)) return drawCode(random, id)
-  if (random.chance(0.15)) return drawSet(random, random.pick(SETTINGS), inTransaction && random.chance(0.85))
-  return random.chance(0.5) ? { text: random.pick(SHOWING) } : random.pick([...TENANT_READS, ...PARAMETER_READS, ...OTHER_READS])
+
+  if (random.chance(0.06)) {
+    const code = drawCode(random, id)
+    if (keepsState || STATELESS.test(code.text)) return code
+  }
+
+  if (random.chance(0.15)) {
+    const isLocal = inTransaction && random.chance(0.85)
+    return keepsState || isLocal ? drawSet(random, random.pick(SETTINGS), isLocal) : drawTrackedSet(random)
+  }
+
+  return drawRead(random)
+}
+
+function drawRead(random: Random): Statement {
+  return random.chance(0.5) ? { text: random.pick(SHOWING) } : random.pick(READS)
 }
 
 function upTo<T>(random: Random, most: number, draw: () => readonly T[]): T[] {

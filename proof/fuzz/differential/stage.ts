@@ -56,8 +56,8 @@ export class Stage {
     return asApp(this.#oracle.url('primary'))
   }
 
-  /** Takes back all that a scenario has done. */
-  async reset(): Promise<void> {
+  /** Takes back all that a scenario has done. Then runs `setup` on both primaries. */
+  async reset(setup = ''): Promise<void> {
     await this.#setReplay('prompt')
     for (const place of ['oracle', ...this.#nodes] as const) {
       await this.#run(place, "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'app'")
@@ -65,7 +65,7 @@ export class Stage {
       if (this.#altered.size > 0) await this.#reload(place)
     }
     this.#altered.clear()
-    await this.#onBoth(SCHEMA)
+    await this.#onBoth(`${SCHEMA}; ${setup}`)
     await this.#cluster.caughtUp()
   }
 

@@ -1,0 +1,138 @@
+/** The application of `play-clients.ts`: it sends each statement through Tidemark's pool, and through a plain pool to the oracle. */
+import { createHash } from 'node:crypto'
+import { createRequire } from 'node:module'
+import pg from 'pg'
+import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
+import { PATIENCE_MS } from './connection.js'
+import type { ClientStatement } from './draw-clients.js'
+
+const Cursor = createRequire(import.meta.url)('pg-cursor')
+const AS_TEXT = { getTypeParser: () => (text: string) => text } as unknown as pg.CustomTypesConfig
+const MOST_ROWS = 1_000
+
+export interface Answers {
+  readonly plain: string
+  readonly library: string
+  readonly isFromReplica?: boolean
+}
+
+interface Opened {
+  readonly db: Tidemark
+  readonly session: ReturnType<Tidemark['session']>
+  readonly plain: Side
+  readonly library: Side
+}
+
+export class ClientPair {
+  #opened: Opened | undefined
+
+  async open(config: TidemarkConfig, oracleUrl: string): Promise<void> {
+    const pool = { ...config.pool, types: AS_TEXT }
+    const db = await tidemark({ ...config, pool, logger: { warn() {} } })
+    const session = db.session()
+
+    // The plain pool uses each connection once. So whatever an earlier client has left in Tidemark's pool is a difference.
+    const plain = new pg.Pool({ max: pool.max, types: AS_TEXT, connectionString: oracleUrl, maxUses: 1 })
+    plain.on('error', () => {})
+    this.#opened = { db, session, plain: new Side(plain), library: new Side(session.pool) }
+  }
+
+  /** Sends on a checked-out client of each pool. */
+  send(statement: ClientStatement): Promise<Answers> {
+    return this.#onBoth(side => side.send(statement))
+  }
+
+  /** Gives all statements to `pool.query` at once. */
+  query(statements: readonly ClientStatement[]): Promise<Answers> {
+    return this.#onBoth(side => side.query(statements))
+  }
+
+  async release(): Promise<void> {
+    this.#opened?.plain.release()
+    this.#opened?.library.release()
+  }
+
+  async close(): Promise<void> {
+    await this.release()
+    await Promise.all([this.#opened?.plain.pool.end(), this.#opened?.db.close()])
+    this.#opened = undefined
+  }
+
+  async #onBoth(ask: (side: Side) => Promise<string>): Promise<Answers> {
+    const opened = this.#opened
+    if (opened === undefined) throw new Error('call open() first')
+
+    const before = opened.session.lastOutcome
+    const [plain, library] = await Promise.all([unlessStuck(ask(opened.plain)), unlessStuck(ask(opened.library))])
+    const outcome = opened.session.lastOutcome
+    return { plain, library, isFromReplica: outcome !== before && outcome?.reason === undefined }
+  }
+}
+
+class Side {
+  readonly pool: pg.Pool
+  #client: pg.PoolClient | undefined
+  /** Applications keep a prepared statement in a constant, and some tracers edit that object. */
+  readonly #prepared = new Map<string, pg.QueryConfig>()
+
+  constructor(pool: pg.Pool) {
+    this.pool = pool
+  }
+
+  async send(statement: ClientStatement): Promise<string> {
+    this.#client ??= await this.pool.connect()
+    const client = this.#client
+
+    const answer = statement.form === 'cursor' ? readByCursor(client, statement) : this.#run(client, statement)
+    return answer.then(rows => `${rows} ${client.getTransactionStatus()}`, describeError)
+  }
+
+  async query(statements: readonly ClientStatement[]): Promise<string> {
+    const answers = await Promise.all(statements.map(each => this.#run(this.pool, each).catch(describeError)))
+    return answers.join('; ')
+  }
+
+  release(): void {
+    this.#client?.release()
+    this.#client = undefined
+  }
+
+  async #run(target: pg.Pool | pg.PoolClient, { text, values = [], form }: ClientStatement): Promise<string> {
+    if (form === 'text') return describeResult(await target.query(text, [...values]))
+    if (form !== 'named') return describeResult(await target.query({ text, values: [...values], rowMode: 'array' }))
+
+    const name = createHash('sha1').update(text).digest('hex')
+    const key = `${name} ${values}`
+    const prepared = this.#prepared.get(key) ?? { name, text, values: [...values] }
+    this.#prepared.set(key, prepared)
+    return describeResult(await target.query(prepared))
+  }
+}
+
+async function readByCursor(client: pg.PoolClient, { text, values }: ClientStatement): Promise<string> {
+  const cursor = client.query(new Cursor(text, values))
+  const rows = [...(await cursor.read(1)), ...(await cursor.read(MOST_ROWS))]
+  await cursor.close()
+  return JSON.stringify(rows)
+}
+
+/** A custom setting that was never made is null on a new connection, and empty on a used one. */
+function describeResult(result: pg.QueryResult | pg.QueryResult[]): string {
+  const shown = [result].flat().map(({ command, rowCount, fields, rows }) => {
+    const names = fields.map(({ name }) => name)
+    const cells = rows.map(row => Object.values(row).map((value, at) => (names[at] === 'custom' ? value || null : value)))
+    return [command, rowCount, names, cells]
+  })
+  return JSON.stringify(shown)
+}
+
+function describeError(error: pg.DatabaseError): string {
+  return `error ${error.code ?? error}`
+}
+
+function unlessStuck(answer: Promise<string>): Promise<string> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(resolve, PATIENCE_MS, 'no answer')
+    answer.then(resolve, reject).finally(() => clearTimeout(timer))
+  })
+}
