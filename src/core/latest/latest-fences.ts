@@ -56,8 +56,10 @@ interface LatestRead {
  * log could grow too long, and all marks would be lost. Milliseconds.
  */
 const FOLLOW_MS = 50
-/** A replica with more lag will hardly catch up while a read waits for a slot on the primary. Milliseconds. */
+/** A replica with more lag will hardly catch up during a short wait for a slot on the primary. Milliseconds. */
 const CATCH_UP_LAG_MS = 1_000
+/** A longer wait for a slot shows that the primary is overloaded. Milliseconds. */
+const SHORT_WAIT_MS = 250
 
 export class LatestFences<L extends Lease, N extends EngineNode<L>> {
   readonly callers: Callers
@@ -220,10 +222,13 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
   /**
    * Whether a replica may take over a read that waits for a slot on the primary. Otherwise its position query would only add
    * load, just when the primary is busiest.
+   *
+   * Under overload, any lag is accepted: the queue would grow until reads time out, unless replicas take them over.
    */
   get #mayCatchUp(): boolean {
-    const { cluster, useReplicas } = this.#context
-    const isClose = (node: Node) => isReadable(node, undefined) && !isTooOld(node, CATCH_UP_LAG_MS, cluster)
+    const { cluster, router, useReplicas } = this.#context
+    const maxLagMs = router.longestSlotWaitMs > SHORT_WAIT_MS ? Number.POSITIVE_INFINITY : CATCH_UP_LAG_MS
+    const isClose = (node: Node) => isReadable(node, undefined) && !isTooOld(node, maxLagMs, cluster)
     return useReplicas !== false && cluster.nodes.some(isClose)
   }
 }

@@ -48,6 +48,8 @@ export class Router {
   readonly #clock: Clock
   /** Limits how many reads use the primary at the same time. */
   readonly #primarySlots: FairQueue
+  /** When each read that waits for a slot began to wait. The earliest comes first. */
+  readonly #waitingSince = new Map<Walk, number>()
   #pinShare = 0
   #roundRobin = 0
   /** The minimum number of nodes, including the primary, that have applied a write when it is acknowledged. */
@@ -87,6 +89,12 @@ export class Router {
     if (step.kind === 'refusal') throw this.#refused(walk, step.error)
     if (step.kind === 'wait' || step.kind === 'turn') return this.#wait(walk, rung, step)
     return { rung, to: step, leave: NOTHING_TO_LEAVE }
+  }
+
+  /** @internal The longest current wait for a slot on the primary, in milliseconds. */
+  get longestSlotWaitMs(): number {
+    const [since] = this.#waitingSince.values()
+    return since === undefined ? 0 : this.#clock.now() - since
   }
 
   /** @internal Makes `node` the read's next destination. */
@@ -272,12 +280,14 @@ export class Router {
     ]
     if (replicaMayTakeOver(walk)) waits.push(this.#waitForReplica(request, leftMs, ended.signal))
 
+    this.#waitingSince.set(walk, this.#clock.now())
     try {
       const woken = await Promise.race(waits)
       if (typeof woken !== 'function') return woken ?? 'timed-out'
       walk.slot = woken
       return 'has-slot'
     } finally {
+      this.#waitingSince.delete(walk)
       request.signal?.removeEventListener('abort', onAbort)
       ended.abort()
       for (const wait of waits) freeLateSlot(wait, walk)

@@ -70,6 +70,24 @@ describe('a read with the guarantee latest', () => {
     expect(queries.some(query => query.mock.calls.length > 0)).toBe(asks)
   })
 
+  test('is served by a replica with seconds of lag when the primary is overloaded', async () => {
+    const { cluster, db, during, pass, writer } = await opened({ ladder: [replica(), primary({ maxInFlight: 1 })] })
+    for (const name of ['b', 'c']) cluster.delayReplay(name, 2_000)
+    // The primary serves at most 5 reads per second, while about 20 arrive.
+    cluster.delay('reader', 'a', 100)
+
+    const reads: Promise<string>[] = []
+    for (let count = 0; count < 250; count++) {
+      await during(() => writer.write([['k', String(count)]]))
+      const read = db.session().read(['k'])
+      reads.push(read.then(([row]) => (Number(row?.value) >= count ? 'fresh' : 'stale')).catch(error => error.code))
+      await pass(50)
+    }
+
+    const results = await during(() => Promise.all(reads))
+    expect(results.filter(result => result !== 'fresh')).toEqual([])
+  })
+
   test('works on an engine that has no question of its own for it', async () => {
     const { cluster, db, during, pass, writer, read } = await opened()
     for (const node of db.core.nodes) Object.assign(node, { latest: undefined })
