@@ -10,6 +10,7 @@ const [QUOTE, DOUBLE_QUOTE, DOLLAR, MINUS, SLASH, STAR, DOT, BACKSLASH] = [...`'
 
 const isDigit = (code: number) => code >= 48 && code <= 57
 const isLetter = (code: number) => ((code | 32) >= 97 && (code | 32) <= 122) || code === 95 || code >= 128
+const isLetterE = (code: number) => (code | 32) === 101
 
 const DOLLAR_TAG = /\$(?:[A-Za-z_\x80-\uffff][\w\x80-\uffff]*)?\$/y
 const LINE = /[^\n\r]*/y
@@ -35,48 +36,55 @@ export function withoutValues(text: string, orParameters = false): string | unde
   let copied = 0
   let values = 0
   let wordStart = -1
+
   for (let at = 0; at < text.length; ) {
     const start = at
-    const code = text.charCodeAt(at++)
+    const code = text.charCodeAt(start)
     if (isLetter(code)) {
       wordStart = start
-      at = endOfWord(text, at)
+      at = endOfWord(text, start + 1)
       continue
     }
-    let standIn: string | undefined
-    if (isDigit(code)) {
-      while (isDigit(text.charCodeAt(at)) || text.charCodeAt(at) === DOT) at++
-      // `0x1F` and `1e5` stay as they are.
-      if (!isLetter(text.charCodeAt(at))) standIn = '1'
-    } else if (code === QUOTE) {
-      at = endOfString(text, at, wordStart === start - 1 && (text.charCodeAt(wordStart) | 32) === 101)
-      standIn = stringFor(text, start, at)
-    } else if (code === DOUBLE_QUOTE) at = text.indexOf('"', at) + 1
-    else if (code === DOLLAR) {
-      const tag = text.slice(start, endOf(DOLLAR_TAG, text, start) || start)
-      if (tag === '') {
-        while (isDigit(text.charCodeAt(at))) at++
-        if (orParameters) standIn = '1'
-      } else {
-        const end = text.indexOf(tag, start + tag.length)
-        at = end < 0 ? 0 : end + tag.length
-        standIn = ` ${stringFor(text, start + tag.length - 1, end + 1)}`
-      }
-    } else if (code === MINUS && text.charCodeAt(at) === MINUS) {
-      at = endOf(LINE, text, at)
-      standIn = commentFor(text.slice(start + 2, at))
-    } else if (code === SLASH && text.charCodeAt(at) === STAR) {
-      at = endOfComment(text, at + 1)
-      standIn = commentFor(text.slice(start + 2, at - 2))
-    }
+
+    at = endOfToken(text, start, code, wordStart)
     if (at === 0) return undefined
+    const standIn = standInFor(text, start, at, code, orParameters)
     if (standIn === undefined) continue
+
     result += text.slice(copied, start) + standIn
     copied = at
     values++
   }
+
   result += text.slice(copied)
   return values < 2 ? result : withoutLists(result)
+}
+
+/** The end of the token that begins with `code`, which is no letter. `wordStart`: where the last word began, for `E'…'`. */
+function endOfToken(text: string, start: number, code: number, wordStart: number): number {
+  const next = start + 1
+  if (isDigit(code)) return endOfDigits(text, next, true)
+  if (code === QUOTE) return endOfString(text, next, wordStart === start - 1 && isLetterE(text.charCodeAt(wordStart)))
+  if (code === DOUBLE_QUOTE) return text.indexOf('"', next) + 1
+  if (code === DOLLAR) return endOfDollarToken(text, start)
+  if (code === MINUS && text.charCodeAt(next) === MINUS) return endOf(LINE, text, next)
+  if (code === SLASH && text.charCodeAt(next) === STAR) return endOfComment(text, next + 1)
+  return next
+}
+
+/** What replaces the token from `start` to `end`. `undefined`: it stays. */
+function standInFor(text: string, start: number, end: number, code: number, orParameters: boolean): string | undefined {
+  // `0x1F` and `1e5` stay as they are.
+  if (isDigit(code)) return isLetter(text.charCodeAt(end)) ? undefined : '1'
+  if (code === QUOTE) return stringFor(text, start, end)
+  if (code === DOLLAR) {
+    const { length } = dollarTagAt(text, start)
+    if (length > 0) return ` ${stringFor(text, start + length - 1, end - length + 1)}`
+    return orParameters ? '1' : undefined
+  }
+
+  const isComment = end > start + 1 && (code === MINUS || code === SLASH)
+  return isComment ? commentFor(text.slice(start + 2, code === SLASH ? end - 2 : end)) : undefined
 }
 
 /** In a text without values, each double quote begins or ends a name. What looks like a list inside a name must stay. */
@@ -99,6 +107,26 @@ function endOfWord(text: string, from: number): number {
     const code = text.charCodeAt(at)
     if (!isLetter(code) && !isDigit(code) && code !== DOLLAR) return at
   }
+}
+
+function endOfDigits(text: string, from: number, orDots: boolean): number {
+  let at = from
+  while (isDigit(text.charCodeAt(at)) || (orDots && text.charCodeAt(at) === DOT)) at++
+  return at
+}
+
+/** Empty if the dollar sign does not open a string. */
+function dollarTagAt(text: string, start: number): string {
+  return text.slice(start, endOf(DOLLAR_TAG, text, start) || start)
+}
+
+/** The end of a parameter, or of a dollar-quoted string. */
+function endOfDollarToken(text: string, start: number): number {
+  const tag = dollarTagAt(text, start)
+  if (tag === '') return endOfDigits(text, start + 1, false)
+
+  const closing = text.indexOf(tag, start + tag.length)
+  return closing < 0 ? 0 : closing + tag.length
 }
 
 function endOfString(text: string, from: number, hasEscapes: boolean): number {

@@ -1,6 +1,7 @@
 /** Decides whether a statement may run on a replica, by PostgreSQL's parser and by what is known of the catalog. */
 import { keepAliveFor } from '../../../core/support/keep-alive.js'
 import { settleWithin } from '../../../core/support/settle-within.js'
+import type { Catalog } from './catalog.js'
 import { CatalogWatch, type CatalogWatchOptions } from './catalog-watch.js'
 import type { Classified } from './classified.js'
 import { UNREAD } from './effects.js'
@@ -14,12 +15,13 @@ import {
   StatementCache,
   unknownStatement,
 } from './index.js'
-import { ANY_USE } from './session-use.js'
+import { ANY_USE, type SessionUse } from './session-use.js'
+import type { Statement } from './statement.js'
 import type { Judgement } from './statement-cache.js'
 
 /** The shortest time between two warnings that a statement has crashed the SQL parser. An attacker may cause many. */
 const WARN_AGAIN_MS = 60_000
-/** A statement waits for at most this many look-ups and checks. Some may have begun before it came. */
+/** A statement waits for at most this many lookups and checks. Some may have begun before it came. */
 const MAX_WAITS = 5
 /** How long a read that the primary can serve waits for a check of the fingerprint. */
 export const CHECK_WAIT_MS = 250
@@ -70,53 +72,63 @@ export class CatalogClassifier {
     this.#watch = new CatalogWatch(options)
   }
 
+  /** Parses the text, checks that the catalog knows its names, and then reuses or computes the verdict. */
   classify(text: string | undefined, path: SearchPath | undefined = undefined): Classified {
     if (text === undefined) return NOTHING
     const known = this.#parsed(text)
     if (known === undefined) return NOT_YET
+
     const { statement } = known
     const { catalog } = this.#watch
     if (statement.hasNames && !known.isCoveredBy(catalog)) return this.#withoutCatalog(known)
     const expected = path === undefined ? catalog.path : path
     if (expected === null && statement.hasBackslash && statement.kind !== 'unknown') return AMBIGUOUS
+
     const anywhere = known.judgedBy(catalog)
     // A migration may have given any table a policy or a trigger, and any function another body.
     const isCertain = !statement.hasNames || this.#watch.isCertain()
     if (!isCertain && (anywhere.reachesCode || statement.kind === 'write')) return pending(known)
+
     // Without a known path, a name may mean a temporary view of the connection, over any table.
     const scopes = this.#options.tableScopes && isCertain && this.#watch.isPrimarys && path !== null ? anywhere.scopes : undefined
     const kept = isCertain ? this.#kept.get(anywhere) : undefined
     if (kept !== undefined && kept.scopes === scopes && !anywhere.isRefused) return kept
-    const reachesCode = anywhere.reachesCode || (!isCertain && statement.relations.length > 0)
+
+    if (statement.hint !== undefined) return hinted(statement, anywhere, isCertain, scopes)
+    return this.#judge(known, catalog, expected, isCertain, scopes)
+  }
+
+  /** The verdict on a statement without a hint. `path` is `null` if the connection's search path is not known. */
+  #judge(
+    known: ClassifiedStatement,
+    catalog: Catalog,
+    path: SearchPath,
+    isCertain: boolean,
+    scopes: Classified['scopes'],
+  ): Classified {
+    const { statement } = known
+    const anywhere = known.judgedBy(catalog)
+    const reachesCode = mayReachCode(statement, anywhere, isCertain)
     const { onlyReads } = anywhere
-    const use = reachesCode === anywhere.reachesCode ? anywhere.use : { ...ANY_USE, wasPlain: true }
-    if (statement.hint !== undefined) {
-      const standby = anywhere.verdict.allowed
-      const { reason } = anywhere.verdict
-      return {
-        statement,
-        standby,
-        reason,
-        onlyReads,
-        reachesCode,
-        forced: standby && !onlyReads,
-        state: anywhere.state,
-        scopes,
-        ...use,
-      }
-    }
-    // The catalog has an obstacle, but perhaps in another function of the same name. The search path tells which
+    const use = sessionUseOf(anywhere, reachesCode)
+
+    // The catalog has an obstacle, but perhaps in another function of the same name. The search path decides which
     // function the statement calls.
     const isRefused = statement.kind === 'read' && !anywhere.verdict.allowed
-    const isDoubtful = expected !== null && (anywhere.state === 'any' || isRefused)
-    const { verdict, state } = isDoubtful ? known.judgedBy(catalog.onPath(expected)) : anywhere
+    const isDoubtful = path !== null && (anywhere.state === 'any' || isRefused)
+    const { verdict, state } = isDoubtful ? known.judgedBy(catalog.onPath(path)) : anywhere
     if (isRefused && verdict.reason?.endsWith(UNREAD)) this.#tellOfLongCode(verdict.reason)
+
     const standby = verdict.allowed && !anywhere.isRefused
-    const onPath = isDoubtful || statement.hasBackslash ? expected : undefined
+    const dependsOnPath = isDoubtful || statement.hasBackslash
+    const onPath = dependsOnPath ? path : undefined
     const judged = { statement, standby, reason: verdict.reason, onlyReads, reachesCode, state, scopes, path: onPath, ...use }
+
     const { readsSettings } = anywhere.use
     const settings = standby && readsSettings.length > 0 ? this.#options.settings : undefined
-    if (isCertain && expected !== null && !isDoubtful && !statement.hasBackslash && !settings) this.#kept.set(anywhere, judged)
+    const holdsEverywhere = isCertain && path !== null && !dependsOnPath && !settings
+    if (holdsEverywhere) this.#kept.set(anywhere, judged)
+
     const obstacle = settings?.obstacleTo(readsSettings)
     return obstacle === undefined ? judged : { ...judged, standby: false, ...obstacle }
   }
@@ -155,7 +167,7 @@ export class CatalogClassifier {
     return keepAliveFor(this.#options.clock, waited).then(() => (forAll(known) ? this.ready(text, forAll) : undefined))
   }
 
-  /** The limit counts from the beginning of work that is under way. So work that hangs delays only the first reads. */
+  /** The limit counts from the beginning of work that is in flight. So work that hangs delays only the first reads. */
   async #waitBriefly(known: ClassifiedStatement, limitMs: number, looksUp: boolean): Promise<void> {
     await this.#options.wake?.()
     const leftMs = limitMs - this.#watch.busyMs(looksUp)
@@ -243,6 +255,25 @@ export class CatalogClassifier {
       )
     })
   }
+}
+
+/** The verdict on a statement with a hint, which depends on neither the search path nor the settings. */
+function hinted(statement: Statement, anywhere: Judgement, isCertain: boolean, scopes: Classified['scopes']): Classified {
+  const { verdict, onlyReads, state } = anywhere
+  const { allowed: standby, reason } = verdict
+  const reachesCode = mayReachCode(statement, anywhere, isCertain)
+  const use = sessionUseOf(anywhere, reachesCode)
+  return { statement, standby, reason, onlyReads, reachesCode, forced: standby && !onlyReads, state, scopes, ...use }
+}
+
+/** While the catalog is not certain, any table may have got a policy. */
+function mayReachCode({ relations }: Statement, anywhere: Judgement, isCertain: boolean): boolean {
+  return anywhere.reachesCode || (!isCertain && relations.length > 0)
+}
+
+/** Code that only a migration can have added may do anything with the session. */
+function sessionUseOf(anywhere: Judgement, reachesCode: boolean): SessionUse & Pick<Classified, 'wasPlain'> {
+  return reachesCode === anywhere.reachesCode ? anywhere.use : { ...ANY_USE, wasPlain: true }
 }
 
 const pending = ({ statement }: ClassifiedStatement): Classified => ({

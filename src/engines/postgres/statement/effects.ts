@@ -100,24 +100,31 @@ export class Effects {
   #reachedFrom(first: string): ReadonlySet<string> {
     const known = this.#reached.get(first)
     if (known !== undefined) return known
+
     const found = new Set<string>()
     // The loop also visits keys that are added during the loop.
     const keys = new Set([first])
     for (const key of keys) {
       const done = this.#reached.get(key)
-      for (const obstacle of done ?? []) found.add(obstacle)
-      for (const { kind, name, obstacle, uses, body } of (done === undefined && this.#rows.get(key)) || []) {
-        if (kind === 'attribute') keys.add(`call ${name}`)
-        if (obstacle === UNLOGGED) found.add(READS_UNLOGGED)
-        else if (obstacle !== null && body) found.add(obstacle === REMOTE ? REMOTE : ACTS)
-        for (const code of [this.#scan(uses ?? ''), this.#scan(body ?? '')]) {
-          for (const each of code.obstacles) found.add(each)
-          for (const each of code.keys) keys.add(each)
-        }
-      }
+      if (done === undefined) for (const row of this.rowsOf(key)) this.#visit(row, found, keys)
+      else for (const obstacle of done) found.add(obstacle)
     }
+
     this.#reached.set(first, found)
     return found
+  }
+
+  /** Adds an object's own obstacles to `found`, and the objects that it names to `keys`. */
+  #visit({ kind, name, obstacle, uses, body }: CatalogRow, found: Set<string>, keys: Set<string>): void {
+    if (kind === 'attribute') keys.add(`call ${name}`)
+
+    if (obstacle === UNLOGGED) found.add(READS_UNLOGGED)
+    else if (obstacle !== null && body) found.add(obstacle === REMOTE ? REMOTE : ACTS)
+
+    for (const code of [this.#scan(uses ?? ''), this.#scan(body ?? '')]) {
+      for (const each of code.obstacles) found.add(each)
+      for (const each of code.keys) keys.add(each)
+    }
   }
 
   #scan(source: string): Code {
