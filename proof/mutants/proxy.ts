@@ -38,12 +38,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       'if (last.isCopy)',
       rules('a read sees the uncommitted write of its own request'),
     ],
-    [
-      'no-barrier',
-      "if (this.#flow !== 'pipelined' && !isQuiet",
-      'if (false && !isQuiet',
-      rules('a write behind a failed Parse does not run'),
-    ],
+    ['no-barrier', 'if (waitsForAnswers)', 'if (false)', rules('a write behind a failed Parse does not run')],
     ['runs-on-after-error', "if (this.#flow === 'own-sync')", 'if (false)', conversation('an error before Flush')],
     [
       'commit-not-confirmed',
@@ -96,14 +91,14 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       onPrimary('names a portal in a transaction'),
     ],
     ['unread-portal-moves', 'if (!runsAllPortals(request))', 'if (false)', onPrimary('leaves a portal unread')],
-    ['question-about-server-moves', 'shape!.asksForServer', 'false', onPrimary('asks about the server')],
-    ['primary-only-moves', 'if (!standby)', 'if (false)', onPrimary('takes a lock')],
+    ['question-about-server-moves', 'shape.asksForServer', 'false', onPrimary('asks about the server')],
+    ['primary-only-moves', 'if (standby)', 'if (true)', onPrimary('takes a lock')],
     ['computed-setting-moves', "if (readsSettings === 'any' &&", 'if (false &&', onPrimary('reads a setting of unknown name')],
-    ['seeded-random-moves', 'shape!.usesRandom', 'false', onPrimary('draws random numbers after a seed')],
+    ['seeded-random-moves', 'shape.usesRandom', 'false', onPrimary('draws random numbers after a seed')],
     ['transaction-time-moves', 'classified.dependsOnTransaction', 'false', onPrimary("asks for its transaction's time")],
     [
       'old-literals-move',
-      '!meansTheSame(prepared!, state.dialect)',
+      '!meansTheSame(prepared, state.dialect)',
       'false',
       conversation('literals that were read in another time zone'),
     ],
@@ -245,17 +240,12 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/proxy/client/primary-request.ts', [
     [
       'back-from-primary',
-      'if (showsData)',
+      'if (this.#showsData)',
       'if (false)',
       commitWait('commit wait a transaction that has read on the primary does not go back in time'),
     ],
-    ['lock-does-not-pin', 'if (pins) transaction.leave()', '', pinned('with a table lock')],
-    [
-      'writing-select-not-held',
-      "else if (isMore && !onlyChangesSession && (kind !== 'session' || takesSnapshot)) {",
-      "else if (kind === 'write') {",
-      held('a function in a SELECT'),
-    ],
+    ['lock-does-not-pin', 'if (this.#pins) transaction.leave()', '', pinned('with a table lock')],
+    ['writing-select-not-held', 'pins && mayTouchRows', "kind === 'write'", held('a function in a SELECT')],
   ]),
   ...mutantsOf('src/proxy/client/commit-gate.ts', [
     ['failed-commit-not-held', 'step?.shape?.commits', 'false', commitWait('commit wait holds an error at COMMIT')],

@@ -24,13 +24,13 @@ export interface Receiver {
   onOtherColumns?(): void
   /** Everything that has arrived has been handled. */
   onProgress(): void
-  /** `refusal`: the server's last words. */
+  /** `refusal`: the server's fatal error. */
   onClose(refusal: Refusal | undefined): void
   /** SQL has ended one prepared statement, or all. */
   onDeallocated?(name: string | undefined): void
   /** Sees each message of the client's but rows. Returns whether {@link hold} is to come before it. */
   mustHold?(message: Buffer, at: number, step: WireStep | undefined): boolean
-  /** Comes before the whole messages that have arrived with that one: returned rows tell of a commit, too. */
+  /** Comes before the whole messages that have arrived with that one: returned rows reveal a commit, too. */
   hold?(): void
   /** Whether a hold may follow the rows that arrive now. They wait for the next other message then, unless they are many. */
   readonly expectsHold?: boolean
@@ -65,6 +65,8 @@ export class ServerConnection implements SocketLease {
   #lacking = 0
   /** How many bytes of a long row are still to come. */
   #passing = 0
+  /** During `#walk`: the offset of the first byte that has been neither forwarded nor dropped. */
+  #unsentFrom = 0
   #deallocated = 0
   #load = 0
   /** Called once, when the primary has answered the next request, or the connection has closed. */
@@ -105,7 +107,7 @@ export class ServerConnection implements SocketLease {
     this.outbox.send(steps)
   }
 
-  /** Sends a Sync, if the server is idle and not pooled. The connection stays quiet, so that changes no request's way. */
+  /** Sends a Sync, if the server is idle and not pooled. The connection stays quiet, so routing is not affected. */
   ping(): void {
     if (this.isPooled || !this.isQuiet || this.expected.isOpen || !this.server.socket.writable) return
     this.#pings++
@@ -128,7 +130,7 @@ export class ServerConnection implements SocketLease {
     })
   }
 
-  /** Stops or goes on reading from the server. */
+  /** Pauses or resumes reading from the server. */
   setPaused(isPaused: boolean): void {
     const { socket } = this.server
     if (isPaused !== socket.isPaused()) isPaused ? socket.pause() : socket.resume()
@@ -147,7 +149,7 @@ export class ServerConnection implements SocketLease {
     this.server.socket.destroy()
   }
 
-  /** The core counts reads on replicas itself. It spares a primary that has many requests in progress. */
+  /** The core counts reads on replicas itself. It avoids a primary that has many requests in flight. */
   #noteLoad(): void {
     const load = Number(this.writes !== undefined && !this.isQuiet && !this.isClosed)
     this.node.inFlight += load - this.#load
@@ -177,6 +179,7 @@ export class ServerConnection implements SocketLease {
       if (this.#lacking > 0) return
       bytes = Buffer.concat(this.#partial.splice(0))
     }
+
     try {
       this.#walk(bytes)
       this.outbox.goOn()
@@ -184,51 +187,95 @@ export class ServerConnection implements SocketLease {
       // The server does not speak the protocol.
       this.cut()
     }
+
     this.#noteLoad()
     this.receiver?.onProgress()
   }
 
+  /** Splits the bytes into messages. Adjacent messages for the client are forwarded in one write, and rows are not read. */
   #walk(bytes: Buffer): void {
-    let from = 0
-    let at = Math.min(this.#passing, bytes.length)
-    this.#passing -= at
-    const firstWhole = at
-    let rowsFrom = at
+    // The bytes may begin with the rest of a long row.
+    const firstWhole = Math.min(this.#passing, bytes.length)
+    this.#passing -= firstWhole
+    this.#unsentFrom = 0
+
+    let at = firstWhole
+    let rowsFrom = firstWhole
     while (at < bytes.length && !this.isClosed) {
       const left = bytes.length - at
-      const length = left < HEADER_BYTES ? HEADER_BYTES : 1 + bytes.readInt32BE(at + 1)
-      if (length < HEADER_BYTES) throw new wire.ProtocolError('invalid message length')
-      const type = bytes[at]!
-      const isRow = (type === BACK.dataRow || type === BACK.copyData) && this.expected.first?.question === undefined
-      if (length > left && isRow && length > WHOLE_ROW_BYTES) this.#passing = length - left
-      else if (length > left) {
+      const length = messageLength(bytes, at)
+      const isRow = this.#isClientsRow(bytes[at])
+
+      if (length <= left) {
+        if (!isRow) {
+          this.#takeMessage(bytes, at, at + length, firstWhole)
+          rowsFrom = at + length
+        }
+        at += length
+      } else if (isRow && length > WHOLE_ROW_BYTES) {
+        this.#passing = length - left
+        at += left
+      } else {
         this.#partial.push(bytes.subarray(at))
         this.#lacking = length - left
         break
-      } else if (!isRow) {
-        const isPong = type === BACK.readyForQuery && this.#pings > 0
-        if (isPong) this.#pings--
-        const error = type === BACK.error ? this.outbox.errorFor(this.expected.first) : undefined
-        const isHeld = !isPong && this.receiver?.mustHold?.(bytes, at, this.expected.first) === true
-        const isShown = !isPong && this.#handle(type, bytes, at, at + length) && error === undefined
-        if (isHeld) {
-          if (from < firstWhole) this.receiver?.write(bytes.subarray(from, firstWhole))
-          from = Math.max(from, firstWhole)
-          this.receiver?.hold?.()
-        }
-        if (at > from && (isHeld || !isShown)) this.receiver?.write(bytes.subarray(from, at))
-        rowsFrom = at + length
-        if (error !== undefined) this.receiver?.write(error)
-        from = !isShown ? at + length : isHeld ? at : from
       }
-      at += Math.min(length, left)
     }
-    if (at > rowsFrom && at - rowsFrom < WHOLE_ROW_BYTES && !this.isInMessage && this.receiver?.expectsHold) {
+
+    this.#forwardRest(bytes, rowsFrom, at)
+  }
+
+  #isClientsRow(type: number | undefined): boolean {
+    return (type === BACK.dataRow || type === BACK.copyData) && this.expected.first?.question === undefined
+  }
+
+  /** Handles a whole message that is not one of the client's rows. It may start a hold, and may be dropped or replaced. */
+  #takeMessage(bytes: Buffer, at: number, end: number, firstWhole: number): void {
+    const type = bytes[at]!
+    const answersPing = type === BACK.readyForQuery && this.#pings > 0
+    if (answersPing) {
+      this.#pings--
+      this.#drop(bytes, at, end)
+      return
+    }
+
+    const replacement = type === BACK.error ? this.outbox.errorFor(this.expected.first) : undefined
+    const isHeld = this.receiver?.mustHold?.(bytes, at, this.expected.first) === true
+    const isShown = this.#handle(type, bytes, at, end) && replacement === undefined
+
+    if (isHeld) {
+      // The hold must not begin in the middle of a long row.
+      this.#forwardTo(bytes, firstWhole)
+      this.receiver?.hold?.()
+      this.#forwardTo(bytes, at)
+    }
+    if (!isShown) this.#drop(bytes, at, end)
+    if (replacement !== undefined) this.receiver?.write(replacement)
+  }
+
+  /** Forwards up to `end`, but keeps the trailing rows for the next chunk if a hold may follow them. */
+  #forwardRest(bytes: Buffer, rowsFrom: number, end: number): void {
+    const endsWithFewRows = end > rowsFrom && end - rowsFrom < WHOLE_ROW_BYTES && !this.isInMessage
+    const keepsRows = endsWithFewRows && this.receiver?.expectsHold
+    if (keepsRows) {
       this.#partial = [bytes.subarray(rowsFrom)]
       this.#lacking ||= 1
-      at = rowsFrom
     }
-    if (at > from) this.receiver?.write(at - from === bytes.length ? bytes : bytes.subarray(from, at))
+
+    this.#forwardTo(bytes, keepsRows ? rowsFrom : end)
+  }
+
+  #forwardTo(bytes: Buffer, end: number): void {
+    const from = this.#unsentFrom
+    if (end <= from) return
+
+    this.receiver?.write(end - from === bytes.length ? bytes : bytes.subarray(from, end))
+    this.#unsentFrom = end
+  }
+
+  #drop(bytes: Buffer, at: number, end: number): void {
+    this.#forwardTo(bytes, at)
+    this.#unsentFrom = end
   }
 
   /** Returns whether the client is to see the message. */
@@ -272,6 +319,7 @@ export class ServerConnection implements SocketLease {
         if (bytes[at + HEADER_BYTES] === 68 && bytes[end - 2]! > 57)
           this.#noteTag(bytes.toString('latin1', at + 5, end - 1), step)
     }
+
     if (step !== undefined && !step.isFinal && ENDS_ANSWER[type]) this.#settle(step)
     return step?.isHidden !== true
   }
@@ -288,11 +336,13 @@ export class ServerConnection implements SocketLease {
       this.#refusal = new Refusal(error, message)
       return false
     }
+
     this.expected.fail()
     if (step?.question !== undefined) {
       step.question.error = new Refusal(error, Buffer.from(message))
       return false
     }
+
     if (step?.type === FRONT.parse && !step.isHidden) this.receiver?.onChange(step, false)
     this.receiver?.onError(error)
     return true
@@ -301,11 +351,13 @@ export class ServerConnection implements SocketLease {
   #describe(step: WireStep, bytes: Buffer, at: number): void {
     const { prepared, isHidden } = step
     if (prepared === undefined || (prepared.columns !== undefined && !isHidden)) return
+
     const fields = new Fields(bytes, at + HEADER_BYTES)
     // Without the table and the format: they do not change what the client must decode.
     const columns = Array.from({ length: fields.int16() }, () => fields.string() + fields.text(18).slice(6, 16)).join()
     prepared.columns ??= columns
     if (prepared.columns === columns) return
+
     this.expected.disown(step.name!)
     this.outbox.noteOtherColumns(step)
     this.receiver?.onOtherColumns?.()
@@ -318,6 +370,13 @@ export class ServerConnection implements SocketLease {
     for (const each of name === undefined ? prepared.keys() : [name]) if (each !== '') prepared.delete(each)
     this.receiver?.onDeallocated?.(name)
   }
+}
+
+/** In bytes, with the type. While the header is incomplete, returns the header's length. */
+function messageLength(bytes: Buffer, at: number): number {
+  const length = bytes.length - at < HEADER_BYTES ? HEADER_BYTES : 1 + bytes.readInt32BE(at + 1)
+  if (length < HEADER_BYTES) throw new wire.ProtocolError('invalid message length')
+  return length
 }
 
 /** `types`: the body of a ParameterDescription, which has the form of the end of a Parse message. */

@@ -2,6 +2,7 @@
 import { PRIMARY_REASONS, type PrimaryReason } from '../../core/events/primary-reason.js'
 import type { Classified } from '../../engines/postgres/statement/classified.js'
 import type { WireStep } from '../backend/step.js'
+import type { Shape } from '../sql/shape.js'
 import { FRONT } from '../wire/index.js'
 import type { Client } from './client.js'
 import { mayPrepareAway, onlyPrepares } from './preparation.js'
@@ -25,8 +26,8 @@ export const PENDING = because('catalog-pending', 'its names are being looked up
 export const COMPUTED_NAME = because('connection-state', 'it may read a setting whose name is not known')
 
 /**
- * A read that can show no table has nothing to wait for, and as a rule costs the primary no more than the question for its
- * position. Most are pings, which are meant to check the connection that takes the writes.
+ * A read that can show no table has nothing to wait for, and as a rule costs the primary no more than a position
+ * query. Most are pings, which are meant to check the connection that takes the writes.
  */
 export const readsNoTable = ({ statement, reachesCode }: Classified): boolean => statement.relations.length === 0 && !reachesCode
 
@@ -35,63 +36,118 @@ export const readsNoTable = ({ statement, reachesCode }: Classified): boolean =>
  * `state.settings` is not known, that answer is provisional.
  */
 export function obstacleTo(request: Request, client: Client): Obstacle | string[] {
-  const { context, state, transaction, servers } = client
+  const prepares = onlyPrepares(request)
+  const obstacle = connectionObstacle(client) ?? framingObstacle(request, prepares, client)
+  if (obstacle !== undefined) return obstacle
+
+  const names = checkSteps(request, prepares, client)
+  if (!Array.isArray(names)) return names
+
+  return sessionObstacle(client) ?? names
+}
+
+function connectionObstacle({ context, servers }: Client): Obstacle | undefined {
   if (context.connector.isUnchecked(servers.primary!)) return because('connection-state', 'its user may not check a connection')
   if (servers.primary!.isPooled) return because('connection-state', 'a pooler stands before it')
-  const prepares = onlyPrepares(request)
-  if (prepares) {
-    if (!mayPrepareAway(request, client)) return NOT_UNDERSTOOD
-  } else if (!isWhole(request)) return because('not-understood', 'the request did not end with Sync')
+  return undefined
+}
+
+/** `prepares`, here and below: the request only prepares statements, and runs none. */
+function framingObstacle(request: Request, prepares: boolean, client: Client): Obstacle | undefined {
+  if (prepares) return mayPrepareAway(request, client) ? undefined : NOT_UNDERSTOOD
+  if (!isWhole(request)) return because('not-understood', 'the request did not end with Sync')
+  return undefined
+}
+
+/** Returns the first obstacle in the steps, or else the settings that they read by name. */
+function checkSteps(request: Request, prepares: boolean, client: Client): Obstacle | string[] {
+  const { state, transaction } = client
   const names: string[] = []
   let readsTable = false
+
   for (const step of request) {
-    const { type, shape, name, portal } = step
+    const { type, shape } = step
     if (type === FRONT.sync || type === FRONT.flush || type === FRONT.close) continue
-    if (shape === undefined || (type === FRONT.parse && name && !prepares)) return NOT_UNDERSTOOD
-    if (transaction.canMove && (portal || (step.isPartial && step !== request.at(-2)))) return OPEN_PORTAL
-    if (prepares && !meansTheSame(step.prepared!, state.dialect)) return NOT_UNDERSTOOD
+    if (shape === undefined) return NOT_UNDERSTOOD
+
+    const inProtocol = protocolObstacle(step, request, prepares, client)
+    if (inProtocol !== undefined) return inProtocol
     if ((type === FRONT.describe && !prepares) || type === FRONT.execute) continue
+
     const classified = state.classify(shape.text)
-    const obstacle = obstacleIn(step, classified, client)
-    if (obstacle !== undefined) return obstacle
+    const inStatement = statementObstacle(shape, classified) ?? contextObstacle(step, shape, classified, client)
+    if (inStatement !== undefined) return inStatement
+
+    const { readsSettings } = classified
+    if (readsSettings !== 'any' && !state.need(readsSettings)) return COMPUTED_NAME
+    names.push(...settingsReadBy(classified, client))
     readsTable ||= !readsNoTable(classified)
-    const read = classified.readsSettings
-    if (read !== 'any' && !state.need(read)) return COMPUTED_NAME
-    names.push(...(read === 'any' ? (state.settings?.values.keys() ?? []) : read))
   }
+
   if (!runsAllPortals(request)) return OPEN_PORTAL
   // A ping would make a deferred transaction begin on the primary.
   if (!readsTable && transaction.phase !== 'deferred') return because('no-table')
-  const { settings } = state
-  if (settings === undefined) return names
-  if (settings.hasTemporary) return because('connection-state', 'the connection has a temporary table')
-  if (transaction.canMove && hasTimeLimit(client)) return because('transaction', 'its transaction has a transaction_timeout')
-  const isFit = transaction.canMove ? settings.isolation.startsWith('read ') : settings.isolation !== 'serializable'
-  return isFit ? names : because('isolation', `the isolation level is ${settings.isolation}`)
+  return names
 }
 
-function obstacleIn({ type, shape, prepared }: WireStep, classified: Classified, client: Client): Obstacle | undefined {
+function settingsReadBy({ readsSettings }: Classified, { state }: Client): Iterable<string> {
+  return readsSettings === 'any' ? (state.settings?.values.keys() ?? []) : readsSettings
+}
+
+/** An obstacle in how the step uses prepared statements and portals. */
+function protocolObstacle(step: WireStep, request: Request, prepares: boolean, client: Client): Obstacle | undefined {
   const { state, transaction } = client
-  const { standby, isPending, statement, readsSettings, forced } = classified
-  if (shape!.asksForServer) return because('primary-only', 'it asks about the server')
+  const { type, name, portal } = step
+
+  if (type === FRONT.parse && name && !prepares) return NOT_UNDERSTOOD
+  if (transaction.canMove && (portal || (step.isPartial && step !== request.at(-2)))) return OPEN_PORTAL
+  if (prepares && !meansTheSame(step.prepared!, state.dialect)) return NOT_UNDERSTOOD
+  return undefined
+}
+
+/** An obstacle in the statement itself. */
+function statementObstacle(shape: Shape, { standby, isPending, statement, reason }: Classified): Obstacle | undefined {
+  if (shape.asksForServer) return because('primary-only', 'it asks about the server')
   if (isPending) return PENDING
-  if (!standby) {
-    const reason =
-      statement.hint === 'primary'
-        ? 'requested'
-        : statement.kind === 'unknown' || statement.isSkimmed
-          ? 'not-understood'
-          : 'primary-only'
-    return classified.reason ? because(reason, classified.reason) : NOT_UNDERSTOOD
-  }
+  if (standby) return undefined
+
+  if (!reason) return NOT_UNDERSTOOD
+  if (statement.hint === 'primary') return because('requested', reason)
+  if (statement.kind === 'unknown' || statement.isSkimmed) return because('not-understood', reason)
+  return because('primary-only', reason)
+}
+
+/** Why a statement that a replica could run needs the primary in this session or transaction. */
+function contextObstacle(
+  { type, prepared }: WireStep,
+  shape: Shape,
+  classified: Classified,
+  client: Client,
+): Obstacle | undefined {
+  const { state, transaction } = client
+  const { statement, readsSettings, forced } = classified
+
   if (statement.hint !== 'replica' && readsAsWrite(client)) return because('may-write')
-  // With a hint, the author answers for code that is not understood.
+  // With a hint, the author is responsible for code that is not understood.
   if (readsSettings === 'any' && (!forced || state.hasUnlisted)) return COMPUTED_NAME
-  if (shape!.usesRandom && state.hasUnlisted) return because('connection-state', 'code on the primary may have set the seed')
+  if (shape.usesRandom && state.hasUnlisted) return because('connection-state', 'code on the primary may have set the seed')
   if (transaction.canMove && classified.dependsOnTransaction) return because('transaction', 'it may depend on its transaction')
-  if (type === FRONT.bind && prepared!.isDescribed && !meansTheSame(prepared!, state.dialect))
+  if (type === FRONT.bind && prepared?.isDescribed && !meansTheSame(prepared, state.dialect))
     return because('connection-state', 'its literals could mean something else now than when it was prepared')
   return undefined
+}
+
+/** An obstacle to every read of the session. There is none while its settings are not known. */
+function sessionObstacle(client: Client): Obstacle | undefined {
+  const { state, transaction } = client
+  const { settings } = state
+  if (settings === undefined) return undefined
+
+  if (settings.hasTemporary) return because('connection-state', 'the connection has a temporary table')
+  if (transaction.canMove && hasTimeLimit(client)) return because('transaction', 'its transaction has a transaction_timeout')
+
+  const isFit = transaction.canMove ? settings.isolation.startsWith('read ') : settings.isolation !== 'serializable'
+  return isFit ? undefined : because('isolation', `the isolation level is ${settings.isolation}`)
 }
 
 /** Only the primary can end a transaction by `transaction_timeout`, and only if it runs there. */

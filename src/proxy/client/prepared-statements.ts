@@ -53,13 +53,14 @@ export class PreparedStatements {
     return this.#away.size > 0
   }
 
-  /** Enters a step that makes or ends a statement, when the client gets its answer. `onReplica`: the settings there. */
+  /** Records a step that makes or ends a statement, when the client gets its answer. `onReplica`: the settings there. */
   change(step: WireStep, isDone: boolean, onReplica?: Values): void {
     if (onReplica && isDone && step.type === FRONT.parse && step.name) {
       this.#away.add(step.name)
       if (LITERAL.test(step.prepared!.shape.text!))
         this.#readBy.set(step.prepared!, Object.fromEntries(DIALECT.map(each => [each, onReplica.get(each)])))
     }
+
     if (step.type === FRONT.close && isDone) this.forget(step.name)
     else step.applyTo(this.#known, isDone)
   }
@@ -80,18 +81,18 @@ export class PreparedStatements {
       if (step.type === FRONT.parse) step.prepared!.dialect = dialect
       if (step.shape?.namesPrepared) this.#noteSql(primary)
       if (step.isChange || step.type === FRONT.close) continue
-      const { name, portal } = step
-      let source: WireStep | undefined
-      for (let before = at - 1; before >= 0 && source === undefined && (name ?? portal) !== undefined; before--) {
-        const other = request[before]!
-        const isSource =
-          name === undefined ? other.type === FRONT.bind && other.portal === portal : other.isChange && other.name === name
-        if (isSource) source = other
-      }
-      if (name !== undefined) source ??= clientsChange(primary, name)
-      step.prepared = source !== undefined || name === undefined ? source?.prepared : this.#known.get(name)
+
+      step.prepared = this.#statementOf(step, sourceIn(request, at), primary)
       step.shape = step.prepared?.shape
     }
+  }
+
+  /** The latest change of a name counts: in the same request (`source`), in flight on the primary, or already answered. */
+  #statementOf({ name }: WireStep, source: WireStep | undefined, primary: ServerConnection): Prepared | undefined {
+    if (source !== undefined || name === undefined) return source?.prepared
+
+    const inFlight = clientsChange(primary, name)
+    return inFlight === undefined ? this.#known.get(name) : inFlight.prepared
   }
 
   /** SQL may name any statement, also one whose {@link handOver} has failed. */
@@ -111,33 +112,38 @@ export class PreparedStatements {
   /** The steps to send to `connection`: the request, and hidden ones that give the server what the request needs. */
   stepsFor(connection: ServerConnection, request: Request): Request {
     if (request[0]!.isCopy) return request
+
     const steps: WireStep[] = []
-    if (connection.unwanted.size > 0 && !connection.expected.isOpen) {
-      for (const name of connection.unwanted) if (!this.#known.has(name)) this.#copy(steps, connection, name)
-      connection.unwanted.clear()
-    }
-    let seen: string | Set<string> | undefined
+    this.#closeUnwanted(steps, connection)
+
+    let seen: Names
     for (let at = 0; at < request.length; at++) {
       const step = request[at]!
       const { name, type } = step
-      if (name !== undefined && type !== FRONT.query && name !== seen && !(seen instanceof Set && seen.has(name))) {
-        // Nearly every request has one name.
-        seen = seen === undefined ? name : seen instanceof Set ? seen.add(name) : new Set([seen, name])
+      if (name !== undefined && type !== FRONT.query && !hasName(seen, name)) {
+        seen = withName(seen, name)
         // A Parse must find its name free or taken, as the client has left it.
-        if (!step.isChange || (type === FRONT.parse && name !== '')) this.#copy(steps, connection, name, !step.isChange)
+        const isNamedParse = type === FRONT.parse && name !== ''
+        if (!step.isChange || isNamedParse) this.#copy(steps, connection, name, !step.isChange)
       }
+
       steps.push(step)
-      if (type !== FRONT.parse || connection.isPooled) continue
-      const next = request[at + 1]
-      const needsNoTypes = next?.name === name && (next!.type === FRONT.describe || (name === '' && next!.type === FRONT.bind))
-      if (!needsNoTypes) steps.push(WireStep.hidden(wire.describe('S', name!), name, step.prepared))
+      if (type === FRONT.parse && !connection.isPooled) addDescribe(steps, step, request[at + 1])
     }
     return steps.length === request.length ? request : steps
   }
 
+  /** Closes the server's copies of statements that the client has ended elsewhere. */
+  #closeUnwanted(steps: WireStep[], connection: ServerConnection): void {
+    if (connection.unwanted.size === 0 || connection.expected.isOpen) return
+
+    for (const name of connection.unwanted) if (!this.#known.has(name)) this.#copy(steps, connection, name)
+    connection.unwanted.clear()
+  }
+
   /**
    * Gives the idle primary the statements that only replicas have. Never rejects. A migration may have broken a statement,
-   * or may lock its table. That must not fail or delay the client's other statements, so its next use tries again.
+   * or may lock its table. That must not fail or delay the client's other statements, so its next use retries.
    */
   async handOver(primary: ServerConnection): Promise<void> {
     const copies = [...this.#away].map(name => {
@@ -165,11 +171,13 @@ export class PreparedStatements {
     const named = [...this.#known].filter(([name]) => name !== '')
     if (named.length === 0) return true
     if (primary.isPooled || !named.every(([, prepared]) => meansTheSame(prepared, dialect))) return false
+
     const copies = named.map(([, { bytes, shape }]): Prepared => ({ bytes, shape }))
     const steps = named.flatMap(([name, prepared], at) => [
       WireStep.hidden(prepared.bytes, name, prepared),
       WireStep.hidden(wire.describe('S', name), name, copies[at]),
     ])
+
     await primary.perform([...steps, WireStep.hidden(wire.SYNC)])
     return named.every(([, { columns }], at) => columns === copies[at]!.columns)
   }
@@ -180,12 +188,45 @@ export class PreparedStatements {
     const changing = expected.changing.size === 0 ? undefined : expected.changing.get(name)
     // The proxy splits the requests of its own statements, so a pooler may have prepared this one in another session.
     if (isPooled && prepared?.shape.isOwn) expected.disown(name)
-    // A hidden step that is under way may be skipped after an error. Then it must come again.
+    // A hidden step that is in flight may be skipped after an error. Then it must come again.
     if (changing === undefined ? expected.prepared.get(name) === prepared : !changing.isHidden) return
+
     steps.push(...copyOf(name, prepared, prepared && writes !== undefined ? this.#readBy.get(prepared) : undefined))
     // A replica's answer is held back, so nothing has to wait there.
     steps.at(-1)!.isGuard = isUsed && writes !== undefined && prepared?.columns !== undefined
   }
+}
+
+/** Nearly every request has one name, which needs no `Set`. */
+type Names = string | Set<string> | undefined
+
+function hasName(names: Names, name: string): boolean {
+  return names === name || (names instanceof Set && names.has(name))
+}
+
+function withName(names: Names, name: string): Names {
+  if (names === undefined) return name
+  return names instanceof Set ? names.add(name) : new Set([names, name])
+}
+
+/** The last step before `at` that changes the statement, or binds the portal, which the step at `at` uses. */
+function sourceIn(request: Request, at: number): WireStep | undefined {
+  const { name, portal } = request[at]!
+  if (name === undefined && portal === undefined) return undefined
+
+  for (let before = at - 1; before >= 0; before--) {
+    const other = request[before]!
+    const isSource =
+      name === undefined ? other.type === FRONT.bind && other.portal === portal : other.isChange && other.name === name
+    if (isSource) return other
+  }
+  return undefined
+}
+
+/** Asks for the parameter types after a Parse, unless the client does so next, or runs an unnamed statement at once. */
+function addDescribe(steps: WireStep[], { name = '', prepared }: WireStep, next: WireStep | undefined): void {
+  const needsNoTypes = next?.name === name && (next.type === FRONT.describe || (name === '' && next.type === FRONT.bind))
+  if (!needsNoTypes) steps.push(WireStep.hidden(wire.describe('S', name), name, prepared))
 }
 
 function copyOf(name: string, prepared: Prepared | undefined, settings?: object): WireStep[] {

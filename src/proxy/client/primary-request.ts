@@ -1,8 +1,10 @@
 /** Notes what a request does that is about to run on the primary: to the session, to its transaction, and to the counters. */
 import { countPrimaryRead } from '../../core/read/read-on-primary.js'
+import type { Classified } from '../../engines/postgres/statement/classified.js'
 import { UNKNOWN_SETTINGS_WARNING } from '../../engines/postgres/statement/session-use.js'
 import { pinsTransaction } from '../../engines/postgres/transaction-rule.js'
 import { tellOfLongRead } from '../../engines/sql/skim.js'
+import type { ServerConnection } from '../backend/server-connection.js'
 import type { WireStep } from '../backend/step.js'
 import { COMMIT_WAIT } from '../sql/own-settings.js'
 import { type Shape, UNKNOWN } from '../sql/shape.js'
@@ -13,7 +15,7 @@ import { COMPUTED_NAME, leavesPortal, type Obstacle, readsNoTable } from './obst
 import { askedGuarantee } from './read-scope.js'
 import { CUT_BY_SIZE_WARNING, isCutBySize, type Request } from './request-reader.js'
 
-/** Why the primary runs a request, and what is known of it from a try on the replicas. */
+/** Why the primary runs a request, and what is known of it from an attempt on the replicas. */
 export interface Fallback extends Obstacle {
   /** Whether the core has counted its first read. */
   readonly isCounted?: boolean
@@ -26,65 +28,143 @@ export interface Fallback extends Obstacle {
 export const startsStatement = ({ type }: WireStep): boolean =>
   type === FRONT.bind || type === FRONT.query || type === FRONT.functionCall
 
-export function noteOnPrimary(request: Request, why: Fallback, client: Client): void {
-  const { context, servers, state, transaction, onPrimary } = client
-  const primary = servers.primary!
-  const skipsWait = state.settings !== undefined && /^(off|false|no|0)$/.test(state.lastValue(COMMIT_WAIT))
-  const guarantee = askedGuarantee(client) === 'latest' ? 'latest' : context.guarantee
-  let isCounted = why.isCounted === true
-  let pins = why.writes === true || leavesPortal(request)
-  let showsData = false
-  const isCut = why.reason === 'not-understood' && isCutBySize(request)
-  if (why.writes) state.leave('anything')
-  for (const step of request) {
-    const { type, shape = UNKNOWN } = step
-    if (type === FRONT.execute) state.resets = shape.resets
-    if (!startsStatement(step)) continue
-    state.noteText(shape)
-    pins ||= shape.pins
-    let writes = shape.writes || why.writes === true
-    step.countsAsWrite = writes && shape.longRead === undefined
-    if (shape.longRead !== undefined) {
-      countPrimaryRead(context.database.cluster, primary.node, why.reason, shape.longRead, onPrimary, guarantee)
-      tellOfLongRead(context.database.executor)
-    }
-    for (const text of shape.statements) {
-      const classified = state.classify(text)
-      const { kind, sets, takesSnapshot, relations, declaresCursor, onlyChangesSession } = classified.statement
-      state.noteStatement(text, classified)
-      // The transaction stays open on the primary, so it keeps what a SET has made.
-      const isMore = !(kind === 'session' && sets.length > 0) && pinsTransaction(classified)
-      pins ||= isMore
-      // Only a migration can have made such a read a write. Its own client would see that write, and nobody waits.
-      if (classified.wasPlain && classified.onlyReads) step.write = 'skips-wait'
-      else if (isMore && !onlyChangesSession && (kind !== 'session' || takesSnapshot)) {
-        writes = true
-        step.countsAsWrite ||= kind !== 'read' && !declaresCursor
-      }
-      showsData ||= takesSnapshot && !onlyChangesSession && !readsNoTable(classified)
-      if ((kind !== 'read' && !declaresCursor) || !takesSnapshot || (sets.length > 0 && relations.length === 0)) continue
-      if (classified.statement.isSkimmed) tellOfLongRead(context.database.executor)
-      if (isCut && classified.standby) context.serverSettings.warnOnce(CUT_BY_SIZE_WARNING)
-      if (why === COMPUTED_NAME && classified.readsSettings === 'any' && !classified.wasPlain)
-        context.serverSettings.warnOnce(UNKNOWN_SETTINGS_WARNING)
-      if (isCounted) onPrimary.add(text.trim(), why.reason)
-      else countPrimaryRead(context.database.cluster, primary.node, why.reason, text.trim(), onPrimary, guarantee)
-      isCounted = false
-    }
-    if (type === FRONT.query) state.resets = shape.resets
-    if (writes) step.write = skipsWait ? 'skips-wait' : 'waits'
-    if (step.write === 'waits') context.database.executor.context.onUnheldWrite?.()
-    showsData ||= writes
-    noteToken(step, shape, client)
-  }
-  if (showsData) client.bookmarks.expectPrimary(why.isCounted === true && why.reason === 'behind')
-  if (pins) transaction.leave()
+export function noteOnPrimary(request: Request, why: Fallback, client: Client, primary: ServerConnection): void {
+  new PrimaryRequest(request, why, client, primary).note()
 }
 
-/** A SET among others, or RESET ALL. */
-function noteToken(step: WireStep, { token, misuses }: Shape, { context, tokens, servers, output }: Client): void {
-  if (token === undefined || misuses !== undefined || !context.hasSecret) return
-  tokens.set(tokensOf(step))
-  const report = servers.primary!.isInMessage ? undefined : tokens.report()
-  if (report !== undefined) output.write(report)
+/** Collects the effects of one request, statement by statement. */
+class PrimaryRequest {
+  readonly #request: Request
+  readonly #why: Fallback
+  readonly #client: Client
+  readonly #primary: ServerConnection
+  // These two come from the settings before the request, which its own statements may change.
+  readonly #skipsWait: boolean
+  readonly #guarantee: Client['context']['guarantee']
+  /** Whether the request runs on the primary only because of its size. */
+  readonly #isCutBySize: boolean
+  /** Whether the core has already counted the next read. */
+  #isCounted: boolean
+  /** Whether the transaction must stay on the primary from now on. */
+  #pins: boolean
+  /** Whether the client may see data that the replicas do not have yet. */
+  #showsData = false
+
+  constructor(request: Request, why: Fallback, client: Client, primary: ServerConnection) {
+    this.#request = request
+    this.#why = why
+    this.#client = client
+    this.#primary = primary
+
+    const { context, state } = client
+    this.#skipsWait = state.settings !== undefined && /^(off|false|no|0)$/.test(state.lastValue(COMMIT_WAIT))
+    this.#guarantee = askedGuarantee(client) === 'latest' ? 'latest' : context.guarantee
+    this.#isCutBySize = why.reason === 'not-understood' && isCutBySize(request)
+    this.#isCounted = why.isCounted === true
+    this.#pins = why.writes === true || leavesPortal(request)
+  }
+
+  note(): void {
+    const { bookmarks, state, transaction } = this.#client
+    const why = this.#why
+    if (why.writes) state.leave('anything')
+
+    for (const step of this.#request) {
+      const { type, shape = UNKNOWN } = step
+      if (type === FRONT.execute) state.resets = shape.resets
+      if (startsStatement(step)) this.#noteStep(step, shape)
+    }
+
+    if (this.#showsData) bookmarks.expectPrimary(why.isCounted === true && why.reason === 'behind')
+    if (this.#pins) transaction.leave()
+  }
+
+  /** Notes a step that runs an SQL text, which may have several statements. */
+  #noteStep(step: WireStep, shape: Shape): void {
+    const { context, state } = this.#client
+    state.noteText(shape)
+    this.#pins ||= shape.pins
+
+    let writes = shape.writes || this.#why.writes === true
+    step.countsAsWrite = writes && shape.longRead === undefined
+    if (shape.longRead !== undefined) {
+      this.#countNewRead(shape.longRead)
+      tellOfLongRead(context.database.executor)
+    }
+
+    for (const text of shape.statements) {
+      const mayWrite = this.#noteStatement(step, text)
+      writes ||= mayWrite
+    }
+    if (step.type === FRONT.query) state.resets = shape.resets
+
+    if (writes) step.write = this.#skipsWait ? 'skips-wait' : 'waits'
+    if (step.write === 'waits') context.database.executor.context.onUnheldWrite?.()
+    this.#showsData ||= writes
+
+    this.#noteToken(step, shape)
+  }
+
+  /** Returns whether the statement may write. */
+  #noteStatement(step: WireStep, text: string): boolean {
+    const { state } = this.#client
+    const classified = state.classify(text)
+    const { kind, sets, takesSnapshot, declaresCursor, onlyChangesSession } = classified.statement
+    state.noteStatement(text, classified)
+
+    // A SET does not pin: the transaction stays open on the primary, so it keeps the setting.
+    const isSet = kind === 'session' && sets.length > 0
+    const pins = !isSet && pinsTransaction(classified)
+    this.#pins ||= pins
+    this.#showsData ||= takesSnapshot && !onlyChangesSession && !readsNoTable(classified)
+
+    // Only a migration can have made such a read a write. Its own client would see that write, and nobody waits.
+    const wasPlainRead = classified.wasPlain && classified.onlyReads
+    const mayTouchRows = !onlyChangesSession && (kind !== 'session' || takesSnapshot)
+    const mayWrite = !wasPlainRead && pins && mayTouchRows
+    if (wasPlainRead) step.write = 'skips-wait'
+    if (mayWrite) step.countsAsWrite ||= kind !== 'read' && !declaresCursor
+
+    if (countsAsRead(classified)) {
+      this.#warnOfLostOffload(classified)
+      this.#countRead(text.trim())
+    }
+    return mayWrite
+  }
+
+  #warnOfLostOffload({ statement, standby, readsSettings, wasPlain }: Classified): void {
+    const { database, serverSettings } = this.#client.context
+    const readsUnknownSetting = this.#why === COMPUTED_NAME && readsSettings === 'any' && !wasPlain
+
+    if (statement.isSkimmed) tellOfLongRead(database.executor)
+    if (this.#isCutBySize && standby) serverSettings.warnOnce(CUT_BY_SIZE_WARNING)
+    if (readsUnknownSetting) serverSettings.warnOnce(UNKNOWN_SETTINGS_WARNING)
+  }
+
+  #countRead(text: string): void {
+    if (this.#isCounted) this.#client.onPrimary.add(text, this.#why.reason)
+    else this.#countNewRead(text)
+    this.#isCounted = false
+  }
+
+  #countNewRead(text: string): void {
+    const { context, onPrimary } = this.#client
+    countPrimaryRead(context.database.cluster, this.#primary.node, this.#why.reason, text, onPrimary, this.#guarantee)
+  }
+
+  /** Follows a change of the token that the primary runs: a SET among other statements, or RESET ALL. */
+  #noteToken(step: WireStep, { token, misuses }: Shape): void {
+    const { context, tokens, output } = this.#client
+    if (token === undefined || misuses !== undefined || !context.hasSecret) return
+
+    tokens.set(tokensOf(step))
+    const report = this.#primary.isInMessage ? undefined : tokens.report()
+    if (report !== undefined) output.write(report)
+  }
+}
+
+function countsAsRead({ statement }: Classified): boolean {
+  const { kind, sets, takesSnapshot, relations, declaresCursor } = statement
+  const onlySets = sets.length > 0 && relations.length === 0
+  return (kind === 'read' || declaresCursor) && takesSnapshot && !onlySets
 }

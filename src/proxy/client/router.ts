@@ -2,7 +2,7 @@
  * Sends each request of one client to a server, or answers it.
  *
  * The client changes servers only while no answer is outstanding and no request is open. Everything else goes to the
- * primary at once, in its order, and exactly once. Without a living session on the primary, nothing is served: an
+ * primary at once, in its order, and exactly once. Without a live session on the primary, nothing is served: an
  * operator locks a user out there.
  *
  * **A pooled server gets each request as it came, and nothing else.** At each Sync outside a transaction, a pooler may give
@@ -18,6 +18,7 @@ import { CHECK_WAIT_MS } from '../../engines/postgres/statement/catalog-classifi
 import type { ServerConnection } from '../backend/server-connection.js'
 import { WireStep } from '../backend/step.js'
 import { COMMIT_WAIT } from '../sql/own-settings.js'
+import type { Shape } from '../sql/shape.js'
 import * as wire from '../wire/index.js'
 import { FRONT, Refusal, STATUS } from '../wire/index.js'
 import { type Client, type Left, type Routed, UNDER_WAY } from './client.js'
@@ -53,7 +54,7 @@ export class Router {
   /** The request that the proxy is working on, and that the primary does not have. */
   #current: 'none' | 'waiting' | 'cancelled' = 'none'
   #read: ReplicaRead | undefined
-  /** Ends a read's waits in the core. One serves all reads until it aborts, so the short way makes none. */
+  /** Ends a read's waits in the core. One serves all reads until it aborts, so the fast path allocates none. */
   #wait = new AbortController()
   #lastNode: Node | undefined
   #lastWords = ''
@@ -76,38 +77,52 @@ export class Router {
     const client = this.#client
     const { primary } = client.servers
     if (primary === undefined) return client.reconnect().then(() => request)
+
     const isQuiet = primary.isQuiet && client.output.held === undefined
     const { isOpen } = primary.expected
     if (isQuiet && this.#flow !== 'discarding') this.#flow = 'pipelined'
-    if (this.#flow !== 'pipelined' && !isQuiet && !isOpen && !request[0]!.isCopy) return request
+    const waitsForAnswers = this.#flow !== 'pipelined' && !isQuiet && !isOpen && !request[0]!.isCopy
+    if (waitsForAnswers) return request
+
     const last = request.at(-1)!
     if (this.#flow === 'discarding') return last.type === FRONT.sync ? this.#finish([]) : undefined
+
     client.statements.resolve(request, primary, client.state.dialect)
     if (isOpen || last.isCopy) return this.#toPrimary(request, OPEN_REQUEST)
-    if (isQuiet && request.length === 1 && last.type === FRONT.flush) return undefined
-    return this.#answerLocally(request, primary, isQuiet)
+
+    const flushesNothing = isQuiet && request.length === 1 && last.type === FRONT.flush
+    return flushesNothing ? undefined : this.#answerLocally(request, primary, isQuiet)
   }
 
   #answerLocally(request: Request, primary: ServerConnection, isQuiet: boolean): Routed {
-    const client = this.#client
     const leading = leadingStatement(request)
-    // Only the proxy can answer the statements about its own settings, and its answer must not overtake the primary's.
-    if (!isQuiet && leading?.shape.isOwn) return request
-    if (!isQuiet && leading?.shape.deallocates.some(name => client.statements.get(name) && !primary.expected.prepared.has(name)))
-      return request
-    const result = leading && isQuiet ? runLocally(request[leading.length - 1]!, client, this.#describeLast) : undefined
-    if (result instanceof Promise) return result.then(known => this.#answerPart(request, leading!.length, known))
-    if (result !== undefined) return this.#answerPart(request, leading!.length, result)
+    if (leading === undefined) return this.#splitPreparation(request, primary, isQuiet)
+
+    // The proxy's answer must not overtake the primary's.
+    if (!isQuiet)
+      return this.#needsLocalAnswer(leading.shape, primary) ? request : this.#splitPreparation(request, primary, isQuiet)
+
+    const { length } = leading
+    const result = runLocally(request[length - 1]!, this.#client, this.#describeLast)
+    if (result instanceof Promise) return result.then(known => this.#answerPart(request, length, known))
+    if (result !== undefined) return this.#answerPart(request, length, result)
     return this.#splitPreparation(request, primary, isQuiet)
+  }
+
+  /** Only the proxy knows its own settings, and the prepared statements that the primary lacks. */
+  #needsLocalAnswer({ isOwn, deallocates }: Shape, { expected }: ServerConnection): boolean {
+    return isOwn || deallocates.some(name => this.#client.statements.get(name) && !expected.prepared.has(name))
   }
 
   #splitPreparation(request: Request, primary: ServerConnection, isQuiet: boolean): Routed {
     const client = this.#client
     const { status, transaction } = client
     const canMove = status === STATUS.idle || (status === STATUS.inTransaction && transaction.canMove)
+
     const prepares = isQuiet ? preparingSteps(request, client, canMove) : 0
     if (prepares > 0 && prepares < request.length) return this.#prepare(request, prepares, primary)
     if (prepares > 0 && onlyCloses(request, client)) return this.#close(request)
+
     const onPrimary = (why: Fallback) =>
       prepares > 0 ? this.#prepare(request, prepares, primary) : this.#toPrimary(request, why)
     return this.#chooseServer(request, primary, isQuiet, canMove, onPrimary)
@@ -117,7 +132,9 @@ export class Router {
     const client = this.#client
     // An array means no obstacle: it names the settings that the request reads. PENDING and COMPUTED_NAME may be temporary.
     const obstacle = canMove ? obstacleTo(request, client) : IN_TRANSACTION
-    if (!Array.isArray(obstacle) && obstacle !== PENDING && obstacle !== COMPUTED_NAME) return onPrimary(obstacle)
+    const isLasting = !Array.isArray(obstacle) && obstacle !== PENDING && obstacle !== COMPUTED_NAME
+    if (isLasting) return onPrimary(obstacle)
+
     if (isQuiet) return this.#toReplica(request, primary, obstacle, onPrimary)
     return Array.isArray(obstacle) || client.context.waitForCatalog ? request : onPrimary(obstacle)
   }
@@ -158,10 +175,13 @@ export class Router {
     const { output, servers, state, statements, tokens } = client
     const steps = request.slice(0, length)
     for (const step of steps) if (step.isChange) statements.change(step, true)
+
     const answers = steps.flatMap(step => answerTo(step, result))
     if ('error' in result) return this.#refuse(request, Buffer.concat([...answers, result.error]))
+
     const report = tokens.report()
     if (report !== undefined) answers.push(report)
+
     const rest = request.slice(length)
     const isWhole = steps.at(-1)!.isFinal || rest[0]?.type === FRONT.sync
     // Only the primary knows whether the session, with its locks, has lived to the end of the transaction. A Sync is the
@@ -169,6 +189,7 @@ export class Router {
     const isEnd = result.tag === 'COMMIT' || result.tag === 'ROLLBACK'
     const isConfirmed = isEnd && (askedGuarantee(client) === 'latest' || state.hasUnlisted)
     if (isWhole && !isConfirmed) return this.#finish(answers)
+
     output.write(Buffer.concat(answers))
     if (isWhole) servers.primary!.send([new WireStep(wire.SYNC)])
     return isWhole || rest.length === 0 ? undefined : this.route(rest)
@@ -183,6 +204,7 @@ export class Router {
   #refuse(request: Request, error: Buffer): undefined {
     const { output, servers, transaction } = this.#client
     transaction.fail(servers.primary?.status)
+
     const last = request.at(-1)!
     if (last.type === FRONT.sync || (last.isFinal && request.length === 1)) return this.#finish([error])
     output.write(error)
@@ -214,18 +236,27 @@ export class Router {
     this.#current = 'waiting'
     const refreshing = Array.isArray(known) ? context.serverSettings.refresh(primary.node) : undefined
     state.noteReloads(context.serverSettings.reloadsOf(primary.node))
-    if (Array.isArray(known) && refreshing === undefined && state.settings !== undefined && !primary.isClosed) {
+
+    const canStart = Array.isArray(known) && refreshing === undefined && state.settings !== undefined && !primary.isClosed
+    if (canStart) {
       if (this.#startRead(request, primary, known, onPrimary)) context.shortWay.reads++
       return UNDER_WAY
     }
-    const goOn = (found: Obstacle | string[] | Error): Routed => {
-      if (!Array.isArray(found)) return this.#goOn(request, primary, found, () => onPrimary(found as Obstacle))
-      if (state.settings === undefined || this.#current !== 'waiting' || primary.isClosed) return goOn(NO_SETTINGS)
-      this.#client.heartbeat.noteActivity()
-      this.#startRead(request, primary, found, onPrimary)
-      return UNDER_WAY
-    }
-    return this.#learn(request, primary).then(goOn, goOn)
+
+    const resume = (found: Obstacle | string[] | Error) => this.#afterLearning(request, primary, found, onPrimary)
+    return this.#learn(request, primary).then(resume, resume)
+  }
+
+  #afterLearning(request: Request, primary: ServerConnection, found: Obstacle | string[] | Error, onPrimary: OnPrimary): Routed {
+    const { heartbeat, state } = this.#client
+    if (!Array.isArray(found)) return this.#afterWait(request, primary, found, () => onPrimary(found as Obstacle))
+
+    const canStart = state.settings !== undefined && this.#current === 'waiting' && !primary.isClosed
+    if (!canStart) return this.#afterWait(request, primary, NO_SETTINGS, () => onPrimary(NO_SETTINGS))
+
+    heartbeat.noteActivity()
+    this.#startRead(request, primary, found, onPrimary)
+    return UNDER_WAY
   }
 
   /** Returns as {@link ReplicaRead.start} does. `names`: the settings that the request reads. */
@@ -245,9 +276,11 @@ export class Router {
   #afterRead(request: Request, primary: ServerConnection, end: ReadEnd, onPrimary: OnPrimary): Routed {
     this.#read = undefined
     if (!('node' in end)) return this.#fallBack(request, primary, end, onPrimary)
+
     this.#current = 'none'
     if (end.hasError && !request.at(-1)!.isFinal) this.#flow = 'discarding'
     if (onlyPrepares(request)) return undefined
+
     this.#lastNode = end.node
     this.#lastWords = end.words
     return undefined
@@ -258,9 +291,10 @@ export class Router {
     const endIfUnsent = () => {
       if (primary.onRequestEnd !== why.onEnd || primary.isClosed) why.onEnd?.(false)
     }
+
     let routed: Routed
     try {
-      routed = this.#goOn(request, primary, why, () => onPrimary(why))
+      routed = this.#afterWait(request, primary, why, () => onPrimary(why))
       return routed
     } finally {
       if (routed instanceof Promise) routed.then(endIfUnsent, endIfUnsent)
@@ -276,10 +310,13 @@ export class Router {
       const limitMs = () => (state.classify(shape!.text).standby ? CHECK_WAIT_MS : 0)
       await state.catalog.classifier.ready(shape?.text, () => context.waitForCatalog, limitMs)
     }
+
     let found = obstacleTo(request, this.#client)
     if (!Array.isArray(found)) return found
+
     await context.serverSettings.refresh(primary.node)
     state.noteReloads(context.serverSettings.reloadsOf(primary.node))
+
     // With the search path, a name may turn out to read further settings.
     for (let round = 0; round < 2 && Array.isArray(found) && state.settings === undefined; round++) {
       await state.ask(primary)
@@ -289,9 +326,10 @@ export class Router {
   }
 
   /** After a wait, calls `next`, unless the request was cancelled or a statement of the proxy has failed in its place. */
-  #goOn(request: Request, primary: ServerConnection, outcome: unknown, next: () => Routed): Routed {
+  #afterWait(request: Request, primary: ServerConnection, outcome: unknown, next: () => Routed): Routed {
     const isCancelled = this.#current === 'cancelled'
     this.#current = 'none'
+
     if (isCancelled) return this.#refuse(request, CANCELLED)
     if (primary.isClosed || primary !== this.#client.servers.primary) return request
     if (outcome instanceof Refusal) return this.#refuse(request, outcome.bytes)
@@ -300,47 +338,70 @@ export class Router {
   }
 
   #toPrimary(request: Request, why: Fallback): Routed {
-    const { context, servers, state, statements, transaction } = this.#client
+    const { servers, state, statements, transaction } = this.#client
     const primary = servers.primary!
+
     // The primary first gets the prepared statements that it lacks, unless a pooler's DISCARD ALL would drop them at once.
     const discards = request.length === 1 && request[0]!.shape?.resets === 'all' && !transaction.isAhead
     const catchesUp = statements.isAhead && !discards && primary.status === STATUS.idle && !primary.expected.isOpen
     if (catchesUp && !primary.isQuiet) return request
-    // The client may have turned commit wait off or on again, so its session is asked for the setting.
-    const asks =
-      context.database.executor.commitWait !== undefined &&
-      state.uses(COMMIT_WAIT) &&
-      state.settings === undefined &&
-      primary.isQuiet &&
-      this.#client.status !== STATUS.failed &&
-      request.some(({ shape }) => shape?.hasRows && !shape.pins && !shape.controls)
-    if (primary.expected.isOpen || !(asks || catchesUp || transaction.isAhead)) return this.#send(request, primary, why)
+
+    const asksForSettings = this.#needsCommitWaitSetting(request, primary)
+    const needsSetup = asksForSettings || catchesUp || transaction.isAhead
+    if (primary.expected.isOpen || !needsSetup) return this.#send(request, primary, why)
+
     this.#current = 'waiting'
-    const work = async () => {
+    const setUp = async () => {
       if (catchesUp) await statements.handOver(primary)
       if (transaction.isAhead) await transaction.handOver(primary, request)
-      if (asks) await state.ask(primary)
+      if (asksForSettings) await state.ask(primary)
     }
-    const goOn = (error: unknown) => this.#goOn(request, primary, error, () => this.#send(request, primary, why))
-    return work().then(goOn, goOn)
+    const resume = (error: unknown) => this.#afterWait(request, primary, error, () => this.#send(request, primary, why))
+    return setUp().then(resume, resume)
+  }
+
+  /** The client may have turned commit wait off or on again, so its session is asked for the setting. */
+  #needsCommitWaitSetting(request: Request, primary: ServerConnection): boolean {
+    const { context, state } = this.#client
+    const mayHaveChanged =
+      context.database.executor.commitWait !== undefined && state.uses(COMMIT_WAIT) && state.settings === undefined
+    if (!mayHaveChanged) return false
+
+    const canAsk = primary.isQuiet && this.#client.status !== STATUS.failed
+    return canAsk && request.some(({ shape }) => shape?.hasRows && !shape.pins && !shape.controls)
   }
 
   #send(request: Request, primary: ServerConnection, why: Fallback): undefined {
-    const { statements } = this.#client
+    const { state, statements } = this.#client
     const steps = statements.stepsFor(primary, request)
-    const isAlone = request[0]!.type === FRONT.query && primary.isQuiet && !primary.expected.isOpen
-    this.#client.state.earlier.begin(isAlone && primary.status === STATUS.idle ? request[0]!.bytes : undefined)
-    noteOnPrimary(request, why, this.#client)
-    if (request.some(step => startsStatement(step) && (step.shape?.tag === undefined || step.shape.tag === 'EMPTY'))) {
+
+    const first = request[0]!
+    const isAlone = first.type === FRONT.query && primary.isQuiet && !primary.expected.isOpen
+    state.earlier.begin(isAlone && primary.status === STATUS.idle ? first.bytes : undefined)
+    noteOnPrimary(request, why, this.#client, primary)
+    if (request.some(countsAsLast)) {
       this.#lastNode = primary.node
       this.#lastWords = why.words
     }
-    // A simple query ends a request only if no earlier step of that request fails.
-    const mayBeSkipped = request.at(-1)!.type === FRONT.query && (request.length > 1 || primary.expected.isOpen)
-    const endsPrepared =
-      statements.mayOutlive(request, primary) || request.some(({ shape }) => shape?.endsPrepared || shape?.namesPrepared)
-    if (this.#flow === 'pipelined' && (mayBeSkipped || endsPrepared)) this.#flow = 'barrier'
+
+    if (this.#flow === 'pipelined' && this.#needsBarrier(request, primary)) this.#flow = 'barrier'
     if (primary.writes !== undefined) primary.onRequestEnd ??= why.onEnd
     primary.send(steps)
   }
+
+  /** Whether the answers to this request decide what the next one means. */
+  #needsBarrier(request: Request, primary: ServerConnection): boolean {
+    // A simple query ends a request only if no earlier step of that request fails.
+    const mayBeSkipped = request.at(-1)?.type === FRONT.query && (request.length > 1 || primary.expected.isOpen)
+    const endsPrepared =
+      this.#client.statements.mayOutlive(request, primary) ||
+      request.some(({ shape }) => shape?.endsPrepared || shape?.namesPrepared)
+    return mayBeSkipped || endsPrepared
+  }
+}
+
+/** Whether `SHOW tidemark.last` reports this step. */
+function countsAsLast(step: WireStep): boolean {
+  const tag = step.shape?.tag
+  return startsStatement(step) && (tag === undefined || tag === 'EMPTY')
 }
