@@ -53,7 +53,8 @@ test('a promoted server gets neither writes nor reads, though the replica follow
   await early.value(write('a'))
   await late.value(write('b'))
   for (const client of [early, late]) expect(await client.read(NOTES)).toBe('a b from the primary')
-  expect([await notesOn('primary'), await notesOn('replica-1')]).toEqual(['a b', null])
+  expect(await notesOn('primary')).toBe('a b')
+  expect(await notesOn('replica-1')).toBeNull()
 })
 
 test('when the address moves, clients follow, and a transaction on the old primary is ended', async () => {
@@ -64,7 +65,8 @@ test('when the address moves, clients follow, and a transaction on the old prima
   expect(await busy.until()).toEqual(['E FATAL 08006', 'closed'])
   await idle.value(write('d'))
   await (await RawClient.open(proxy.url)).value(write('e'))
-  expect([await notesOn('primary'), await notesOn('replica-1')]).toEqual(['a b', 'd e'])
+  expect(await notesOn('primary')).toBe('a b')
+  expect(await notesOn('replica-1')).toBe('d e')
   onTestFinished(await keepFlushing(cluster.url('replica-1')))
   await expect.poll(() => idle.read(NOTES), SLOWLY).toBe('d e from the replica')
 })

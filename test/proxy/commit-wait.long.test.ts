@@ -219,7 +219,8 @@ describe('commit wait', () => {
     await pause()
     await cluster.query('primary', add(id))
     await client.value('begin read only')
-    expect([await client.value(`/* tidemark: primary */ ${look(id)}`), await client.value(look(id))]).toEqual(['1', '1'])
+    expect(await client.value(`/* tidemark: primary */ ${look(id)}`)).toBe('1')
+    expect(await client.value(look(id))).toBe('1')
   })
 
   test('with more lag than the bound, another proxy reads the write from the primary', async () => {

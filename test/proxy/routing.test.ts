@@ -392,7 +392,8 @@ describe('a transaction', () => {
   ])('%s stays on the primary', async (_, before, first) => {
     const client = await connect()
     for (const text of [before, 'begin', first]) await client.value(text)
-    expect([await client.last(), await client.read(READ)]).toEqual(['primary', '3 from the primary'])
+    expect(await client.last()).toBe('primary')
+    expect(await client.read(READ)).toBe('3 from the primary')
   })
 
   test.each(['select now()', 'table clock', 'show timezone', `/* tidemark: primary */ ${READ}`, 'savepoint one'])(
@@ -401,9 +402,9 @@ describe('a transaction', () => {
       const client = await connect()
       const servers = async () => {
         for (const text of ['rollback', 'begin', first]) await client.value(text)
-        return [await client.last(), await client.read(READ)]
+        return { firstRanOn: await client.last(), nextRead: await client.read(READ) }
       }
-      await expect.poll(servers).toEqual(['primary', '3 from the replica'])
+      await expect.poll(servers).toEqual({ firstRanOn: 'primary', nextRead: '3 from the replica' })
     },
   )
 
@@ -431,7 +432,8 @@ describe('a transaction', () => {
       await client.until()
       const read = await client.read(SECRETS)
       await client.value('commit')
-      expect([read.split(' ')[0], await client.value(SECRETS)]).toEqual(['bob', 'ann,bob'])
+      expect(read).toMatch(/^bob from/)
+      expect(await client.value(SECRETS)).toBe('ann,bob')
       return read
     }
     await expect.poll(inTransaction).toBe('bob from the replica')

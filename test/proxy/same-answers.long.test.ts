@@ -239,7 +239,8 @@ test("the reads on the primary are counted as the servers count them, and a user
     cluster.nodes.map(async node => (await cluster.query(node, calls))[0]!.n as number),
   )
   const sum = ({ onPrimary }: typeof before) => Object.values(onPrimary).reduce((all, each) => all + each, 0)
-  expect([sum(after) - sum(before), after.total - before.total]).toEqual([onPrimary, onPrimary! + onReplica!])
+  expect(sum(after) - sum(before)).toBe(onPrimary)
+  expect(after.total - before.total).toBe(onPrimary! + onReplica!)
   expect(await client.query('show tidemark.reasons')).toContain('D 3|transaction|select count(*) from orders where n = 1')
   expect((await other.query('show tidemark.reasons')).join()).not.toContain('orders')
   const totals = (await other.query('show tidemark.totals')).filter(line => line[0] === 'D').map(line => line.slice(2).split('|'))
