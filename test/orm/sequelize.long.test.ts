@@ -217,6 +217,13 @@ describeEachEngine('tidemark/sequelize', servers => {
   })
 
   if (engine === 'postgres') {
+    test('a timeout may be a string, or too long for a timer', async () => {
+      const { db } = await attached({ pool: { acquire: '45000' as never, idle: Number.POSITIVE_INFINITY } })
+
+      expect(db.pool).toHaveProperty('options.connectionTimeoutMillis', 45_000)
+      expect(db.pool).toHaveProperty('options.idleTimeoutMillis', 2 ** 31 - 1)
+    })
+
     test('useMaster moves a deferred transaction to the primary', async () => {
       const { orm, db } = await attached({}, { deferBegin: true })
       const where = (useMaster: boolean) => () => orm.transaction(transaction => select(orm, WHERE, { transaction, useMaster }))

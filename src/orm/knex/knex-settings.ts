@@ -1,6 +1,7 @@
 import { promisify } from 'node:util'
 import { withFreshPassword } from '../attach/fresh-password.js'
 import type { Connection, DriverOptions, OrmEngine, OrmSettings } from '../attach/orm-engine.js'
+import { timerMs } from '../attach/timer-ms.js'
 import type { KnexClient, TarnPool } from './internals.js'
 
 /** The limits come from the pool and not from the configuration, so they include Knex's defaults. */
@@ -19,9 +20,9 @@ export async function knexSettings(client: KnexClient, pool: TarnPool, engine: O
     limits: {
       max: pool.max,
       min: pool.min,
-      acquireMs: pool.acquireTimeoutMillis,
+      acquireMs: timerMs(pool.acquireTimeoutMillis),
       loginMs: pool.createTimeoutMillis,
-      idleMs: pool.idleTimeoutMillis,
+      idleMs: timerMs(pool.idleTimeoutMillis),
       lifetimeMs: hasLifetime ? maxConnectionLifetimeMillis : undefined,
     },
     setUp: client.searchPath || afterCreate ? setUp : undefined,

@@ -2,6 +2,7 @@ import { query } from '../attach/attachment.js'
 import { type OtherServer, withFreshPassword } from '../attach/fresh-password.js'
 import type { Connection, DriverOptions, OrmEngine, OrmSettings } from '../attach/orm-engine.js'
 import { cannotCarryOver, checkMembers } from '../attach/refusal.js'
+import { timerMs } from '../attach/timer-ms.js'
 import { primaryPoolOf, type Sequelize, type ServerConfig } from './internals.js'
 import { recordConnect } from './record-connect.js'
 
@@ -26,8 +27,8 @@ export async function sequelizeSettings(sequelize: Sequelize, engine: OrmEngine)
     limits: {
       max: pool.maxSize,
       min: pool.minSize,
-      acquireMs: pool.acquireTimeoutMillis,
-      idleMs: pool.idleTimeoutMillis,
+      acquireMs: timerMs(pool.acquireTimeoutMillis),
+      idleMs: timerMs(pool.idleTimeoutMillis),
       maxUses: Number.isFinite(pool.maxUsesPerResource) ? pool.maxUsesPerResource : undefined,
     },
     setUp,
