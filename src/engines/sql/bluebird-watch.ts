@@ -12,7 +12,7 @@ const MAX_GAP = 4_096
 const UNBOUND =
   "Bluebird is loaded. It runs one request's callbacks in another request's session, so queries that go through its promises can miss their author's writes. Use native promises for queries, tidemark/knex, or guarantee: 'commit-wait'. See docs/recipes/orms.md#bluebird"
 const BOUND =
-  "Bluebird is loaded. tidemark/knex keeps its callbacks in their sessions, but not its coroutines, or builders that a callback returns inside an array or object. Those can miss their author's writes. See docs/recipes/orms.md#bluebird"
+  "Bluebird is loaded. tidemark/knex keeps its callbacks in their sessions, but not its coroutines, or builders inside an array or object. Those can miss their author's writes. See docs/recipes/orms.md#bluebird"
 
 export class BluebirdWatch {
   /** Set by an adapter. Gets the main file of each copy of Bluebird, and returns whether its callbacks now keep their context. */
