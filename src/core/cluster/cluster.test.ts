@@ -202,7 +202,7 @@ describe('rule 8: there is one primary', () => {
     expect(strays.length).toBe(0)
     cluster.observe(cluster.node('p'), answer('primary', 102, 12))
     expect([cluster.isContested, strays]).toMatchObject([false, [{ node: 'r1', primary: 'p', lineage: T2 }]])
-    expect(cluster.node('r1').problem?.reason).toMatch(/is a stray: .*timeline 2.* while the primary p went on.*Rebuild it/)
+    expect(cluster.node('r1').problem?.reason).toMatch(/is a stray: .*timeline 2.* while the primary p kept running.*Rebuild it/)
     fallSilent(cluster, 'p')
     cluster.observe(cluster.node('r1'), answer('primary', 90, 20, { epoch: 2 }))
     expect([...primaryOf(cluster), cluster.writable]).toEqual(['p', T1, false])

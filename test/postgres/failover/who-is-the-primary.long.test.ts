@@ -49,7 +49,9 @@ describe('a standby is promoted by mistake while the primary works', () => {
     for (const body of ['1', '2', '3']) await settled(session.query(SAVE, [body]), 'a write')
     expect((await settled(session.query('SELECT count(*)::int AS n FROM notes'), 'a read')).rows).toEqual([{ n: 4 }])
     expect([await bodies('primary'), await bodies('replica-1')]).toEqual([['1', '2', '3', 'before'], ['before']])
-    expect(warnings).toEqual([expect.stringMatching(/^replica-1 is a stray: .* while the primary primary went on.*Rebuild it/)])
+    expect(warnings).toEqual([
+      expect.stringMatching(/^replica-1 is a stray: .* while the primary primary kept running.*Rebuild it/),
+    ])
     await cluster.rejoin('replica-1')
     await until(() => statusOf('replica-1').usable, 'it is used again')
     await save('after')
