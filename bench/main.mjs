@@ -3,6 +3,7 @@ import { parseArgs } from 'node:util'
 
 const BENCHMARKS = {
   relief: () => import('./relief.mjs'),
+  headline: () => import('./headline.mjs'),
   primary: () => import('./primary.mjs'),
   outage: () => import('./outage.mjs'),
   overhead: engine => import(engine === 'mysql' ? './mysql-overhead.mjs' : './overhead.mjs'),
@@ -18,9 +19,9 @@ const BENCHMARKS = {
 /** The options that only some benchmarks take. */
 const ONLY_FOR = {
   engine: ['overhead'],
-  rounds: ['relief', 'primary', 'overhead', 'proxy'],
+  rounds: ['relief', 'headline', 'primary', 'overhead', 'proxy'],
   only: ['relief', 'primary', 'outage', 'overhead', 'fleet', 'clients'],
-  rate: ['relief', 'primary', 'outage'],
+  rate: ['relief', 'headline', 'primary', 'outage'],
 }
 
 const HELP = `Measures Tidemark against other solutions, on a separate test cluster. They alternate within one run.
@@ -29,6 +30,7 @@ Usage: npm run bench -- <benchmark> [options]
 
 Benchmarks:
   relief    How much of the primary's CPU each way to use a replica saves, and the writes that it misses (on Linux)
+  headline  The README's table: five rows of relief, with longer rounds (on Linux)
   primary   The primary's CPU while no replica serves: in a dry run, and at 3 s lag (on Linux)
   outage    Write times, failed and stale pages while a replica is unhealthy, and in a switchover (on Linux)
   overhead  What Tidemark costs over the driver's own pool
@@ -43,9 +45,9 @@ Benchmarks:
 Options:
       --quick      The same in less time. Use it to try a benchmark, and do not quote its numbers
       --engine E   overhead only: postgres or mysql. Default postgres
-      --rounds N   relief, primary, overhead, proxy: how often each variant is measured
+      --rounds N   relief, headline, primary, overhead, proxy: how often each variant is measured
       --only TEXT  relief, primary, outage, overhead, fleet, clients: just the rows whose names contain TEXT; may be repeated
-      --rate N     relief, primary, outage: pages a second. Lower it if a time is given as 'saturated'
+      --rate N     relief, headline, primary, outage: pages a second. Lower it if a time is given as 'saturated'
       --json       Print one JSON object
   -h, --help       Show this
 

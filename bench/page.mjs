@@ -2,6 +2,7 @@
 // `node bench/page.mjs`. It prints the tables, too. To measure the results again first:
 //
 //   npm run --silent bench -- relief --json > docs/data/relief.json
+//   npm run --silent bench -- headline --json > docs/data/headline.json
 //   npm run --silent bench -- primary --json > docs/data/primary.json
 //   npm run --silent bench -- outage --json > docs/data/outage.json
 //   npm run --silent bench -- overhead --rounds 7 --json > docs/data/overhead.json
@@ -49,6 +50,11 @@ function cost({ ratios }) {
   return `In Node, Tidemark takes [${range} times the CPU](docs/performance.md#overhead) of a plain \`pg\` pool.`
 }
 
+function headlineWithMethod(result) {
+  const method = `CPU is the median and range of ${result.rounds} rounds of ${result.slotMs / 1_000} seconds`
+  return `${headline(result)}\n\n${method} ([all results](docs/data/headline.json)).`
+}
+
 function fill(page, name, text) {
   writeFileSync(page, withBlock(readFileSync(page, 'utf8'), name, text))
   console.log(`${page}, ${name}:\n\n${text}\n`)
@@ -58,7 +64,7 @@ for (const [name, format] of Object.entries(TABLES)) {
   const result = resultOf(name)
   fill('performance.md', name, `${format(result)}\n\n${where(result, `${name}.json`)}`)
 }
-fill('../README.md', 'relief', headline(resultOf('relief')))
+fill('../README.md', 'relief', headlineWithMethod(resultOf('headline')))
 fill('../README.md', 'cost', cost(resultOf('overhead')))
 writeFileSync('pictures/relief.svg', reliefPicture(resultOf('relief')))
 writeFileSync('pictures/outage.svg', outagePicture(resultOf('outage')))

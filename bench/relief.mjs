@@ -15,11 +15,14 @@ import { unsaturatedMs, watchBusy } from './saturation.mjs'
 /** The README quotes this lag. The others have one round, which keeps the run short. */
 const MAIN_LAG_MS = 30
 /** The last is longer than the pin. */
-const LAGS = [0, MAIN_LAG_MS, 3_000]
+export const LAGS = [0, MAIN_LAG_MS, 3_000]
 
-export async function run({ quick, rounds = quick ? 1 : 3, rate = PAGES_PER_SECOND, only, progress }) {
-  const slotMs = quick ? 500 : 2_000
-  const names = namesOf(only)
+export async function run({ only, ...options }) {
+  const result = await measure({ ...options, names: namesOf(only), lags: LAGS, slotMs: options.quick ? 500 : 2_000 })
+  return { result, table: tables(result) }
+}
+
+export async function measure({ names, lags, slotMs, quick, rounds = quick ? 1 : 3, rate = PAGES_PER_SECOND, progress }) {
   // At the long lag, `remote_apply` holds the connections of three seconds' writes. It gets enough for five.
   const maxWrites = Math.ceil(rate / 2)
   const cluster = await startCluster({ replicas: 1, settings: { ...settingsFor(1), max_connections: `${200 + maxWrites}` } })
@@ -37,7 +40,7 @@ export async function run({ quick, rounds = quick ? 1 : 3, rate = PAGES_PER_SECO
       await way.pages.warmUp(quick)
     }
     const rows = []
-    for (const lagMs of LAGS) {
+    for (const lagMs of lags) {
       await cluster.lag('replica-1', lagMs)
       const count = lagMs === MAIN_LAG_MS ? rounds : 1
       const turns = []
@@ -51,8 +54,7 @@ export async function run({ quick, rounds = quick ? 1 : 3, rate = PAGES_PER_SECO
       }
       rows.push(...names.map(option => ({ option, lagMs, ...summary(turns, option) })))
     }
-    const result = { machine: machine(await postgresOf(cluster)), pagesPerSecond: rate, slotMs, rounds, rows }
-    return { result, table: tables(result) }
+    return { machine: machine(await postgresOf(cluster)), pagesPerSecond: rate, slotMs, rounds, rows }
   } finally {
     for (const way of ways.values()) way.pages?.close()
     await Promise.allSettled([...ways.values()].map(way => way.close()))
