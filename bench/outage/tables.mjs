@@ -5,7 +5,7 @@ export function tables({ rows, sick, switchover }) {
   const parts = rows.length > 0 ? [writes(rows), shares(rows)] : []
   if (sick?.rows.length > 0) {
     parts.push(
-      `The only replica gets sick. While it is overloaded, a page's first read takes ${sick.slowReadMs} ms there.`,
+      `The only replica becomes unhealthy. While it is overloaded, a page's first read takes ${sick.slowReadMs} ms there.`,
       byPhase('Page, ms', sick.rows, ({ pageMs }) => milliseconds(pageMs)),
       writes(sick.rows),
       shares(sick.rows),
