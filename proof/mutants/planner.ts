@@ -76,8 +76,8 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
     ['pooled-commit-apart', 'inTurn([STATEMENT, ask])', 'inTurn([STATEMENT], [ask])', WITH_COMMIT],
     [
       'pooled-begin-takes-snapshot',
-      '[BEGIN, position(questions.position), COMMIT, STATEMENT]',
-      '[STATEMENT, position(questions.position)]',
+      '[BEGIN, position(internalQueries.position), COMMIT, STATEMENT]',
+      '[STATEMENT, position(internalQueries.position)]',
       plan("behind a pooler, the position query takes no snapshot in the application's transaction"),
     ],
     [
@@ -88,14 +88,14 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
     ],
     [
       'bound-before-read',
-      'pipelined([STATEMENT], [position(questions.position)])',
-      'pipelined([position(questions.position)], [STATEMENT])',
+      'pipelined([STATEMENT], [position(internalQueries.position)])',
+      'pipelined([position(internalQueries.position)], [STATEMENT])',
       plan("a read's bound is asked for after the read"),
     ],
     [
       'fence-after-read',
-      "[{ role: 'before', sql: questions.check }, ...read,",
-      "[...read, { role: 'before', sql: questions.check },",
+      "[{ role: 'before', sql: internalQueries.check }, ...read,",
+      "[...read, { role: 'before', sql: internalQueries.check },",
       BALANCED,
     ],
     [

@@ -50,7 +50,7 @@ export const SICK_REPLICA_MUTANTS: readonly SourceMutant[] = [
       simulated('a stuck replica with maxLagMs 2000, routing, status and the log agree'),
     ],
   ]),
-  ...mutantsOf('src/engines/postgres/server/questions.ts', [
+  ...mutantsOf('src/engines/postgres/server/internal-queries.ts', [
     [
       'quiet-time-counts-as-lag',
       'WHEN pg_catalog.pg_is_wal_replay_paused()',

@@ -51,12 +51,12 @@ class Outsiders {
     this.#world = world
   }
 
-  /** Somebody writes, and others read at about the same time, through one router. So their reads meet each other's questions. */
+  /** Somebody writes, and others read at about the same time, through one router. So their reads meet each other's queries. */
   episode(at: number): void {
     const random = this.#random
     const router = random.below(this.#world.routers.length)
     const keys = random.some(this.#world.keys, random.int(1, 3))
-    if (random.chance(0.25)) this.#commitDuringQuestion(at, router, keys)
+    if (random.chance(0.25)) this.#commitDuringQuery(at, router, keys)
     else this.#readsAroundWrite(at, router, keys)
   }
 
@@ -71,11 +71,11 @@ class Outsiders {
   }
 
   /**
-   * 1. The primary answers the question of a first read. The answer is slow.
+   * 1. The primary answers the query of a first read. The answer is slow.
    * 2. It acknowledges a commit, which no replica gets.
    * 3. A second read begins, before the answer arrives.
    */
-  #commitDuringQuestion(at: number, router: number, keys: readonly string[]): void {
+  #commitDuringQuery(at: number, router: number, keys: readonly string[]): void {
     this.#fault(at, { name: 'slow-link', router, target: 'primary', delayMs: SLOW_MS, ms: 3 * SLOW_MS })
     this.#read(at, router, keys)
     this.#fault(at + SLOW_MS, { name: 'cut-replication', target: 'primary', ms: 2 * SLOW_MS })
@@ -85,7 +85,7 @@ class Outsiders {
 
   /**
    * Writes and reads all through a change of the primary. One router's link to the old primary is slow, so the router learns of
-   * the new one while its questions and reads are under way.
+   * the new one while its queries and reads are under way.
    */
   during({ at, fault }: FaultStep): void {
     if (fault.name !== 'split' && fault.name !== 'failover') return

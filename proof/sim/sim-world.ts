@@ -48,7 +48,7 @@ const MAX_ISSUED = 16
 export const MAX_KEPT = 64
 /**
  * The network within a region. It is slower than most real networks: a waiting router asks once in each round trip, and fewer
- * questions leave more of the run for clients. In virtual time this hides no races, since they scale with the delays.
+ * queries leave more of the run for clients. In virtual time this hides no races, since they scale with the delays.
  */
 const LOCAL = { delayMs: 0.5, jitterMs: 1.5 }
 /** All routers share this secret. Its value does not matter. */

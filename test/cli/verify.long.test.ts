@@ -140,7 +140,7 @@ describe('on a cluster that was there before', () => {
 
   let cluster: Cluster
   beforeAll(async () => {
-    // A replica that catches up after a pause would cancel this test's own questions to it.
+    // A replica that catches up after a pause would cancel this test's own queries to it.
     cluster = await startCluster({ replicas: 2, settings: { max_standby_streaming_delay: '-1' } })
     await delayOwn()
     expect(await states()).toEqual(AS_BEFORE)

@@ -15,7 +15,7 @@ export const T1 = lineageOf(SYSTEM, 1)
 export const T2 = lineageOf(SYSTEM, 2)
 export const SECRET = 'a secret of enough bytes'
 
-/** What a node answers to a question sent at `at` and answered 1 ms later; of one system, in its first history and life. */
+/** What a node answers to a query sent at `at` and answered 1 ms later; of one system, in its first history and life. */
 export function answer(
   role: Observation['role'],
   applied: bigint | number | undefined,
@@ -56,7 +56,7 @@ export function clusterAt(at: bigint | number, ...applied: readonly (bigint | nu
   return cluster
 }
 
-/** A node answers none of several questions. */
+/** A node answers none of several queries. */
 export function fallSilent(cluster: Cluster, id: string): void {
   for (let i = 0; i < 3; i++) cluster.lose(cluster.node(id), { reason: 'did not answer in time' }, true)
 }

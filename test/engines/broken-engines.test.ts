@@ -217,7 +217,7 @@ const BROKEN: Readonly<Record<string, Broken>> = {
 
 const cases = Object.entries(BROKEN).flatMap(([name, broken]) => broken.found.map(start => [name, start, broken] as const))
 
-/** Some faults show only if a read is quicker than the monitor's next question. So a case may need several runs to find them. */
+/** Some faults show only if a read is quicker than the monitor's next query. So a case may need several runs to find them. */
 const MOST_RUNS = 20
 
 async function finds(start: string, { engine, client }: Broken): Promise<boolean> {

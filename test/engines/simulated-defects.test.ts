@@ -83,7 +83,7 @@ describe('who joins a load under way', () => {
 })
 
 describe("a caller's deadline ends", () => {
-  test('the questions of a quorum', async () => {
+  test('the queries of a quorum', async () => {
     const { cluster, db, during, simulation } = await opened(physical, { ladder: [quorum()], writePolicy: quorum() })
     const session = db.session()
     await during(() => session.write([['k', '1']]))
@@ -129,7 +129,7 @@ test('who gives up before a loss can be told is told by the next read', async ()
   await during(() => session.write([['k', '1']]))
   cluster.powerOff('a')
   cluster.promote('b')
-  // A server without power is known to be silent when three questions have not been answered.
+  // A server without power is known to be silent when three queries have not been answered.
   await pass(5_000)
   const controller = new AbortController()
   const read = during(() => session.read(['k'], { signal: controller.signal }))

@@ -125,8 +125,8 @@ describeEachFlavor('the engine', flavor => {
       await author.query('INSERT INTO t VALUES (?, 1) /* first */', [++ids])
       await author.query('UPDATE t SET v = v WHERE id = ? /* second */', [ids])
       await author.query('SELECT 1 /* third */')
-      const questions = (texts: string[]) => texts.filter(text => text.includes('AS log_bin')).length
-      expect([questions(between('first', 'second')), questions(between('second', 'third'))]).toEqual([0, 1])
+      const internalQueries = (texts: string[]) => texts.filter(text => text.includes('AS log_bin')).length
+      expect([internalQueries(between('first', 'second')), internalQueries(between('second', 'third'))]).toEqual([0, 1])
     })
 
     test.each([
@@ -361,7 +361,7 @@ describeEachFlavor('the engine', flavor => {
       expect(await untilServedBy(author, REPLICA, READ, [id])).toEqual([1])
     })
 
-    test('the application’s options for rows change nothing for Tidemark’s questions', async () => {
+    test('the application’s options for rows change nothing for Tidemark’s queries', async () => {
       const { db } = await opened({
         pool: { rowsAsArray: true, namedPlaceholders: true, typeCast: field => `=${field.string()}` },
       })

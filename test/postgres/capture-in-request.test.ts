@@ -1,4 +1,4 @@
-/** A single write and the question for its position travel as one request. To its caller it is a write like any other. */
+/** A single write and the query for its position travel as one request. To its caller it is a write like any other. */
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
 import { type PostgresSession, parseLsn, type Tidemark } from '../../src/engines/postgres/index.js'

@@ -189,7 +189,7 @@ describe('a pool that works serves', () => {
     // This user has no token, so the read first waits for a poll of the primary.
     const session = db.session(undefined, { user: 'ann' })
     const read = session.query('SELECT 1 AS n')
-    await until(() => db.pool.waitingCount > 1, 'the poll has ended, and the read waits behind its question')
+    await until(() => db.pool.waitingCount > 1, 'the poll has ended, and the read waits behind its query')
     expect(db.status()[0]!.usable).toBe(true)
     // That poll gave no position. An older one would not include all writes of this user.
     expect(session.history.uncertain).toBe(true)
@@ -245,9 +245,9 @@ test('a server that refuses position queries is used like a plain pool, with one
   const proxy = await proxyTo('primary')
   const url = withPort(urlOf('primary', { database: 'managed' }), proxy.port)
   const { db, lines } = await open({ primary: { url, name: 'main' }, replicas: urlOf('replica-1', { database: 'managed' }) })
-  let questions = 0
+  let internalQueries = 0
   proxy.onRequest = chunk => {
-    if (chunk.includes('_lsn()')) questions++
+    if (chunk.includes('_lsn()')) internalQueries++
   }
   for (let times = 0; times < 3; times++) expect(await writeAndRead(db)).toBe('main')
   for (const options of [{ user: 'ann' }, { guarantee: 'monotonic-reads' }, { guarantee: 'latest' }] as const) {
@@ -262,7 +262,7 @@ test('a server that refuses position queries is used like a plain pool, with one
     expect(next.lastOutcome).toMatchObject({ node: 'main', possiblyLost: false })
   }
   await db.eventual.query(FIND, ['any'])
-  expect(questions).toBe(0)
+  expect(internalQueries).toBe(0)
   expect(lines).toEqual([expect.stringMatching(/^main refuses .* like a plain pool.*permission denied for function/)])
   expect(db.status()[1]).toMatchObject({ usable: false, problem: expect.stringMatching(/refuses position queries/) })
   // The second authority may tell its system identifier.

@@ -202,7 +202,7 @@ describe('a read-only transaction on a replica', () => {
   })
 })
 
-describe('the question for the primary', () => {
+describe('the query for the primary', () => {
   test('leaves the replica its reads beside an open transaction that writes', async () => {
     const { db, last } = await open({ ladder: PATIENT })
     const writer = await connect()

@@ -141,6 +141,6 @@ test('each kind of statement sends what messages.txt says', async () => {
     await transcriptOf('pooler', asPooler, false, all),
     await transcriptOf('balanced', {}, true, ofBalanced),
   ]
-  // Through a pooler, the time that a read has taken decides which of the two questions follows it the next time.
+  // Through a pooler, the time that a read has taken decides which of the two queries follows it the next time.
   await expect(transcripts.join('\n').replaceAll('<which server>', '<position>')).toMatchFileSnapshot('messages.txt')
 }, 120_000)

@@ -122,7 +122,7 @@ test('a COMMIT that waits in vain for a synchronous standby times out, and its a
   await cluster.resume('replica-1')
 })
 
-test("a statement's own time-out may be longer than the pool's, also with a question behind it", async () => {
+test("a statement's own time-out may be longer than the pool's, also with a query behind it", async () => {
   const seconds = (LIMIT_MS + 300) / 1_000
   const patient = (text: string) => ({ text, query_timeout: 60_000 }) as pg.QueryConfig
   const write = patient(`INSERT INTO notes SELECT nap(${seconds})`)

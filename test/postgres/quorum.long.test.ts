@@ -184,7 +184,7 @@ describe('quorums of the server', () => {
   test.each(Object.keys(writes))(
     '%s that no standby applies returns in time, as committed, and leaves a clean connection',
     async way => {
-      // With one connection, the next question goes to the connection that committed.
+      // With one connection, the next query goes to the connection that committed.
       const config = { writePolicy: quorum(2, { remoteApply: true, timeoutMs: 200 }), pool: { max: 1 } }
       const setting = async (db: Tidemark) => (await db.pool.query('SHOW synchronous_commit')).rows
       await using(config, async db => {

@@ -3,8 +3,8 @@ import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { FUNCTION_SCHEMA, grantsFor, quoted } from '../../src/engines/postgres/server/grants.js'
+import { type Ask, identifyServer } from '../../src/engines/postgres/server/internal-queries.js'
 import type { CheckRow } from '../../src/engines/postgres/server/position-query.js'
-import { type Ask, identifyServer } from '../../src/engines/postgres/server/questions.js'
 import { RememberedCheck } from '../../src/engines/postgres/server/remembered-check.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openWaiting, until } from '../support/database.js'
@@ -107,9 +107,9 @@ test('a later check takes one query, and still calls only the right function', a
   await client.query('SET ROLE app')
   const check = new RememberedCheck()
   let queries = 0
-  const ask: Ask = async question => {
+  const ask: Ask = async internalQuery => {
     queries++
-    return [await client.query<CheckRow>({ ...question })].flat().at(-1)?.rows[0]
+    return [await client.query<CheckRow>({ ...internalQuery })].flat().at(-1)?.rows[0]
   }
 
   const { incarnation } = (await check.identify(undefined, ask)).row

@@ -225,7 +225,7 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
     [[parse('s', 'SET TRANSACTION READ ONLY'), ...run('s'), SYNC]],
     ...simple(READ),
   ],
-  'questions about the server': [
+  'queries about the server': [
     'replica',
     ...simple('select pg_catalog.pg_is_in_recovery()', 'SHOW transaction_read_only', "select current_setting('in_hot_standby')"),
     ...simple('select inet_server_port()', 'select pg_postmaster_start_time()', 'select pg_last_wal_replay_lsn()', READ),

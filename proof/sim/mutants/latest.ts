@@ -9,7 +9,7 @@ const SNAPSHOT_CHECK = 'isSameLog && ended !== undefined && ended === known.ende
 export const LATEST_MUTANTS: readonly Mutant[] = [
   {
     name: 'latest-joins-a-question',
-    breaks: 'a read joins a question that was sent before the read arrived',
+    breaks: 'a read joins a query that was sent before the read arrived',
     edits: [{ file: QUERIES, find: 'this.#next ??= ', replace: 'if (this.#sent) return this.#sent;\n        this.#next ??= ' }],
     focus: { latest: 'plain' },
   },

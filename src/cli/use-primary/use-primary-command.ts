@@ -56,7 +56,7 @@ interface Answer {
 
 type Server = { readonly name: string } & ({ readonly answer: Answer } | { readonly problem: string })
 
-const QUESTION = `SELECT pg_is_in_recovery() AS recovering, (SELECT system_identifier::text FROM pg_control_system()) AS system,
+const INTERNAL_QUERY = `SELECT pg_is_in_recovery() AS recovering, (SELECT system_identifier::text FROM pg_control_system()) AS system,
   current_database() AS database, current_user::text AS user, ${STORED}`
 
 export const usePrimaryCommand: Command = {
@@ -107,7 +107,7 @@ function find(name: string, specs: readonly PostgresNodeSpec[]): PostgresNodeSpe
 async function ask({ id: name, clientConfig }: PostgresNodeSpec, driver: Driver): Promise<Server> {
   try {
     const { rows } = await onOwnConnection(driver, clientConfig, TIMEOUT_MS, systemClock, client =>
-      client.query<Answer>(QUESTION),
+      client.query<Answer>(INTERNAL_QUERY),
     )
     return { name, answer: rows[0]! }
   } catch (error) {

@@ -11,7 +11,7 @@ class World implements Authority {
   readonly cluster: Cluster
   readonly follower: AuthorityFollower
   readonly warnings: string[] = []
-  /** The times of its questions. */
+  /** The times of its queries. */
   readonly asked: number[] = []
   answerMs = 10
   refreshed = 0
@@ -83,7 +83,7 @@ test('when the primary falls silent, the authority is asked at once, then at mos
   expect(world.warnings).toEqual(['the authority did not name a usable primary: no leader. Its last answer still applies: p.'])
 })
 
-test.each([10, 3_000])('a server whose role keeps changing causes no flood of questions that take %i ms', async answerMs => {
+test.each([10, 3_000])('a server whose role keeps changing causes no flood of queries that take %i ms', async answerMs => {
   const world = new World()
   await world.start()
   world.answerMs = answerMs
@@ -96,7 +96,7 @@ test.each([10, 3_000])('a server whose role keeps changing causes no flood of qu
   expect(world.asked.length - before).toBeLessThanOrEqual(11)
 })
 
-test('if servers change during a question, the authority is asked again before that question times out', async () => {
+test('if servers change during a query, the authority is asked again before that query times out', async () => {
   const world = new World()
   await world.start()
   await world.askedWithin(MINUTE_MS)

@@ -12,8 +12,8 @@
  * - The authority may have replaced the named server meanwhile. If the old server still takes writes then, all
  *   programs go on writing there, with Tidemark or without. Only the failover manager can stop the old server.
  *
- * **A late answer counts.** After `timeoutMs`, Tidemark repeats the question, since the first request may hang on a dead
- * host. The earlier requests stay open, since the authority may only be slow. The first outcome ends the question, and
+ * **A late answer counts.** After `timeoutMs`, Tidemark repeats the query, since the first request may hang on a dead
+ * host. The earlier requests stay open, since the authority may only be slow. The first outcome ends the query, and
  * the others are ignored. So each answer that counts was asked for after the one before it, and is never the older one.
  *
  * **When Tidemark asks the authority**: at once when a server begins or ceases to take writes. Then again after
@@ -76,7 +76,7 @@ export const authorityLimitMs = (pollTimeoutMs: number): number => Math.min(5 * 
 const SHORTEST_PAUSE_MS = 100
 const LONGEST_PAUSE_MS = 10_000
 /**
- * The longest pause between two questions to the authority while there is no primary. It is short: the authority will
+ * The longest pause between two queries to the authority while there is no primary. It is short: the authority will
  * soon name another server, or an operator will soon repair the old primary.
  */
 const LONGEST_PAUSE_WITHOUT_PRIMARY_MS = 1_000
@@ -101,11 +101,11 @@ export class AuthorityFollower {
   #isOutdated = false
   #isStopped = false
   #timer: Timer | undefined
-  /** The abort signal of the last question to the authority. */
+  /** The abort signal of the last query to the authority. */
   #signal: AbortSignal | undefined
-  /** Ends the last question to the authority, if it is still open. */
-  #endQuestion = () => {}
-  /** Set while a question has no outcome. Sends it again after the shortest pause. */
+  /** Ends the last query to the authority, if it is still open. */
+  #endQuery = () => {}
+  /** Set while a query has no outcome. Sends it again after the shortest pause. */
   #repeatSoon: (() => void) | undefined
   #pauseMs = SHORTEST_PAUSE_MS
   #answeredAt = Number.NEGATIVE_INFINITY
@@ -153,7 +153,7 @@ export class AuthorityFollower {
   stop(): void {
     this.#isStopped = true
     this.#timer?.cancel()
-    this.#endQuestion()
+    this.#endQuery()
   }
 
   #appoint(): void {
@@ -205,10 +205,10 @@ export class AuthorityFollower {
     const { clock } = this.#context
     this.#isAsking = true
     this.#isOutdated = false
-    const signal = this.#beginQuestion()
+    const signal = this.#beginQuery()
     const answer = await this.#firstOutcome(signal, onLate)
     if (polled !== undefined) await polled
-    // A later question to the authority has replaced this one.
+    // A later query to the authority has replaced this one.
     if (signal !== this.#signal) return
     // The polls have shown a change, which may be newer than this answer.
     if (polled !== undefined && this.#isOutdated && !this.#isStopped) return this.#ask(onLate)
@@ -220,7 +220,7 @@ export class AuthorityFollower {
     this.#askIn(this.#isOutdated ? SHORTEST_PAUSE_MS : this.#nextPause())
   }
 
-  /** Sends the question every `timeoutMs`, and after a change of the servers, until one request has ended or `signal` aborts. */
+  /** Sends the query every `timeoutMs`, and after a change of the servers, until one request has ended or `signal` aborts. */
   async #firstOutcome(signal: AbortSignal, onLate?: () => void): Promise<Settled<ChosenServer>> {
     const { clock, timeoutMs } = this.#context
     let timer: Timer | undefined
@@ -250,22 +250,22 @@ export class AuthorityFollower {
   }
 
   /**
-   * Aborts the previous question to the authority, and returns the signal for the next one. The signal aborts at the
+   * Aborts the previous query to the authority, and returns the signal for the next one. The signal aborts at the
    * time-out, not when the answer comes. An authority may have several servers, and the others may still be
    * answering. They may log an error for each answer that is cut off.
    */
-  #beginQuestion(): AbortSignal {
+  #beginQuery(): AbortSignal {
     const { clock, timeoutMs } = this.#context
-    this.#endQuestion()
-    const question = new AbortController()
-    this.#signal = question.signal
+    this.#endQuery()
+    const internalQuery = new AbortController()
+    this.#signal = internalQuery.signal
     const limitMs = authorityLimitMs(timeoutMs)
-    const deadline = clock.setTimer(() => question.abort(new Error(`no answer within ${limitMs} ms`)), limitMs)
-    this.#endQuestion = () => {
+    const deadline = clock.setTimer(() => internalQuery.abort(new Error(`no answer within ${limitMs} ms`)), limitMs)
+    this.#endQuery = () => {
       deadline.cancel()
-      question.abort()
+      internalQuery.abort()
     }
-    return question.signal
+    return internalQuery.signal
   }
 
   #nextPause(): number {
@@ -281,7 +281,7 @@ export class AuthorityFollower {
       const named = cluster.nodes.filter(node => !node.balanced && chosen.isAt(node))
       return named.find(({ twinOf }) => twinOf === undefined) ?? named[0]
     }
-    const question = this.#signal
+    const internalQuery = this.#signal
     let node = find()
     if (node === undefined) {
       // The server may have restarted, or a node's address may lead to it only since a moment ago.
@@ -289,7 +289,7 @@ export class AuthorityFollower {
       node = find()
     }
     // Meanwhile the authority may have been asked again. The later answer counts.
-    if (this.#isStopped || question !== this.#signal) return
+    if (this.#isStopped || internalQuery !== this.#signal) return
     if (node !== undefined) {
       this.#problem = this.#warned = undefined
       this.#named = node

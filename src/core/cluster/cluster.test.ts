@@ -82,7 +82,7 @@ describe('rule 1: positions within one life of a node', () => {
     expect(cluster.node('r1').hasApplied(T1, 1n)).toBe(false)
   })
 
-  test('a late answer to an old question changes nothing', () => {
+  test('a late answer to an old query changes nothing', () => {
     const cluster = clusterAt(100, 80)
     const node = cluster.node('r1')
     cluster.observe(node, answer('replica', 30, 20, { incarnation: 'life 2' }))
@@ -196,7 +196,7 @@ describe('rule 8: there is one primary', () => {
     cluster.observe(cluster.node('r1'), answer('primary', 85, 10, { epoch: 2 }))
     // Not known until the primary has been asked again.
     expect([...primaryOf(cluster), cluster.isContested, strays.length]).toEqual(['p', T1, true, 0])
-    // The question was sent before the promotion was seen, so its answer is no evidence.
+    // The query was sent before the promotion was seen, so its answer is no evidence.
     cluster.observe(cluster.node('p'), answer('primary', 101, 10))
     expect(cluster.isContested).toBe(true)
     expect(strays.length).toBe(0)
@@ -325,7 +325,7 @@ describe('rule 8: there is one primary', () => {
   })
 
   describe('at the start', () => {
-    /** The answers of all nodes to the first question. */
+    /** The answers of all nodes to the first query. */
     function started(...answers: readonly Observation[]): Cluster {
       const cluster = newCluster(answers.length - 1)
       cluster.resume(() => {
@@ -620,7 +620,7 @@ describe('rule 8: there is one primary', () => {
     test('that a standby knows of stop the old primary, also one that is in use again', () => {
       const cluster = clusterAt(100, 80)
       cluster.observe(cluster.node('r1'), answer('replica', 90, 20, { decided: 1 }))
-      // An answer to an earlier question is no evidence.
+      // An answer to an earlier query is no evidence.
       expect(cluster.writable).toBe(true)
       expect(cluster.needsDecisions(cluster.node('p'))).toBe(true)
       cluster.observe(cluster.node('p'), old(30, 0))
@@ -810,7 +810,7 @@ describe('staleness', () => {
         for (const { afterMs, bytes, who, delayMs, lagMs } of events) {
           const sentAt = now + afterMs
           now = sentAt + delayMs
-          // The write happens while the question is under way; the answer tells where things are then.
+          // The write happens while the query is under way; the answer tells where things are then.
           history.push({ at: now, offset: history.at(-1)!.offset + bytes })
           if (who === 'p') cluster.observe(primary, answer('primary', offsetAt(now), sentAt, { receivedAt: now }))
           if (who === 'commit') cluster.primaryAt(T1, offsetAt(now), sentAt)
@@ -864,7 +864,7 @@ describe('expected waits', () => {
     expect([1_000, 1_100, 1_500].map(now => cluster.expectedWaitMs(replica, T1, 200n, now))).toEqual([400, 300, 0])
   })
 
-  test('frequent questions do not make a slow replica look stuck', () => {
+  test('frequent queries do not make a slow replica look stuck', () => {
     const cluster = clusterAt(0, 0)
     // A write every 20 ms is shown after 10, the replica is asked every millisecond.
     for (let now = 1; now <= 200; now++) {

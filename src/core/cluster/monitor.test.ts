@@ -264,7 +264,7 @@ describe('failures', () => {
     expect(await waited).toBe('timed-out')
   })
 
-  test('a silent node does not delay the questions to the others', async () => {
+  test('a silent node does not delay the queries to the others', async () => {
     const world = new World(2)
     await world.start()
     world.silent.add('r1')
@@ -317,7 +317,7 @@ describe('refresh', () => {
     for (const id of ['p', 'r1', 'r2']) expect(world.asked.get(id)!.at(-1), id).toBe(before)
   })
 
-  test('does not count a question that was under way: its answer may be too old for the caller', async () => {
+  test('does not count a query that was under way: its answer may be too old for the caller', async () => {
     const world = new World()
     await world.start()
     world.slowMs.set('r1', 30)

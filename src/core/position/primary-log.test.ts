@@ -2,13 +2,13 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { PrimaryLog } from './primary-log.js'
 
-/** A primary whose log grows at random times, and questions to it whose answers arrive out of order. */
+/** A primary whose log grows at random times, and queries to it whose answers arrive out of order. */
 const run = fc.record({
   writes: fc.array(fc.record({ afterMs: fc.double({ min: 0.01, max: 20, noNaN: true }), bytes: fc.bigInt(1n, 50n) }), {
     minLength: 1,
     maxLength: 200,
   }),
-  questions: fc.array(
+  internalQueries: fc.array(
     fc.record({
       afterMs: fc.double({ min: 0, max: 10, noNaN: true }),
       toServerMs: fc.double({ min: 0, max: 15, noNaN: true }),
@@ -25,7 +25,7 @@ interface Truth {
   offsetAt(time: number): bigint
 }
 
-function play({ writes, questions }: typeof run extends fc.Arbitrary<infer T> ? T : never): Truth {
+function play({ writes, internalQueries }: typeof run extends fc.Arbitrary<infer T> ? T : never): Truth {
   const steps: { at: number; offset: bigint }[] = [{ at: 0, offset: 0n }]
   for (const { afterMs, bytes } of writes) {
     const last = steps.at(-1)!
@@ -33,7 +33,7 @@ function play({ writes, questions }: typeof run extends fc.Arbitrary<infer T> ? 
   }
   const offsetAt = (time: number) => steps.findLast(step => step.at <= time)!.offset
   let sentAt = 0
-  const answers = questions.map(({ afterMs, toServerMs, toRouterMs }) => {
+  const answers = internalQueries.map(({ afterMs, toServerMs, toRouterMs }) => {
     sentAt += afterMs
     return { sentAt, offset: offsetAt(sentAt + toServerMs), answeredAt: sentAt + toServerMs + toRouterMs }
   })

@@ -14,7 +14,7 @@ const MIN_SPACING_MS = 2
 const EXACT = 200
 const GAP_PER_AGE = 1 / 6
 
-/** How far a node had applied the primary's log when it answered a question for its position, sent at `at`. */
+/** How far a node had applied the primary's log when it answered a query for its position, sent at `at`. */
 export interface Applied {
   readonly at: number
   readonly applied: bigint

@@ -3,11 +3,11 @@ import { Position } from '../position/position.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { Arrivals } from './arrivals.js'
 
-test('a question for arrivals that gets no answer does not stop requests', async () => {
+test('a query for arrivals that gets no answer does not stop requests', async () => {
   const clock = new VirtualClock()
-  let questions = 0
+  let internalQueries = 0
   const arrived = () => {
-    questions++
+    internalQueries++
     return new Promise<never>(() => {})
   }
   const arrivals = new Arrivals({ arrived }, clock)
@@ -27,5 +27,5 @@ test('a question for arrivals that gets no answer does not stop requests', async
   // Later requests ask again.
   ask()
   await clock.advance(5_000)
-  expect(questions).toBe(2)
+  expect(internalQueries).toBe(2)
 })

@@ -13,7 +13,7 @@ test('of two concurrent requests with monotonic reads, the slower one does not t
   const session = new Session({ codec: new TokenCodec({ secret: SECRET, clock }), clock }, undefined, {
     guarantee: 'monotonic-reads',
   })
-  // The other region answers the first question after 10 ms, and the second one after 100 ms.
+  // The other region answers the first query after 10 ms, and the second one after 100 ms.
   const delays = [10, 100]
   const regions = new Regions({
     cluster: clusterAt(650),

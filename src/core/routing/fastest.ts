@@ -28,7 +28,7 @@ const ALONE_MS = 1_000
 /**
  * How long a read with the guarantee `latest` may wait for a replica, even if the primary would be quicker. After any
  * commit, by anybody, every such read finds the replicas behind for a moment. Without this wait the primary would get
- * all those reads, besides the questions for its position. Milliseconds.
+ * all those reads, besides the queries for its position. Milliseconds.
  */
 export const LATEST_WAIT_MS = 10
 

@@ -31,8 +31,8 @@ import { MysqlNode } from './connections/mysql-node.js'
 import type { Driver } from './driver/driver.js'
 import { isLoginRefused, rerouteReasonOf } from './driver/driver-errors.js'
 import { onOwnWire } from './driver/wire.js'
+import { POSITION } from './server/internal-queries.js'
 import { incarnationOf } from './server/positions.js'
-import { POSITION } from './server/questions.js'
 
 /** `onNode` gets each node before it opens a connection. */
 export function mysqlEngine(

@@ -3,7 +3,7 @@
 import { EXPIRY_MS, type ShownEntry } from '../../core/commit-wait/entry.js'
 import type { Backend, Connection } from './connection.js'
 import type { MarkTable } from './mark-table.js'
-import type { KeptDecision, Question } from './protocol.js'
+import type { InternalQuery, KeptDecision } from './protocol.js'
 import { type Answer, type Row, ServerError, type Statement } from './protocol.js'
 import type { RowLocks } from './row-locks.js'
 import type { Origin, Version } from './wal.js'
@@ -35,7 +35,7 @@ interface BackendHost {
   later(ms: number, run: () => void): unknown
   serviceMs(kind: Statement['kind']): number
   commit(transaction: Transaction, done: () => void): void
-  describe(kind: Question, committed?: readonly Version[]): Answer
+  describe(kind: InternalQuery, committed?: readonly Version[]): Answer
   readLog(from: bigint): Answer
   decide(decision: KeptDecision): boolean
 }

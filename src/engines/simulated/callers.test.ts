@@ -36,7 +36,7 @@ test.each(['commit-wait', 'read-your-writes'] as const)(
   'with %s, a session stays with its replica, and asks nothing',
   async guarantee => {
     const { db, read } = await opened({ guarantee, commitWaitMs: 10_000 })
-    const questions = vi.spyOn(db.core.nodes[0]!, 'latest')
+    const internalQueries = vi.spyOn(db.core.nodes[0]!, 'latest')
     for (const node of db.core.cluster.nodes) node.latencyMs = 1
     const served = []
     for (const session of [db.session(), db.session()]) {
@@ -45,7 +45,7 @@ test.each(['commit-wait', 'read-your-writes'] as const)(
       served.push([...nodes].join())
     }
     expect(served.sort()).toEqual(['b', 'c'])
-    expect(questions).not.toHaveBeenCalled()
+    expect(internalQueries).not.toHaveBeenCalled()
   },
 )
 

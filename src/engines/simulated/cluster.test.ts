@@ -325,7 +325,7 @@ describe('faults of the network', () => {
     expect(lost - carriedOut).toBeGreaterThan(2)
   })
 
-  test('a delayed answer comes late, with the state at the time of the question', async () => {
+  test('a delayed answer comes late, with the state at the time of the query', async () => {
     const { cluster, open, write, during, simulation } = world()
     const monitor = await open('a', 'monitor')
     const before = cluster.server('a').wal

@@ -27,15 +27,15 @@ async function opened(config: Partial<SimulatedDatabaseConfig> = {}) {
       await session.write([['k', value]])
       return session.lastWrite!
     })
-  const questions = vi.spyOn(reader.core.nodes[0]!, 'latest')
+  const internalQueries = vi.spyOn(reader.core.nodes[0]!, 'latest')
   const lag = (ms: number) => {
     for (const id of ['b', 'c']) cluster.delayReplay(id, ms)
   }
-  return { ...world, clocks, reader, writer, lines, questions, read, write, lag }
+  return { ...world, clocks, reader, writer, lines, internalQueries, read, write, lag }
 }
 
 test('replicas that lag by 30 ms serve every read, and the primary is asked four times in the bound', async () => {
-  const { simulation, pass, questions, read, write, lag } = await opened()
+  const { simulation, pass, internalQueries, read, write, lag } = await opened()
   lag(30)
   await read()
   const startedAt = simulation.now()
@@ -46,12 +46,12 @@ test('replicas that lag by 30 ms serve every read, and the primary is asked four
       expect(await read()).toMatchObject({ value: String(round), rung: 'replica', guarantee: 'commit-wait' })
     }
   }
-  expect(questions.mock.calls.length).toBeLessThanOrEqual(2 + (simulation.now() - startedAt) / 25)
+  expect(internalQueries.mock.calls.length).toBeLessThanOrEqual(2 + (simulation.now() - startedAt) / 25)
   await pass(400)
-  questions.mockClear()
+  internalQueries.mockClear()
   await write('nobody reads this')
   await pass(5_000)
-  expect(questions).not.toHaveBeenCalled()
+  expect(internalQueries).not.toHaveBeenCalled()
 })
 
 test('with more lag than the bound, a write waits for the bound and its margin, and the primary serves', async () => {
@@ -80,11 +80,11 @@ test('a balanced address costs each write the bound', async () => {
 })
 
 test('a position is too old when only the wall clock has gone on, as on a machine that was suspended', async () => {
-  const { clocks, questions, read } = await opened()
+  const { clocks, internalQueries, read } = await opened()
   await read()
   await read()
-  expect(questions).toHaveBeenCalledTimes(1)
+  expect(internalQueries).toHaveBeenCalledTimes(1)
   clocks.reader.jumpWall(1_000)
   await read()
-  expect(questions).toHaveBeenCalledTimes(2)
+  expect(internalQueries).toHaveBeenCalledTimes(2)
 })

@@ -34,20 +34,20 @@ test('a process that has seen a promotion becomes idle only after the primary ha
 
 test('a waking process asks its authority during the polls, and again if they show a change', async () => {
   let leader = 'a'
-  let questions = 0
+  let internalQueries = 0
   const ask = async () => {
     const name = leader
-    questions++
+    internalQueries++
     return { name, isAt: ({ id }: { id: string }) => id === name }
   }
   const { cluster, core, during, pass } = await opened({ name: 'the manager', ask })
   await pass(20_000)
-  questions = 0
+  internalQueries = 0
   cluster.delay('b', 'app', 100)
 
   const woken = core.wake()
   await pass(10)
-  expect(questions).toBe(1)
+  expect(internalQueries).toBe(1)
   cluster.promote('b')
   leader = 'b'
 

@@ -290,10 +290,10 @@ describe('switched off', () => {
   test.each(['read-your-writes', 'monotonic-reads', 'latest', 'commit-wait'] as const)('the dry run of %s', async guarantee => {
     const { cluster, during, pass, start } = stage({ guarantee, useReplicas: false })
     const db = await start('off', 'ab')
-    const questions = vi.spyOn(db.core.nodes[0]!, 'latest')
+    const internalQueries = vi.spyOn(db.core.nodes[0]!, 'latest')
     const onPrimary = { node: 'a', guarantee, fallback: undefined }
     expect(await db.read({ ladder: [replica()] })).toMatchObject({ ...onPrimary, reason: 'replicas-off' })
-    expect(questions).not.toHaveBeenCalled()
+    expect(internalQueries).not.toHaveBeenCalled()
     cluster.pauseReplay('b')
     const author = db.session()
     await during(() => author.write([['other', '1']]))

@@ -88,7 +88,7 @@ describe('a read with the guarantee latest', () => {
     expect(results.filter(result => result !== 'fresh')).toEqual([])
   })
 
-  test('works on an engine that has no question of its own for it', async () => {
+  test('works on an engine that has no query of its own for it', async () => {
     const { cluster, db, during, pass, writer, read } = await opened()
     for (const node of db.core.nodes) Object.assign(node, { latest: undefined })
     cluster.delayReplay('b', 300)
@@ -112,7 +112,7 @@ describe('a read with the guarantee latest', () => {
   })
 
   test('keeps the process from becoming idle while it waits for a slow answer', async () => {
-    // The first poll after the read began ends while the question is under way.
+    // The first poll after the read began ends while the query is under way.
     const { cluster, pass, read } = await opened({ idleAfterMs: 5, pollIntervalMs: 175 })
     await pass(1_000)
     cluster.delay('a', 'reader', 50)

@@ -5,7 +5,7 @@
 import type { Executed } from '../../core/position/lineage.js'
 import type { Transaction } from './backend.js'
 import { NumberSet } from './number-set.js'
-import type { Answer, CommitNumber, Question } from './protocol.js'
+import type { Answer, CommitNumber, InternalQuery } from './protocol.js'
 import { Server } from './server.js'
 import type { Version, WalRecord } from './wal.js'
 
@@ -110,7 +110,7 @@ export class NumberedServer extends Server {
     this.#count(this.wal.records.length)
   }
 
-  override describe(kind: Question, committed?: readonly Version[]): Answer {
+  override describe(kind: InternalQuery, committed?: readonly Version[]): Answer {
     return { ...super.describe(kind), executed: this.#executed(), own: committed && numbers.get(committed) } as Answer
   }
 

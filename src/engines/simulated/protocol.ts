@@ -64,7 +64,7 @@ export interface Rows {
 }
 
 /** The statements that only ask for the server's state. */
-export type Question = 'position' | 'check' | 'log-end' | 'latest' | 'timeline-history'
+export type InternalQuery = 'position' | 'check' | 'log-end' | 'latest' | 'timeline-history'
 
 /** The number of a commit, like a GTID. */
 export interface CommitNumber {

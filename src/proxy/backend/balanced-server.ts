@@ -8,35 +8,35 @@ import { FAR_BEHIND_MS } from '../../core/support/hysteresis.js'
 import { processIdOf } from '../../engines/postgres/driver/driver.js'
 import type { OwnConnection } from '../../engines/postgres/driver/own-connection.js'
 import { learnEpochs } from '../../engines/postgres/server/decisions.js'
+import { type InternalQueries, type InternalQuery, identifyServer } from '../../engines/postgres/server/internal-queries.js'
 import { type CheckRow, identityOf, observationOf, type ServerIdentity } from '../../engines/postgres/server/position-query.js'
-import { identifyServer, type Question, type Questions } from '../../engines/postgres/server/questions.js'
 
 /** One of the servers behind a balanced address, known by the proxy's own connection to it. So its position only grows. */
 export class BalancedServer {
   readonly connection: OwnConnection
   readonly identity: ServerIdentity
   seen: Observation
-  readonly #questions: Questions
+  readonly #internalQueries: InternalQueries
   readonly #clock: Clock
   #asking: Promise<void> | undefined
   /** A fence that it did not reach in time, and when. */
   #missed: { readonly fence: Fence; readonly at: number } | undefined
 
-  private constructor(connection: OwnConnection, row: CheckRow, questions: Questions, sentAt: number, clock: Clock) {
+  private constructor(connection: OwnConnection, row: CheckRow, internalQueries: InternalQueries, sentAt: number, clock: Clock) {
     this.connection = connection
     this.identity = identityOf(row)
     this.seen = observationOf(row, this.identity, sentAt, clock.now())
-    this.#questions = questions
+    this.#internalQueries = internalQueries
     this.#clock = clock
   }
 
   /** Finds out where a new connection leads. If it rejects, close the connection. */
   static async on(connection: OwnConnection, clock: Clock, timeoutMs: number): Promise<BalancedServer> {
     const sentAt = clock.now()
-    const ask = async (question: Question) => (await connection.ask<CheckRow>(question, timeoutMs))[0]
-    const { row, questions } = await identifyServer(undefined, ask)
+    const ask = async (internalQuery: InternalQuery) => (await connection.ask<CheckRow>(internalQuery, timeoutMs))[0]
+    const { row, internalQueries } = await identifyServer(undefined, ask)
     if (row.pid !== processIdOf(connection.client)) throw new Error('it is a pooler')
-    return new BalancedServer(connection, row, questions, sentAt, clock)
+    return new BalancedServer(connection, row, internalQueries, sentAt, clock)
   }
 
   /** Why it must serve no read at all. */
@@ -49,7 +49,7 @@ export class BalancedServer {
 
   /** Asks for the position, unless that query is under way. `isPoll`: also for the stored decisions, which renumber timelines. */
   ask(timeoutMs: number, isPoll = false): Promise<void> {
-    const { check, position } = this.#questions
+    const { check, position } = this.#internalQueries
     this.#asking ??= this.#ask(isPoll && this.seen.epoch !== FIRST_EPOCH ? check : position, timeoutMs).finally(() => {
       this.#asking = undefined
     })
@@ -69,9 +69,9 @@ export class BalancedServer {
     this.#missed ??= { fence, at: this.#clock.now() }
   }
 
-  async #ask(question: Question, timeoutMs: number): Promise<void> {
+  async #ask(internalQuery: InternalQuery, timeoutMs: number): Promise<void> {
     const sentAt = this.#clock.now()
-    const [row] = await this.connection.ask<CheckRow>(question, timeoutMs)
+    const [row] = await this.connection.ask<CheckRow>(internalQuery, timeoutMs)
     learnEpochs(this.identity.incarnation, row!.stored)
     const seen = observationOf(row!, this.identity, sentAt, this.#clock.now())
     // A standby without a WAL receiver tells no timeline. What it has proven stays proven.

@@ -6,7 +6,7 @@ import { BACK, type ErrorFields, Fields, FRONT, HEADER_BYTES, Refusal, STATUS } 
 import type { SocketLease } from './engine.js'
 import { ExpectedAnswers } from './expected-answers.js'
 import { Outbox } from './outbox.js'
-import { type Prepared, type Question, WireStep } from './step.js'
+import { type InternalQuery, type Prepared, WireStep } from './step.js'
 
 /** A longer row is forwarded in pieces. All other messages are forwarded whole, so that an error can follow at any time. */
 const WHOLE_ROW_BYTES = 64 * 1024
@@ -123,9 +123,9 @@ export class ServerConnection implements SocketLease {
   perform(steps: readonly WireStep[]): Promise<(string | null)[][]> {
     return new Promise((resolve, reject) => {
       if (this.isClosed) throw new ConnectionLostError(this.node)
-      const settle = () => (question.error === undefined ? resolve(question.rows) : reject(question.error))
-      const question: Question = { rows: [], error: undefined, settle }
-      for (const step of steps) step.question = question
+      const settle = () => (internalQuery.error === undefined ? resolve(internalQuery.rows) : reject(internalQuery.error))
+      const internalQuery: InternalQuery = { rows: [], error: undefined, settle }
+      for (const step of steps) step.internalQuery = internalQuery
       this.send(steps)
     })
   }
@@ -163,9 +163,9 @@ export class ServerConnection implements SocketLease {
   #closed(): void {
     this.#noteLoad()
     for (let step = this.expected.first; step !== undefined; step = this.expected.first) {
-      if (step.question === undefined) break
-      step.question.error = new ConnectionLostError(this.node, this.#refusal)
-      step.question.settle()
+      if (step.internalQuery === undefined) break
+      step.internalQuery.error = new ConnectionLostError(this.node, this.#refusal)
+      step.internalQuery.settle()
       this.expected.settle(false)
     }
     this.receiver?.onClose(this.#refusal)
@@ -226,7 +226,7 @@ export class ServerConnection implements SocketLease {
   }
 
   #isClientsRow(type: number | undefined): boolean {
-    return (type === BACK.dataRow || type === BACK.copyData) && this.expected.first?.question === undefined
+    return (type === BACK.dataRow || type === BACK.copyData) && this.expected.first?.internalQuery === undefined
   }
 
   /** Handles a whole message that is not one of the client's rows. It may start a hold, and may be dropped or replaced. */
@@ -281,14 +281,14 @@ export class ServerConnection implements SocketLease {
   /** Returns whether the client is to see the message. */
   #handle(type: number, bytes: Buffer, at: number, end: number): boolean {
     const step = this.expected.first
-    const question = step?.question
+    const internalQuery = step?.internalQuery
     switch (type) {
       case BACK.readyForQuery:
         this.status = bytes[at + HEADER_BYTES]!
         this.#deallocated = 0
         if (step?.isFinal) this.#settle(step)
         else if (step === undefined) this.expected.resume()
-        question?.settle()
+        internalQuery?.settle()
         if (step?.isHidden) return false
         bytes[at + HEADER_BYTES] = this.receiver?.onReady(this.status) ?? this.status
         return true
@@ -303,7 +303,7 @@ export class ServerConnection implements SocketLease {
       case BACK.notification:
         return true
       case BACK.dataRow:
-        question!.rows.push(wire.readDataRow(bytes.subarray(at, end)))
+        internalQuery!.rows.push(wire.readDataRow(bytes.subarray(at, end)))
         return false
       case BACK.copyIn:
         this.expected.beginCopy()
@@ -338,8 +338,8 @@ export class ServerConnection implements SocketLease {
     }
 
     this.expected.fail()
-    if (step?.question !== undefined) {
-      step.question.error = new Refusal(error, Buffer.from(message))
+    if (step?.internalQuery !== undefined) {
+      step.internalQuery.error = new Refusal(error, Buffer.from(message))
       return false
     }
 

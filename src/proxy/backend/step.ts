@@ -15,14 +15,14 @@ export interface Prepared {
 }
 
 /** Takes the whole answer to a step of the proxy's own. */
-export interface Question {
+export interface InternalQuery {
   readonly rows: (string | null)[][]
   error: Error | undefined
   settle(): void
 }
 
 /** For steps that nobody waits for. */
-export const ownQuestion = (): Question => ({ rows: [], error: undefined, settle() {} })
+export const ownQuery = (): InternalQuery => ({ rows: [], error: undefined, settle() {} })
 
 export class WireStep {
   readonly type: number
@@ -36,9 +36,9 @@ export class WireStep {
   shape: Shape | undefined
   /** For Execute: whether it may leave rows in its portal. */
   isPartial = false
-  /** Whether the proxy has added it. Of its answer the client sees only an error, and with a `question` not even that. */
+  /** Whether the proxy has added it. Of its answer the client sees only an error, and with a `internalQuery` not even that. */
   isHidden = false
-  question: Question | undefined
+  internalQuery: InternalQuery | undefined
   /** For the Describe of a copy: whether the next step must wait for its answer (`outbox.ts`). */
   isGuard = false
   /** Set if it runs more than a plain read: whether the commit that follows is to wait for the replicas. */

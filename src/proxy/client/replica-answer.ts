@@ -11,7 +11,7 @@
 import { Reroute } from '../../core/routing/reroute.js'
 import { queueMicrotask } from '../../core/support/timers.js'
 import type { Receiver, ServerConnection } from '../backend/server-connection.js'
-import { ownQuestion, type Question, WireStep } from '../backend/step.js'
+import { type InternalQuery, ownQuery, WireStep } from '../backend/step.js'
 import * as wire from '../wire/index.js'
 import { type ErrorFields, FRONT, STATUS } from '../wire/index.js'
 import type { Client } from './client.js'
@@ -44,7 +44,7 @@ export class ReplicaAnswer implements Receiver {
   readonly #reader: Reader
   readonly #client: Client
   /** Takes the row behind a row limit. */
-  #more: Question | undefined
+  #more: InternalQuery | undefined
   #chunks: Buffer[] | undefined
   #changes: [step: WireStep, isDone: boolean][] | undefined
   #bytes = 0
@@ -75,11 +75,11 @@ export class ReplicaAnswer implements Receiver {
     let steps = this.#client.statements.stepsFor(connection, request)
     if (this.#isFlushed) {
       steps = withSync(steps)
-      steps.at(-1)!.question = { ...ownQuestion(), settle: () => connection.isClosed || this.onReady() }
+      steps.at(-1)!.internalQuery = { ...ownQuery(), settle: () => connection.isClosed || this.onReady() }
     }
     if (this.#client.transaction.canMove && request.at(-2)?.isPartial) {
-      this.#more = ownQuestion()
-      steps = steps.toSpliced(-1, 0, Object.assign(WireStep.hidden(ONE_MORE_ROW), { question: this.#more }))
+      this.#more = ownQuery()
+      steps = steps.toSpliced(-1, 0, Object.assign(WireStep.hidden(ONE_MORE_ROW), { internalQuery: this.#more }))
     }
     connection.send(steps)
   }

@@ -74,7 +74,7 @@ async function expectNoLoss(token: string | undefined): Promise<void> {
 
 test('a late answer to the check of a new connection', async () => {
   await openAndKillPrimary(cluster.url('replica-1'), 30_000)
-  // The monitor asks first, but its question arrives after the promotion. A new connection asks later, and is answered before it.
+  // The monitor asks first, but its query arrives after the promotion. A new connection asks later, and is answered before it.
   const monitor = await holdNext(ROLE, 'cork')
   const holding = holdNext(ROLE, 'pause')
   const reading = db.eventual.query(READ)

@@ -105,7 +105,7 @@ export async function runColumn(lag: Lag): Promise<Column> {
 async function openAll(cluster: Cluster, databases: Tidemark[]): Promise<Running[]> {
   const open = async (preset: PresetName) => {
     const store = memoryTokenStore()
-    // A busy machine may take seconds to answer a question. That is no outage.
+    // A busy machine may take seconds to answer a query. That is no outage.
     const config = { preset, store, pool: { max: 4 }, pollTimeoutMs: 5_000 }
     const [here, there] = await Promise.all([0, 1].map(() => openWaiting(cluster, config)))
     databases.push(here!, there!)

@@ -10,7 +10,7 @@ import { isServerError } from '../driver/driver-errors.js'
 import { onOwnWire } from '../driver/wire.js'
 import { shownEntries } from '../server/entries.js'
 import { askLogFilters } from '../server/filters.js'
-import { type Ask, CHECK, GROUP, isOn, PLAIN_CHECK, tablesQuestion, variablesIn } from '../server/questions.js'
+import { type Ask, CHECK, GROUP, isOn, PLAIN_CHECK, tablesQuery, variablesIn } from '../server/internal-queries.js'
 import { askReplication } from '../server/replication.js'
 import { ADVICE, examined, type Inspection, SETTINGS, type ServerFacts } from './server-problems.js'
 
@@ -42,7 +42,7 @@ function inspect({ options, connectTimeoutMs }: MysqlNodeSpec, driver: Driver): 
 async function factsOf(ask: Ask): Promise<ServerFacts> {
   const [row] = await ask(CHECK).catch(error => (isServerError(error) ? ask(PLAIN_CHECK) : Promise.reject(error)))
   const settings = variablesIn([...(await ask(GROUP)), ...(await ask(SETTINGS))])
-  const tables = await ask(tablesQuestion(false)).catch(error => (isServerError(error) ? [] : Promise.reject(error)))
+  const tables = await ask(tablesQuery(false)).catch(error => (isServerError(error) ? [] : Promise.reject(error)))
   return {
     row: row!,
     settings,

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { ServerStatus } from '../../sql/admin/admin.js'
-import type { Row } from '../server/questions.js'
+import type { Row } from '../server/internal-queries.js'
 import { examined, type Inspection, type ServerFacts } from './server-problems.js'
 
 function primary(row: Row = {}, settings: Row = {}): ServerFacts {

@@ -4,8 +4,8 @@ import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/ad
 import { longLag, otherBounds, secondWriter, silent, unusable } from '../../sql/admin/findings.js'
 import { describeFilter, type Filter, privilegesForFilters } from '../server/filters.js'
 import { parseGtids } from '../server/gtid-set.js'
+import { isMariadb, isOn, type Row } from '../server/internal-queries.js'
 import { executedOf, incarnationOf, refusalOf } from '../server/positions.js'
-import { isMariadb, isOn, type Row } from '../server/questions.js'
 import { type Replication, sourceNameOf } from '../server/replication.js'
 
 export interface ServerFacts {

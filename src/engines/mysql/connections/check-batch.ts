@@ -6,7 +6,7 @@
  * The check then runs as usual, and takes its answers from that list. Only texts are remembered, never answers.
  */
 import { isServerError } from '../driver/driver-errors.js'
-import type { Ask, Row } from '../server/questions.js'
+import type { Ask, Row } from '../server/internal-queries.js'
 
 export class CheckBatch {
   /** Set when the process first rests. Before that, no request waits for these connections. */

@@ -7,10 +7,10 @@ import type { Position } from '../../../core/position/position.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { isServerError } from '../driver/driver-errors.js'
 import type { Wire } from '../driver/wire.js'
+import { CHECK, isOn, LOCATE, PLAIN_CHECK, READ_ONLY, type Row } from '../server/internal-queries.js'
 import { boundsReads } from '../server/positions.js'
-import { CHECK, isOn, LOCATE, PLAIN_CHECK, READ_ONLY, type Row } from '../server/questions.js'
 import { askSettings, assignment, type LoginSettings } from '../server/session-settings.js'
-import { sessionQuestion, setUp } from '../server/set-up.js'
+import { sessionQuery, setUp } from '../server/set-up.js'
 import type { CheckBatch } from './check-batch.js'
 import type { Observer } from './observer.js'
 import { pendingSetups } from './pending-setups.js'
@@ -88,7 +88,7 @@ async function forApplication(wire: Wire, own: Omit<SetUp, 'reset'>, context: Ch
   const values = given?.values ?? own.settings?.values
   context.onConnection!(wire.connection)
   await pendingSetups.get(wire.connection)
-  const session = (await ask(sessionQuestion(own.row)).catch(unlessRefused))?.[0]
+  const session = (await ask(sessionQuery(own.row)).catch(unlessRefused))?.[0]
   const setUpText = session && setUp(own.row, session, own.isReadOnly)
   // A server that tracks nothing still serves: positions are asked for, and a connection with state is closed.
   const isSetUp = setUpText !== undefined && (await ask(setUpText).catch(unlessRefused)) !== undefined

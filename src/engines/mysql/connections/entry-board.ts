@@ -1,7 +1,7 @@
 /** Keeps this process's entry of commit wait on its connection for position queries. */
 import type { EntryBoard } from '../../../core/commit-wait/entry.js'
 import { shownEntries, showText, takeSlot } from '../server/entries.js'
-import type { Ask } from '../server/questions.js'
+import type { Ask } from '../server/internal-queries.js'
 import type { MysqlNode } from './mysql-node.js'
 
 export function entryBoard(): EntryBoard<MysqlNode> {

@@ -6,7 +6,7 @@ import { breaksConnection, isInterrupted, isReadOnlyServer, isServerError } from
 import { type Answer, answerTo, type Request } from '../driver/request.js'
 import { AUTOCOMMIT, IN_TRANSACTION } from '../driver/server-status.js'
 import type { Wire } from '../driver/wire.js'
-import { isOn, READ_ONLY, READ_WRITE, ROLLBACK } from '../server/questions.js'
+import { isOn, READ_ONLY, READ_WRITE, ROLLBACK } from '../server/internal-queries.js'
 import type { Statement } from '../statement/statement.js'
 import type { Checked } from './check.js'
 import type { ReachesCode } from './code-watch.js'
@@ -34,7 +34,7 @@ export interface Lease extends EngineLease {
   /** Asks for a position that includes all that this connection has written or read. `undefined`: not known. Never rejects. */
   position(): Promise<Position | undefined>
   /**
-   * For a caller who keeps the connection: `release` does nothing, and `position` asks on another connection. A question
+   * For a caller who keeps the connection: `release` does nothing, and `position` asks on another connection. A query
    * on this one would change `FOUND_ROWS()`, `ROW_COUNT()` and `SHOW WARNINGS`.
    */
   kept(): Lease

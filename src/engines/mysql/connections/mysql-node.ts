@@ -16,8 +16,8 @@ import { untilAborted } from '../../../core/support/until-aborted.js'
 import type { MysqlNodeSpec } from '../config.js'
 import type { Driver } from '../driver/driver.js'
 import { isServerError, PoolError } from '../driver/driver-errors.js'
+import { LOCATE, PLAIN_CHECK, POSITION, type Row } from '../server/internal-queries.js'
 import { SYSTEM } from '../server/positions.js'
-import { LOCATE, PLAIN_CHECK, POSITION, type Row } from '../server/questions.js'
 import { check } from './check.js'
 import { CheckBatch } from './check-batch.js'
 import { Connections, timedOut } from './connections.js'
@@ -245,9 +245,9 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     return this.#closed
   }
 
-  async #ask({ wire, checked }: Lease, question = POSITION): Promise<Observation> {
+  async #ask({ wire, checked }: Lease, internalQuery = POSITION): Promise<Observation> {
     const sentAt = this.#context.clock.now()
-    const [row] = await wire.ask(checked.row.life === undefined ? PLAIN_CHECK : question)
+    const [row] = await wire.ask(checked.row.life === undefined ? PLAIN_CHECK : internalQuery)
     return this.#observer.observe(sql => wire.ask(sql), { life: checked.row.life, ...row }, sentAt)
   }
 

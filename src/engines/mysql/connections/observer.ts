@@ -19,8 +19,8 @@ import type { Observation, Role } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { isServerError } from '../driver/driver-errors.js'
 import { askLogFilters, type Filter } from '../server/filters.js'
+import { type Ask, GROUP, isOn, POSITION, type Row, variablesIn } from '../server/internal-queries.js'
 import { executedOf, incarnationOf, refusalOf, type Surroundings, SYSTEM } from '../server/positions.js'
-import { type Ask, GROUP, isOn, POSITION, type Row, variablesIn } from '../server/questions.js'
 import { askReplication, type Replication, replayAgeMsOf, sourceNameOf } from '../server/replication.js'
 
 /** While a server's life and `read_only` stay, it is asked again for its source and its group after these times. */
@@ -75,7 +75,7 @@ export class Observer {
     this.#context = context
   }
 
-  /** `row`: the answer to `POSITION` or `CHECK`, which was sent at `sentAt`. Further questions go by `ask`. */
+  /** `row`: the answer to `POSITION` or `CHECK`, which was sent at `sentAt`. Further queries go by `ask`. */
   async observe(ask: Ask, row: Row, sentAt: number): Promise<Observation> {
     const receivedAt = this.#context.clock.now()
     const incarnation = row.life === undefined ? this.#context.node.id : incarnationOf(row)
@@ -141,7 +141,7 @@ export class Observer {
 
   async #factsOf(ask: Ask, row: Row): Promise<Facts> {
     const askedAt = this.#context.clock.now()
-    // With one node there is nothing to route, so its first statement need not wait for these questions.
+    // With one node there is nothing to route, so its first statement need not wait for these queries.
     if (this.#context.peers().length === 0) return ALONE
     const state = `${row.life} ${row.read_only}`
     const known = this.#facts.state === state ? this.#facts : undefined

@@ -14,7 +14,7 @@ export type Purpose = keyof typeof LIMITS
 export const isForPolls = (purpose: Purpose | undefined): boolean => purpose === 'monitor' || purpose === 'latest'
 
 /** How long the server may take for a position or a KILL. */
-const QUESTION_MS = 1_000
+const POSITION_QUERY_MS = 1_000
 /** A connection is closed after this time without use. The monitor closes its own. */
 const IDLE_MS = 10_000
 
@@ -62,7 +62,12 @@ export class OwnConnections {
   }
 
   /** Runs `work` on a connection to this life of the server. Elsewhere, ids and numbers mean other things. */
-  beside<T>(purpose: Purpose, incarnation: string, work: (lease: Lease) => Promise<T>, timeoutMs = QUESTION_MS): Promise<T> {
+  beside<T>(
+    purpose: Purpose,
+    incarnation: string,
+    work: (lease: Lease) => Promise<T>,
+    timeoutMs = POSITION_QUERY_MS,
+  ): Promise<T> {
     return this.run(purpose, timeoutMs, lease =>
       lease.incarnation === incarnation ? work(lease) : Promise.reject(new Error('another server has answered')),
     )
@@ -77,7 +82,7 @@ export class OwnConnections {
 
   async close(): Promise<void> {
     this.#isClosed = true
-    await Promise.all([...this.#pools.values()].map(({ pool }) => pool.close(QUESTION_MS)))
+    await Promise.all([...this.#pools.values()].map(({ pool }) => pool.close(POSITION_QUERY_MS)))
   }
 
   #add(purpose: Purpose) {

@@ -4,7 +4,7 @@
  */
 import type { Clock } from '../../../core/support/clock.js'
 import { isServerError } from '../driver/driver-errors.js'
-import type { Ask, Row } from '../server/questions.js'
+import type { Ask, Row } from '../server/internal-queries.js'
 import { adopt, type LoginSettings } from '../server/session-settings.js'
 
 /** A replica that cannot have the primary's settings is tried again after this time. */

@@ -14,7 +14,7 @@ import { inBackground } from '../../../core/support/in-background.js'
 import { settleWithin } from '../../../core/support/settle-within.js'
 import { stopwatch } from '../../../core/support/stopwatch.js'
 import { describeFilter, type Filter, mayDrop, privilegesForFilters } from '../server/filters.js'
-import { isOn, type Row, tablesQuestion } from '../server/questions.js'
+import { isOn, type Row, tablesQuery } from '../server/internal-queries.js'
 import type { Statement } from '../statement/statement.js'
 import { type CodeWatchContext, MAX_PAUSE_FACTOR } from './code-watch.js'
 import type { MysqlNode } from './mysql-node.js'
@@ -24,7 +24,7 @@ const FILTERED_MS = 1_000
 const UNFILTERED_MS = 10_000
 /** A list that is slow to read lasts longer. */
 const LASTS_PER_MS = 20
-/** How long after its question reads wait for a list that they need. Then the primary serves. The first needs a connection. */
+/** How long after its query reads wait for a list that they need. Then the primary serves. The first needs a connection. */
 const AWAITED_MS = 250
 const FIRST_AWAITED_MS = 1_000
 /** With more words of unlogged writes, every table counts. */
@@ -137,7 +137,7 @@ export class UnreplicatedTables {
     try {
       await onPrimary(async (ask, { db }) => {
         const [askedAt, reasons] = [clock.now(), this.#reasons]
-        this.#add(await ask(tablesQuestion(reasons > 0)), db ?? '')
+        this.#add(await ask(tablesQuery(reasons > 0)), db ?? '')
         this.#listedReasons = reasons
         this.#hasListed = true
         this.#failures = 0

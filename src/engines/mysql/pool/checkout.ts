@@ -124,7 +124,7 @@ export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
     }
     if (tied !== undefined) tied.transaction.keepsSnapshot = this.#keepsSnapshot
     if (!tied?.transaction.needsLatest || this.#keepsSnapshot !== undefined) return undefined
-    // Asked before BEGIN: between two statements, the question would change FOUND_ROWS().
+    // Asked before BEGIN: between two statements, the query would change FOUND_ROWS().
     return tied.lease.wire.ask(ISOLATION).then(
       ([row]) => {
         this.#keepsSnapshot = row?.Value === 'REPEATABLE-READ'

@@ -13,7 +13,7 @@
  */
 import { createHash } from 'node:crypto'
 import { EXPIRY_MS, type ShownEntry } from '../../../core/commit-wait/entry.js'
-import type { Ask } from './questions.js'
+import type { Ask } from './internal-queries.js'
 
 const [TEXT_BYTES, BITS_PER_BYTE] = [63, 7]
 /** For one look: so many new texts are read, and so many attempts are made at a slot that others want, too. */

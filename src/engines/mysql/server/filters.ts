@@ -1,5 +1,5 @@
 /** Replication filters. A replica's GTID set includes the transactions that a filter has emptied, so it proves nothing of them. */
-import { type Ask, isMariadb, type Row } from './questions.js'
+import { type Ask, isMariadb, type Row } from './internal-queries.js'
 
 /** The rules of one channel, or of one binary log, by their names in lower case: `replicate_ignore_table`, for example. */
 export type Filter = Readonly<Record<string, string>>

@@ -2,7 +2,7 @@
 import { type Executed, lineageIn, type Vector } from '../../../core/position/executed.js'
 import { Position } from '../../../core/position/position.js'
 import { type GtidSet, parseGtids } from './gtid-set.js'
-import { isMariadb, isOn, type Row } from './questions.js'
+import { isMariadb, isOn, type Row } from './internal-queries.js'
 
 /** Neither server has an id for a whole cluster. The core tells strangers by their GTIDs. */
 export const SYSTEM = 'mysql'

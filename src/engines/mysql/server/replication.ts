@@ -8,7 +8,7 @@ import {
   REPLICA_STATUS,
   type Row,
   variablesIn,
-} from './questions.js'
+} from './internal-queries.js'
 
 export interface Replication {
   /** Whether a thread of replication runs. `undefined`: the user may not ask. */

@@ -2,7 +2,7 @@
  * The settings that shape an answer, as a connection has them after its login. The server has applied its defaults, the
  * driver's flags and `init_connect` by then. Tidemark asks for the result, and interprets none of them.
  */
-import { type Ask, isMariadb, type Row, transactionVariable } from './questions.js'
+import { type Ask, isMariadb, type Row, transactionVariable } from './internal-queries.js'
 
 export interface LoginSettings {
   readonly values: Row

@@ -1,5 +1,5 @@
 /** Tidemark's part of the set-up of an application's connection. `server`: the connection's answer to `CHECK`. */
-import { isMariadb, isOn, type Row, transactionVariable } from './questions.js'
+import { isMariadb, isOn, type Row, transactionVariable } from './internal-queries.js'
 import { defaultsOn } from './session-settings.js'
 
 /** A read that waits this long for a replica's applier moves on to another server. In seconds, the least that MySQL takes. */
@@ -9,13 +9,13 @@ const REPLICA_LOCK_WAIT = 1
 const loginOn = (server: Row) => `HEX(CONCAT_WS('/', DATABASE(), CURRENT_USER(), CURRENT_ROLE(), ${defaultsOn(server)}))`
 
 /** Asked after the application has set the connection up. */
-export function sessionQuestion(server: Row): string {
+export function sessionQuery(server: Row): string {
   return `SELECT COALESCE(DATABASE(), '') AS db, ${loginOn(server)} AS login, @@autocommit AS autocommit, @@sql_log_bin AS \`logs\`,
     @@${transactionVariable(server, 'read_only')} AS read_only, LENGTH(@@init_connect) AS has_init_connect LIMIT 1`
 }
 
 /**
- * Sets up a connection that has answered {@link sessionQuestion} with `session`. On a primary, each answer then carries
+ * Sets up a connection that has answered {@link sessionQuery} with `session`. On a primary, each answer then carries
  * its GTID. On a replica the connection is read-only. The statement fails if a new login would differ by now.
  */
 export function setUp(server: Row, session: Row, onReplica: boolean): string {

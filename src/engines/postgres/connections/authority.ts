@@ -15,10 +15,10 @@ import type { Driver } from '../driver/driver.js'
 import { codeOf } from '../driver/driver-errors.js'
 import { onOwnConnection } from '../driver/own-connection.js'
 import { clientConfigOf } from '../node-specs.js'
+import { CHECK_QUERY } from '../server/internal-queries.js'
 import { patroniAuthority } from '../server/patroni-authority.js'
-import { PLAIN_CHECK, SYSTEM } from '../server/plain-questions.js'
+import { PLAIN_CHECK, SYSTEM } from '../server/plain-queries.js'
 import { type CheckRow, isSameStart, type ServerStart, startOf } from '../server/position-query.js'
-import { CHECK_QUERY } from '../server/questions.js'
 import { splitList, splitUrls } from '../split-urls.js'
 import { REFUSALS } from './identifier.js'
 
@@ -96,9 +96,9 @@ function addressAuthority(own: pg.ClientConfig, config: TidemarkConfig, driver: 
   const name = destinationOf(clientConfig, driver).address
   checkTls(clientConfig, driver)
   const timeoutMs = authorityLimitMs(config.pollTimeoutMs ?? DEFAULTS.pollTimeoutMs)
-  // See `identifier.ts`. Each refused question would leave an error in the server's log.
+  // See `identifier.ts`. Each refused query would leave an error in the server's log.
   let hasRefused = false
-  const question = async (client: pg.Client) => {
+  const internalQuery = async (client: pg.Client) => {
     try {
       if (!hasRefused) return await client.query<CheckRow>({ ...CHECK_QUERY })
     } catch (error) {
@@ -110,7 +110,7 @@ function addressAuthority(own: pg.ClientConfig, config: TidemarkConfig, driver: 
   return {
     name,
     async ask(signal) {
-      const { rows } = await onOwnConnection(driver, clientConfig, timeoutMs, clock, question, { signal })
+      const { rows } = await onOwnConnection(driver, clientConfig, timeoutMs, clock, internalQuery, { signal })
       const server = startOf(rows[0]!.incarnation)
       return {
         name: `the server behind ${name}`,

@@ -6,8 +6,8 @@ import type { ConnectDeadlines } from '../../../core/cluster/connect-deadlines.j
 import { lineageOf, type Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { type Connection, destroy, processIdOf, sendAndWait, setPipelined } from '../driver/driver.js'
+import type { InternalQuery } from '../server/internal-queries.js'
 import { type CheckRow, identityOf, observationOf, type ServerIdentity } from '../server/position-query.js'
-import type { Question } from '../server/questions.js'
 import type { StateUse } from '../statement/index.js'
 import type { Identify } from './identifier.js'
 import type { Tag } from './lease.js'
@@ -55,8 +55,8 @@ export class ConnectionCheck {
     let timer = setDeadline()
     let held: { readonly row: CheckRow | undefined; readonly at: number } | undefined
 
-    const ask = async (question: Question) => {
-      const row: CheckRow | undefined = [await sendAndWait(connection, question)].flat().at(-1)?.rows[0]
+    const ask = async (internalQuery: InternalQuery) => {
+      const row: CheckRow | undefined = [await sendAndWait(connection, internalQuery)].flat().at(-1)?.rows[0]
       if (hold === undefined || held !== undefined) return row
 
       held = { row, at: this.#clock.now() }
@@ -67,13 +67,13 @@ export class ConnectionCheck {
     }
 
     try {
-      const { row, questions, isPooled } = await this.#identify(processIdOf(connection), ask, !this.#tags.has(connection))
+      const { row, internalQueries, isPooled } = await this.#identify(processIdOf(connection), ask, !this.#tags.has(connection))
       const identity = identityOf(row)
       const seen = observationOf(row, identity, sentAt, held?.row === row ? held.at : this.#clock.now())
       const writes = seen.role === 'primary' && seen.epoch !== undefined ? lineageOf(seen.system, seen.epoch) : undefined
       if (isPooled) this.pooler ??= new Pooler(this.#clock)
       const pooler = isPooled ? this.pooler : undefined
-      const found = { identity, role: seen.role, writes, questions, pooler, broken: false }
+      const found = { identity, role: seen.role, writes, internalQueries, pooler, broken: false }
       const known = this.#tags.get(connection) ?? {
         parameters: isPooled ? await TrackedParameters.of(connection) : undefined,
         resetPlan: isPooled && pooler?.mode !== 'transaction' ? await planPooledReset(connection) : undefined,

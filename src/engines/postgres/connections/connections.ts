@@ -461,6 +461,6 @@ export class Connections {
 
 /**
  * Options for the driver. They let it send a statement before earlier ones have been answered: for example a write,
- * and right behind it the question for its position.
+ * and right behind it the query for its position.
  */
 export const PIPELINED: object = { pipeline: true }

@@ -1,7 +1,7 @@
 /** Keeps this process's entry of commit wait on its connection for position queries. */
 import type { EntryBoard } from '../../../core/commit-wait/entry.js'
 import { entriesIn, SHOW_ENTRY, SHOWN_ENTRIES, serverOf } from '../server/entries.js'
-import { askOwn } from './latest-question.js'
+import { askOwn } from './latest-query.js'
 import type { Lease } from './lease.js'
 import type { PostgresNode } from './postgres-node.js'
 

@@ -10,7 +10,7 @@ import { isServerError } from '../driver/driver-errors.js'
 import { isFlushed, noteFlushed } from '../server/flushed-lsn.js'
 import { endOfLastRecord, parseLsn } from '../server/lsn.js'
 import { lastRows } from './kept-plan.js'
-import { askOwn } from './latest-question.js'
+import { askOwn } from './latest-query.js'
 import type { Lease } from './lease.js'
 
 const FLUSHED = 'SELECT pg_catalog.pg_current_wal_flush_lsn() AS flushed'

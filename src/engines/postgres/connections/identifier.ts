@@ -1,7 +1,7 @@
 /**
  * Finds out which server answers on a connection to one node, and how to ask it for its position.
  *
- * **A server that refuses these questions**, as Amazon Aurora does, is asked only what every PostgreSQL answers: its
+ * **A server that refuses these queries**, as Amazon Aurora does, is asked only what every PostgreSQL answers: its
  * role and its start. Its position stays unknown, and is never made up: a cache would take an unchanging position for
  * proof that nothing was written. So every session with a write stays uncertain, and the primary serves it.
  *
@@ -15,10 +15,10 @@ import type { NodeViews } from '../../../core/node/node-view.js'
 import { codeOf } from '../driver/driver-errors.js'
 import { ServerReplacedError } from '../server/answerer.js'
 import { ConnectionView } from '../server/connection-view.js'
+import type { Ask, IdentifiedServer } from '../server/internal-queries.js'
 import { OWN_TYPES } from '../server/own-types.js'
-import { identifyPlainly } from '../server/plain-questions.js'
+import { identifyPlainly } from '../server/plain-queries.js'
 import { type CheckRow, isSameStart, startOf } from '../server/position-query.js'
-import type { Ask, IdentifiedServer } from '../server/questions.js'
 import { RememberedCheck } from '../server/remembered-check.js'
 import type { SettingsWatch } from './settings-watch.js'
 
@@ -105,7 +105,7 @@ export class Identifier {
    * Asks again as the monitor's user, if the application's user may not see all answers.
    *
    * The server cannot have restarted between the two answers: the application's connection was open before this
-   * question, and a restart would have closed it. That does not hold behind a pooler, so a standby there is not asked.
+   * query, and a restart would have closed it. That does not hold behind a pooler, so a standby there is not asked.
    */
   async #completed(server: IdentifiedServer): Promise<IdentifiedServer> {
     const { row: own, isPooled } = server
@@ -115,9 +115,9 @@ export class Identifier {
       return server
     }
 
-    const question = (client: pg.Client) =>
+    const internalQuery = (client: pg.Client) =>
       this.#identify(undefined, async each => (await client.query<CheckRow>({ ...each })).rows[0])
-    const row = await this.#asMonitor(question).then(
+    const row = await this.#asMonitor(internalQuery).then(
       answer => answer.row,
       error => this.#withoutMonitor(own, error),
     )

@@ -4,8 +4,8 @@ import type { Lease as EngineLease } from '../../../core/execution/engine.js'
 import type { Role } from '../../../core/position/lineage.js'
 import { type Connection, setPipelined } from '../driver/driver.js'
 import type { Plan } from '../driver/steps.js'
+import type { InternalQueries } from '../server/internal-queries.js'
 import type { ServerIdentity } from '../server/position-query.js'
-import type { Questions } from '../server/questions.js'
 import type { SearchPath, StateUse } from '../statement/index.js'
 import type { Pooler } from './pooler.js'
 import { forgetSequences, noteReset } from './reset-connection.js'
@@ -21,7 +21,7 @@ export interface Lease extends EngineLease {
    */
   readonly searchPath: SearchPath
   /** The SQL that asks the server for its identity and its position. The text depends on the rights of the role. */
-  readonly questions: Questions
+  readonly internalQueries: InternalQueries
   /** The pooler that the connection leads through, if any. Each statement may then reach another server, see `pooler.ts`. */
   readonly pooler: Pooler | undefined
   /** Asks again which server the connection leads to, and for its position. Rejects when there is no answer. */
@@ -46,7 +46,7 @@ export interface Tag {
   identity: ServerIdentity
   role: Role
   writes: string | undefined
-  questions: Questions
+  internalQueries: InternalQueries
   pooler: Pooler | undefined
   /** Only through a pooler. */
   readonly parameters: TrackedParameters | undefined
@@ -107,8 +107,8 @@ export class PooledLease implements Lease {
   get writes(): string | undefined {
     return this.tag.writes
   }
-  get questions(): Questions {
-    return this.tag.questions
+  get internalQueries(): InternalQueries {
+    return this.tag.internalQueries
   }
   get pooler(): Pooler | undefined {
     return this.tag.pooler

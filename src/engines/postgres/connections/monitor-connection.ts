@@ -11,8 +11,8 @@ import type { PostgresNodeSpec } from '../config.js'
 import { byDeadline, Dialer, LateError } from '../driver/dialer.js'
 import { type Driver, destroy, processIdOf, setPipelined } from '../driver/driver.js'
 import { learnEpochs } from '../server/decisions.js'
+import type { InternalQueries, InternalQuery } from '../server/internal-queries.js'
 import { type CheckRow, identityOf, observationOf, type PositionRow, type ServerIdentity } from '../server/position-query.js'
-import type { Question, Questions } from '../server/questions.js'
 import { type Connections, PIPELINED } from './connections.js'
 import type { Identifier } from './identifier.js'
 
@@ -20,7 +20,7 @@ import type { Identifier } from './identifier.js'
 export interface Monitoring {
   readonly client: pg.Client
   readonly identity: ServerIdentity
-  readonly questions: Questions
+  readonly internalQueries: InternalQueries
   readonly isPooled: boolean
 }
 
@@ -101,11 +101,11 @@ export class MonitorConnection {
     this.#close()
   }
 
-  async #ask({ client, identity, questions }: Monitoring, deadline: number): Promise<Observation> {
+  async #ask({ client, identity, internalQueries }: Monitoring, deadline: number): Promise<Observation> {
     try {
       const sentAt = this.#clock.now()
-      const question = this.#cluster.needsDecisions(this.#node) ? questions.check : questions.position
-      const { rows } = await this.#within(deadline, client.query<PositionRow>({ ...question }), client)
+      const internalQuery = this.#cluster.needsDecisions(this.#node) ? internalQueries.check : internalQueries.position
+      const { rows } = await this.#within(deadline, client.query<PositionRow>({ ...internalQuery }), client)
       learnEpochs(identity.incarnation, rows[0]!.stored)
       return observationOf(rows[0]!, identity, sentAt, this.#clock.now())
     } catch (error) {
@@ -131,18 +131,18 @@ export class MonitorConnection {
     client.on('end', () => this.#close(client))
     try {
       const sentAt = this.#clock.now()
-      const ask = async (question: Question) =>
-        [await this.#within(deadline, client.query<CheckRow>({ ...question }), client)].flat().at(-1)?.rows[0]
-      const { row, questions, isPooled } = await this.#identifier.ofMonitor(processIdOf(client), ask)
+      const ask = async (internalQuery: InternalQuery) =>
+        [await this.#within(deadline, client.query<CheckRow>({ ...internalQuery }), client)].flat().at(-1)?.rows[0]
+      const { row, internalQueries, isPooled } = await this.#identifier.ofMonitor(processIdOf(client), ask)
       // `send/plan.ts` says why nothing may be pipelined through a pooler.
       if (isPooled) setPipelined(client, false)
       const identity = identityOf(row)
       const record =
         row.recovering && row.timeline === null && row.refusal === undefined
-          ? await this.#within(deadline, newestRecord(client, questions.record), client)
+          ? await this.#within(deadline, newestRecord(client, internalQueries.record), client)
           : undefined
       if (this.#isClosed) throw new Error('closed')
-      this.#open = { client, identity, questions, isPooled }
+      this.#open = { client, identity, internalQueries, isPooled }
       // As with the driver's pool, an idle connection does not keep the process alive.
       ;(client as pg.Client & { unref(): void }).unref()
       const seen = { ...observationOf(row, identity, sentAt, this.#clock.now()), record }
@@ -190,8 +190,8 @@ function newClient(spec: PostgresNodeSpec, driver: Driver): pg.Client {
 }
 
 /** The newest timeline among the names of the server's log files. `undefined` when the role may not see them. */
-async function newestRecord(client: pg.Client, question: Question): Promise<number | undefined> {
-  const { rows } = await client.query<{ timeline: string | null }>({ ...question }).catch(() => ({ rows: [] }))
+async function newestRecord(client: pg.Client, internalQuery: InternalQuery): Promise<number | undefined> {
+  const { rows } = await client.query<{ timeline: string | null }>({ ...internalQuery }).catch(() => ({ rows: [] }))
   const timeline = rows[0]?.timeline
   return timeline == null ? undefined : Number.parseInt(timeline, 16)
 }

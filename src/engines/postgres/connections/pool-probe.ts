@@ -30,8 +30,8 @@ export class PoolProbe {
   }
 
   /**
-   * Rejects when there is no answer by the deadline. The question goes on then: a full server would not replace a closed
-   * connection. Meanwhile no further question is sent, so the monitor never takes more than one place in the pool.
+   * Rejects when there is no answer by the deadline. The query goes on then: a full server would not replace a closed
+   * connection. Meanwhile no further query is sent, so the monitor never takes more than one place in the pool.
    *
    * `discard`: close the connection afterwards. Default false.
    */
@@ -47,7 +47,7 @@ export class PoolProbe {
   #ask(discard: boolean): Promise<PoolAnswer> {
     return this.onLease(async lease => {
       const sentAt = this.#clock.now()
-      const row = (await sendAndWait(lease.connection, { ...lease.questions.check })).rows[0] as CheckRow
+      const row = (await sendAndWait(lease.connection, { ...lease.internalQueries.check })).rows[0] as CheckRow
       learnEpochs(lease.incarnation, row.stored)
       return { row, seen: observationOf(row, lease.identity, sentAt, this.#clock.now()) }
     }, discard)

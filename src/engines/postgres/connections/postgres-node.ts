@@ -18,7 +18,7 @@ import { requestCancel } from '../driver/request-cancel.js'
 import { sendPlan } from '../driver/send-plan.js'
 import { SharedConnection } from '../driver/shared-connection.js'
 import type { Reply } from '../driver/steps.js'
-import { planQuestion } from '../send/plan.js'
+import { planPositionQuery } from '../send/plan.js'
 import { isFlushed } from '../server/flushed-lsn.js'
 import { observationOf, type PositionRow } from '../server/position-query.js'
 import type { AskCatalog, CatalogQuery } from '../statement/index.js'
@@ -27,7 +27,7 @@ import { DecisionKeeper } from './decision-keeper.js'
 import { flushWal } from './flush-wal.js'
 import { type AsMonitor, Identifier } from './identifier.js'
 import { lastRows, withKeptPlan } from './kept-plan.js'
-import { askLatest, onLease } from './latest-question.js'
+import { askLatest, onLease } from './latest-query.js'
 import type { Lease, LeaseCallback } from './lease.js'
 import { MonitorConnection } from './monitor-connection.js'
 import { PoolProbe } from './pool-probe.js'
@@ -293,10 +293,10 @@ export class PostgresNode implements EngineNode<Lease> {
   }
 
   /** Asks the server for its position, on the given connection and after all statements that were sent there before. */
-  async locate({ connection, identity, questions }: Lease): Promise<Observation> {
+  async locate({ connection, identity, internalQueries }: Lease): Promise<Observation> {
     const sentAt = this.#clock.now()
     // Other plans prepare this query, too. With a tracer's comment, the driver would refuse it as a different statement.
-    const plan = planQuestion(questions.position)
+    const plan = planPositionQuery(internalQueries.position)
     const { position, positionError } = await new Promise<Reply>(resolve => sendPlan(connection, plan, undefined, resolve))
     if (position === undefined) throw positionError
 

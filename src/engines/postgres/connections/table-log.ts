@@ -21,7 +21,7 @@ import { endOfLastRecord, formatLsn, parseLsn } from '../server/lsn.js'
 import { observationOf, type PositionRow } from '../server/position-query.js'
 import { FILES_QUERY, type FileRow, TableFiles } from '../server/table-files.js'
 import { CHANGES, MAY_READ_LOG } from '../server/table-log-grants.js'
-import { askOwn } from './latest-question.js'
+import { askOwn } from './latest-query.js'
 import type { Lease } from './lease.js'
 
 /** Whether a table may be stored otherwise than as a heap. Its changes need not be in the log in a form that is known here. */
@@ -133,7 +133,12 @@ export class TableLog {
   /** Asks for `columns`, and in the same statement which server answers: through a pooler it may be another one by now. */
   async #ask<R extends PositionRow>(lease: Lease, name: string, columns: string, from: string, values?: readonly string[]) {
     const sentAt = this.#clock.now()
-    const [row] = await askOwn<R>(lease, name, `SELECT q.*, ${columns} FROM (${lease.questions.position.text}) q${from}`, values)
+    const [row] = await askOwn<R>(
+      lease,
+      name,
+      `SELECT q.*, ${columns} FROM (${lease.internalQueries.position.text}) q${from}`,
+      values,
+    )
     return { row: row!, seen: observationOf(row!, lease.identity, sentAt, this.#clock.now()) }
   }
 }

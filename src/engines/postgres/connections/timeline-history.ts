@@ -170,10 +170,10 @@ async function tryAsking<T>(
   config: pg.ClientConfig,
   deadline: number,
   clock: Clock,
-  question: (client: pg.Client) => Promise<T | undefined>,
+  internalQuery: (client: pg.Client) => Promise<T | undefined>,
 ): Promise<T | undefined> {
   const leftMs = deadline - clock.now()
-  return leftMs > 0 ? onOwnConnection(driver, config, leftMs, clock, question).catch(() => undefined) : undefined
+  return leftMs > 0 ? onOwnConnection(driver, config, leftMs, clock, internalQuery).catch(() => undefined) : undefined
 }
 
 function isTimeline(value: number): boolean {

@@ -3,8 +3,8 @@
 import type { Lease } from '../connections/lease.js'
 import type { Pooler } from '../connections/pooler.js'
 import type { Connection } from '../driver/driver.js'
+import type { InternalQueries } from '../server/internal-queries.js'
 import type { ServerIdentity } from '../server/position-query.js'
-import type { Questions } from '../server/questions.js'
 import type { SearchPath, StateUse } from '../statement/index.js'
 
 /**
@@ -41,9 +41,9 @@ export class KeptLease implements Lease {
   get writes(): string | undefined {
     return this.#lease.writes
   }
-  get questions(): Questions {
-    const { questions } = this.#lease
-    return this.mayHaveOtherRole ? (questions.anyRole ?? questions) : questions
+  get internalQueries(): InternalQueries {
+    const { internalQueries } = this.#lease
+    return this.mayHaveOtherRole ? (internalQueries.anyRole ?? internalQueries) : internalQueries
   }
   get pooler(): Pooler | undefined {
     return this.#lease.pooler

@@ -33,7 +33,7 @@ export function copyOf(sent: Statement): Statement {
 }
 
 /** Asks for the values of the settings that `sent` has made. Returns the statement that makes them again. */
-export async function byValues(sent: Statement, ask: (question: Statement) => Promise<pg.QueryResult>): Promise<Statement> {
+export async function byValues(sent: Statement, ask: (internalQuery: Statement) => Promise<pg.QueryResult>): Promise<Statement> {
   const names = namesOf(sent)
   const asked = names.map((_, at) => `pg_catalog.current_setting($${at + 1}, true)`)
   const { rows } = await ask(own(sent, `SELECT ${asked.join(', ')}`, names))

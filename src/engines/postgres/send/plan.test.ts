@@ -1,11 +1,13 @@
 /** Rules whose loss does harm only in a race, which no test on real servers can arrange. */
 import { expect, test } from 'vitest'
 import type { DriverStep } from '../driver/steps.js'
-import type { Questions } from '../server/questions.js'
+import type { InternalQueries } from '../server/internal-queries.js'
 import { type Facts, planFor } from './plan.js'
 
 const NAMES = ['position', 'capture', 'check', 'whichServer']
-const questions = Object.fromEntries(NAMES.map(name => [name, { text: `<${name}>`, columns: [] }])) as unknown as Questions
+const internalQueries = Object.fromEntries(
+  NAMES.map(name => [name, { text: `<${name}>`, columns: [] }]),
+) as unknown as InternalQueries
 
 const READ = { kind: 'read', targets: [], isMulti: false } as const
 const WRITE = { kind: 'write', targets: [{ name: 'notes' }], isMulti: false } as unknown as Facts['statement']
@@ -13,7 +15,7 @@ const USUAL = { isPooled: false, isIdle: true, standsAlone: false, hasValues: tr
 
 /** One line for each request. */
 function requestsFor(asks: Facts['asks'], facts: Partial<Facts> = {}): string[] {
-  const { requests } = planFor({ ...USUAL, asks, questions, statement: READ, ...facts })
+  const { requests } = planFor({ ...USUAL, asks, internalQueries, statement: READ, ...facts })
   return requests.map(steps => steps.map(({ sql }) => sql?.text ?? 'STATEMENT').join('; '))
 }
 
@@ -54,7 +56,7 @@ function allFacts(): Facts[] {
   const choices: { [Name in keyof Facts]-?: readonly Facts[Name][] } = {
     asks: ['nothing', 'commit', 'bound', 'server', 'which-server', 'fence', 'begin'],
     statement: kinds.flatMap(kind => shapes.map(shape => ({ ...shape, kind }))),
-    questions: [questions],
+    internalQueries: [internalQueries],
     isPooled: [false, true],
     isIdle: [false, true, undefined],
     standsAlone: [false, true],
@@ -87,6 +89,6 @@ test('for all facts, a statement that must be a whole request shares it with not
 
 test('behind a pooler, an open transaction keeps the checked session for a BEGIN that must be a whole request', () => {
   const facts = { ...USUAL, isPooled: true, standsAlone: true, hasValues: false, settings: ['SET LOCAL jit = off'] }
-  const { check } = planFor({ ...facts, asks: 'begin', questions, statement: { ...READ, kind: 'begin' } })
+  const { check } = planFor({ ...facts, asks: 'begin', internalQueries, statement: { ...READ, kind: 'begin' } })
   expect(check?.requests.map(steps => steps.map(({ sql }) => sql?.text))).toEqual([['BEGIN', '<position>']])
 })

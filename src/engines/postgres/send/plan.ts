@@ -10,7 +10,7 @@
  *   session for idle at the first answer. If our connection breaks then, another client gets the other answers.
  */
 import type { DriverStep, Plan } from '../driver/steps.js'
-import type { Question, Questions } from '../server/questions.js'
+import type { InternalQueries, InternalQuery } from '../server/internal-queries.js'
 import { LIST_PREPARED, RESETS, UNLOCK } from '../server/reset-statements.js'
 import type { Statement } from '../statement/index.js'
 
@@ -28,7 +28,7 @@ export type Asks = 'nothing' | 'commit' | 'bound' | 'server' | 'which-server' | 
 export interface Facts {
   readonly asks: Asks
   readonly statement: Pick<Statement, 'kind' | 'targets' | 'isMulti'>
-  readonly questions: Questions
+  readonly internalQueries: InternalQueries
   readonly isPooled: boolean
   /** Whether no transaction is open. `undefined`: an earlier statement is still on its way, and may begin one. */
   readonly isIdle: boolean | undefined
@@ -46,7 +46,7 @@ export interface Facts {
 
 const required = (text: string): DriverStep => ({ role: 'required', sql: { text, columns: [] } })
 const cleanUp = (text: string): DriverStep => ({ role: 'clean-up', sql: { text, columns: [] } })
-const position = (sql: Question): DriverStep => ({ role: 'position', sql })
+const position = (sql: InternalQuery): DriverStep => ({ role: 'position', sql })
 const inTurn = (...requests: readonly (readonly DriverStep[])[]): Plan => ({ requests, isPipelined: false })
 const pipelined = (...requests: readonly (readonly DriverStep[])[]): Plan => ({ requests, isPipelined: true })
 
@@ -86,7 +86,7 @@ function addSettings({ requests, isPipelined }: Plan, settings: readonly DriverS
 }
 
 function planStatement(facts: Facts): Plan {
-  const { asks, questions, standsAlone } = facts
+  const { asks, internalQueries, standsAlone } = facts
   if (facts.isGuarded) return planGuarded(facts)
   switch (asks) {
     case 'nothing':
@@ -94,7 +94,7 @@ function planStatement(facts: Facts): Plan {
       return facts.isPooled ? planPooledWrite(facts) : planWrite(facts)
     case 'bound':
       // Behind a pooler this is asked only inside a transaction, which keeps its session.
-      return pipelined([STATEMENT], [position(questions.position)])
+      return pipelined([STATEMENT], [position(internalQueries.position)])
     case 'begin':
       return planPooledBegin(facts)
     default: {
@@ -106,19 +106,19 @@ function planStatement(facts: Facts): Plan {
 }
 
 /** Inside the application's transaction, the position query would take the snapshot before the first statement. */
-function planPooledBegin({ statement, questions, standsAlone, hasValues }: Facts): Plan {
-  if (!standsAlone) return inTurn([BEGIN, position(questions.position), COMMIT, STATEMENT])
+function planPooledBegin({ statement, internalQueries, standsAlone, hasValues }: Facts): Plan {
+  if (!standsAlone) return inTurn([BEGIN, position(internalQueries.position), COMMIT, STATEMENT])
 
   // The server refuses several statements with values, so no transaction begins.
   if (statement.isMulti && hasValues) return ALONE
-  return { ...ALONE, check: inTurn([BEGIN, position(questions.position)]) }
+  return { ...ALONE, check: inTurn([BEGIN, position(internalQueries.position)]) }
 }
 
 /** Puts the position queries around a read. Each statement takes its own snapshot, so the read sees what `before` says. */
-function around({ asks, questions }: Facts, read: readonly DriverStep[]): readonly DriverStep[] {
+function around({ asks, internalQueries }: Facts, read: readonly DriverStep[]): readonly DriverStep[] {
   if (asks === 'nothing') return read
-  if (asks === 'fence') return [{ role: 'before', sql: questions.check }, ...read, position(questions.check)]
-  return [...read, position(asks === 'which-server' ? questions.whichServer : questions.position)]
+  if (asks === 'fence') return [{ role: 'before', sql: internalQueries.check }, ...read, position(internalQueries.check)]
+  return [...read, position(asks === 'which-server' ? internalQueries.whichServer : internalQueries.position)]
 }
 
 /**
@@ -144,10 +144,10 @@ function planGuarded(facts: Facts): Plan {
  * a single write shares its request: BEGIN takes the write into its transaction, and COMMIT ends that. BEGIN comes second,
  * so that the write runs and fails as it would alone. Our COMMIT must never end a transaction of the application.
  */
-function planWrite({ asks, statement, questions, isIdle, standsAlone, hasValues, needs }: Facts): Plan {
-  const capture = asks === 'commit' ? [position(questions.capture)] : []
+function planWrite({ asks, statement, internalQueries, isIdle, standsAlone, hasValues, needs }: Facts): Plan {
+  const capture = asks === 'commit' ? [position(internalQueries.capture)] : []
   // In a request of its own, since it must also run after an error.
-  if (needs === 'remote-apply') return pipelined([STATEMENT], [position(questions.capture)], [END_REMOTE_APPLY])
+  if (needs === 'remote-apply') return pipelined([STATEMENT], [position(internalQueries.capture)], [END_REMOTE_APPLY])
   const isSingle = statement.targets.length > 0 && !standsAlone
   const behind = needs === 'reset' && isSingle ? [...capture, ...RESET] : capture
   if (behind.length === 0) return ALONE
@@ -157,18 +157,18 @@ function planWrite({ asks, statement, questions, isIdle, standsAlone, hasValues,
 
 /**
  * Behind a pooler, only a query in the request of the COMMIT is certain to reach the server that has committed. Other
- * statements may not run in a transaction (VACUUM) or may end it (CALL). They go alone, and {@link planQuestion} follows.
+ * statements may not run in a transaction (VACUUM) or may end it (CALL). They go alone, and {@link planPositionQuery} follows.
  */
-function planPooledWrite({ asks, statement: { kind, targets }, questions, isIdle, standsAlone }: Facts): Plan {
+function planPooledWrite({ asks, statement: { kind, targets }, internalQueries, isIdle, standsAlone }: Facts): Plan {
   if (asks === 'nothing' || standsAlone) return ALONE
-  const ask = position(questions.position)
+  const ask = position(internalQueries.position)
   if (isIdle === true && (targets.length > 0 || kind === 'read')) return inTurn([BEGIN, STATEMENT, COMMIT, ask])
   return isIdle === false && kind === 'end' ? inTurn([STATEMENT, ask]) : ALONE
 }
 
 /** Asks for the position alone. `rollsBack`: a failed transaction of Tidemark's own is open. */
-export function planQuestion(question: Question, rollsBack = false): Plan {
-  return rollsBack ? inTurn([ROLLBACK], [position(question)]) : inTurn([position(question)])
+export function planPositionQuery(internalQuery: InternalQuery, rollsBack = false): Plan {
+  return rollsBack ? inTurn([ROLLBACK], [position(internalQuery)]) : inTurn([position(internalQuery)])
 }
 
 /** Where the plan has a BEGIN of Tidemark's own: in front of the statement, behind it, or nowhere. */

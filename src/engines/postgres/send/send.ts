@@ -16,7 +16,7 @@ import { type CheckRow, identityOf, observationOf, type PositionRow } from '../s
 import { boundIn } from '../server/read-bound.js'
 import type { Statement } from '../statement/index.js'
 import { sendCheckedBegin } from './checked-begin.js'
-import { type Facts, ownBeginOf, planFor, planQuestion } from './plan.js'
+import { type Facts, ownBeginOf, planFor, planPositionQuery } from './plan.js'
 
 export interface Sendable extends Given, Pick<Facts, 'asks'>, Partial<Pick<Facts, 'isGuarded' | 'needs' | 'settings'>> {
   readonly statement: Statement
@@ -42,7 +42,7 @@ export function sendStatement(lease: Lease, sendable: Sendable, done: Done): voi
   })
 }
 
-function factsOf({ connection, questions, pooler }: Lease, sendable: Sendable): Facts {
+function factsOf({ connection, internalQueries, pooler }: Lease, sendable: Sendable): Facts {
   const { input, values, statement, asks, isGuarded = false, needs, settings } = sendable
   const config = typeof input === 'string' ? undefined : (input as pg.QueryConfig & { rows?: number; portal?: string })
   const keepsPortal = config !== undefined && (config.rows !== undefined || config.portal !== undefined)
@@ -52,7 +52,7 @@ function factsOf({ connection, questions, pooler }: Lease, sendable: Sendable): 
   return {
     asks,
     statement,
-    questions,
+    internalQueries,
     isPooled,
     isIdle: isAnswered ? (connection.getTransactionStatus?.() ?? 'I') === 'I' : undefined,
     standsAlone: statement.isMulti || statement.copyTo || keepsPortal || queryClassOf(connection) === undefined,
@@ -68,7 +68,7 @@ function factsOf({ connection, questions, pooler }: Lease, sendable: Sendable): 
  * an error. A failed write needs a position, too. Its author may look for the row that made it fail.
  */
 function askAgain(lease: Lease, reply: Reply, ownBegin: ReturnType<typeof ownBeginOf>, done: Done): void {
-  const { connection, questions } = lease
+  const { connection, internalQueries } = lease
   const cause = reply.positionError ?? reply.error
   if (cause !== undefined && breaksConnection(cause)) {
     done(reply)
@@ -77,7 +77,7 @@ function askAgain(lease: Lease, reply: Reply, ownBegin: ReturnType<typeof ownBeg
   // After a failure, a transaction that we have begun in front of the statement is still open. Through pgpool-II it is
   // even after a failed COMMIT.
   const rollsBack = ownBegin === 'front' && reply.error !== undefined
-  askAlone(lease, planQuestion(questions.capture, rollsBack), position => {
+  askAlone(lease, planPositionQuery(internalQueries.capture, rollsBack), position => {
     // A cancel request between our BEGIN and COMMIT leaves a failed transaction. The driver has learnt that only now.
     if (ownBegin === 'behind' && connection.getTransactionStatus?.() === 'E') askAgain(lease, reply, 'front', done)
     else done(Object.assign(reply, { position }))
@@ -113,8 +113,8 @@ function creditPooled(lease: Lease, reply: Reply, done: Done): void {
 
 /** Asks for the server's position in a round trip of its own. Resolves as {@link positionIn} does, and never rejects. */
 export function askPosition(lease: Lease): Promise<Position | undefined> {
-  const { questions, writes } = lease
-  const plan = planQuestion(writes === undefined ? questions.position : questions.capture)
+  const { internalQueries, writes } = lease
+  const plan = planPositionQuery(writes === undefined ? internalQueries.position : internalQueries.capture)
   return new Promise(resolve => askAlone(lease, plan, row => resolve(positionIn(row, lease))))
 }
 

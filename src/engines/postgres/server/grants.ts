@@ -1,6 +1,6 @@
 /**
  * The SQL that gives a role the rights that Tidemark needs: to know a server's position, and which writes a failover
- * has preserved. The role may call one function that answers these questions, and set the token store's mark.
+ * has preserved. The role may call one function that answers these queries, and set the token store's mark.
  *
  * PostgreSQL's own grants allow far more. `pg_monitor` shows the running statements of every user. `REPLICATION` lets
  * a role copy the whole cluster.

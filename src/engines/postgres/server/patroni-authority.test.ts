@@ -49,7 +49,7 @@ test.each([{}, { role: 'master' }, { prefix: '/patroni' }])('the leader is named
   expect(await askerOf(await startMember(), leader)()).toBe(leader.name)
 })
 
-test('the first question finds a leader that is not configured, despite a silent member and broken entries', async () => {
+test('the first query finds a leader that is not configured, despite a silent member and broken entries', async () => {
   const leader = await startMember(LEADER)
   const replica = await startMember({ lists: [null, 'no URL', leader.url] })
   expect(await askerOf(await startMember({ isSilent: true }), replica)()).toBe(leader.name)

@@ -31,7 +31,7 @@ interface Member {
   readonly cluster?: string
 }
 
-/** What the questions know of the members. Each question brings it up to date. */
+/** What the queries know of the members. Each query brings it up to date. */
 interface Roster {
   readonly configured: readonly Member[]
   learned: readonly Member[]
@@ -54,7 +54,7 @@ export function patroniAuthority(urls: readonly URL[], clock: Clock): Authority 
   }
 }
 
-/** One question. It asks each member at most once. */
+/** One query. It asks each member at most once. */
 class LeaderSearch {
   readonly #roster: Roster
   readonly #clock: Clock

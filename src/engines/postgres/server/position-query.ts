@@ -1,4 +1,4 @@
-/** Reads a PostgreSQL server's answers about its identity and its position. `questions.ts` has the questions. */
+/** Reads a PostgreSQL server's answers about its identity and its position. `internal-queries.ts` has the queries. */
 import type { Observation } from '../../../core/position/lineage.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import type { SearchPath } from '../statement/index.js'
@@ -17,10 +17,10 @@ export interface PositionRow extends Partial<Answerer> {
   readonly timeline: string | null
   /** A primary's flush LSN. */
   readonly flushed?: string | null
-  /** The age of a stopped standby's last replayed commit, in seconds. Only `Questions.check` asks for it. */
+  /** The age of a stopped standby's last replayed commit, in seconds. Only `InternalQueries.check` asks for it. */
   readonly replay_age?: string | null
   /**
-   * The decisions on who is the primary that the server has stored (`decisions.ts`). Only the query `Questions.check`
+   * The decisions on who is the primary that the server has stored (`decisions.ts`). Only the query `InternalQueries.check`
    * reads them: on a new connection, and in polls while `Cluster.needsDecisions`.
    */
   readonly stored?: string
@@ -38,7 +38,7 @@ export interface CheckRow extends PositionRow, ViewRow {
   /** Where the role may call Tidemark's own function (`grants.ts`), which also tells the history that a standby follows. */
   readonly function_schema: FunctionSchema | null
   readonly search_path: SearchPath
-  /** No column: why the server has refused the usual questions, if this row answers those of `plain-questions.ts`. */
+  /** No column: why the server has refused the usual queries, if this row answers those of `plain-queries.ts`. */
   readonly refusal?: string
 }
 
@@ -57,7 +57,7 @@ export interface ServerIdentity extends WalGeometry, Answerer {
   readonly version: number
   /** The connection's search path when it was checked. */
   readonly searchPath: SearchPath
-  /** The server's reason, if it refuses the questions for its position. */
+  /** The server's reason, if it refuses the queries for its position. */
   readonly refusal?: string | undefined
 }
 
@@ -86,7 +86,7 @@ export function isSameStart(one: ServerStart, other: ServerStart): boolean {
 const MIN_VERSION = 130_000
 
 /**
- * Reads the identity of a server from its answer to the first query on a connection (`Questions.check`). Throws
+ * Reads the identity of a server from its answer to the first query on a connection (`InternalQueries.check`). Throws
  * {@link ConfigurationError} when Tidemark cannot use the server. The message says what to do.
  */
 export function identityOf(row: CheckRow): ServerIdentity {

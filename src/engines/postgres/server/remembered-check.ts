@@ -9,7 +9,7 @@
 
 import { codeOf } from '../statement/error-code.js'
 import { FUNCTION_SCHEMA } from './grants.js'
-import { type Ask, CHECK_QUERY, type IdentifiedServer, identifyServer, type Question } from './questions.js'
+import { type Ask, CHECK_QUERY, type IdentifiedServer, type InternalQuery, identifyServer } from './internal-queries.js'
 
 const DIVISION_BY_ZERO = '22012'
 
@@ -35,10 +35,10 @@ export class RememberedCheck {
   /** `undefined`: the last connection has not needed the function, or this one differs from it. */
   async #asBefore(processID: number | undefined, ask: Ask): Promise<IdentifiedServer | undefined> {
     const last = this.#last
-    if (!last?.row.function_schema || last.questions.check.text === CHECK_QUERY.text) return undefined
+    if (!last?.row.function_schema || last.internalQueries.check.text === CHECK_QUERY.text) return undefined
 
     try {
-      const row = await ask(guarded(last.questions.check, last.row.function_schema))
+      const row = await ask(guarded(last.internalQueries.check, last.row.function_schema))
       const isPooled = processID !== undefined && processID !== row?.pid
       return row !== undefined && isPooled === last.isPooled ? { ...last, row } : undefined
     } catch (error) {
@@ -48,7 +48,7 @@ export class RememberedCheck {
   }
 }
 
-function guarded(check: Question, schema: string): Question {
+function guarded(check: InternalQuery, schema: string): InternalQuery {
   const isSame = `(${FUNCTION_SCHEMA} OPERATOR(pg_catalog.=) '${schema}') IS TRUE`
   return { ...check, text: `SELECT pg_catalog.int4div(1, (${isSame})::int) AS tidemark_grants_unchanged;\n${check.text}` }
 }

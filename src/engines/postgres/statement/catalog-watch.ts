@@ -2,7 +2,7 @@
  * Keeps Tidemark's knowledge of PostgreSQL's catalog: looks names up when statements first use them, and notices
  * migrations. All of that happens in the background. Meanwhile the primary serves.
  *
- * **Migrations.** Behind the monitor's question, Tidemark asks for the fingerprint of the objects that it knows. If
+ * **Migrations.** Behind the monitor's query, Tidemark asks for the fingerprint of the objects that it knows. If
  * that has changed, it looks their names up again. Its knowledge is *certain* while a matching fingerprint is less
  * than a second old, and was asked for after the last DDL that went through this process. So a late or failed check
  * cannot make old knowledge count for longer. DDL causes no check by itself: an installer sends hundreds in a row.

@@ -17,7 +17,7 @@ export interface CatalogQuery {
 export interface CatalogSource {
   readonly node: Node
   /**
-   * Runs a quick query, behind the monitor's question. Rejects if there is no connection for it. `kept` saves planning
+   * Runs a quick query, behind the monitor's query. Rejects if there is no connection for it. `kept` saves planning
    * it each time: a name for a text that never changes, or else the text's parts.
    */
   askBehindMonitor<R>(text: string, kept?: CatalogQuery | string): Promise<readonly R[]>

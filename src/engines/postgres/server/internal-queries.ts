@@ -1,5 +1,5 @@
 /**
- * The questions that Tidemark asks a PostgreSQL server: which server is this, and where is it in the log?
+ * The queries that Tidemark asks a PostgreSQL server: which server is this, and where is it in the log?
  *
  * **The order matters.** On a standby, the applied position is read *before* the timeline of the WAL receiver. The
  * receiver only moves to newer timelines. And all that a standby has replayed belongs to the history of every
@@ -25,7 +25,7 @@ import type { Column, OwnSql } from './own-sql.js'
 import { BOOL, OWN_TYPES } from './own-types.js'
 import type { CheckRow } from './position-query.js'
 
-export interface Question extends OwnSql {
+export interface InternalQuery extends OwnSql {
   readonly types: typeof OWN_TYPES
 }
 
@@ -33,33 +33,33 @@ export interface Question extends OwnSql {
  * The queries that ask one connection's server for its identity and position. They differ by the role's rights, and
  * behind a pooler.
  */
-export interface Questions {
+export interface InternalQueries {
   /** Which server is this, and which position has it reached? Asked first on every new connection. */
-  readonly check: Question
+  readonly check: InternalQuery
   /**
    * Which position has the server reached? For a connection that has been checked. Through a pooler the answer also
    * tells which server it is.
    */
-  readonly position: Question
+  readonly position: InternalQuery
   /**
    * Where does the primary's WAL end? It follows each commit. This is the insert LSN, not the flush LSN: with
    * `synchronous_commit = off`, which any transaction can set, a COMMIT returns before its record is flushed.
    */
-  readonly capture: Question
-  /** As `position`, and which transactions have ended (`latest-question.ts`). */
-  readonly latest: Question
+  readonly capture: InternalQuery
+  /** As `position`, and which transactions have ended (`latest-query.ts`). */
+  readonly latest: InternalQuery
   /**
    * Through a pooler: which server is this? Short enough to go with every read. The answer is `null` on a database
    * session that has no note of it yet (`pooler.ts`).
    */
-  readonly whichServer: Question
+  readonly whichServer: InternalQuery
   /**
    * Which is the newest timeline that the server has a log file of? For a standby that follows no primary now. It may
    * have received a newer history before, and its control file shows that only after the next restartpoint.
    */
-  readonly record: Question
+  readonly record: InternalQuery
   /** The queries for a connection whose role may have changed: see {@link forAnyRole}. Absent if these work for every role. */
-  readonly anyRole?: Questions
+  readonly anyRole?: InternalQueries
 }
 
 /** SQL expressions for facts that not every role may see. */
@@ -77,7 +77,7 @@ interface RestrictedFacts {
 /**
  * The SQL for members of `pg_monitor`, or of `pg_read_all_stats`, which is a part of it. These expressions call the
  * functions behind the statistics views. Planning a query of `pg_stat_activity` itself takes longer than the rest of
- * the question.
+ * the query.
  */
 const BY_ROLE: RestrictedFacts = {
   received: 'SELECT received_tli FROM pg_catalog.pg_stat_get_wal_receiver()',
@@ -119,7 +119,7 @@ const WHERE_COLUMNS = [
   { name: 'flushed' },
 ]
 
-const CAPTURE: Question = {
+const CAPTURE: InternalQuery = {
   name: 'tidemark_capture',
   text: 'SELECT pg_catalog.pg_current_wal_insert_lsn() AS applied, pg_catalog.pg_current_wal_flush_lsn() AS flushed',
   columns: [{ name: 'applied' }, { name: 'flushed' }],
@@ -135,12 +135,12 @@ const NOTE = 'tidemark.incarnation'
 const NOTED = `CASE WHEN pg_catalog.current_setting('${NOTE}', true) OPERATOR(pg_catalog.<>) ''
          THEN pg_catalog.current_setting('${NOTE}', true) END`
 
-function questionsOf(
+function internalQueriesOf(
   { received, checkpointer, record, maySee }: RestrictedFacts,
   isPooled: boolean,
   leavesNote = true,
-): Questions {
-  const question = (text: string): Question => ({ text, types: OWN_TYPES })
+): InternalQueries {
+  const internalQuery = (text: string): InternalQuery => ({ text, types: OWN_TYPES })
   const where = `p.recovering, p.received::text, p.applied::text,
        CASE WHEN p.recovering THEN (${received})::text ELSE pg_catalog.left(pg_catalog.pg_walfile_name(p.applied), 8) END AS timeline,
        CASE WHEN NOT p.recovering THEN pg_catalog.pg_current_wal_flush_lsn()::text END AS flushed`
@@ -150,14 +150,14 @@ function questionsOf(
   const withoutNote = leavesNote ? `pg_catalog.set_config('${NOTE}', ${incarnation}, false)` : incarnation
   const whichServer = `${pid}, coalesce(${NOTED}, ${withoutNote}) AS incarnation`
   // Through a pooler nothing is prepared: its next session may lack the statement.
-  const frequent = (name: string, list: string, columns: readonly Column[]): Question =>
+  const frequent = (name: string, list: string, columns: readonly Column[]): InternalQuery =>
     isPooled
-      ? question(`SELECT ${list}, ${whichServer} FROM ${POSITION}`)
-      : { name, columns, ...question(`SELECT ${list} FROM ${POSITION}`) }
+      ? internalQuery(`SELECT ${list}, ${whichServer} FROM ${POSITION}`)
+      : { name, columns, ...internalQuery(`SELECT ${list} FROM ${POSITION}`) }
   const position = frequent('tidemark_position', where, WHERE_COLUMNS)
   const snapshot = 'pg_catalog.pg_current_snapshot()::text AS snapshot'
   return {
-    check: question(`SELECT ${where}, ${pid}, ${incarnation} AS incarnation,
+    check: internalQuery(`SELECT ${where}, ${pid}, ${incarnation} AS incarnation,
        (SELECT system_identifier::text FROM pg_catalog.pg_control_system()) AS system,
        pg_catalog.current_setting('server_version_num')::int AS version,
        pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_segment_size'))::text AS segment_size,
@@ -172,10 +172,10 @@ FROM ${POSITION}`),
     position,
     capture: isPooled ? position : CAPTURE,
     latest: frequent('tidemark_latest', `${where}, ${snapshot}`, [...WHERE_COLUMNS, { name: 'snapshot' }]),
-    whichServer: question(
+    whichServer: internalQuery(
       `SELECT pg_catalog.pg_is_in_recovery() AS recovering, NULL AS applied, NULL AS timeline, ${pid}, ${NOTED} AS incarnation`,
     ),
-    record: question(`SELECT (${record}) AS timeline`),
+    record: internalQuery(`SELECT (${record}) AS timeline`),
   }
 }
 
@@ -184,14 +184,14 @@ FROM ${POSITION}`),
  * pooler. They also differ by how the role may see the facts that not every role may see: by its own rights, or by the
  * function of `tidemark grants`.
  */
-const QUESTIONS = { direct: questionsByRights(false), pooled: questionsByRights(true) }
+const INTERNAL_QUERIES = { direct: queriesByRights(false), pooled: queriesByRights(true) }
 
-function questionsByRights(isPooled: boolean): Record<'byRole' | FunctionSchema, Questions> {
+function queriesByRights(isPooled: boolean): Record<'byRole' | FunctionSchema, InternalQueries> {
   const anyRole = forAnyRole(isPooled)
   return {
-    byRole: questionsOf(BY_ROLE, isPooled),
-    tidemark: { ...questionsOf(byFunction('tidemark'), isPooled), anyRole },
-    tidemark_server: { ...questionsOf(byFunction('tidemark_server'), isPooled), anyRole },
+    byRole: internalQueriesOf(BY_ROLE, isPooled),
+    tidemark: { ...internalQueriesOf(byFunction('tidemark'), isPooled), anyRole },
+    tidemark_server: { ...internalQueriesOf(byFunction('tidemark_server'), isPooled), anyRole },
   }
 }
 
@@ -205,18 +205,18 @@ function questionsByRights(isPooled: boolean): Record<'byRole' | FunctionSchema,
  *
  * Their position query is not prepared, because the connection already uses that name for another text.
  */
-function forAnyRole(isPooled: boolean): Questions {
-  const questions = questionsOf(BY_ROLE, isPooled, false)
-  return { ...questions, position: { text: questions.position.text, types: OWN_TYPES } }
+function forAnyRole(isPooled: boolean): InternalQueries {
+  const internalQueries = internalQueriesOf(BY_ROLE, isPooled, false)
+  return { ...internalQueries, position: { text: internalQueries.position.text, types: OWN_TYPES } }
 }
 
-/** The first question on every new connection: which server is this, and at which position? Every role may ask it. */
-export const CHECK_QUERY = QUESTIONS.direct.byRole.check
+/** The first query on every new connection: which server is this, and at which position? Every role may ask it. */
+export const CHECK_QUERY = INTERNAL_QUERIES.direct.byRole.check
 
 /** Which server answers on a new connection, and how to ask that server for its position. */
 export interface IdentifiedServer {
   readonly row: CheckRow
-  readonly questions: Questions
+  readonly internalQueries: InternalQueries
   /** Whether the connection leads through a pooler: see `pooler.ts`. */
   readonly isPooled: boolean
 }
@@ -228,16 +228,16 @@ export interface IdentifiedServer {
  */
 export async function identifyServer(
   processID: number | null | undefined,
-  ask: (question: Question) => Promise<CheckRow | undefined>,
+  ask: (internalQuery: InternalQuery) => Promise<CheckRow | undefined>,
 ): Promise<IdentifiedServer> {
   const row = await ask(CHECK_QUERY)
   if (row?.incarnation === undefined) throw new Error('this server does not answer like PostgreSQL')
   const isPooled = processID !== undefined && processID !== row.pid
-  const all = isPooled ? QUESTIONS.pooled : QUESTIONS.direct
-  if (row.may_see || !row.function_schema) return { row, questions: all.byRole, isPooled }
-  const questions = all[row.function_schema]
-  return { row: (await ask(questions.check)) ?? row, questions, isPooled }
+  const all = isPooled ? INTERNAL_QUERIES.pooled : INTERNAL_QUERIES.direct
+  if (row.may_see || !row.function_schema) return { row, internalQueries: all.byRole, isPooled }
+  const internalQueries = all[row.function_schema]
+  return { row: (await ask(internalQueries.check)) ?? row, internalQueries, isPooled }
 }
 
-/** Sends a question on one connection, and resolves to the row of its answer. */
-export type Ask = (question: Question) => Promise<CheckRow | undefined>
+/** Sends a query on one connection, and resolves to the row of its answer. */
+export type Ask = (internalQuery: InternalQuery) => Promise<CheckRow | undefined>

@@ -1,9 +1,9 @@
-/** The questions for a server that refuses those of `questions.ts`. `identifier.ts` says how such a server is used. */
+/** The queries for a server that refuses those of `internal-queries.ts`. `identifier.ts` says how such a server is used. */
 
 import { searchPath } from '../statement/index.js'
 import { VIEW } from './connection-view.js'
+import type { Ask, IdentifiedServer, InternalQueries, InternalQuery } from './internal-queries.js'
 import { OWN_TYPES } from './own-types.js'
-import type { Ask, IdentifiedServer, Question, Questions } from './questions.js'
 
 /** Stands for the id of the system, which the server may refuse, too. No server has this id. */
 export const SYSTEM = '0'
@@ -13,24 +13,28 @@ const WHERE = `pg_catalog.pg_is_in_recovery() AS recovering, NULL AS received, N
        CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN '1' END AS timeline, pg_catalog.pg_backend_pid() AS pid,
        pg_catalog.concat_ws('/', '${SYSTEM}', extract(epoch FROM pg_catalog.pg_postmaster_start_time())) AS incarnation`
 
-const question = (text: string): Question => ({ text, types: OWN_TYPES })
-const position = question(`SELECT ${WHERE}`)
+const internalQuery = (text: string): InternalQuery => ({ text, types: OWN_TYPES })
+const position = internalQuery(`SELECT ${WHERE}`)
 
-const QUESTIONS: Questions = {
-  check: question(`SELECT ${WHERE}, '${SYSTEM}' AS system, pg_catalog.current_setting('server_version_num')::int AS version,
+const INTERNAL_QUERIES: InternalQueries = {
+  check: internalQuery(`SELECT ${WHERE}, '${SYSTEM}' AS system, pg_catalog.current_setting('server_version_num')::int AS version,
        '0' AS segment_size, '0' AS block_size, true AS may_see,
        ${searchPath("pg_catalog.current_setting('search_path')")} AS search_path, ${VIEW}`),
   position,
   capture: position,
   latest: position,
   whichServer: position,
-  record: question('SELECT NULL AS timeline'),
+  record: internalQuery('SELECT NULL AS timeline'),
 }
 
-export const PLAIN_CHECK = QUESTIONS.check
+export const PLAIN_CHECK = INTERNAL_QUERIES.check
 
-/** As `identifyServer`, without any question for a position. `refusal`: the server's reason for refusing those. */
+/** As `identifyServer`, without any query for a position. `refusal`: the server's reason for refusing those. */
 export async function identifyPlainly(processID: number | undefined, ask: Ask, refusal: string): Promise<IdentifiedServer> {
-  const row = (await ask(QUESTIONS.check))!
-  return { row: { ...row, refusal }, questions: QUESTIONS, isPooled: processID !== undefined && processID !== row.pid }
+  const row = (await ask(INTERNAL_QUERIES.check))!
+  return {
+    row: { ...row, refusal },
+    internalQueries: INTERNAL_QUERIES,
+    isPooled: processID !== undefined && processID !== row.pid,
+  }
 }

@@ -1,5 +1,5 @@
 /**
- * The question behind the guarantee `latest`: where does the primary's log end, and which transactions have ended?
+ * The query behind the guarantee `latest`: where does the primary's log end, and which transactions have ended?
  * `core/latest/position-queries.ts` says how the answers are used.
  *
  * **The order matters.** A statement takes its snapshot before it runs. So the position is read after the snapshot, and
@@ -15,7 +15,7 @@ import { within } from '../../../core/support/settle-within.js'
 import { destroy, OWN_TYPES, sendAndWait } from '../driver/driver.js'
 import { sendPlan } from '../driver/send-plan.js'
 import type { Reply } from '../driver/steps.js'
-import { planQuestion } from '../send/plan.js'
+import { planPositionQuery } from '../send/plan.js'
 import { observationOf, type PositionRow } from '../server/position-query.js'
 import type { Lease, LeaseCallback } from './lease.js'
 
@@ -65,10 +65,10 @@ export async function askOwn<R>(lease: Lease, name: string, text: string, values
   return (await sendAndWait(lease.connection, input)).rows
 }
 
-export async function askLatest({ connection, questions, identity }: Lease, clock: Clock): Promise<LatestAnswer> {
+export async function askLatest({ connection, internalQueries, identity }: Lease, clock: Clock): Promise<LatestAnswer> {
   const sentAt = clock.now()
   const { position, positionError } = await new Promise<Reply>(resolve => {
-    sendPlan(connection, planQuestion(questions.latest), undefined, resolve)
+    sendPlan(connection, planPositionQuery(internalQueries.latest), undefined, resolve)
   })
   if (position === undefined) throw positionError
   const row = position as LatestRow

@@ -1,5 +1,5 @@
 /**
- * Tidemark's questions to MySQL and MariaDB. None needs a right, except where a comment says so.
+ * Tidemark's queries to MySQL and MariaDB. None needs a right, except where a comment says so.
  *
  * One text serves both: only MySQL 8 and later read a comment that begins with `!80000`, and only MariaDB one with `M!`.
  */
@@ -28,7 +28,7 @@ export const POSITION = `SELECT ${LIFE}, ${GTIDS} LIMIT 1`
 export const LOCATE = `SELECT ${GTIDS} LIMIT 1`
 export const CHECK = `SELECT ${LIFE}, ${CONNECTION}, ${GTIDS} LIMIT 1`
 
-/** For a server that speaks MySQL's protocol and refuses the questions above. */
+/** For a server that speaks MySQL's protocol and refuses the queries above. */
 export const PLAIN_CHECK = 'SELECT DATABASE() AS db, @@version AS version, @@read_only AS read_only LIMIT 1'
 
 /** The variables of Group Replication exist only with its plugin, so a SELECT would fail. */
@@ -72,7 +72,7 @@ export const NAMES_WITH_SEQUENCE = `SELECT LOWER(table_name) AS name FROM inform
   WHERE table_schema ${OF_APPLICATION} AND column_default LIKE '%nextval(%' LIMIT 1000000`
 
 /** The views, and the tables whose rows a restart erases. `all`: every table. */
-export const tablesQuestion = (all: boolean): string =>
+export const tablesQuery = (all: boolean): string =>
   `SELECT table_schema AS db, table_name AS name, table_type = 'VIEW' AS is_view, engine = 'MEMORY' AS in_memory
     FROM information_schema.TABLES WHERE table_schema ${OF_APPLICATION}
     ${all ? '' : "AND (table_type = 'VIEW' OR engine = 'MEMORY')"} LIMIT 1000000`
