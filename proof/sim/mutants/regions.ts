@@ -85,7 +85,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/regions/regions.js',
-        find: "(session.guarantee === 'monotonic-reads' && hasReadAbroad(session, cluster.system))",
+        find: "(session.guarantee === 'monotonic-reads' && hasReadRemote(session, cluster.system))",
         replace: 'false',
       },
     ],

@@ -48,7 +48,7 @@ export async function visit(step: VisitStep, world: RegionsWorld): Promise<void>
       reportsLoss: isTold,
     }
   }
-  traveller.hasToken(session.token(), !session.history.uncertain && !session.causal.isUnsureAbroad)
+  traveller.hasToken(session.token(), !session.history.uncertain && !session.causal.isUnsureOfRemote)
   if (ended.reportsLoss) {
     world.tally.add('regions: loss told')
     if (!hasCause(world, traveller.toldAt))

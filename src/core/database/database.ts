@@ -91,7 +91,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   #closed: Promise<void> | undefined
 
   /** Opens no connection: `start` does. Throws {@link ConfigurationError} when the configuration cannot work. */
-  constructor(engine: Engine<S, N>, specs: readonly S[], config: DatabaseConfig, isAbroad = false) {
+  constructor(engine: Engine<S, N>, specs: readonly S[], config: DatabaseConfig, isRemoteRegion = false) {
     const clock = config.clock ?? systemClock
     const { ladder, writePolicy } = strategyOf(config)
     this.#engine = engine
@@ -107,7 +107,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.cluster = new Cluster(specs, { region: config.region, name: config.name })
     this.cluster.lagLimits = lagLimitsOf(ladder)
     this.#warnOfRequest = recurringWarnings(this.cluster.name, this.#log, clock)
-    this.#notices = new Notices(this.cluster, clock, this.#log, isAbroad)
+    this.#notices = new Notices(this.cluster, clock, this.#log, isRemoteRegion)
     this.#stats = new StatsCollector(this.cluster.name)
     this.#waitingRoom = new WaitingRoom(this.cluster, clock, { maxWaiting: config.maxWaiting ?? DATABASE_DEFAULTS.maxWaiting })
     this.#byNode = new Map(specs.map(spec => [this.cluster.node(spec.id), engine.connect(spec, this.cluster)]))
@@ -143,14 +143,14 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     })
     const { authority } = engine
     this.#authority = authority && followAuthority(authority, this, this.#monitor, pollTimeoutMs)
-    this.executor = this.#createExecutor(isAbroad)
+    this.executor = this.#createExecutor(isRemoteRegion)
   }
 
   get #inSync() {
     return this.executor.context.inSync
   }
 
-  #createExecutor(isAbroad: boolean): Executor<L, N> {
+  #createExecutor(isRemoteRegion: boolean): Executor<L, N> {
     const { clock, cluster } = this
     const router = new Router(cluster, this.#waitingRoom, clock)
     const connected = () => this.#regions
@@ -179,14 +179,14 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
         return ladder()
       },
       writePolicy: this.writePolicy,
-      ...(!isAbroad && commitWaitParts(this.#config, this.#engine.entries, this.#byNode, parts)),
+      ...(!isRemoteRegion && commitWaitParts(this.#config, this.#engine.entries, this.#byNode, parts)),
       onFullPool: error => explainFullPool(error, this.executor.commitWait, this.#warnOfRequest),
       get useReplicas() {
         return usesReplicas()
       },
       lostWrites: this.#config.lostWrites ?? 'reissue',
       // A read in a remote region has the local one to fall back on.
-      failoverWaitMs: isAbroad ? 0 : this.#config.failoverWaitMs,
+      failoverWaitMs: isRemoteRegion ? 0 : this.#config.failoverWaitMs,
       pollTimeoutMs: this.#config.pollTimeoutMs ?? DATABASE_DEFAULTS.pollTimeoutMs,
       latestByTable: this.#config.latestByTable,
       onLostWrite: (session, position) => this.#notices.lostWrites.add(session, position),

@@ -18,14 +18,14 @@ type Behaviour = (second: number) => number | 'silent' | 'not asked'
 
 const inTime: Behaviour = second => second * 10
 
-function watch(cluster: Cluster, isAbroad = false) {
+function watch(cluster: Cluster, isRemoteRegion = false) {
   const clock = new VirtualClock()
   const lines: string[] = []
   const logger = {
     info: (message: string) => void lines.push(`info: ${message}`),
     warn: (message: string) => void lines.push(`warn: ${message}`),
   }
-  const notices = new Notices(cluster, clock, new OperatorLog(undefined, logger), isAbroad)
+  const notices = new Notices(cluster, clock, new OperatorLog(undefined, logger), isRemoteRegion)
   notices.start()
   let second = 0
   /** Each node answers once a second. */

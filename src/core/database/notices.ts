@@ -26,19 +26,19 @@ export class Notices {
   readonly #cluster: Cluster
   readonly #clock: Clock
   readonly #log: OperatorLog
-  readonly #isAbroad: boolean
+  readonly #isRemoteRegion: boolean
   /** The last limitation that was logged for each node. One that comes and goes gets one line. */
   readonly #limitations = new WeakMap<Node, string>()
   #outages: Outages | undefined
   #stop: Unsubscribe | undefined
   #clocksToldAt = Number.NEGATIVE_INFINITY
 
-  /** `isAbroad`: these are the servers of another region, where this process only reads. */
-  constructor(cluster: Cluster, clock: Clock, log: OperatorLog, isAbroad = false) {
+  /** `isRemoteRegion`: these are the servers of another region, where this process only reads. */
+  constructor(cluster: Cluster, clock: Clock, log: OperatorLog, isRemoteRegion = false) {
     this.#cluster = cluster
     this.#clock = clock
     this.#log = log
-    this.#isAbroad = isAbroad
+    this.#isRemoteRegion = isRemoteRegion
     this.lostWrites = new LostWrites(cluster, clock, message => log.warn(message))
   }
 
@@ -55,14 +55,14 @@ export class Notices {
   /** Logs the problems that exist at the start. Throws `ConfigurationError` when no node can be used, unless `patient`. */
   tellProblems(patient: boolean): void {
     for (const node of this.#cluster.nodes) this.#tellLimitation(node)
-    tellProblems(this.#cluster, message => this.#log.warn(message), { patient, isAbroad: this.#isAbroad })
+    tellProblems(this.#cluster, message => this.#log.warn(message), { patient, isRemoteRegion: this.#isRemoteRegion })
   }
 
   /** Starts to log problems that begin or end from now on. Call it when every node was asked once, after `tellProblems`. */
   start(usesReplicas = () => true, ladder: Ladder = []): void {
     const fallsBack = ladder.some(usesPrimary) && ladder.some(rung => rung.stuckMs !== undefined)
     const primaries = new Primaries(this.#cluster, message => this.#log.warn(message))
-    const outages = new Outages(this.#cluster, this.#log, this.#isAbroad, usesReplicas, fallsBack)
+    const outages = new Outages(this.#cluster, this.#log, this.#isRemoteRegion, usesReplicas, fallsBack)
     this.#outages = outages
     // No timer is needed. While requests run, nodes are asked at least every `pollIntervalMs`, and this is called after
     // each answer or failure.

@@ -11,7 +11,7 @@ import type { DatabaseConfig } from './database-config.js'
 const FAR_TIMEOUT_MS = 4_000
 
 /** Makes the configuration for access to another region. `config`: the configuration for this process's own region. */
-export function configAbroad<C extends DatabaseConfig>(config: C, region: string): C {
+export function remoteRegionConfig<C extends DatabaseConfig>(config: C, region: string): C {
   const pollTimeoutMs = Math.max(config.pollTimeoutMs ?? 0, FAR_TIMEOUT_MS)
   return { ...config, region, name: `${config.name ?? DEFAULT_NAME} (${region})`, pollTimeoutMs }
 }

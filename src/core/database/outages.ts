@@ -46,13 +46,13 @@ export class Outages {
   constructor(
     cluster: Cluster,
     log: Pick<OperatorLog, 'info' | 'warn'>,
-    isAbroad: boolean,
+    isRemoteRegion: boolean,
     usesReplicas: () => boolean,
     fallsBack: boolean,
   ) {
     this.#fallsBack = fallsBack
     this.#usesReplicas = usesReplicas
-    this.#effectOfNoPrimary = effectOfNoPrimary(isAbroad)
+    this.#effectOfNoPrimary = effectOfNoPrimary(isRemoteRegion)
     this.#cluster = cluster
     this.#log = log
     this.#unwritable = outage(!cluster.writable)

@@ -18,18 +18,18 @@ export async function askAgainIfSilent(ask: () => Promise<void>, cluster: Cluste
   }
 }
 
-/** For the log: what happens without a primary. `isAbroad`: in another region, where this process never writes. */
-export function effectOfNoPrimary(isAbroad: boolean): string {
-  return isAbroad ? 'users who have written in that region may wait for their writes' : 'all writes fail'
+/** For the log: what happens without a primary. `isRemoteRegion`: in another region, where this process never writes. */
+export function effectOfNoPrimary(isRemoteRegion: boolean): string {
+  return isRemoteRegion ? 'users who have written in that region may wait for their writes' : 'all writes fail'
 }
 
 interface TellOptions {
   readonly patient: boolean
-  readonly isAbroad: boolean
+  readonly isRemoteRegion: boolean
 }
 
 /** Warns of each problem with the nodes. Throws {@link ConfigurationError} when no node can be used, unless `patient`. */
-export function tellProblems(cluster: Cluster, warn: (message: string) => void, { patient, isAbroad }: TellOptions): void {
+export function tellProblems(cluster: Cluster, warn: (message: string) => void, { patient, isRemoteRegion }: TellOptions): void {
   const { dispute, nodes, primary } = cluster
   // One line has said that the primary serves everything.
   if (primary?.refusal !== undefined) return
@@ -46,5 +46,5 @@ export function tellProblems(cluster: Cluster, warn: (message: string) => void, 
   if (nodes.length > unusable.length && !nodes.some(node => node.role === 'replica')) {
     warn('no replica can be used: every read goes to the primary')
   }
-  if (primary === undefined && dispute === undefined) warn(`no primary is known: ${effectOfNoPrimary(isAbroad)}`)
+  if (primary === undefined && dispute === undefined) warn(`no primary is known: ${effectOfNoPrimary(isRemoteRegion)}`)
 }

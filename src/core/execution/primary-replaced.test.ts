@@ -16,14 +16,14 @@ test('writes of other regions that had arrived must arrive again after a failove
     return { lease, node: clusterAt(100).node('p') }
   }
   expect(checkArrived(session, leased(T2)).lease.writes).toBe(T2)
-  const abroad = Position.at('us/1', 5n)
-  session.wrote(abroad)
-  session.causal.arrived(abroad, Position.at(T1, 100n), true)
+  const remote = Position.at('us/1', 5n)
+  session.wrote(remote)
+  session.causal.arrived(remote, Position.at(T1, 100n), true)
   expect(checkArrived(session, leased(T1)).lease.writes).toBe(T1)
   expect(released).toBe(0)
   expect(() => checkArrived(session, leased(T2))).toThrow(PrimaryReplaced)
   expect(released).toBe(1)
   // The session waits for them no longer, and the outcome says so.
-  session.causal.arrived(abroad, Position.at(T1, 100n), false)
+  session.causal.arrived(remote, Position.at(T1, 100n), false)
   expect(checkArrived(session, leased(T2)).lease.writes).toBe(T2)
 })

@@ -28,14 +28,14 @@ export class Arrivals {
   }
 
   /**
-   * Returns a position of this region that includes all writes up to `abroad`, which is a position of other regions.
+   * Returns a position of this region that includes all writes up to `remote`, which is a position of other regions.
    * `undefined`: these writes are not known to have arrived.
    *
    * `present`: the history that this region writes now. Positions in an older history do not count, because a failover
    * may have lost what they include.
    */
-  find(abroad: Position, present: string | undefined): Position | undefined {
-    return this.#known.find(({ logs, here }) => here.offsetIn(present ?? '') !== undefined && logs.includes(abroad))?.here
+  find(remote: Position, present: string | undefined): Position | undefined {
+    return this.#known.find(({ logs, here }) => here.offsetIn(present ?? '') !== undefined && logs.includes(remote))?.here
   }
 
   /**
@@ -46,37 +46,37 @@ export class Arrivals {
     return this.#known.findLast(({ here }) => here.offsetIn(present ?? '') !== undefined)?.here ?? Position.zero
   }
 
-  /** Remembers that the writes up to `abroad` have not arrived in time for a request. */
-  waitedInVain(abroad: Position): void {
-    for (const { lineage } of abroad.without(this.#arrived).entries) this.#inVain.set(lineage, this.#arrived.offsetIn(lineage))
+  /** Remembers that the writes up to `remote` have not arrived in time for a request. */
+  waitedInVain(remote: Position): void {
+    for (const { lineage } of remote.without(this.#arrived).entries) this.#inVain.set(lineage, this.#arrived.offsetIn(lineage))
   }
 
   /**
    * Whether replication from another region seems to stand still: a request has waited in vain for some write up to
-   * `abroad`, and nothing has come from there since.
+   * `remote`, and nothing has come from there since.
    */
-  standsStill(abroad: Position): boolean {
+  standsStill(remote: Position): boolean {
     const isStill = (lineage: string) =>
       this.#inVain.has(lineage) && this.#inVain.get(lineage) === this.#arrived.offsetIn(lineage)
-    return abroad.without(this.#arrived).entries.some(({ lineage }) => isStill(lineage))
+    return remote.without(this.#arrived).entries.some(({ lineage }) => isStill(lineage))
   }
 
   /**
-   * Waits until all writes up to `abroad` have arrived, or `isOver` returns true. Asks the primary again and again.
+   * Waits until all writes up to `remote` have arrived, or `isOver` returns true. Asks the primary again and again.
    * Resolves to a position as {@link find} does. Never rejects.
    */
-  async until(abroad: Position, present: () => string | undefined, isOver: () => boolean): Promise<Position | undefined> {
+  async until(remote: Position, present: () => string | undefined, isOver: () => boolean): Promise<Position | undefined> {
     for (;;) {
       await this.#ask()
-      const here = this.find(abroad, present())
+      const here = this.find(remote, present())
       if (here !== undefined || isOver()) return here
       await new Promise<void>(resolve => this.#clock.setTimer(resolve, ASK_EVERY_MS, { keepAlive: true }))
     }
   }
 
-  /** The part of `abroad` that is not known to have arrived. */
-  missingOf(abroad: Position): Position {
-    return abroad.without(this.#arrived)
+  /** The part of `remote` that is not known to have arrived. */
+  missingOf(remote: Position): Position {
+    return remote.without(this.#arrived)
   }
 
   get #arrived(): Position {

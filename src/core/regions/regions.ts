@@ -34,7 +34,7 @@
 import type { Cluster } from '../cluster/cluster.js'
 import { parseLineage } from '../position/lineage.js'
 import { Position, type PositionEntry } from '../position/position.js'
-import { type HeardAbroad, SOMEWHERE } from '../session/causal-history.js'
+import { type HeardFromRemote, SOMEWHERE } from '../session/causal-history.js'
 import type { Session, SessionOptions, Tokens } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
 import { allWrites, EMPTY_HISTORY, type History, someLineage } from '../token/history.js'
@@ -77,7 +77,7 @@ export interface RegionsOptions {
 
 /** Writes in other regions that a session must see, and that are not known to have arrived here. */
 interface Missing {
-  readonly abroad: Position
+  readonly remote: Position
   /**
    * It is not known which writes of other regions the session must see. So it must see all that exist now. Two cases:
    *
@@ -96,7 +96,7 @@ interface Missing {
 export type GoOn = () => boolean
 
 /** What the other regions have answered when they were asked for a session's writes. */
-interface Told extends HeardAbroad {
+interface Told extends HeardFromRemote {
   /** The position up to which writes must still arrive here. */
   readonly needed: Position
   /** Writes that will never arrive here. A failover may have lost them, or their region is not configured any more. */
@@ -156,33 +156,33 @@ export class Regions {
     if (missing === undefined || missing.isUnsure) return []
     const { others } = this.#options
     const mayWrite = (other: OtherRegion, lineage: string) => other.writes(lineage) ?? !others.some(each => each.writes(lineage))
-    return others.filter(other => missing.abroad.entries.some(({ lineage }) => mayWrite(other, lineage)))
+    return others.filter(other => missing.remote.entries.some(({ lineage }) => mayWrite(other, lineage)))
   }
 
   #missing(session: Session): Missing | undefined {
     const { cluster, others } = this.#options
     // Most users never travel. For them, no position needs to be parsed.
-    if (!session.causal.isUnsureAbroad && !someLineage(session.history, each => each !== cluster.lineage)) return undefined
-    const abroad = abroadIn(session.history, cluster.system)
+    if (!session.causal.isUnsureOfRemote && !someLineage(session.history, each => each !== cluster.lineage)) return undefined
+    const remote = remoteIn(session.history, cluster.system)
     const isUnsure =
-      session.causal.isUnsureAbroad || (session.guarantee === 'monotonic-reads' && hasReadAbroad(session, cluster.system))
-    if (abroad.isZero && !isUnsure) return undefined
-    const here = this.#arrivals.find(abroad, cluster.lineage)
+      session.causal.isUnsureOfRemote || (session.guarantee === 'monotonic-reads' && hasReadRemote(session, cluster.system))
+    if (remote.isZero && !isUnsure) return undefined
+    const here = this.#arrivals.find(remote, cluster.lineage)
     // An earlier request of the session has asked already. A region still cannot be reached, so the answer would be the same.
-    const isAsked = session.causal.isUnsureAbroad && session.causal.lacksAbroad && others.some(other => !other.isReachable)
+    const isAsked = session.causal.isUnsureOfRemote && session.causal.lacksAbroad && others.some(other => !other.isReachable)
     if (here !== undefined && isAsked) return undefined
-    if (here === undefined || isUnsure) return { abroad, isUnsure }
-    session.causal.arrived(abroad, here, true)
+    if (here === undefined || isUnsure) return { remote, isUnsure }
+    session.causal.arrived(remote, here, true)
     return undefined
   }
 
-  async #arrive(session: Session, { abroad, isUnsure }: Missing): Promise<GoOn> {
+  async #arrive(session: Session, { remote, isUnsure }: Missing): Promise<GoOn> {
     const { cluster, clock } = this.#options
     const present = () => cluster.lineage
     // Most often it is here already, and this process only does not know that yet.
-    const atOnce = await this.#arrivals.until(abroad, present, () => true)
-    if (atOnce !== undefined && !isUnsure) return () => this.#enter(session, abroad, atOnce)
-    const told = await this.#ask(abroad, isUnsure)
+    const atOnce = await this.#arrivals.until(remote, present, () => true)
+    if (atOnce !== undefined && !isUnsure) return () => this.#enter(session, remote, atOnce)
+    const told = await this.#ask(remote, isUnsure)
     const { needed, lost, isAll } = told
     const askedAt = clock.now()
     const isVain = this.#arrivals.standsStill(needed)
@@ -197,10 +197,10 @@ export class Regions {
       if (canArrive()) this.#warnOfDelay(needed)
     }
     return () => {
-      session.causal.heardAbroad(told)
+      session.causal.heardFromRemote(told)
       const isKnown = !isUnsure || isAll
       if (here !== undefined && isKnown && session.guarantee === 'monotonic-reads')
-        session.causal.sawAllUpTo(abroad.join(needed), here)
+        session.causal.sawAllUpTo(remote.join(needed), here)
       return this.#enter(session, here && needed, here ?? this.#arrivals.latest(present()), lost, isKnown)
     }
   }
@@ -217,9 +217,9 @@ export class Regions {
   #enter(session: Session, arrived = Position.zero, here: Position, lost = Position.zero, isKnown = true): boolean {
     const { system } = this.#options.cluster
     // Meanwhile, another request of the session may have brought more.
-    const abroad = abroadIn(session.history, system).without(lost)
-    session.causal.arrived(abroad.join(SOMEWHERE), here, isKnown && !session.causal.isUnsureAbroad && arrived.includes(abroad))
-    return arrived.includes(abroadIn({ ...EMPTY_HISTORY, writes: session.causal.knownWrites }, system))
+    const remote = remoteIn(session.history, system).without(lost)
+    session.causal.arrived(remote.join(SOMEWHERE), here, isKnown && !session.causal.isUnsureOfRemote && arrived.includes(remote))
+    return arrived.includes(remoteIn({ ...EMPTY_HISTORY, writes: session.causal.knownWrites }, system))
   }
 
   /** Whether all regions where these writes were made can be reached now. */
@@ -234,13 +234,13 @@ export class Regions {
     this.#options.warn(STUCK, missing.toString())
   }
 
-  /** Asks the other regions where a session's writes are now. `isUnsure`: there may be more than `abroad`. */
-  async #ask(abroad: Position, isUnsure: boolean): Promise<Told> {
+  /** Asks the other regions where a session's writes are now. `isUnsure`: there may be more than `remote`. */
+  async #ask(remote: Position, isUnsure: boolean): Promise<Told> {
     const { others } = this.#options
     await Promise.all(others.map(other => other.asked()))
     const answers = await Promise.all(
       others.map(async other => {
-        const written = Position.of(abroad.entries.filter(({ lineage }) => other.writes(lineage)))
+        const written = Position.of(remote.entries.filter(({ lineage }) => other.writes(lineage)))
         if (written.isZero && !isUnsure) return { written, located: NOWHERE }
         return { written, located: other.isReachable ? await other.locate(written, isUnsure) : undefined }
       }),
@@ -248,7 +248,7 @@ export class Regions {
     // With no other regions configured, any history may belong to a region that is not known here.
     const isOfNobody = ({ lineage }: PositionEntry) => others.length > 0 && others.every(other => other.writes(lineage) === false)
     // A region that was removed may have sent its writes before.
-    let lost = this.#arrivals.missingOf(Position.of(abroad.entries.filter(isOfNobody)))
+    let lost = this.#arrivals.missingOf(Position.of(remote.entries.filter(isOfNobody)))
     let [moved, movedTo, upTo] = [Position.zero, Position.zero, Position.zero]
     for (const { written, located } of answers) {
       if (located === undefined) continue
@@ -258,7 +258,7 @@ export class Regions {
       lost = lost.join(located.lost)
       upTo = upTo.join(located.position)
     }
-    const needed = abroad.without(lost).without(moved).join(upTo)
+    const needed = remote.without(lost).without(moved).join(upTo)
     const isAll = others.length > 0 && answers.every(({ located }) => located !== undefined)
     return { needed, moved, movedTo, upTo, lost, isAll }
   }
@@ -267,17 +267,17 @@ export class Regions {
 const NOWHERE: Located = { position: Position.zero, lost: Position.zero }
 
 /** The positions of a session's writes and reads that belong to other regions. `system` identifies this region. */
-function abroadIn(history: History, system: string | undefined): Position {
+function remoteIn(history: History, system: string | undefined): Position {
   const { entries } = allWrites(history).join(history.reads)
-  return entries.every(entry => !isAbroad(entry, system))
+  return entries.every(entry => !isRemoteRegion(entry, system))
     ? Position.zero
-    : Position.of(entries.filter(entry => isAbroad(entry, system))).without(SOMEWHERE)
+    : Position.of(entries.filter(entry => isRemoteRegion(entry, system))).without(SOMEWHERE)
 }
 
-function hasReadAbroad({ history }: Session, system: string | undefined): boolean {
-  return history.reads.entries.some(entry => isAbroad(entry, system))
+function hasReadRemote({ history }: Session, system: string | undefined): boolean {
+  return history.reads.entries.some(entry => isRemoteRegion(entry, system))
 }
 
-function isAbroad({ lineage }: PositionEntry, system: string | undefined): boolean {
+function isRemoteRegion({ lineage }: PositionEntry, system: string | undefined): boolean {
   return system !== undefined && parseLineage(lineage)?.system !== system
 }

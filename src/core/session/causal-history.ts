@@ -29,7 +29,7 @@ import type { ScopeId } from '../token/scope.js'
 export const SOMEWHERE = Position.at('elsewhere/0', 0n)
 
 /** What the other regions answered when they were asked for a session's writes. */
-export interface HeardAbroad {
+export interface HeardFromRemote {
   /**
    * Outdated positions of the session in other regions, from before a failover there. `movedTo` includes the same
    * writes. Its positions are in the logs after that failover.
@@ -48,7 +48,7 @@ export class CausalHistory {
   grewAt: number | undefined
   #doubts = 0
   /** The user may have written in another region, at a position that the session does not know. */
-  isUnsureAbroad = false
+  isUnsureOfRemote = false
   /**
    * The region of this process may lack data that the session has written or read in another region. The
    * outcomes of the session's reads say so.
@@ -58,8 +58,8 @@ export class CausalHistory {
   lacksEarlier = false
   /** How many transactions of the session are open on the primary, and may write. */
   openTransactions = 0
-  /** A server of this region at the position `here` has the other regions' writes up to their position `abroad`. */
-  #arrived: { readonly abroad: Position; readonly here: Position } | undefined
+  /** A server of this region at the position `here` has the other regions' writes up to their position `remote`. */
+  #arrived: { readonly remote: Position; readonly here: Position } | undefined
   #here: { readonly of: History; readonly history: History } | undefined
   /** The history before and after {@link addFloor}. Any other join ends this, since the floor may hide a write. */
   #floor: { readonly before: History; readonly after: History } | undefined
@@ -88,8 +88,8 @@ export class CausalHistory {
   /** Expresses `history` as {@link here} does. */
   inThisRegion(history: History): History {
     if (this.#arrived === undefined) return history
-    const { abroad, here } = this.#arrived
-    const own = mapHistory(history, position => position.without(abroad))
+    const { remote, here } = this.#arrived
+    const own = mapHistory(history, position => position.without(remote))
     return joinHistories(own, { ...EMPTY_HISTORY, writes: here })
   }
 
@@ -107,12 +107,12 @@ export class CausalHistory {
   }
 
   /**
-   * Other regions' writes up to `abroad` have arrived in this region: its position `here` includes them.
-   * From now on, the session's reads need `here` instead of `abroad`. `isAll: false`: some of the writes may still be
+   * Other regions' writes up to `remote` have arrived in this region: its position `here` includes them.
+   * From now on, the session's reads need `here` instead of `remote`. `isAll: false`: some of the writes may still be
    * missing, but the session waits for them no longer.
    */
-  arrived(abroad: Position, here: Position, isAll: boolean): void {
-    this.#arrived = { abroad, here }
+  arrived(remote: Position, here: Position, isAll: boolean): void {
+    this.#arrived = { remote, here }
     this.#here = undefined
     this.lacksAbroad = !isAll
   }
@@ -127,12 +127,12 @@ export class CausalHistory {
   }
 
   /**
-   * For monotonic reads. The session has read data of other regions, up to `abroad`. This region has the
+   * For monotonic reads. The session has read data of other regions, up to `remote`. This region has the
    * same data at `position`, so the session's next reads need only `position`.
    */
-  sawAllUpTo(abroad: Position, position: Position): void {
+  sawAllUpTo(remote: Position, position: Position): void {
     const { reads } = this.history
-    if (!reads.isZero) this.history = { ...this.history, reads: reads.without(abroad).join(position) }
+    if (!reads.isZero) this.history = { ...this.history, reads: reads.without(remote).join(position) }
   }
 
   /**
@@ -165,18 +165,18 @@ export class CausalHistory {
    * those regions counts as written. Such possible writes are also recorded as reads, so that {@link knownWrites} can
    * leave them out.
    */
-  heardAbroad({ moved, movedTo, upTo, isAll }: HeardAbroad): void {
+  heardFromRemote({ moved, movedTo, upTo, isAll }: HeardFromRemote): void {
     const move = (position: Position) => (position.without(moved) === position ? position : position.without(moved).join(movedTo))
     this.history = mapHistory(this.history, move)
-    const isStillUnsure = this.isUnsureAbroad && !isAll
+    const isStillUnsure = this.isUnsureOfRemote && !isAll
     // The placeholder may come from another region, which could not ask this one. So this primary must answer, too.
     if (!isStillUnsure && this.history.writes.includes(SOMEWHERE)) this.letGo(SOMEWHERE)
-    if (this.isUnsureAbroad) {
+    if (this.isUnsureOfRemote) {
       const known = this.knownWrites
       const reads = Position.of(upTo.entries.filter(({ lineage }) => known.offsetIn(lineage) === undefined))
       this.join({ ...EMPTY_HISTORY, writes: isStillUnsure ? upTo.join(SOMEWHERE) : upTo, reads })
     }
-    this.isUnsureAbroad = isStillUnsure
+    this.isUnsureOfRemote = isStillUnsure
   }
 
   /** The positions of the writes that the session has certainly made. */

@@ -159,7 +159,7 @@ export class Session {
     this.admitted = true
     this.onWrite = isWrite => origin.onWrite?.(isWrite)
     this.causal.grewAt = origin.causal.grewAt
-    this.causal.isUnsureAbroad = origin.causal.isUnsureAbroad
+    this.causal.isUnsureOfRemote = origin.causal.isUnsureOfRemote
 
     this.#shareLookup(origin)
     if (origin.#deferredLookup === undefined) void this.startLookup()
@@ -555,7 +555,7 @@ export class Session {
   /** Notes whether the user may have written in other regions, at positions that the first argument lacks. */
   #noteUnsure({ uncertain, writes }: History, isOnNewDevice = false): void {
     const isUnsure = uncertain || isOnNewDevice || writes.includes(SOMEWHERE)
-    this.causal.isUnsureAbroad ||= this.#context.hasRegions === true && isUnsure
+    this.causal.isUnsureOfRemote ||= this.#context.hasRegions === true && isUnsure
   }
 
   #store(position: Position, settled: Position): Promise<void> | undefined {

@@ -26,7 +26,7 @@
  */
 
 import type pg from 'pg'
-import { configAbroad, otherRegion } from '../../core/database/other-region.js'
+import { otherRegion, remoteRegionConfig } from '../../core/database/other-region.js'
 import { systemClock } from '../../core/support/clock.js'
 import { type SqlBackground, SqlDatabase, whenStarted } from '../sql/database.js'
 import type { SqlDialect } from '../sql/dialect.js'
@@ -130,21 +130,21 @@ export class Tidemark extends SqlDatabase<Types> {
   /** The other regions that take writes. */
   readonly #others: readonly Tidemark[] = []
 
-  /** @internal Use {@link tidemark}. `isAbroad`: the servers are in another region than this process. */
-  constructor(config: TidemarkConfig, driver: Driver, isAbroad = false) {
+  /** @internal Use {@link tidemark}. `isRemoteRegion`: the servers are in another region than this process. */
+  constructor(config: TidemarkConfig, driver: Driver, isRemoteRegion = false) {
     const specs = nodeSpecs(config, driver)
     const own = config.regions === undefined ? config : configOfRegion(config, config.region, driver)
     super(own, {
       specs,
-      isAbroad,
-      hasRegions: config.regions !== undefined && !isAbroad,
-      ...dialectOf(config, own, driver, isAbroad),
+      isRemoteRegion,
+      hasRegions: config.regions !== undefined && !isRemoteRegion,
+      ...dialectOf(config, own, driver, isRemoteRegion),
     })
     this.#config = config
     if (config.regions === undefined) return
     // In another region this process only reads, and needs no further regions for that.
-    const names = isAbroad ? [] : Object.keys(config.regions).filter(other => other !== config.region)
-    const others = names.map(name => ({ name, db: new Tidemark(configAbroad(config, name), driver, true) }))
+    const names = isRemoteRegion ? [] : Object.keys(config.regions).filter(other => other !== config.region)
+    const others = names.map(name => ({ name, db: new Tidemark(remoteRegionConfig(config, name), driver, true) }))
     this.#others = others.map(({ db }) => db)
     const query = storeQuery(this.core, this.statements, () => this.ready)
     this.core.joinRegions(
@@ -186,7 +186,7 @@ function dialectOf(
   config: TidemarkConfig,
   own: TidemarkConfig,
   driver: Driver,
-  isAbroad: boolean,
+  isRemoteRegion: boolean,
 ): Omit<SqlDialect<Types>, 'specs'> {
   const clock = config.clock ?? systemClock
   let classifier: CatalogClassifier
@@ -230,7 +230,7 @@ function dialectOf(
     },
     store(core, statements, ready) {
       // What this process needs to know of another region, it asks that region's servers.
-      if (isAbroad) return undefined
+      if (isRemoteRegion) return undefined
       return typeof config.store === 'function' ? config.store(storeQuery(core, statements, ready)) : config.store
     },
     markTable: (core, statements, ready) => markTable(storeQuery(core, statements, ready)),

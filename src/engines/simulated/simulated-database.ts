@@ -3,7 +3,7 @@
 import { Database } from '../../core/database/database.js'
 import { DATABASE_OPTIONS, type DatabaseConfig } from '../../core/database/database-config.js'
 import type { NodeStatus } from '../../core/database/node-status.js'
-import { configAbroad, otherRegion } from '../../core/database/other-region.js'
+import { otherRegion, remoteRegionConfig } from '../../core/database/other-region.js'
 import type { SessionOptions, Tokens } from '../../core/session/session.js'
 import type { TokenStore } from '../../core/session/token-store.js'
 import type { Clock } from '../../core/support/clock.js'
@@ -75,8 +75,8 @@ export class SimulatedDatabase {
   readonly #config: SimulatedDatabaseConfig
   readonly #others: readonly SimulatedDatabase[]
 
-  /** @internal Use {@link simulatedDatabase}. `isAbroad`: the servers belong to another region than the process. */
-  constructor(cluster: SimulatedCluster, config: SimulatedDatabaseConfig, isAbroad = false) {
+  /** @internal Use {@link simulatedDatabase}. `isRemoteRegion`: the servers belong to another region than the process. */
+  constructor(cluster: SimulatedCluster, config: SimulatedDatabaseConfig, isRemoteRegion = false) {
     checkOptions('simulatedDatabase()', config, OPTIONS, 'from')
     const specs = config.nodes ?? cluster.ids.map(id => ({ id, region: cluster.server(id).region }))
     cluster.place(config.from, config.region)
@@ -86,27 +86,27 @@ export class SimulatedDatabase {
       engine,
       specs,
       { logger, ...config },
-      isAbroad,
+      isRemoteRegion,
     )
     if (config.store !== undefined) database.useStore(config.store, markRow(database, config.from))
     this.#database = database
     this.#config = config
     const { executor } = database
     const { otherRegions } = config
-    this.#context = { ...database.sessions, executor, hasRegions: otherRegions !== undefined && !isAbroad }
+    this.#context = { ...database.sessions, executor, hasRegions: otherRegions !== undefined && !isRemoteRegion }
     this.eventual = { read: (keys, options = {}) => readKeys(executor, 'eventual', keys, options) }
-    this.#others = otherRegions === undefined ? [] : this.#joinRegions(isAbroad ? {} : otherRegions)
+    this.#others = otherRegions === undefined ? [] : this.#joinRegions(isRemoteRegion ? {} : otherRegions)
   }
 
   /**
-   * Opens one more `SimulatedDatabase` for each of the other regions, for reads there. These objects get `isAbroad`,
+   * Opens one more `SimulatedDatabase` for each of the other regions, for reads there. These objects get `isRemoteRegion`,
    * and connect to no further region.
    */
   #joinRegions(regions: Readonly<Record<string, SimulatedCluster>>): readonly SimulatedDatabase[] {
     const { nodes: _ownNodes, authority: _ownAuthority, ...config } = this.#config
     const { from, region } = config
     const others = Object.entries(regions).map(([name, cluster]) => {
-      const db = new SimulatedDatabase(cluster, configAbroad(config, name), true)
+      const db = new SimulatedDatabase(cluster, remoteRegionConfig(config, name), true)
       // The process itself stays where it is.
       cluster.place(from, region)
       return { name, db }

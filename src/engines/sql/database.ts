@@ -98,7 +98,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     this.#dialect = dialect
     const engine = dialect.engine([() => this.pool, () => eventual.pool])
     const { idleAfterMs = idleAfterMsFor(Math.max(...dialect.specs.map(dialect.poolIdleMs))) } = config
-    const database: Core<T> = new Database(engine, dialect.specs, { ...config, idleAfterMs }, dialect.isAbroad)
+    const database: Core<T> = new Database(engine, dialect.specs, { ...config, idleAfterMs }, dialect.isRemoteRegion)
     this.#database = database
     this.name = database.cluster.name
     const nodes = () => database.nodes
@@ -373,7 +373,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     this.#database.beginCounting()
     this.#opening.begin(() => this.start(true), goAhead)
     // The servers of another region may never get a statement. But a traveller's read needs their positions.
-    if (this.#dialect.isAbroad) this.#opening.hurry()
+    if (this.#dialect.isRemoteRegion) this.#opening.hurry()
     return this
   }
 
@@ -385,7 +385,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
 
   protected async shutDown(): Promise<void> {
     // Queries may wait for the start. As with a plain pool, they are answered first.
-    if (!this.#dialect.isAbroad) await this.#opening.close()
+    if (!this.#dialect.isRemoteRegion) await this.#opening.close()
     await Promise.all([...this.#canaries].map(canary => canary.stop()))
     await this.#database.close()
     // On Node 20 an AsyncLocalStorage that is not disabled slows down every promise of the process.

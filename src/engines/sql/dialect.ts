@@ -46,7 +46,7 @@ export interface SqlDialect<T extends DatabaseTypes> {
   /** After this time without use, a node's pool has closed all its connections. Infinite if it keeps some. */
   poolIdleMs(spec: T['spec']): number
   /** The servers are in another region than this process. Default false. */
-  readonly isAbroad?: boolean
+  readonly isRemoteRegion?: boolean
   /** Other regions take writes, too. Default false. */
   readonly hasRegions?: boolean
   /** `pools` return the pools that emit the events of the nodes' connections. Call them only when there is an event. */

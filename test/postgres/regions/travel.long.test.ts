@@ -54,11 +54,11 @@ test('an author who travels sees her photo at once', async () => {
     token = author.token()
     const { rows: control } = await databases[to]!.eventual.query(READ, [`photo ${i}`])
     missed += Number(control.length === 0)
-    const abroad = databases[to]!.session(token)
-    const { rows } = await abroad.query(READ, [`photo ${i}`])
+    const remote = databases[to]!.session(token)
+    const { rows } = await remote.query(READ, [`photo ${i}`])
     expect(rows).toEqual([{ caption: 'low tide' }])
-    expect(abroad.lastOutcome).toMatchObject({ possiblyLost: false, guarantee: 'read-your-writes' })
-    token = abroad.token()
+    expect(remote.lastOutcome).toMatchObject({ possiblyLost: false, guarantee: 'read-your-writes' })
+    token = remote.token()
   }
   expect(missed).toBeGreaterThan(0)
 })
@@ -125,12 +125,12 @@ test('if a write has to go on without an earlier one, it tells, or fails if that
   await expect(strict.session(author.token()).query(SAVE, ['third photo', 'storm'])).rejects.toMatchObject({
     code: 'TIDEMARK_NOT_ARRIVED',
   })
-  const abroad = databases.us!.session(author.token())
-  await abroad.query(SAVE, ['second photo', 'high tide'])
-  expect(abroad.lastWrite).toMatchObject({ acknowledged: true, lacksEarlier: true })
+  const remote = databases.us!.session(author.token())
+  await remote.query(SAVE, ['second photo', 'high tide'])
+  expect(remote.lastWrite).toMatchObject({ acknowledged: true, lacksEarlier: true })
   await regions.heal()
   await regions.caughtUp()
-  const next = databases.us!.session(abroad.token())
+  const next = databases.us!.session(remote.token())
   expect((await next.query(READ, ['first photo'])).rows).toEqual([{ caption: 'low tide' }])
   expect(next.lastOutcome?.guarantee).toBe('read-your-writes')
   await next.query(SAVE, ['fourth photo', 'calm'])
@@ -167,10 +167,10 @@ test('while the replication to this region stands still, the region that has the
   await cluster.query(cluster.primary, `ALTER SUBSCRIPTION ${subscription!.name} DISABLE`)
   const author = databases.eu!.session()
   await author.query(SAVE, ['photo of eu', 'low tide'])
-  const abroad = us!.session(author.token())
-  await abroad.query(SAVE, ['photo of us', 'high tide'])
-  expect(abroad.lastWrite?.lacksEarlier).toBe(true)
-  const next = us!.session(abroad.token())
+  const remote = us!.session(author.token())
+  await remote.query(SAVE, ['photo of us', 'high tide'])
+  expect(remote.lastWrite?.lacksEarlier).toBe(true)
+  const next = us!.session(remote.token())
   const { rows } = await next.query(`SELECT caption FROM photos WHERE id IN ('photo of eu', 'photo of us') ORDER BY 1`)
   expect([rows.length, next.lastOutcome?.guarantee]).toEqual([2, 'read-your-writes'])
   await cluster.query(cluster.primary, `ALTER SUBSCRIPTION ${subscription!.name} ENABLE`)
@@ -179,17 +179,17 @@ test('while the replication to this region stands still, the region that has the
 
 test('with monotonic reads, a reader who travels does not lose sight of a photo of a third region', async () => {
   const guarantee = 'monotonic-reads'
-  const seeAbroad = async (id: string) => {
+  const seeRemote = async (id: string) => {
     await databases.eu!.session().query(SAVE, [id, 'low tide'])
     const reader = databases.us!.session(undefined, { guarantee })
     await expect.poll(async () => (await reader.query(READ, [id])).rows.length).toBe(1)
-    const abroad = databases.ap!.session(reader.token(), { guarantee })
-    return { rows: (await abroad.query(READ, [id])).rows, guarantee: abroad.lastOutcome?.guarantee }
+    const remote = databases.ap!.session(reader.token(), { guarantee })
+    return { rows: (await remote.query(READ, [id])).rows, guarantee: remote.lastOutcome?.guarantee }
   }
-  await seeAbroad('opens connections')
+  await seeRemote('opens connections')
   // The photo takes half a second to `ap`, and the reader gets there earlier.
   await regions.distance('eu', 'ap', 1_000)
-  const seen = await seeAbroad('of a third region')
+  const seen = await seeRemote('of a third region')
   await regions.distance('eu', 'ap', 160)
   expect(seen).toEqual({ rows: [{ caption: 'low tide' }], guarantee })
 })
@@ -205,12 +205,12 @@ test.each([
   ['a cursor', "SET app.tenant = 'a'", byCursor],
   ['a write', "SET app.tenant = 'a'", byUpdate],
 ])('on a client that has its connection already, %s waits for a write of another region', async (id, first, read) => {
-  const abroad = databases.ap!.session()
-  await withClient(abroad.pool, async client => {
+  const remote = databases.ap!.session()
+  await withClient(remote.pool, async client => {
     await client.query(first)
     const author = databases.eu!.session()
     await author.query(SAVE, [id, 'low tide'])
-    abroad.merge(author.token())
+    remote.merge(author.token())
     expect(await read(client, id)).toEqual([{ caption: 'low tide' }])
   })
 })
@@ -221,11 +221,11 @@ test('reads of a transaction on the primary tell that a write of another region 
   const author = databases.eu!.session()
   await author.query(SAVE, ['cut off', 'low tide'])
   for (const read of [byQuery, byCursor]) {
-    const abroad = databases.us!.session(author.token())
-    await withClient(abroad.pool, async client => {
+    const remote = databases.us!.session(author.token())
+    await withClient(remote.pool, async client => {
       await client.query('BEGIN')
       expect(await read(client, 'cut off')).toEqual([])
-      expect(abroad.lastOutcome).toMatchObject({ guarantee: 'eventual', fallback: 'other-region' })
+      expect(remote.lastOutcome).toMatchObject({ guarantee: 'eventual', fallback: 'other-region' })
     })
   }
 })
@@ -252,11 +252,11 @@ test("with lostWrites: 'error', an open transaction refuses each write that lack
   })
   await regions.partition('eu', 'us')
   onTestFinished(() => regions.heal().then(() => regions.caughtUp()))
-  const [author, abroad] = [databases.eu!.session(), strict.session()]
+  const [author, remote] = [databases.eu!.session(), strict.session()]
   await author.query(SAVE, ['out of reach', 'low tide'])
-  await withClient(abroad.pool, async client => {
+  await withClient(remote.pool, async client => {
     for (const text of ['BEGIN', 'SAVEPOINT here']) await client.query(text)
-    abroad.merge(author.token())
+    remote.merge(author.token())
     await client.query('ROLLBACK TO here')
     for (const id of ['refused', 'refused, too']) {
       await expect(client.query(SAVE, [id, 'storm'])).rejects.toMatchObject({ code: 'TIDEMARK_NOT_ARRIVED' })
