@@ -36,6 +36,7 @@ import { Bookmark } from '../../core/session/bookmark.js'
 import type { Session } from '../../core/session/session.js'
 import { takesSnapshot } from '../../core/transaction/transaction-steps.js'
 import type { SqlClassified } from './classified.js'
+import { type ClientStatement, type Effect, type SqlHeldConnection, type StatementResult, sessionOf } from './held-connection.js'
 import { MovableTransaction } from './movable-transaction.js'
 import { NeedsPrimaryError } from './needs-primary-error.js'
 import { asksForPrimary, PlainTransaction } from './plain-transaction.js'
@@ -44,7 +45,6 @@ import { type CallersOptions, type QueryOptions, WAIT_SIGNAL } from './query-opt
 import type { Input, SqlTypes, Values } from './sql-types.js'
 import { StatementQueue } from './statement-queue.js'
 import type { SqlStatements } from './statements.js'
-import { type ClientStatement, type Effect, type SqlTiedConnection, type StatementResult, sessionOf } from './tied-connection.js'
 
 export interface SqlCheckoutOptions<T extends SqlTypes> {
   readonly statements: SqlStatements<T>
@@ -64,11 +64,11 @@ export interface SqlCheckoutOptions<T extends SqlTypes> {
 }
 
 /** Where a client needs a connection. `readOnly`: on any node that has the session's writes. Otherwise on the primary. */
-export type TieOptions = QueryOptions & { readonly readOnly?: boolean }
+export type HoldOptions = QueryOptions & { readonly readOnly?: boolean }
 
-export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnection<T> = SqlTiedConnection<T>> {
+export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnection<T> = SqlHeldConnection<T>> {
   protected readonly queue: StatementQueue
-  protected tied: C | undefined
+  protected heldConnection: C | undefined
   readonly #options: SqlCheckoutOptions<T>
   /** The read-only transaction that runs on a replica, if any. */
   #movable: MovableTransaction<T> | undefined
@@ -86,7 +86,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   }
 
   /** Takes a connection by `Executor.begin`, and wraps it. */
-  protected abstract connectFor(scope: Scope, options: TieOptions): Promise<C>
+  protected abstract connectFor(scope: Scope, options: HoldOptions): Promise<C>
 
   /** Whether the error may be the replica's own. It may lack a migration, have failed, or refuse what the primary does. */
   protected abstract mayWorkOnPrimary(classified: T['classified'], error: unknown): boolean
@@ -95,10 +95,10 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   protected abstract get isClosed(): boolean
 
   /** Called when the client begins to keep a connection, and with `undefined` before it gives the connection back. */
-  protected abstract onTie(tied: C | undefined): Promise<void> | undefined
+  protected abstract onHold(heldConnection: C | undefined): Promise<void> | undefined
 
   get isOnPrimary(): boolean {
-    return this.tied?.onPrimary === true
+    return this.heldConnection?.onPrimary === true
   }
 
   /** As {@link isOnPrimary}, for an application that learns the connection's id. The client keeps that connection then. */
@@ -115,7 +115,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   }
 
   get inTransaction(): boolean {
-    return this.tied?.inTransaction === true
+    return this.heldConnection?.inTransaction === true
   }
 
   /** Resolves when all statements have ended. After a release the connection has been given back by then, too. */
@@ -158,15 +158,15 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     this.#released = true
     this.#discarded = discard
     if (this.queue.isEmpty) {
-      this.untie()
+      this.releaseConnection()
       return
     }
 
     if (discard) {
       this.queue.abort()
-      this.tied?.cut()
+      this.heldConnection?.cut()
     }
-    this.queue.finally(() => this.untie())
+    this.queue.finally(() => this.releaseConnection())
   }
 
   /** Puts rows into the session cache (the user's own recent values) if a transaction is open, and commits. */
@@ -194,11 +194,16 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   }
 
   protected readyFor(scope: Scope, text: string | undefined, options?: QueryOptions): Promise<void> | undefined {
-    return this.#options.statements.readyFor(this.isOnPrimary ? 'primary' : scope, text, options, this.tied?.onPrimary === false)
+    return this.#options.statements.readyFor(
+      this.isOnPrimary ? 'primary' : scope,
+      text,
+      options,
+      this.heldConnection?.onPrimary === false,
+    )
   }
 
   /** Runs a statement of a client without a connection, if it needs none for good. `undefined`: it needs one. */
-  protected runUntied(statement: ClientStatement<T>): Promise<T['result']> | undefined {
+  protected runWithoutConnection(statement: ClientStatement<T>): Promise<T['result']> | undefined {
     const { scope, input, values, classified, options } = statement
     if (!runsAnywhere(classified)) return undefined
     return this.queue.untilAborted(wait => {
@@ -219,21 +224,21 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     const scope = this.#options.scope(text)
 
     // 1. Wait, and classify.
-    if (this.tied?.transaction.held !== undefined) await this.tied.transaction.held
+    if (this.heldConnection?.transaction.held !== undefined) await this.heldConnection.transaction.held
     const opening = this.readyFor(scope, text, options)
     if (opening !== undefined) await opening
     this.queue.throwIfAborted()
-    const classified = statements.classify(text, options, this.tied?.transaction.kept)
+    const classified = statements.classify(text, options, this.heldConnection?.transaction.kept)
     let statement: ClientStatement<T> = { input, values, classified, scope, options: this.#asCaller(scope, options) }
 
     // 2. Choose the connection.
     const wasOnPrimary = this.isOnPrimary
-    if (this.tied === undefined) {
-      const running = this.runUntied(statement)
+    if (this.heldConnection === undefined) {
+      const running = this.runWithoutConnection(statement)
       if (running !== undefined) return { result: await running }
 
       try {
-        await this.#tieFor(statement, PlainTransaction.of(statement, statements.deferral))
+        await this.#holdConnectionFor(statement, PlainTransaction.of(statement, statements.deferral))
       } catch (error) {
         this.#options.onConnectFailed?.()
         throw error
@@ -241,28 +246,30 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     } else {
       const restarting = this.#restartIfReadOnly(statement)
       if (restarting !== undefined) await restarting
-      if (this.#plain?.needsPrimaryFor(statement)) this.tied.pin()
-      if (this.#movable !== undefined) statement = await this.#stayOrMove(statement, this.tied.effectOf(statement))
+      if (this.#plain?.needsPrimaryFor(statement)) this.heldConnection.pin()
+      if (this.#movable !== undefined) statement = await this.#stayOrMove(statement, this.heldConnection.effectOf(statement))
     }
     this.queue.throwIfAborted()
 
     // 3. Send. A single read goes like any other read on the primary, so it settles the session and has an outcome.
-    const tied = this.#connection
-    if (isSingleReadOnPrimary(classified, tied)) return { result: await this.readPinned(statement) }
+    const heldConnection = this.#connection
+    if (isSingleReadOnPrimary(classified, heldConnection)) return { result: await this.readPinned(statement) }
 
-    const arriving = wasOnPrimary ? tied.transaction.waitForOtherRegions(classified, sessionOf(scope), options.signal) : undefined
+    const arriving = wasOnPrimary
+      ? heldConnection.transaction.waitForOtherRegions(classified, sessionOf(scope), options.signal)
+      : undefined
     if (arriving !== undefined) await arriving
 
     try {
-      const answer = await this.#send(tied, statement)
-      this.#plain?.ran(statement, text, this.tied?.transaction.reads.outcome)
+      const answer = await this.#send(heldConnection, statement)
+      this.#plain?.ran(statement, text, this.heldConnection?.transaction.reads.outcome)
       return answer
     } catch (error) {
       this.#plain?.stay()
       const mayRetry = !isRetry && classified.statement.transactionAfter === 'open' && this.mayBeginAgain(error)
       if (!mayRetry) throw error
 
-      this.untie()
+      this.releaseConnection()
       return await this.runNow(input, values, options, true)
     } finally {
       // 4. Release.
@@ -272,8 +279,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
 
   /** The connection that the client holds, for steps that run only while it has one. A move replaces it. */
   get #connection(): C {
-    if (this.tied === undefined) throw new Error('Client holds no connection')
-    return this.tied
+    if (this.heldConnection === undefined) throw new Error('Client holds no connection')
+    return this.heldConnection
   }
 
   /** The read-only transaction, for steps that run only while one is open on a replica. */
@@ -288,7 +295,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
 
   #releaseIfDone({ statement }: SqlClassified): void {
     if (statement.kind === 'end' || !this.inTransaction) this.#plain = undefined
-    if (this.tied?.isNeeded === false) this.untie()
+    if (this.heldConnection?.isNeeded === false) this.releaseConnection()
   }
 
   /**
@@ -297,47 +304,48 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
    */
   protected async hold<R>(
     text: string | undefined,
-    work: (tied: C, statement: () => ClientStatement<T>) => Promise<R>,
+    work: (heldConnection: C, statement: () => ClientStatement<T>) => Promise<R>,
   ): Promise<R> {
     const scope = this.#options.scope(text)
-    if (this.tied?.transaction.held !== undefined) await this.tied.transaction.held
+    if (this.heldConnection?.transaction.held !== undefined) await this.heldConnection.transaction.held
     const opening = this.readyFor(scope, text)
     if (opening !== undefined) await opening
 
-    const classify = () => this.#options.statements.classify(text, undefined, this.tied?.transaction.kept)
+    const classify = () => this.#options.statements.classify(text, undefined, this.heldConnection?.transaction.kept)
     const statement = () => ({ input: text ?? '', values: undefined, classified: classify(), scope, options: {} })
 
     this.#plain?.stay()
     // A cursor cannot be retried if its replica fails. So a deferred transaction opens it on the primary.
     const isDeferred = this.#plain?.isDeferred === true
-    if (isDeferred) this.tied?.pin()
+    if (isDeferred) this.heldConnection?.pin()
 
-    if (this.tied === undefined) await this.#tieForStream(scope, classify)
-    else if (this.tied.onPrimary) await this.tied.transaction.waitForOtherRegions(classify(), sessionOf(scope))
+    if (this.heldConnection === undefined) await this.#holdConnectionForStream(scope, classify)
+    else if (this.heldConnection.onPrimary)
+      await this.heldConnection.transaction.waitForOtherRegions(classify(), sessionOf(scope))
     else {
       // Its values are not known here, so nothing that it leaves can be carried.
-      const effect = !isDeferred && this.tied.effectOf(statement()) === 'none' ? 'none' : 'needs-primary'
+      const effect = !isDeferred && this.heldConnection.effectOf(statement()) === 'none' ? 'none' : 'needs-primary'
       await this.#stayOrMove(statement(), effect)
       await this.#movable?.ran(statement(), effect)
     }
 
-    const tied = this.#connection
+    const heldConnection = this.#connection
     try {
-      this.#plain?.ran(statement(), text, tied.transaction.reads.outcome)
-      return await work(tied, statement)
+      this.#plain?.ran(statement(), text, heldConnection.transaction.reads.outcome)
+      return await work(heldConnection, statement)
     } finally {
-      if (tied.transaction.isLost) this.#movable?.failed(statement(), 'none')
-      if (this.tied === tied && !tied.isNeeded) this.untie()
+      if (heldConnection.transaction.isLost) this.#movable?.failed(statement(), 'none')
+      if (this.heldConnection === heldConnection && !heldConnection.isNeeded) this.releaseConnection()
     }
   }
 
-  protected async tie(scope: Scope, options: TieOptions = {}): Promise<C> {
-    const tied = await this.queue.waitFor(wait =>
+  protected async holdConnection(scope: Scope, options: HoldOptions = {}): Promise<C> {
+    const heldConnection = await this.queue.waitFor(wait =>
       this.connectFor(scope, this.#asCaller(scope, { ...options, signal: options.signal ?? wait })),
     )
-    const telling = this.#keep(tied)
+    const telling = this.#keep(heldConnection)
     if (telling !== undefined) await telling
-    return tied
+    return heldConnection
   }
 
   /** With commit wait, a client's reads never go backwards, whichever sessions they belong to. */
@@ -348,41 +356,41 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     const bookmark = session?.bookmark ?? this.#bookmark ?? new Bookmark()
     if (this.#bookmark !== undefined) bookmark.include(this.#bookmark)
     this.#bookmark = bookmark
-    if (this.tied !== undefined) this.tied.transaction.bookmark = bookmark
+    if (this.heldConnection !== undefined) this.heldConnection.transaction.bookmark = bookmark
     return { ...options, bookmark }
   }
 
-  #keep(tied: C): Promise<void> | undefined {
-    this.tied = tied
+  #keep(heldConnection: C): Promise<void> | undefined {
+    this.heldConnection = heldConnection
     this.#movable = undefined
-    const telling = this.onTie(tied)
-    if (this.#discarded) tied.cut()
+    const telling = this.onHold(heldConnection)
+    if (this.#discarded) heldConnection.cut()
     return telling
   }
 
-  protected untie(): void {
-    const { tied } = this
-    if (tied === undefined) return
+  protected releaseConnection(): void {
+    const { heldConnection } = this
+    if (heldConnection === undefined) return
 
-    this.tied = undefined
+    this.heldConnection = undefined
     this.#movable = undefined
     this.#plain = undefined
-    this.onTie(undefined)
-    tied.release(this.#discarded)
+    this.onHold(undefined)
+    heldConnection.release(this.#discarded)
   }
 
   /** Takes the connection for a client's first statement that needs one. No ladder refuses a `plain` transaction the primary. */
-  async #tieFor(statement: ClientStatement<T>, plain: PlainTransaction<T> | undefined): Promise<void> {
+  async #holdConnectionFor(statement: ClientStatement<T>, plain: PlainTransaction<T> | undefined): Promise<void> {
     const { scope, options, classified } = statement
     const { kind, hint } = classified.statement
     const readOnly = plain?.isDeferred || (kind === 'begin' && classified.statement.readOnly && !asksForPrimary(statement))
 
     try {
-      await this.tie(scope, { ...options, on: options.on ?? hint, readOnly })
+      await this.holdConnection(scope, { ...options, on: options.on ?? hint, readOnly })
     } catch (error) {
       const isRefusedByLadder = readOnly && (error instanceof NotServedError || error instanceof NotReadyError)
       if (plain === undefined || !isRefusedByLadder) throw error
-      await this.tie(scope, options)
+      await this.holdConnection(scope, options)
     }
     this.#plain = plain
   }
@@ -412,8 +420,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
 
     try {
       await primary.rollBack()
-      this.untie()
-      await this.#tieFor(begin, plain)
+      this.releaseConnection()
+      await this.#holdConnectionFor(begin, plain)
       for (const each of [begin, ...others]) await this.#send(this.#connection, each)
     } catch (error) {
       this.queue.abort()
@@ -421,14 +429,15 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
     }
   }
 
-  async #tieForStream(scope: Scope, classify: () => T['classified']): Promise<void> {
+  async #holdConnectionForStream(scope: Scope, classify: () => T['classified']): Promise<void> {
     const classified = classify()
-    if (runsAnywhere(classified) && classified.standby) await this.tie(scope, { readOnly: true, on: classified.statement.hint })
+    if (runsAnywhere(classified) && classified.standby)
+      await this.holdConnection(scope, { readOnly: true, on: classified.statement.hint })
 
     // On this connection a name may mean another object than expected.
-    if (this.tied?.takes(classify()) === true) return
-    this.untie()
-    await this.tie(scope)
+    if (this.heldConnection?.takes(classify()) === true) return
+    this.releaseConnection()
+    await this.holdConnection(scope)
   }
 
   /** Before a statement of a transaction on a replica: moves if that cannot go on. Returns the statement to send. */
@@ -462,31 +471,32 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
   }
 
   /** Runs a statement of a transaction on a replica, and once more on the primary if the error may be the replica's own. */
-  async #runOnReplica(tied: C, statement: ClientStatement<T>): Promise<StatementResult<T['result']>> {
+  async #runOnReplica(heldConnection: C, statement: ClientStatement<T>): Promise<StatementResult<T['result']>> {
     const { executor } = this.#options.statements
     const isFirst = this.#movable === undefined
-    this.#movable ??= new MovableTransaction(tied, executor.cluster, this.#plain)
+    this.#movable ??= new MovableTransaction(heldConnection, executor.cluster, this.#plain)
     const movable = this.#movable
-    const effect = tied.effectOf(statement)
+    const effect = heldConnection.effectOf(statement)
     const canMove = movable.canMoveFor(statement)
 
     try {
-      const answer = await tied.query(statement, canMove)
+      const answer = await heldConnection.query(statement, canMove)
       if (movable.hasWrongIsolation) throw new NeedsPrimaryError('its isolation level is not READ COMMITTED')
       await movable.ran(statement, effect)
       return answer
     } catch (error) {
-      noteError(error, tied.transaction.node, false, executor.context)
+      noteError(error, heldConnection.transaction.node, false, executor.context)
 
       const { hasWrongIsolation } = movable
-      const moves = canMove && !tied.isEnded && (hasWrongIsolation || this.mayWorkOnPrimary(statement.classified, error))
+      const moves =
+        canMove && !heldConnection.isEnded && (hasWrongIsolation || this.mayWorkOnPrimary(statement.classified, error))
       // Without such a reason, the replica lacks a migration.
       const reason = hasWrongIsolation ? 'needs-primary' : (executor.rerouteReasonOf(error, true) ?? 'not-caught-up')
       const moved = moves && (await this.#reroute(statement, reason, error).catch(() => undefined))
       if (moved) return await this.#connection.query(moved)
 
       // The client's settings may have failed behind the BEGIN. A BEGIN that fails must leave no transaction.
-      if (isFirst && tied.inTransaction) this.untie()
+      if (isFirst && heldConnection.inTransaction) this.releaseConnection()
       if (error instanceof NeedsPrimaryError) return await this.#abortDeferred(statement, error)
       movable.failed(statement, effect)
       throw error
@@ -519,7 +529,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
       throw error
     }
 
-    this.onTie(undefined)
+    this.onHold(undefined)
     await this.#keep(primary)
     await replica.leave()
     return { ...statement, reason, classified: statements.classify(statements.textOf(input), options, primary.transaction.kept) }
@@ -527,7 +537,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlTiedConnectio
 }
 
 /** Whether the statement is one read, outside a transaction, on a connection to the primary. */
-function isSingleReadOnPrimary<T extends SqlTypes>({ statement }: SqlClassified, connection: SqlTiedConnection<T>): boolean {
+function isSingleReadOnPrimary<T extends SqlTypes>({ statement }: SqlClassified, connection: SqlHeldConnection<T>): boolean {
   return statement.kind === 'read' && !statement.isMulti && connection.onPrimary && !connection.inTransaction
 }
 

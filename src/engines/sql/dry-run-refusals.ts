@@ -52,7 +52,7 @@ export class DryRunRefusals {
   }
 }
 
-/** A statement, and how a connection to a replica would treat it (`tied-connection.ts`). */
+/** A statement, and how a connection to a replica would treat it (`held-connection.ts`). */
 export interface DryRunStatement {
   readonly scope: Scope
   readonly text: string

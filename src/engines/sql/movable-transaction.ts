@@ -13,15 +13,15 @@ import type { Cluster } from '../../core/cluster/cluster.js'
 import type { PrimaryReason } from '../../core/events/primary-reason.js'
 import { NotServedError } from '../../core/routing/not-served-error.js'
 import { takesSnapshot } from '../../core/transaction/transaction-steps.js'
+import type { ClientStatement, Effect, SqlHeldConnection } from './held-connection.js'
 import type { PlainTransaction } from './plain-transaction.js'
 import type { SqlTypes } from './sql-types.js'
-import type { ClientStatement, Effect, SqlTiedConnection } from './tied-connection.js'
 
 /** A move sends each carried statement again. A transaction moves before it has more. */
 const MAX_CARRIED = 100
 
 export class MovableTransaction<T extends SqlTypes> {
-  readonly #replica: SqlTiedConnection<T>
+  readonly #replica: SqlHeldConnection<T>
   readonly #cluster: Cluster
   /** The history of the log when the transaction began. */
   readonly #lineage: string | undefined
@@ -35,7 +35,7 @@ export class MovableTransaction<T extends SqlTypes> {
   #isAborted = false
   readonly #plain: PlainTransaction<T> | undefined
 
-  constructor(replica: SqlTiedConnection<T>, cluster: Cluster, plain: PlainTransaction<T> | undefined) {
+  constructor(replica: SqlHeldConnection<T>, cluster: Cluster, plain: PlainTransaction<T> | undefined) {
     this.#plain = plain
     this.#replica = replica
     this.#cluster = cluster
@@ -95,7 +95,7 @@ export class MovableTransaction<T extends SqlTypes> {
   }
 
   /** Builds the transaction on `primary`, for the statement `next`. `reason`: why its later reads run there. */
-  async repeatOn(primary: SqlTiedConnection<T>, next: ClientStatement<T>, reason: PrimaryReason): Promise<void> {
+  async repeatOn(primary: SqlHeldConnection<T>, next: ClientStatement<T>, reason: PrimaryReason): Promise<void> {
     const isEnd = onlyEnds(next.classified)
     if (!isEnd && this.#hasRead && !this.#primaryHasAllSeen)
       throw new NotServedError('what this transaction has read', ['another server has become the primary'], 0)

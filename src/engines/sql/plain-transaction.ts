@@ -11,8 +11,8 @@
 import type { Outcome } from '../../core/events/outcome.js'
 import { isTokenless } from '../../core/token/history.js'
 import type { BeginDeferral } from './begin-deferral.js'
+import type { ClientStatement } from './held-connection.js'
 import type { SqlTypes } from './sql-types.js'
-import type { ClientStatement } from './tied-connection.js'
 import { joinModes, suitsStandby, type TransactionModes } from './transaction-modes.js'
 
 /** BEGIN, and a SET TRANSACTION for each mode. */

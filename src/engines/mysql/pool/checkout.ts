@@ -1,23 +1,23 @@
 /** Runs the statements of a checked-out connection. `SqlCheckout` has the rule; this adds what only MySQL has. */
 import type { Connection } from 'mysql2'
 import type { Scope } from '../../../core/execution/execution-context.js'
-import { runsAnywhere, SqlCheckout, type SqlCheckoutOptions, type TieOptions } from '../../sql/checkout.js'
+import { type HoldOptions, runsAnywhere, SqlCheckout, type SqlCheckoutOptions } from '../../sql/checkout.js'
+import type { ClientStatement, StatementResult } from '../../sql/held-connection.js'
 import type { QueryOptions } from '../../sql/query-options.js'
 import type { Input } from '../../sql/sql-types.js'
-import type { ClientStatement, StatementResult } from '../../sql/tied-connection.js'
 import { isCatalogError, isReadOnlyError, isReadOnlyServer, rerouteReasonOf } from '../driver/driver-errors.js'
 import { type Request, type Result, toRequest } from '../driver/request.js'
 import type { MysqlTypes } from '../mysql-types.js'
 import type { Statements } from '../send/statements.js'
 import type { Classified, Statement } from '../statement/index.js'
-import { TiedConnection, TRANSACTION_LINK } from './tied-connection.js'
+import { HeldConnection, TRANSACTION_LINK } from './held-connection.js'
 
 export interface CheckoutOptions extends SqlCheckoutOptions<MysqlTypes> {
   readonly statements: Statements
   /** Called when the kept connection to the primary has broken. May be called again. */
   readonly onLoss?: (error: unknown) => void
   /** Told whether a server's connection is kept from now on. */
-  readonly onTie?: (isTied: boolean) => void
+  readonly onHold?: (isHeld: boolean) => void
 }
 
 /** The server's answer to SET. */
@@ -26,7 +26,7 @@ const ISOLATION = "SHOW VARIABLES WHERE Variable_name IN ('transaction_isolation
 
 type LastRead = ClientStatement<MysqlTypes> & { hasFailed?: boolean }
 
-export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
+export class Checkout extends SqlCheckout<MysqlTypes, HeldConnection> {
   readonly #options: CheckoutOptions
   /** SET TRANSACTION comes before BEGIN, and may say that a replica can serve. So it is held back until then. */
   readonly #held: { readonly sql: string; readonly statement: Statement }[] = []
@@ -44,18 +44,18 @@ export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
 
   /** The server's connection that is kept now, if any. */
   get connection(): Connection | undefined {
-    return this.tied?.lease.connection
+    return this.heldConnection?.lease.connection
   }
 
   /** Takes a connection to the primary at once. */
   async connect(): Promise<void> {
-    await this.tie(this.#options.scope())
+    await this.holdConnection(this.#options.scope())
   }
 
   /** Asks the server to end the running statement. `terminate`: and the kept connection. */
   async cancel(terminate: boolean): Promise<void> {
     const interrupted = { code: 'ER_QUERY_INTERRUPTED', errno: 1317, sqlState: '70100' }
-    if (this.tied !== undefined) await this.tied.cancel(terminate)
+    if (this.heldConnection !== undefined) await this.heldConnection.cancel(terminate)
     else this.#reading?.abort(Object.assign(new Error('Query execution was interrupted'), interrupted))
   }
 
@@ -70,13 +70,13 @@ export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
       this.#held.length = 0
       this.#lastRead = undefined
       if (this.inTransaction) await this.runNow('ROLLBACK', undefined, {})
-      await this.tied?.lease.reset()
+      await this.heldConnection?.lease.reset()
     })
   }
 
   /** Nobody gets the kept connection next. */
   spoil(): void {
-    if (this.tied !== undefined) this.tied.transaction.kept.isSpoiled = true
+    if (this.heldConnection !== undefined) this.heldConnection.transaction.kept.isSpoiled = true
   }
 
   protected override runNow(input: Input<MysqlTypes>, values: unknown, options: QueryOptions): Promise<StatementResult<Result>> {
@@ -94,41 +94,41 @@ export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
     return this.#catchUp(repeated).then(() => super.runNow(input, values, options))
   }
 
-  protected override runUntied(statement: ClientStatement<MysqlTypes>): Promise<Result> | undefined {
+  protected override runWithoutConnection(statement: ClientStatement<MysqlTypes>): Promise<Result> | undefined {
     // Without autocommit, a read that locks rows begins a transaction.
     if (!runsAnywhere(statement.classified) || !statement.classified.standby) return undefined
     // A forced read could write if it were repeated on the primary.
     const read: LastRead = { ...statement }
     if (!statement.classified.forced) this.#lastRead = read
     this.#reading = new AbortController()
-    const running = super.runUntied({ ...statement, options: { ...statement.options, signal: this.#reading.signal } })
+    const running = super.runWithoutConnection({ ...statement, options: { ...statement.options, signal: this.#reading.signal } })
     running?.catch(() => (read.hasFailed = true))
     return running
   }
 
-  protected async connectFor(scope: Scope, options: TieOptions): Promise<TiedConnection> {
+  protected async connectFor(scope: Scope, options: HoldOptions): Promise<HeldConnection> {
     const { statements } = this.#options
     const link = { ...TRANSACTION_LINK, keepsSnapshot: async () => this.#keepsSnapshot === true }
-    return new TiedConnection(await statements.executor.begin(scope, options, link), statements)
+    return new HeldConnection(await statements.executor.begin(scope, options, link), statements)
   }
 
-  protected onTie(tied: TiedConnection | undefined): Promise<void> | undefined {
-    const { onLoss, onTie } = this.#options
-    onTie?.(tied !== undefined)
+  protected onHold(heldConnection: HeldConnection | undefined): Promise<void> | undefined {
+    const { onLoss, onHold } = this.#options
+    onHold?.(heldConnection !== undefined)
     this.#stopListening?.()
     this.#stopListening = undefined
-    if (tied?.onPrimary && onLoss !== undefined) {
-      const { connection } = tied.lease
+    if (heldConnection?.onPrimary && onLoss !== undefined) {
+      const { connection } = heldConnection.lease
       connection.on('error', onLoss)
       this.#stopListening = () => connection.off('error', onLoss)
     }
-    if (tied !== undefined) tied.transaction.keepsSnapshot = this.#keepsSnapshot
-    if (!tied?.transaction.needsLatest || this.#keepsSnapshot !== undefined) return undefined
+    if (heldConnection !== undefined) heldConnection.transaction.keepsSnapshot = this.#keepsSnapshot
+    if (!heldConnection?.transaction.needsLatest || this.#keepsSnapshot !== undefined) return undefined
     // Asked before BEGIN: between two statements, the query would change FOUND_ROWS().
-    return tied.lease.wire.ask(ISOLATION).then(
+    return heldConnection.lease.wire.ask(ISOLATION).then(
       ([row]) => {
         this.#keepsSnapshot = row?.Value === 'REPEATABLE-READ'
-        tied.transaction.keepsSnapshot = this.#keepsSnapshot
+        heldConnection.transaction.keepsSnapshot = this.#keepsSnapshot
       },
       () => {},
     )
@@ -186,7 +186,7 @@ export class Checkout extends SqlCheckout<MysqlTypes, TiedConnection> {
   async #catchUp(read: LastRead | undefined): Promise<void> {
     for (const { sql } of this.#held.splice(0)) await super.runNow(sql, undefined, {})
     if (read === undefined) return
-    await this.tie(read.scope)
+    await this.holdConnection(read.scope)
     await super.runNow(read.input, read.values, {}).catch(error => read.hasFailed || Promise.reject(error))
   }
 }

@@ -21,7 +21,7 @@ export interface RoutedConnectionOptions extends Pick<CheckoutOptions, 'statemen
   readonly template: Template
   readonly config: ConnectionOptions
   /** The pool's list of the connections that keep one of a server. */
-  readonly tied: Set<RoutedConnection>
+  readonly holders: Set<RoutedConnection>
   /** Called when the connection is released and its statements have ended, and earlier if it fails to reach a server. */
   readonly onEnd?: (() => void) | undefined
 }
@@ -49,11 +49,17 @@ export class RoutedConnection extends EventEmitter {
 
   constructor(options: RoutedConnectionOptions) {
     super()
-    const { statements, scope, tied } = options
+    const { statements, scope, holders } = options
     this.#options = options
     this.config = copyOf(options.config)
-    const onTie = (isTied: boolean) => (isTied ? tied.add(this) : tied.delete(this))
-    this.checkout = new Checkout({ statements, scope, onTie, onLoss: error => this.#lose(error), onConnectFailed: options.onEnd })
+    const onHold = (isHeld: boolean) => (isHeld ? holders.add(this) : holders.delete(this))
+    this.checkout = new Checkout({
+      statements,
+      scope,
+      onHold,
+      onLoss: error => this.#lose(error),
+      onConnectFailed: options.onEnd,
+    })
     // As with mysql2's pool, the error of a connection does not end the process.
     this.on('error', nothing)
   }

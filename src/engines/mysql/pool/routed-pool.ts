@@ -64,7 +64,7 @@ export class RoutedPool extends EventEmitter {
   readonly config: PoolConfig
   readonly template: Template
   readonly #options: RoutedPoolOptions
-  readonly #tied = new Set<RoutedConnection>()
+  readonly #holders = new Set<RoutedConnection>()
   #turns: FairQueue | undefined
   #ended: Promise<void> | undefined
 
@@ -96,7 +96,7 @@ export class RoutedPool extends EventEmitter {
 
   /** As in mysql2, this waits for running statements, and not for the release of checked-out connections. */
   end(callback?: Callback<void>): void {
-    for (const connection of this.#tied) connection.release()
+    for (const connection of this.#holders) connection.release()
     this.#ended ??= this.#options.onEnd()
     if (callback !== undefined) callBack(this.#ended, error => callback(error ?? undefined))
   }
@@ -115,7 +115,15 @@ export class RoutedPool extends EventEmitter {
   lazyConnection(onEnd?: () => void): RoutedConnection {
     const { statements, scope, driver } = this.#options
     const { template, config } = this
-    return new RoutedConnection({ statements, scope, driver, template, config: config.connectionConfig, tied: this.#tied, onEnd })
+    return new RoutedConnection({
+      statements,
+      scope,
+      driver,
+      template,
+      config: config.connectionConfig,
+      holders: this.#holders,
+      onEnd,
+    })
   }
 
   #query(method: Method, args: readonly unknown[]): RoutedQuery {

@@ -8,7 +8,7 @@
  * any value. They are made for one transaction, in the request of the client's statement (`send/plan.ts`). That takes no
  * round trip and no reset, and the next user of the connection cannot get them, even through a pooler.
  */
-import type { ClientStatement } from '../../sql/tied-connection.js'
+import type { ClientStatement } from '../../sql/held-connection.js'
 import type { PostgresTypes } from '../postgres-types.js'
 import type { Operand } from '../statement/constant-settings.js'
 import { literal } from '../statement/index.js'

@@ -9,7 +9,7 @@ export interface CheckoutOptions extends SqlCheckoutOptions<PostgresTypes> {
   readonly statements: Statements
   readonly onRelease?: (error: Error | boolean | undefined, settled: Promise<unknown>) => void
   /** Called when the client begins to keep a connection, and with `undefined` when it gives the connection back. */
-  readonly onTie?: (connection: Connection | undefined) => void
+  readonly onHold?: (connection: Connection | undefined) => void
   /** Called after a release without an error, if the server had already ended the connection. */
   readonly onLoss?: () => unknown
 }

@@ -7,9 +7,9 @@
 import type pg from 'pg'
 import type { Scope } from '../../../core/execution/execution-context.js'
 import { type Callback, callBack } from '../../sql/callback.js'
-import { runsAnywhere, SqlCheckout, type TieOptions } from '../../sql/checkout.js'
+import { type HoldOptions, runsAnywhere, SqlCheckout } from '../../sql/checkout.js'
+import { type ClientStatement, sessionOf } from '../../sql/held-connection.js'
 import type { QueryOptions } from '../../sql/query-options.js'
-import { type ClientStatement, sessionOf } from '../../sql/tied-connection.js'
 import { ServerReplacedError } from '../connections/pooler.js'
 import type { Notified } from '../driver/client-events.js'
 import { type Connection, isDestroyed, processIdOf, type QueryInput } from '../driver/driver.js'
@@ -29,16 +29,16 @@ import type { PostgresTypes } from '../postgres-types.js'
 import type { Classified } from '../statement/classified.js'
 import { CarriedSettings, pinningSettingOf } from './carried-settings.js'
 import type { CheckoutOptions } from './checkout-options.js'
+import { HeldConnection, TRANSACTION_LINK } from './held-connection.js'
+import { RoutedReads } from './routed-reads.js'
 import { dropStandIn, newStandIn } from './stand-in-id.js'
-import { TiedConnection, TRANSACTION_LINK } from './tied-connection.js'
-import { UntiedReads } from './untied-reads.js'
 
-export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
+export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   readonly #options: CheckoutOptions
   #types: pg.TypeOverrides | undefined
   /** The server has announced that it ends the connection. */
   #isLost = false
-  #untied: UntiedReads | undefined
+  #routedReads: RoutedReads | undefined
   #standIn: number | undefined
   /** The setting that has pinned the client. */
   #pinnedBy: string | undefined
@@ -52,7 +52,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
 
   /** The connection that the client keeps, if any. */
   get connection(): Connection | undefined {
-    return this.tied?.lease.connection
+    return this.heldConnection?.lease.connection
   }
 
   /** The status of the application's transaction. A cursor reports its end before Tidemark's own transaction has ended. */
@@ -117,7 +117,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
 
   /** Takes a connection to the primary at once, and gives it to the application. Rejects when it cannot get one. */
   async connect(pipeline: boolean): Promise<Connection> {
-    const { lease } = await this.tie(this.#options.scope())
+    const { lease } = await this.holdConnection(this.#options.scope())
     lease.lend(pipeline)
     return lease.connection
   }
@@ -143,24 +143,24 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
     if (this.#isLost && !error) this.#options.onLoss?.()
   }
 
-  protected connectFor(scope: Scope, options: TieOptions): Promise<TiedConnection> {
+  protected connectFor(scope: Scope, options: HoldOptions): Promise<HeldConnection> {
     const { statements } = this.#options
     return statements.executor
       .begin(scope, options, TRANSACTION_LINK)
-      .then(begun => new TiedConnection(begun, statements, this.#untied?.settings))
+      .then(begun => new HeldConnection(begun, statements, this.#routedReads?.settings))
   }
 
-  protected onTie(tied: TiedConnection | undefined): Promise<void> | undefined {
-    this.#options.onTie?.(tied?.lease.connection)
+  protected onHold(heldConnection: HeldConnection | undefined): Promise<void> | undefined {
+    this.#options.onHold?.(heldConnection?.lease.connection)
     return undefined
   }
 
-  protected override untie(): void {
+  protected override releaseConnection(): void {
     const endsTransaction = this.isReleased && this.inTransaction
-    const isExpected = this.isDiscarded || this.isClosed || this.tied?.isSpoiled
+    const isExpected = this.isDiscarded || this.isClosed || this.heldConnection?.isSpoiled
     if (endsTransaction && !isExpected) this.#options.statements.warnOfReleasedTransaction()
 
-    super.untie()
+    super.releaseConnection()
   }
 
   protected override readPinned(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
@@ -193,15 +193,15 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
 
   protected override readyFor(scope: Scope, text: string | undefined, options?: QueryOptions): Promise<void> | undefined {
     // The look-up needs a session of the pooler, and such transactions may hold them all.
-    if (this.isOnPrimary && this.inTransaction && this.tied!.lease.pooler !== undefined) return undefined
+    if (this.isOnPrimary && this.inTransaction && this.heldConnection!.lease.pooler !== undefined) return undefined
     return super.readyFor(scope, text, options)
   }
 
-  protected override runUntied(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> | undefined {
-    this.#untied ??= new UntiedReads()
+  protected override runWithoutConnection(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> | undefined {
+    this.#routedReads ??= new RoutedReads()
     if (runsAnywhere(statement.classified))
-      return super.runUntied({ ...statement, options: this.#untied.mark(statement.options) })
-    const settings = (this.#untied.settings ?? CarriedSettings.NONE).after(statement)
+      return super.runWithoutConnection({ ...statement, options: this.#routedReads.mark(statement.options) })
+    const settings = (this.#routedReads.settings ?? CarriedSettings.NONE).after(statement)
     if (settings !== undefined) return this.#carry(settings, statement)
     this.#pinnedBy = pinningSettingOf(statement)
     return undefined
@@ -222,28 +222,28 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
   /** Answers a statement that leaves the client with these settings, and takes no connection for good. */
   async #carry(settings: CarriedSettings, statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
     const { statements, driver } = this.#options
-    const earlier = this.#untied!.settings
+    const earlier = this.#routedReads!.settings
     let result = statements.setUps.answerTo(statement, earlier, driver)
     if (result === undefined) {
-      const tied = await this.tie(statement.scope)
-      const error = await statements.setUps.tryOn(tied.lease, statement, earlier)
+      const heldConnection = await this.holdConnection(statement.scope)
+      const error = await statements.setUps.tryOn(heldConnection.lease, statement, earlier)
       result = statements.setUps.answerTo(statement, earlier, driver)
       // A very short time-out may have ended one of our statements behind the SET.
       if (result === undefined && (error === undefined || codeOf(error) === QUERY_CANCELED))
-        return (await tied.query(statement)).result
-      tied.transaction.kept.isSpoiled ||= error !== undefined && breaksConnection(error)
-      this.untie()
+        return (await heldConnection.query(statement)).result
+      heldConnection.transaction.kept.isSpoiled ||= error !== undefined && breaksConnection(error)
+      this.releaseConnection()
       if (result === undefined) throw error
     }
-    this.#untied!.settings = settings
+    this.#routedReads!.settings = settings
     return result
   }
 
   /** Asks the server to end the running statement. `terminate`: and the connection that the client keeps. */
   async cancel(terminate: boolean): Promise<void> {
-    if (this.tied !== undefined) return this.tied.cancel(terminate)
+    if (this.heldConnection !== undefined) return this.heldConnection.cancel(terminate)
     const { rejectRead } = this.queue
-    await this.#untied?.cancel()
+    await this.#routedReads?.cancel()
     // The read may wait for a replica, or share its connection with others. Then only the wait for it can end.
     const error = new this.#options.driver.DatabaseError('canceling statement due to user request', 0, 'error')
     rejectRead?.(Object.assign(error, { severity: 'ERROR', code: QUERY_CANCELED }))
@@ -261,16 +261,18 @@ export class Checkout extends SqlCheckout<PostgresTypes, TiedConnection> {
       const isEnclosed = enclosesCursors && !this.inTransaction && statement().classified.standby
       if (isEnclosed) await this.runNow('BEGIN READ ONLY', undefined, {})
       this.#isEnclosing = isEnclosed
-      const tied = this.tied!
+      const heldConnection = this.heldConnection!
       try {
-        const asking = isEnclosed ? undefined : (tied.keepSettings() ?? tied.askIsolation(statement().classified))
+        const asking = isEnclosed
+          ? undefined
+          : (heldConnection.keepSettings() ?? heldConnection.askIsolation(statement().classified))
         if (asking !== undefined) await asking
         this.queue.throwIfAborted()
         if (stopWatching()) throw new Error('The cursor was closed before it was sent')
-        const error = await tied.submit(submittable, statement())
+        const error = await heldConnection.submit(submittable, statement())
         // This read cannot be repeated, since the application may have rows from it. But the next read with this text
         // goes to the primary.
-        if ((isEnclosed || !tied.isNeeded) && text !== undefined && isRefusedByStandby(error))
+        if ((isEnclosed || !heldConnection.isNeeded) && text !== undefined && isRefusedByStandby(error))
           this.#options.statements.classifier.rememberPrimary(text)
         return error
       } finally {

@@ -6,7 +6,7 @@
  */
 import type pg from 'pg'
 import { RecentMap } from '../../../core/support/recent-map.js'
-import type { ClientStatement } from '../../sql/tied-connection.js'
+import type { ClientStatement } from '../../sql/held-connection.js'
 import type { Lease } from '../connections/lease.js'
 import { copyResult } from '../driver/copy-result.js'
 import { type Driver, OWN_TYPES, statementText } from '../driver/driver.js'

@@ -38,8 +38,8 @@ export class RoutedClient extends EventEmitter {
     super()
     this.#driver = options.driver
     this.#primary = primary
-    const onTie = (connection: Connection | undefined) => this.#events.listenTo(this.#isEnded ? undefined : connection)
-    this.#checkout = new Checkout({ ...options, onTie, onDrain: () => this.#events.emit('drain') })
+    const onHold = (connection: Connection | undefined) => this.#events.listenTo(this.#isEnded ? undefined : connection)
+    this.#checkout = new Checkout({ ...options, onHold, onDrain: () => this.#events.emit('drain') })
     clientCheckouts.set(this, this.#checkout)
     this.#events.checkedOut(this.#checkout.notified)
     const { query, release, setTypeParser, getTypeParser } = this.#checkout

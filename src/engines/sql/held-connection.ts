@@ -51,7 +51,7 @@ export interface StatementResult<R> {
   readonly acknowledge?: StepOutcome<R>['acknowledge']
 }
 
-export abstract class SqlTiedConnection<T extends SqlTypes, K extends Kept<T> = Kept<T>> {
+export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = Kept<T>> {
   readonly transaction: Transaction<T['lease'], K>
   protected readonly target: NodeOf<T>
   /**

@@ -2,7 +2,7 @@
 import type pg from 'pg'
 import type { Transaction } from '../../../core/transaction/transaction.js'
 import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../../core/transaction/transaction-steps.js'
-import { type ClientStatement, type Effect, SqlTiedConnection, type StatementResult } from '../../sql/tied-connection.js'
+import { type ClientStatement, type Effect, SqlHeldConnection, type StatementResult } from '../../sql/held-connection.js'
 import type { Lease } from '../connections/lease.js'
 import type { PooledRow } from '../connections/pooler.js'
 import { settleOnFailure } from '../driver/cursor-failure.js'
@@ -24,8 +24,8 @@ import type { CarriedSettings } from './carried-settings.js'
 import { KeptLease } from './kept-lease.js'
 import { takesLock, warnOfLeftLock } from './left-locks.js'
 import { byValues, copyOf, effectOf, maySetRole } from './local-settings.js'
+import { cancelOn } from './routed-reads.js'
 import { timed } from './timed-statement.js'
-import { cancelOn } from './untied-reads.js'
 
 /** Words by which a text can commit. */
 const COMMITS = /\b(commit|end|prepare)\b/i
@@ -43,7 +43,7 @@ export const TRANSACTION_LINK: TransactionLink<Lease, KeptLease> = {
   },
 }
 
-export class TiedConnection extends SqlTiedConnection<PostgresTypes, KeptLease> {
+export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> {
   readonly #statements: Statements
   #mayHoldLock = false
   #isTerminated = false

@@ -1,8 +1,8 @@
 /** Sends the statements of a checked-out connection on the server's connection that it keeps. */
 import type { Transaction } from '../../../core/transaction/transaction.js'
 import type { StepAnswer, TransactionLink } from '../../../core/transaction/transaction-steps.js'
+import { type ClientStatement, SqlHeldConnection } from '../../sql/held-connection.js'
 import { Interrupt } from '../../sql/interrupt.js'
-import { type ClientStatement, SqlTiedConnection } from '../../sql/tied-connection.js'
 import type { Lease } from '../connections/lease.js'
 import { breaksConnection, isServerError } from '../driver/driver-errors.js'
 import { type Result, toRequest } from '../driver/request.js'
@@ -19,7 +19,7 @@ export const TRANSACTION_LINK: TransactionLink<Lease, KeptLease> = {
   statusOf: ({ connection }) => (statusOf(connection) & IN_TRANSACTION ? 'open' : 'idle'),
 }
 
-export class TiedConnection extends SqlTiedConnection<MysqlTypes, KeptLease> {
+export class HeldConnection extends SqlHeldConnection<MysqlTypes, KeptLease> {
   readonly #statements: Statements
   /** The text that has left state which no statement has used yet. `null`: some state was used, so its lifetime is known. */
   #unusedState: string | null | undefined

@@ -17,10 +17,10 @@ const READS = Symbol('the reads of a client')
 /** A replica may refuse a value that the primary has accepted, such as a new time zone. */
 const INVALID_VALUE = '22023'
 
-type Options = QueryOptions & { readonly [READS]?: UntiedReads }
+type Options = QueryOptions & { readonly [READS]?: RoutedReads }
 type Send<A, R> = (lease: Lease, node: Node, how: A) => Promise<R>
 
-export class UntiedReads {
+export class RoutedReads {
   settings: CarriedSettings | undefined
   /** With a quorum, one read runs on several servers. */
   readonly #running = new Map<Lease, PostgresNode>()
