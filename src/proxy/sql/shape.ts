@@ -1,6 +1,6 @@
 /**
  * What an SQL text means for the proxy itself: which texts it can answer, and which statements a text has. What each
- * statement reads, writes and sets is the classifier's query (`engines/postgres/statement`).
+ * statement reads, writes and sets is for the classifier to decide (`engines/postgres/statement`).
  */
 import { LRUCache } from 'lru-cache'
 import { STATEMENT_CACHE_DEFAULTS } from '../../engines/postgres/statement/index.js'
