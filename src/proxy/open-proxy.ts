@@ -34,7 +34,7 @@ export interface ProxyOptions extends BackendOptions {
   readonly allowPlaintext?: boolean | undefined
   /** Further clients are refused with 53300. Default 5 000. */
   readonly maxClients?: number | undefined
-  /** The time for a login, with the connection to the primary. Default 15 000. */
+  /** The time for a login, with the connection to the primary unless `isInProcess`. Default 15 000. */
   readonly loginTimeoutMs?: number | undefined
   /** For `in-process.ts`: the clients get the URL's options, and the port does not keep the process alive. Default false. */
   readonly isInProcess?: boolean
@@ -90,7 +90,9 @@ export async function openProxy(options: ProxyOptions): Promise<RunningProxy> {
   if (current.warning !== undefined && !isInProcess) warn(current.warning)
   if (authQuery !== undefined) users.query = new AuthQuery(user => backend.secretOf(authQuery, user), warn)
   const certificate = () => current.certificate
-  const listener = new Listener({ users, certificate, allowPlaintext, maxClients, loginTimeoutMs, connect, warn })
+  // In the application's process, the driver's own connection timeout decides how long to wait for a stalled primary.
+  const limits = { maxClients, loginTimeoutMs, limitsConnecting: !isInProcess }
+  const listener = new Listener({ users, certificate, allowPlaintext, ...limits, connect, warn })
   const address = await listener.listen(host, port).catch(async error => {
     await backend.close()
     throw new Error(`cannot listen on port ${port} of ${host} (${error.code}); choose another address with --listen`)

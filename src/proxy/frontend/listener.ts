@@ -5,6 +5,7 @@ import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { setImmediate } from 'node:timers/promises'
 import { TLSSocket } from 'node:tls'
 import { systemClock } from '../../core/support/clock.js'
+import { setDeadline } from '../../core/support/deadline.js'
 import { settleWithin } from '../../core/support/settle-within.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
 import { Conversation } from '../login/conversation.js'
@@ -60,6 +61,8 @@ export interface ListenerParts {
   readonly allowPlaintext: boolean
   readonly maxClients: number
   readonly loginTimeoutMs: number
+  /** Whether that timeout also ends an authenticated client's wait for the primary. */
+  readonly limitsConnecting: boolean
   connect(login: Login, signal: AbortSignal): Promise<Served>
   warn(message: string): void
 }
@@ -135,7 +138,7 @@ export class Listener {
   async #accept(socket: Socket): Promise<void> {
     const login = new AbortController()
     const talk = new Conversation(socket, login.signal)
-    const timer = setTimeout(() => login.abort(TOO_SLOW), this.#parts.loginTimeoutMs)
+    const timer = setDeadline(systemClock, () => this.#onLate(login), this.#parts.loginTimeoutMs, { keepAlive: true })
     const leave = () => login.abort()
     socket.on('close', leave)
     // Refusing the newest would let silent connections lock everybody out. An honest login is quick, so the oldest goes.
@@ -155,11 +158,15 @@ export class Listener {
     } catch (error) {
       this.#refuse(talk.socket, login.signal.aborted ? login.signal.reason : error)
     } finally {
-      clearTimeout(timer)
+      timer.cancel()
       socket.off('close', leave)
       this.#strangers.delete(login)
       this.#connecting.delete(login)
     }
+  }
+
+  #onLate(login: AbortController): void {
+    if (this.#parts.limitsConnecting || !this.#connecting.has(login)) login.abort(TOO_SLOW)
   }
 
   async #logIn(
