@@ -161,11 +161,14 @@ function testParity({ engine, environments, start }: Subject): void {
 }
 
 for (const version of DIMENSIONS.postgres) {
+  // The reports stay open on the replica during the stall. It would cancel them if autovacuum happened to run just before.
+  const settings = { max_connections: '400', max_standby_streaming_delay: '-1' }
+
   describe(`parity, on PostgreSQL ${version}`, TEST_LIMIT, () => {
     testParity({
       engine: 'postgres',
       environments: ENVIRONMENTS.filter(({ postgres }) => postgres === version),
-      start: () => withPostgres(version, () => startCluster({ replicas: 1, settings: { max_connections: '400' } })),
+      start: () => withPostgres(version, () => startCluster({ replicas: 1, settings })),
     })
   })
 }
