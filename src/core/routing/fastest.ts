@@ -19,7 +19,14 @@ import type { Node } from '../node/node.js'
 import { checkOptions } from '../support/options.js'
 import type { Ladder, Rung, Situation, Step } from './ladder.js'
 import { isReadable, pickReplica } from './pick-replica.js'
-import { hasDefaultLimits, PRIMARY_OPTIONS, type PrimaryOptions, serveInTurn, turnLimits, usablePrimary } from './primary.js'
+import {
+  hasDefaultLimits,
+  PRIMARY_OPTIONS,
+  type PrimaryOptions,
+  serveOrWaitForSlot,
+  slotLimits,
+  usablePrimary,
+} from './primary.js'
 import { REPLICA_OPTIONS, type ReplicaOptions } from './replica.js'
 
 /** How long a read waits for a replica when no other node can serve it. Milliseconds. */
@@ -28,7 +35,7 @@ const ALONE_MS = 1_000
 /**
  * How long a read with the guarantee `latest` may wait for a replica, even if the primary would be quicker. After any
  * commit, by anybody, every such read finds the replicas behind for a moment. Without this wait the primary would get
- * all those reads, besides the queries for its position. Milliseconds.
+ * all those reads, besides the position queries. Milliseconds.
  */
 export const LATEST_WAIT_MS = 10
 
@@ -42,7 +49,7 @@ export type FastestOptions = PrimaryOptions & ReplicaOptions
 export function fastest(options: FastestOptions = {}): Rung {
   checkOptions('fastest()', options, { ...PRIMARY_OPTIONS, ...REPLICA_OPTIONS })
   const { maxLagMs, stuckMs } = lagLimitsFor(options.maxLagMs)
-  const turns = turnLimits(options)
+  const limits = slotLimits(options)
   return {
     name: 'fastest',
     fenced: true,
@@ -59,8 +66,8 @@ export function fastest(options: FastestOptions = {}): Rung {
       const { hasTurn, hasWaited, needsPrimary } = situation
       const waiting = hasTurn || hasWaited || needsPrimary ? undefined : waitIfSooner(situation, other)
       if (waiting !== undefined || other !== primary) return waiting ?? other
-      const step = serveInTurn(situation, primary, turns)
-      // If the primary is full, a replica in another region serves at once instead of waiting for a place.
+      const step = serveOrWaitForSlot(situation, primary, limits)
+      // If the primary is full, a replica in another region serves at once instead of waiting for a slot.
       return step?.kind === 'node' ? step : (ready ?? step)
     },
   }

@@ -6,10 +6,10 @@
  *
  * **The rule.** Such a read takes only a *free slot*. Without one it stays with the replica. A slot is free if:
  *
- * 1. The primary answers, and a rung of the read's ladder gives it a place there at once. So the user's limits hold, and
- *    no caller takes every place.
- * 2. A connection is free for the read, and another one for the next write. Places would not show that: writes and
- *    transactions use connections without a place. A pool of one connection cannot spare any. There a write waits for one
+ * 1. The primary answers, and a rung of the read's ladder gives it a slot there at once. So the user's limits hold, and
+ *    no caller takes every slot.
+ * 2. A connection is free for the read, and another one for the next write. Slots would not show that: writes and
+ *    transactions use connections without a slot. A pool of one connection cannot spare any. There a write waits for one
  *    read at most, as in `primary.ts`, and never for a transaction.
  * 3. Moved reads use less than half of the pool. Otherwise long reports would leave all writes a single connection.
  *
@@ -17,7 +17,7 @@
  * request waits for the pool, no connection is free, and no further read comes. A primary that slows down frees fewer
  * connections, and so gets fewer of these reads.
  *
- * A read that a hint or `on` has sent to replicas takes no slot. It may be a report that would harm the primary.
+ * A read that a hint or `on` has sent to replicas takes no free slot. It may be a report that would harm the primary.
  */
 import { FairQueue, type Leave } from '../fairness/fair-queue.js'
 import type { Node } from '../node/node.js'
@@ -35,7 +35,7 @@ const RECHECK_MS = 250
 const poolSizeOf = (primary: Node) => primary.connectionsFor(undefined) || SLOTS_WITHOUT_POOL
 const maxMovedTo = (primary: Node) => Math.max(1, Math.floor(poolSizeOf(primary) / 2))
 
-/** Counts the moved reads on the primary. */
+/** Counts the moved reads on the primary. These slots are a second limit, in addition to the router's (`primary.ts`). */
 export class MovedSlots {
   readonly #clock: Clock
   readonly #queue: FairQueue

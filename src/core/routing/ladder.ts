@@ -75,7 +75,7 @@ export interface Situation {
   readonly ownInFlight: number
   /** Reads already use as many of the primary's connections as they may. */
   readonly lacksConnection?: boolean | undefined
-  /** This read has waited for its turn and has a place on the primary. */
+  /** This read has waited for a slot on the primary, and has got one. */
   readonly hasTurn?: boolean | undefined
   /** @internal No rung has served the read. So the primary may serve it, even if it has not answered the monitor. */
   readonly isLastResort?: boolean | undefined
@@ -109,7 +109,7 @@ export interface Wait {
 }
 
 /**
- * A step: wait for a place on the primary, for at most `budgetMs`. If a replica satisfies the fence first, it
+ * A step: wait for a slot on the primary, for at most `budgetMs`. If a replica satisfies the fence first, it
  * serves the read.
  */
 export interface Turn {

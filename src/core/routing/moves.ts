@@ -41,7 +41,7 @@ export const NO_SLOT =
 /** What moves need of `router.ts`. */
 interface Router {
   readonly cluster: Cluster
-  situation(request: ReadRequest, walk: Walk, turn?: number): Situation
+  situation(request: ReadRequest, walk: Walk, roundRobin?: number): Situation
   next(walk: Walk): Stop | Promise<Stop>
   stopAt(walk: Walk, rung: Rung, node: Node): Stop
   notServed(walk: Walk, why: string): Error
@@ -125,7 +125,7 @@ export class Moves {
       if (node.role === 'replica' && (this.#avoids(walk, rung, node) || !hasRoom(node))) excluded.add(node)
     }
 
-    const to = rung.step({ ...this.#router.situation(walk.request, walk, walk.turn), excluded, hasWaited: true })
+    const to = rung.step({ ...this.#router.situation(walk.request, walk, walk.roundRobin), excluded, hasWaited: true })
     return to?.kind === 'node' && to.role === 'replica' && !excluded.has(to) ? this.#router.stopAt(walk, rung, to) : undefined
   }
 

@@ -1,14 +1,14 @@
 /**
  * The rung `primary()`, which reads from the primary within limits, and helpers for other rungs that use the primary.
  *
- * A read on the primary has a place in the router's `FairQueue`. No caller can take all places (`hasFairShare`).
+ * A read on the primary has a slot in the router's `FairQueue`. No caller can take all slots (`hasFairShare`).
  *
- * **Writes do not wait behind reads.** So there is a second limit: one place fewer than the pool has connections. A pool
+ * **Writes do not wait behind reads.** So there is a second limit: one slot fewer than the pool has connections. A pool
  * with a single connection cannot spare one. Then reads use it one at a time, and a write waits for one read at most.
  *
  * **No read waits here for a transaction.** The application may wait for a read before it ends its transaction. If that
- * read waited for the transaction's place, neither would ever end. So a transaction that may write takes no place, and
- * one that only reads gives its place back as soon as it has its connection. A single read may wait on the server for a
+ * read waited for the transaction's slot, neither would ever end. So a transaction that may write takes no slot, and
+ * one that only reads gives its slot back as soon as it has its connection. A single read may wait on the server for a
  * transaction's lock. Then the reads behind it wait, too, but no longer than `turnMs`.
  *
  * **The last resort.** A silent or full primary passes a read to the next rung. At the end of the ladder the read would
@@ -16,7 +16,7 @@
  *
  * - It goes to a silent primary. Silence deposes no primary, and `execution/in-flight.ts` moves the read if a successor
  *   takes over. To wait for the monitor instead would starve on a primary that answers every poll too late.
- * - It needs no place, unless the user has set a limit. It takes turns with other callers for the pool's connections.
+ * - It needs no slot, unless the user has set a limit. It queues fairly with other callers for the pool's connections.
  */
 
 import { hasFairShare } from '../fairness/fair-queue.js'
@@ -28,14 +28,14 @@ import type { Rung, Situation, Step } from './ladder.js'
 
 export interface PrimaryOptions {
   /**
-   * The greatest number of reads of this router on the primary at the same time. Further reads wait for their
-   * turn. Default 64.
+   * The greatest number of reads of this router on the primary at the same time. Further reads wait for a
+   * slot. Default 64.
    *
    * Apart from this limit, reads leave one connection to writes, if the pool has two or more.
    */
   readonly maxInFlight?: number
   /**
-   * How long a read waits for its turn. After that, the next rung is tried. Milliseconds, default 10 000. If no rung is
+   * How long a read waits for a slot. After that, the next rung is tried. Milliseconds, default 10 000. If no rung is
    * left, and neither this option nor `maxInFlight` is set, the read waits for a connection as a write does.
    */
   readonly turnMs?: number
@@ -44,19 +44,19 @@ export interface PrimaryOptions {
 export const PRIMARY_OPTIONS: Kinds<PrimaryOptions> = { maxInFlight: number({ min: 1 }), turnMs: number({ min: 0 }) }
 
 /**
- * Serves from the primary, which has every write. It has places for `maxInFlight` reads at the same time; further
- * reads wait for their turn. No caller gets more than half of the places. A caller is a user, or a client's address
+ * Serves from the primary, which has every write. It has slots for `maxInFlight` reads at the same time; further
+ * reads wait for a slot. No caller gets more than half of the slots. A caller is a user, or a client's address
  * when no user is known.
  */
 export function primary(options: PrimaryOptions = {}): Rung {
   checkOptions('primary()', options, PRIMARY_OPTIONS)
-  const limit = turnLimits(options)
+  const limit = slotLimits(options)
   return {
     name: 'primary',
     fenced: true,
     fallback: true,
     hasDefaultLimits: hasDefaultLimits(options),
-    step: situation => serveInTurn(situation, usablePrimary(situation), limit),
+    step: situation => serveOrWaitForSlot(situation, usablePrimary(situation), limit),
   }
 }
 
@@ -70,15 +70,15 @@ export function hasDefaultLimits({ maxInFlight, turnMs }: PrimaryOptions): boole
 }
 
 /** The options with their defaults. */
-export function turnLimits({ maxInFlight = 64, turnMs = 10_000 }: PrimaryOptions): Required<PrimaryOptions> {
+export function slotLimits({ maxInFlight = 64, turnMs = 10_000 }: PrimaryOptions): Required<PrimaryOptions> {
   return { maxInFlight, turnMs: Math.min(MAX_TIMER_MS, turnMs) }
 }
 
 /**
- * Returns the primary `node` if it has room for this read. Otherwise the read waits for a place there. With
+ * Returns the primary `node` if it has room for this read. Otherwise the read waits for a slot there. With
  * `turnMs: 0` it does not wait: the result is `undefined`, and the next rung is tried.
  */
-export function serveInTurn(
+export function serveOrWaitForSlot(
   situation: Situation,
   node: Node | undefined,
   { maxInFlight, turnMs }: Required<PrimaryOptions>,

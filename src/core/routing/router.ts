@@ -46,7 +46,7 @@ export class Router {
   /** @internal */
   readonly moves: Moves
   readonly #clock: Clock
-  /** Limits how many reads use the primary at the same time. */
+  /** Limits how many reads the ladders send to the primary at the same time. A step of the kind `turn` waits for a slot. */
   readonly #primarySlots: FairQueue
   /** When each read that waits for a slot began to wait. The earliest comes first. */
   readonly #waitingSince = new Map<Walk, number>()
@@ -75,8 +75,8 @@ export class Router {
     request.signal?.throwIfAborted()
 
     this.#readmitPromoted(walk)
-    walk.turn ??= this.#nextRoundRobin(request)
-    const situation = this.situation(request, walk, walk.turn)
+    walk.roundRobin ??= this.#nextRoundRobin(request)
+    const situation = this.situation(request, walk, walk.roundRobin)
     const [rung, step] = this.#choose(walk, situation)
 
     if (step.kind === 'node') {
@@ -334,8 +334,8 @@ export class Router {
 
 /** Asks a rung again when no rung has served the read: see `primary.ts`. */
 function lastResortOf(walk: Walk, rung: Rung, situation: Situation): Step {
-  const hasTurn = situation.hasTurn || !needsSlot(walk, rung)
-  return usesPrimary(rung) ? rung.step({ ...situation, isLastResort: true, hasTurn }) : undefined
+  const mayEnter = situation.hasTurn || !needsSlot(walk, rung)
+  return usesPrimary(rung) ? rung.step({ ...situation, isLastResort: true, hasTurn: mayEnter }) : undefined
 }
 
 /** Whether a replica that catches up may serve a read that is waiting for a slot on the primary. */

@@ -8,7 +8,7 @@ export interface Stop {
   readonly to: Node | Gather | Cached
   /** Call this when the node has answered the read, or has failed. Until then the read counts as in progress on the node. */
   readonly leave: Leave
-  /** Set for a read without a slot on the primary. It takes turns for a connection as this caller. */
+  /** Set for a read without a slot on the primary. It queues for a connection as this caller. */
   readonly caller?: Caller | undefined
   /** @internal `to` is a replica without a free connection, and the read may leave its queue (`overload.ts`). */
   readonly mayMove?: boolean

@@ -29,7 +29,7 @@ export interface ReadRequest {
   /** The guarantee that the session asked for. `undefined` when it asked for none. */
   readonly guarantee: Guarantee | undefined
   readonly signal?: AbortSignal | undefined
-  /** On whose behalf the read runs, for taking turns on the primary. All reads without a caller count as one caller. */
+  /** On whose behalf the read runs, for sharing the primary's slots. All reads without a caller count as one caller. */
   readonly by?: { readonly caller: Caller } | undefined
   /** @internal Why the fence is higher than the session's tokens. */
   readonly precaution?: Precaution | undefined
@@ -62,7 +62,7 @@ export class Walk {
    * The router's number for this read. It spreads reads over nodes that are otherwise equal. `undefined` until
    * it is needed.
    */
-  turn: number | undefined
+  roundRobin: number | undefined
   /** How many nodes have failed or refused the read. */
   reroutes = 0
   /**
