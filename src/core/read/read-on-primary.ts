@@ -1,6 +1,7 @@
 /**
  * For a read on the primary: decides whether to ask for the primary's position, and publishes the outcome. Such a
- * read is sent in the same way as a write, but has a fence and an outcome like other reads.
+ * read is sent in the same way as a write, but has a fence and an outcome like other reads. It takes no slot.
+ * A read that its *ladder* sends to the primary stays in `reading.ts`.
  */
 
 import type { Cluster } from '../cluster/cluster.js'

@@ -139,7 +139,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     return this.#reportOutcome(attempt)
   }
 
-  /** For the proxy: call this when a read is sent, and the result when it has ended. The times show an overloaded replica. */
+  /** For the proxy: times a read, to detect an overloaded replica. Call it on sending, and the returned function at the end. */
   time(): (() => void) | undefined {
     const { statement, on } = this.#read.options
     if (statement === undefined || on === 'replica') return undefined
@@ -148,7 +148,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     return pass && this.#parts.context.router.overload.time(statement, pass.node, stop.left)
   }
 
-  /** The server has given no answer. Returns if another node may serve: the caller must then {@link choose} again. */
+  /** The attempt has failed. Throws unless another node may serve: the caller must then {@link choose} again. */
   fail(error: unknown): void {
     const use = this.#attempt?.pass?.use
     if (use === undefined) this.#failAttempt(error)

@@ -124,7 +124,10 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     return readOwn(session, own, scopes, this.#parts.context, load, signal, isAlone)
   }
 
-  /** A full pool is no reason: the primary is healthy, and a plain pool would show no stale rows. */
+  /**
+   * Retries a read without a fence while there is no primary (`ReadNeeds.fallsBack`). A full pool is no reason: the primary is
+   * healthy, and a plain pool would show no stale rows.
+   */
   async #fallBack<R>(read: Read<L, R>, error: unknown): Promise<R> {
     if (!(error instanceof NotServedError) || this.#parts.context.cluster.writable) throw error
 

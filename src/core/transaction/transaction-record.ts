@@ -19,7 +19,10 @@ type Rows = StepAnswer<unknown>['rows']
 export class TransactionRecord<L extends Lease> {
   readonly sessions = new Set<Session>()
   mayHaveWritten = false
-  /** The write policy. It delays the answer to the COMMIT until enough nodes have applied the commit. */
+  /**
+   * The write policy of the last statement that may have written, even if an earlier one was stricter. It delays the answer to
+   * the COMMIT until enough nodes have applied the commit.
+   */
   policy: WritePolicy | undefined
   /** Whether commit wait holds the answer to the statement that ends the transaction. */
   mustWait = false
@@ -27,7 +30,7 @@ export class TransactionRecord<L extends Lease> {
   scopes: Set<ScopeId> | undefined = new Set()
   readonly #context: ExecutionContext<L, EngineNode<L>>
   /** The sessions that count this transaction as open. */
-  readonly #held = new Set<Session>()
+  readonly #openFor = new Set<Session>()
   #isReadOnly = false
   /** Rows for the session cache (the user's own recent values). They enter it if the transaction commits. */
   #staged: { readonly write: KeptWrite; readonly rows: Rows }[] = []
@@ -54,7 +57,7 @@ export class TransactionRecord<L extends Lease> {
   }
 
   /**
-   * To be called after {@link add}, for a statement of a transaction on the primary. Until the transaction ends, the
+   * To be called after {@link add}, for a statement of a transaction that may commit on the primary. Until it ends, the
    * tokens of its sessions say that they have a write of unknown position. Such a token may be committed with the
    * transaction, in a queue's table for example. It may also be taken before the transaction's first write.
    */
@@ -63,8 +66,8 @@ export class TransactionRecord<L extends Lease> {
     if (this.#isReadOnly && !this.mayHaveWritten) return
 
     for (const session of this.sessions) {
-      if (!this.#held.has(session)) session.causal.openTransactions++
-      this.#held.add(session)
+      if (!this.#openFor.has(session)) session.causal.openTransactions++
+      this.#openFor.add(session)
     }
   }
 
@@ -104,8 +107,8 @@ export class TransactionRecord<L extends Lease> {
 
   /** Lets the sessions know that the transaction is not open any more. */
   letGo(): void {
-    for (const session of this.#held) session.causal.openTransactions--
-    this.#held.clear()
+    for (const session of this.#openFor) session.causal.openTransactions--
+    this.#openFor.clear()
     this.#isReadOnly = false
   }
 

@@ -15,14 +15,14 @@
  * 3. If no transaction is open afterwards, the position is taken on the same connection. The
  *    server's answer decides that, not the text: a COMMIT may be answered with ROLLBACK, and DDL may commit.
  * 4. Every session that took part gets the position. Without one, as after a lost answer, they all become uncertain.
- * 5. The caller waits for commit wait and for the write policy, and holds no connection for that. Commit wait also holds
- *    a ROLLBACK after writes, and an error outside a transaction: they may reveal other users' rows.
+ * 5. The caller waits for commit wait and for the write policy. After a success, it may release the connection first.
+ *    Commit wait also holds a ROLLBACK after writes, and an error outside a transaction: they may reveal other users' rows.
  *
  * **Order of reading.** `transaction-steps.ts` (the engine's side), `run` and `#end` in this file, `transaction-record.ts`
  * (writes and their sessions), `transaction-reads.ts` (outcomes). `npm run trace -- transaction` prints the calls.
  *
  * The engine moves a read-only transaction between servers (`engines/sql/movable-transaction.ts`). A transaction that cannot
- * move any more is *pinned*.
+ * move any more is *pinned* to its replica. (A pinned *client* is one that keeps its connection to the primary.)
  */
 
 import type { Callers } from '../commit-wait/callers.js'
@@ -379,6 +379,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     if (mayHaveCommitted(statement, isUndone)) this.#record.doubt(this.lease)
 
     // An error reveals rows, too: a duplicate key, for example. The caller may look for them before it rolls back.
+    // Unlike `Sent.isRefused`, this flag is set for every error that the server itself has sent.
     if (!answer.isLost && answer.isRefused && this.onPrimary) session?.causal.sawUnbounded(undefined)
   }
 

@@ -5,8 +5,8 @@
  * must not take a committed write for not committed, nor take a write for committed on a server that does not have it.
  *
  * 1. Get a connection to the primary.
- * 2. Send the write, once. The engine *captures* the position after the commit, on the same connection. Each write carries
- *    its own position query: a shared one would need another round trip.
+ * 2. Send the write, once. The engine *captures* the position after the commit, on the same connection. Writes share no
+ *    position query, which would need another round trip. Nothing is captured unless a session or a wait needs the position.
  * 3. Give the position to the session. Without a position the session becomes uncertain: Tidemark never guesses.
  * 4. Release the connection. Then wait for the token store, for commit wait and for the write policy.
  *
