@@ -16,7 +16,7 @@ const REMEMBERED = 100
 export class Arrivals {
   readonly #rows: Pick<RegionRows, 'arrived'>
   readonly #clock: Clock
-  /** The primary's answers to the query which writes have arrived, the oldest first. Each one includes the one before. */
+  /** The primary's answers to the internal query for arrived writes, the oldest first. Each one includes the one before. */
   #known: Arrived[] = []
   #asking: Promise<void> | undefined
   /** For each log of another region that a request has waited for in vain: how much of it had arrived then. */
@@ -83,7 +83,7 @@ export class Arrivals {
     return this.#known.at(-1)?.logs ?? Position.zero
   }
 
-  /** Asks the primary which writes have arrived. All waiting requests share one query. */
+  /** Asks the primary which writes have arrived. All waiting requests share one internal query. */
   #ask(): Promise<void> {
     this.#asking ??= settleWithin(this.#clock, ANSWER_MS, () => this.#rows.arrived()).then(answer => {
       this.#asking = undefined

@@ -91,7 +91,7 @@ export function endOfLastRecord(insert: bigint, { blockSize, segmentSize }: Geom
 }
 
 /**
- * Returns a position that includes everything that a read has shown. `row` is the server's answer to a query that
+ * Returns a position that includes everything that a read has shown. `row` is the server's answer to a position query that
  * the client sent after the read, on the same connection.
  *
  * On a standby, readers see a commit a moment before the replay position includes it. So the read may have shown one

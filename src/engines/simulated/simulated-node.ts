@@ -47,7 +47,7 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
   readonly #cluster: Cluster
   readonly #pool: ConnectionPool
   #monitor: Known | undefined
-  /** The connection for the queries of the guarantee `latest`. */
+  /** The connection for the position queries of the guarantee `latest`. */
   #asking: Known | undefined
   #lastAsked: Promise<unknown> = Promise.resolve()
   #closed = false
@@ -129,7 +129,7 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
     })
   }
 
-  /** Runs `work` on the connection for the queries of the guarantee `latest`, after all earlier work. */
+  /** Runs `work` on the connection for the position queries of the guarantee `latest`, after all earlier work. */
   #ask<T>(timeoutMs: number, work: (known: Known) => Promise<T>): Promise<T> {
     const answer = this.#lastAsked.then(() => this.#askNow(timeoutMs, work))
     this.#lastAsked = answer.catch(() => {})

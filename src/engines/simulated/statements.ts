@@ -118,7 +118,7 @@ async function rowsOf({ connection }: SimulatedLease, keys: readonly string[]): 
 }
 
 /**
- * Asks the primary for a position that includes a commit. The query follows the commit on the same connection
+ * Asks the primary for a position that includes a commit. The position query follows the commit on the same connection
  * (rule 2 in ARCHITECTURE.md). The answer is the end of the log, not the part that is on disk: an asynchronous commit
  * is not on disk yet.
  */

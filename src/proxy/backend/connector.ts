@@ -33,7 +33,7 @@ export class Connector {
   readonly timeoutMs: number
   readonly #isStrict: boolean
   readonly #database: ProxyDatabase
-  /** The query whether a server takes new connections, while it is under way. */
+  /** The check whether a server takes new connections, while it is under way. */
   readonly #asking = new Map<Node, Promise<boolean>>()
   readonly #sockets = new Set<ServerConnection>()
   readonly #check: SocketCheck

@@ -5,7 +5,7 @@ import type { ProxyDatabase } from './connector.js'
 
 /** While reads arrive, a server is asked this often. */
 const ASK_EVERY_MS = 400
-/** A read waits for a new answer if the last query was sent longer ago. */
+/** A read waits for a new answer if the last internal query was sent longer ago. */
 const TRUST_MS = 900
 const MAX_WARNINGS = 100
 const LOADED_AT = 'select extract(epoch from pg_catalog.pg_conf_load_time())::pg_catalog.text as at'
@@ -70,7 +70,7 @@ export class ServerSettings {
 
   /**
    * The postmaster signals its processes one after another, so the monitor's may reload before a client's. So a reload
-   * counts once more at the next query. A query that fails counts, too.
+   * counts once more at the next internal query. One that fails counts, too.
    */
   async #check(node: Node, known: Reloads): Promise<void> {
     const askedAt = this.#database.clock.now()

@@ -8,7 +8,7 @@
  * ask again: after a SET, after any code of the application that may write, and after a reload. No view lists custom
  * settings, so their names come from the reads: the analysis finds them in policies, views and functions.
  *
- * In a transaction the same query gives the local values. So the expression of a `set_config` runs once, on the
+ * In a transaction the same internal query gives the local values. So the expression of a `set_config` runs once, on the
  * primary, and the transaction's reads can still use replicas.
  */
 import type { Classified } from '../../engines/postgres/statement/classified.js'

@@ -34,7 +34,7 @@ export interface Lease extends EngineLease {
   /** Asks for a position that includes all that this connection has written or read. `undefined`: not known. Never rejects. */
   position(): Promise<Position | undefined>
   /**
-   * For a caller who keeps the connection: `release` does nothing, and `position` asks on another connection. A query
+   * For a caller who keeps the connection: `release` does nothing, and `position` asks on another connection. A position query
    * on this one would change `FOUND_ROWS()`, `ROW_COUNT()` and `SHOW WARNINGS`.
    */
   kept(): Lease

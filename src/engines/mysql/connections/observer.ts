@@ -75,7 +75,7 @@ export class Observer {
     this.#context = context
   }
 
-  /** `row`: the answer to `POSITION` or `CHECK`, which was sent at `sentAt`. Further queries go by `ask`. */
+  /** `row`: the answer to `POSITION` or `CHECK`, which was sent at `sentAt`. Further internal queries go by `ask`. */
   async observe(ask: Ask, row: Row, sentAt: number): Promise<Observation> {
     const receivedAt = this.#context.clock.now()
     const incarnation = row.life === undefined ? this.#context.node.id : incarnationOf(row)
@@ -141,7 +141,7 @@ export class Observer {
 
   async #factsOf(ask: Ask, row: Row): Promise<Facts> {
     const askedAt = this.#context.clock.now()
-    // With one node there is nothing to route, so its first statement need not wait for these queries.
+    // With one node there is nothing to route, so its first statement need not wait for these internal queries.
     if (this.#context.peers().length === 0) return ALONE
     const state = `${row.life} ${row.read_only}`
     const known = this.#facts.state === state ? this.#facts : undefined

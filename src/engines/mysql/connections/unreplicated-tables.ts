@@ -24,7 +24,10 @@ const FILTERED_MS = 1_000
 const UNFILTERED_MS = 10_000
 /** A list that is slow to read lasts longer. */
 const LASTS_PER_MS = 20
-/** How long after its query reads wait for a list that they need. Then the primary serves. The first needs a connection. */
+/**
+ * How long reads wait for a list that they need, counted from its internal query. Then the primary serves. The first list needs
+ * a connection.
+ */
 const AWAITED_MS = 250
 const FIRST_AWAITED_MS = 1_000
 /** With more words of unlogged writes, every table counts. */

@@ -85,7 +85,7 @@ export class HeldConnection extends SqlHeldConnection<MysqlTypes, KeptLease> {
       isRefused: isServerError(answer.error),
       isRolledBack: hasEnded ? !statement.commits : statement.kind === 'session' && statement.words?.[0] === 'rollback',
       rows: Array.isArray(rows) ? rows : undefined,
-      // After COMMIT or ROLLBACK there is nothing to look back at. So the query may use this connection.
+      // After COMMIT or ROLLBACK there is nothing to look back at. So the position query may use this connection.
       position: need => {
         const lease = hasEnded ? this.lease : kept
         return need === 'commit' ? positionAfter(lease, answer) : lease.position()

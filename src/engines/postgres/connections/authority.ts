@@ -96,7 +96,7 @@ function addressAuthority(own: pg.ClientConfig, config: TidemarkConfig, driver: 
   const name = destinationOf(clientConfig, driver).address
   checkTls(clientConfig, driver)
   const timeoutMs = authorityLimitMs(config.pollTimeoutMs ?? DEFAULTS.pollTimeoutMs)
-  // See `identifier.ts`. Each refused query would leave an error in the server's log.
+  // See `identifier.ts`. Each refused internal query would leave an error in the server's log.
   let hasRefused = false
   const internalQuery = async (client: pg.Client) => {
     try {

@@ -105,7 +105,7 @@ export class Identifier {
    * Asks again as the monitor's user, if the application's user may not see all answers.
    *
    * The server cannot have restarted between the two answers: the application's connection was open before this
-   * query, and a restart would have closed it. That does not hold behind a pooler, so a standby there is not asked.
+   * internal query, and a restart would have closed it. That does not hold behind a pooler, so a standby there is not asked.
    */
   async #completed(server: IdentifiedServer): Promise<IdentifiedServer> {
     const { row: own, isPooled } = server

@@ -30,8 +30,8 @@ export class PoolProbe {
   }
 
   /**
-   * Rejects when there is no answer by the deadline. The query goes on then: a full server would not replace a closed
-   * connection. Meanwhile no further query is sent, so the monitor never takes more than one place in the pool.
+   * Rejects when there is no answer by the deadline. The position query goes on then: a full server would not replace a closed
+   * connection. Meanwhile no further one is sent, so the monitor never takes more than one place in the pool.
    *
    * `discard`: close the connection afterwards. Default false.
    */

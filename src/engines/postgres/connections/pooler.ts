@@ -8,12 +8,12 @@
  * read that was routed by the position of its predecessor.
  *
  * **The rule.** A pooler gives one request to one session, and a session ends with the life of its server. So a
- * statement and the query "which server is this?" travel as one request (`send/plan.ts`):
+ * statement and the internal query "which server is this?" travel as one request (`send/plan.ts`):
  *
  * - Rows from another server, or from another life of the same one, are discarded. The read is routed anew.
  * - A write is credited to the server that answers behind its COMMIT.
  *
- * The full query takes long. So each session notes the answer in a setting of its own, and later queries only
+ * The full internal query takes long. So each session notes the answer in a setting of its own, and later ones only
  * read that note (`internal-queries.ts`).
  *
  * A pooler in front of several servers needs `balanced: true`, like any load balancer.
@@ -90,7 +90,7 @@ export class Pooler {
   }
 }
 
-/** A server's answer through a pooler: which server it is, and its position if the query asked for that. */
+/** A server's answer through a pooler: which server it is, and its position if the internal query asked for that. */
 export type PooledRow = PositionRow & Answerer
 
 export { ServerReplacedError } from '../server/answerer.js'

@@ -169,7 +169,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
   override release(discard: boolean): void {
     const { lease } = this
     if (this.inTransaction || this.#leavesAny) lease.uses('any')
-    // Through a pooler the query may reach another database session.
+    // Through a pooler the internal query may reach another database session.
     if (!this.inTransaction && this.#mayHoldLock && !discard && !this.isSpoiled && lease.pooler === undefined)
       warnOfLeftLock(lease.connection, message => this.#statements.executor.warn(message))
     super.release(discard)

@@ -12,7 +12,7 @@ export function takesLock({ functions }: Statement): boolean {
   return functions.some(({ name }) => TAKES_LOCK.test(name))
 }
 
-/** Asks the server whether a lock is still held. To be called before the release: the reset follows this query. */
+/** Asks the server whether a lock is still held. To be called before the release: the reset follows this internal query. */
 export function warnOfLeftLock(connection: Connection, warn: (message: string) => void): void {
   send(connection, { text: HELD, types: OWN_TYPES }, undefined, (error, result) => {
     if (!error && result.rowCount === 1) warn(LEFT_LOCK)

@@ -247,7 +247,7 @@ export class PoolRequests {
     const pipeline = this.primary.spec.clientConfig.pipeline === true
     const connection = await checkout.connect(pipeline)
     const end = (callback: () => void) => {
-      // Tidemark pipelines its query behind a write. Then the driver would wait for the write, and not fail it.
+      // Tidemark pipelines its position query behind a write. Then the driver would wait for the write, and not fail it.
       if (!pipeline) setPipelined(connection, false)
       return (connection as unknown as pg.Client).end(inThisContext(callback))
     }

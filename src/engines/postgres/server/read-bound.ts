@@ -1,6 +1,6 @@
 /**
  * Monotonic reads need an *upper* bound of the data that a read has shown: a position that the next read's server
- * must have applied. The query for it is pipelined behind the read, so it costs no round trip.
+ * must have applied. The position query is pipelined behind the read, so it costs no round trip.
  *
  * **On the primary** the bound is `pg_current_wal_insert_lsn()` after the read. A commit becomes visible only after
  * its record was inserted into the log. So the position includes all that the read saw.
