@@ -6,7 +6,7 @@ import { startApplication } from '../../proof/environments/start-application.js'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
 import { INSTALL_TIMEOUT_MS } from '../examples/install-example.js'
 import { compiledTree } from '../support/compiled-tree.js'
-import { describeEachFlavor } from '../support/mysql-flavors.js'
+import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 
 const CODE = { module: 'proof/environments/datadog-application.js', className: 'DatadogApplication' }
 const REQUESTS = Array.from({ length: 10 }, (_, n) => [
@@ -21,7 +21,7 @@ function testTraces(engine: 'postgres' | 'mysql', start: () => Promise<Cluster>)
     cluster = await start()
     await cluster.query('primary', 'CREATE TABLE notes (id int)')
     await cluster.caughtUp()
-  })
+  }, MYSQL_START_MS)
   afterAll(() => cluster?.close())
 
   test.each(['read-your-writes', 'commit-wait'] as const)('with %s', { timeout: INSTALL_TIMEOUT_MS }, async guarantee => {

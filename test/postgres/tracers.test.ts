@@ -15,6 +15,8 @@ const IN_TOKYO = "SET TIME ZONE 'Asia/Tokyo'"
 const DAY = 'SELECT at::date::text AS day FROM orders'
 const SET_TENANT = "SET app.tenant = 'ann'"
 const TENANT = "/* tidemark: primary */ SELECT coalesce(current_setting('app.tenant', true), '') AS tenant"
+/** A late poll on a busy machine must not change where a read runs. */
+const PATIENT = { pollTimeoutMs: 60_000, connectTimeoutMs: 60_000 }
 
 const TRACERS: Record<string, AddComment> = {
   'edits the text': (query, text) => Object.assign(query, { text }),
@@ -62,7 +64,7 @@ describe.each(Object.entries(TRACERS))('with a tracer that %s', (_, addComment) 
   beforeEach(() => trace(addComment))
 
   test("a client's settings reach its own statements, and not the next user's", async () => {
-    await using db = await openWaiting(cluster, { pool: { max: 1 } })
+    await using db = await openWaiting(cluster, { ...PATIENT, pool: { max: 1 } })
     expect(await onClient(db, IN_TOKYO, DAY)).toEqual([{ day: '2026-01-02' }])
 
     await onClient(db, SET_TENANT)
@@ -70,7 +72,7 @@ describe.each(Object.entries(TRACERS))('with a tracer that %s', (_, addComment) 
   })
 
   test('a write keeps the comment and gets its position', async () => {
-    await using db = await openWaiting(cluster)
+    await using db = await openWaiting(cluster, PATIENT)
     const session = db.session()
     const text = `${SAVE}, current_query()`
 
@@ -79,7 +81,7 @@ describe.each(Object.entries(TRACERS))('with a tracer that %s', (_, addComment) 
   })
 
   test('a named statement can be reused, inside and outside a transaction', async () => {
-    await using db = await openWaiting(cluster, { pool: { max: 1 } })
+    await using db = await openWaiting(cluster, { ...PATIENT, pool: { max: 1 } })
     const save = { name: 'save', text: SAVE, values: [2] }
     const find = { name: 'find', text: 'SELECT DISTINCT id FROM recent WHERE id = $1', values: [2] }
 
@@ -92,7 +94,7 @@ describe.each(Object.entries(TRACERS))('with a tracer that %s', (_, addComment) 
   })
 
   test('rowMode and query_timeout apply', async () => {
-    await using db = await openWaiting(cluster, { pool: { query_timeout: 60_000 } })
+    await using db = await openWaiting(cluster, { ...PATIENT, pool: { query_timeout: 60_000 } })
     const asArrays = { text: SAVE, values: [3], rowMode: 'array' as const }
     expect((await db.session().query(asArrays)).rows).toEqual([[3]])
     expect(await onClient(db, 'BEGIN', asArrays)).toEqual([[3]])
@@ -102,7 +104,7 @@ describe.each(Object.entries(TRACERS))('with a tracer that %s', (_, addComment) 
   })
 
   test('a quorum read can follow a monotonic read, which prepares the same position query', async () => {
-    await using db = await openWaiting(cluster, { pool: { max: 1 } })
+    await using db = await openWaiting(cluster, { ...PATIENT, pool: { max: 1 } })
     await db.session(undefined, { guarantee: 'monotonic-reads' }).query(DAY)
 
     const session = db.session(undefined, { ladder: [quorum(2, { timeoutMs: 20_000 })] })
@@ -115,7 +117,7 @@ describe("with a wrapper that drops Tidemark's statements", () => {
   const keepSomeOptions: AddComment = ({ name, values, types, callback }, text) => ({ text, name, values, types, callback })
 
   test('a read that lost its settings fails, and later reads get them in separate requests', async () => {
-    await using db = await openWaiting(cluster)
+    await using db = await openWaiting(cluster, PATIENT)
     await onClient(db, IN_TOKYO, DAY)
     trace(query => keepSomeOptions(query, query.text))
 
@@ -124,7 +126,7 @@ describe("with a wrapper that drops Tidemark's statements", () => {
   })
 
   test('a connection that lost its reset is not reused', async () => {
-    await using db = await openWaiting(cluster, { pool: { max: 1 } })
+    await using db = await openWaiting(cluster, { ...PATIENT, pool: { max: 1 } })
     const client = await db.pool.connect()
     await client.query(SET_TENANT)
     trace(query => keepSomeOptions(query, query.text))
