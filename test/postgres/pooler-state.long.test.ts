@@ -80,6 +80,16 @@ describe.skipIf(pgBouncerMissing)('behind PgBouncer', () => {
         expect(await answersTo(db.session().pool, statements)).toEqual(await answersTo(plain, statements))
     })
 
+    test('a parameter without a value fails as with a plain pool', async () => {
+      const { db, plain } = await open({ pool_mode })
+
+      for (const text of ['SELECT id FROM notes WHERE id = $1', 'INSERT INTO notes VALUES ($1)', 'SELECT $2::int']) {
+        const statements = [text, TENANT, 'BEGIN', text, TENANT, 'ROLLBACK']
+        expect(await answersTo(db.session().pool, statements)).toEqual(await answersTo(plain, statements))
+        await expect(db.session().query(text, [])).rejects.toMatchObject({ code: '42P02' })
+      }
+    })
+
     test('writes with a trigger share one login, and leave the startup parameters as they were', async () => {
       const logins = new Set<pg.ClientBase>()
       const { db } = await open({ pool_mode }, { application_name: 'shop', onConnect: client => void logins.add(client) })

@@ -46,6 +46,9 @@ function factsOf({ connection, internalQueries, pooler }: Lease, sendable: Senda
   const { input, values, statement, asks, isGuarded = false, needs, settings } = sendable
   const config = typeof input === 'string' ? undefined : (input as pg.QueryConfig & { rows?: number; portal?: string })
   const keepsPortal = config !== undefined && (config.rows !== undefined || config.portal !== undefined)
+  const hasValues = ((values ?? config?.values)?.length ?? 0) > 0
+  // In a shared request, the server would report a protocol violation instead of the missing parameter.
+  const lacksValues = statement.needsValues && !hasValues
   const isPooled = pooler !== undefined
   // Behind a pooler nothing is pipelined.
   const isAnswered = isPooled || hasAllAnswers(connection)
@@ -55,8 +58,8 @@ function factsOf({ connection, internalQueries, pooler }: Lease, sendable: Senda
     internalQueries,
     isPooled,
     isIdle: isAnswered ? (connection.getTransactionStatus?.() ?? 'I') === 'I' : undefined,
-    standsAlone: statement.isMulti || statement.copyTo || keepsPortal || queryClassOf(connection) === undefined,
-    hasValues: ((values ?? config?.values)?.length ?? 0) > 0,
+    standsAlone: statement.isMulti || statement.copyTo || keepsPortal || lacksValues || queryClassOf(connection) === undefined,
+    hasValues,
     isGuarded,
     needs,
     settings,

@@ -71,6 +71,7 @@ export class NameCollector {
   readonly settings = new TextSettings()
   /** Whether a temporary object is made or named. */
   usesTemporary = false
+  hasParameters = false
 
   readonly #pending: { readonly value: unknown; readonly scope: Scope }[] = []
   /** Each `relation.name` of the statement, and each function in its FROM. */
@@ -134,6 +135,7 @@ export class NameCollector {
     }
     if (node.indirection !== undefined) for (const part of strings(node.indirection)) this.#noteField(part)
     if (isFields(node.RangeFunction)) this.#scalars.push(node.RangeFunction)
+    if (node.ParamRef !== undefined) this.hasParameters = true
     if (node.intoClause !== undefined) this.otherNodes.add('IntoClause')
   }
 

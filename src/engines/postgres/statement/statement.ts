@@ -107,6 +107,8 @@ export interface Statement {
   readonly changesCatalog: boolean
   /** Whether the text has COPY … TO STDOUT. That is a read, but its rows arrive by the copy protocol. */
   readonly copyTo: boolean
+  /** Whether the text reads or writes rows, and has a parameter such as `$1`. */
+  readonly needsValues: boolean
   /** The server that a comment in the text asks for: `tidemark: primary` or `tidemark: replica`. With both, `primary`. */
   readonly hint: 'primary' | 'replica' | undefined
   /**
