@@ -39,7 +39,11 @@ export interface WantedRead {
   outcome?: Outcome
 }
 
-type Ladders = Pick<ExecutionContext<Lease, EngineNode<Lease>>, 'ladder' | 'configuredLadder' | 'useReplicas'>
+interface Ladders {
+  readonly ladder: Ladder
+  readonly configuredLadder?: Ladder
+  readonly useReplicas?: boolean | undefined
+}
 
 /** The position that a server must have reached to serve the read. */
 export function fenceFor<L extends Lease, N extends EngineNode<L>>(
