@@ -38,7 +38,7 @@ export class Pages {
   }
 
   /**
-   * Each user makes a GET. Then the store knows all users, tokens have positions, and V8 has compiled the code.
+   * Each user makes two GETs. Then the store knows all users, tokens have positions and are confirmed, and V8 has compiled the code.
    * After a POST alone, the user's first GET would still need the primary's position.
    */
   async warmUp(quick) {
@@ -46,9 +46,11 @@ export class Pages {
     const client = async () => {
       while (user < (quick ? USERS / 10 : USERS)) {
         const own = ++user
-        let page
-        do page = await this.next(own)
-        while (page.writeMs !== undefined)
+        let getsInARow = 0
+        while (getsInARow < 2) {
+          const page = await this.next(own)
+          getsInARow = page.writeMs === undefined ? getsInARow + 1 : 0
+        }
       }
     }
     await Promise.all(Array.from({ length: WARM_UP_CLIENTS }, client))
