@@ -14,11 +14,17 @@ const SCHEMA = `
   CREATE ROLE app LOGIN PASSWORD 'secret' IN ROLE tenant;
   CREATE TABLE notes (id int);
   GRANT SELECT, INSERT ON notes TO tenant;
-  CREATE FUNCTION log_in() RETURNS void LANGUAGE plpgsql AS 'BEGIN SET LOCAL ROLE tenant; END'`
+  CREATE FUNCTION log_in() RETURNS void LANGUAGE plpgsql AS 'BEGIN SET LOCAL ROLE tenant; END';
+  CREATE FUNCTION stay_logged_in() RETURNS void LANGUAGE plpgsql AS 'BEGIN SET ROLE tenant; END'`
 const SWITCHES = [
   { text: 'SET LOCAL ROLE tenant' },
   { text: 'SELECT set_config($1, $2, true)', values: ['role', 'tenant'] },
   { text: 'SELECT log_in()' },
+]
+const SESSION_SWITCHES = [
+  { text: 'SET ROLE tenant' },
+  { text: 'SELECT set_config($1, $2, false)', values: ['role', 'tenant'] },
+  { text: 'SELECT stay_logged_in()' },
 ]
 
 let cluster: Cluster
@@ -82,6 +88,15 @@ for (const pooler of DIMENSIONS.pooler) {
 
     // In transaction mode, no pool can keep a role from one transaction to the next.
     if (pooler === 'transaction') return
+
+    test.each(SESSION_SWITCHES)('a transaction begins right after $text', async change => {
+      const { client } = await checkOut('read-your-writes')
+
+      await client.query(change)
+      await client.query('BEGIN')
+      expect((await client.query(FIND, [0])).rows).toEqual([{ role: 'tenant', count: 0 }])
+      await client.query('COMMIT')
+    })
 
     test('a client reads and writes after SET ROLE, and its writes get a position', async () => {
       const { session, client } = await checkOut('read-your-writes')

@@ -133,6 +133,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     if (keeping !== undefined) return keeping.then(() => this.read(statement))
     const { classified, options } = statement
     this.#mayHoldLock ||= takesLock(classified.statement)
+    this.#noteRole(statement)
     const { timeoutMs, signal, stop } = timed(this.lease.connection, statement.input, options.signal)
     if (timeoutMs === undefined) return super.read(statement)
     const input = withSettings(statement.input, { query_timeout: timeoutMs })
@@ -290,9 +291,14 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     if (!waits) this.lease.uses(this.#leavesAny ? 'any' : state)
     this.#mayHoldLock ||= takesLock(statement)
     if (statement.changesReading || (state === 'any' && statement.kind !== 'session')) this.transaction.kept.searchPath = null
+    this.#noteRole(sent)
+  }
 
-    // A function may set the role, too, and then it runs on the primary. Only on a replica does a wrong guess cost anything.
-    this.transaction.kept.mayHaveOtherRole ||= maySetRole(sent) || (this.onPrimary && this.#leavesAny)
+  /** A function may set the role, too, and then it runs on the primary. Only on a replica does a wrong guess cost anything. */
+  #noteRole(sent: ClientStatement<PostgresTypes>): void {
+    const { state, reachesCode } = sent.classified
+    const mayLeaveState = reachesCode === true || state === 'any'
+    this.transaction.kept.mayHaveOtherRole ||= maySetRole(sent) || (this.onPrimary && mayLeaveState)
   }
 
   #answerOf(result: pg.QueryResult | undefined, error: unknown, asked?: Reply): StepAnswer<pg.QueryResult> {
