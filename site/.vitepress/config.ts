@@ -32,6 +32,8 @@ export default defineConfig({
     anchor: { slugify: heading => slug(heading) },
     // As on GitHub, braces are text: neither attributes nor Vue expressions.
     attrs: { disable: true },
+    shikiSetup: shiki => shiki.loadLanguage('js'),
+    languageAlias: { cjs: 'js', mjs: 'js' },
     config(markdown) {
       markdown.core.ruler.push('literal-braces', ({ tokens }) => {
         for (const token of tokens.flatMap(block => block.children ?? [])) {
