@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { drawSchedule } from '../../proof/sim/draw-schedule.js'
+import { drawStoreCuts } from '../../proof/sim/draw-store-cuts.js'
 import { EXPECTED, neverHappened } from '../../proof/sim/expected-coverage.js'
 import { isInFocus } from '../../proof/sim/focus.js'
 import { MUTANTS } from '../../proof/sim/mutants/index.js'
@@ -154,7 +155,7 @@ describe('mutants', () => {
   })
 
   test('what a mutant needs is drawn often enough by itself', () => {
-    const schedules = Array.from({ length: 500 }, (_, seed) => drawSchedule(seed, OPS))
+    const schedules = Array.from({ length: 500 }, (_, seed) => drawStoreCuts(drawSchedule(seed, OPS)))
     for (const { name, focus } of MUTANTS) {
       if (focus !== undefined)
         expect(
