@@ -76,6 +76,10 @@ describe.skipIf(haproxyMissing)('behind HAProxy', () => {
 
   test('a replica that has restarted with less is not believed to have more', async () => {
     const { clients } = await readersOf(4)
+    // The replica will restart from here, so it keeps its users.
+    await cluster.query('primary', 'checkpoint')
+    await cluster.caughtUp()
+    await cluster.query('replica-2', 'checkpoint')
     const writer = await clientOf(urlAt(port('primary')))
     const { id } = (await writer.query('insert into notes default values returning id')).rows[0]
     await cluster.caughtUp()
@@ -84,7 +88,8 @@ describe.skipIf(haproxyMissing)('behind HAProxy', () => {
       return (await Promise.all(answers)).map(({ rowCount }) => rowCount)
     }
     expect(await read()).toEqual([1, 1, 1, 1])
-    await cluster.lag('replica-2', 60_000)
+    // The lag outlasts the test, so the clients must move to the other replica.
+    await cluster.lag('replica-2', 3_600_000)
     onTestFinished(() => cluster.lag('replica-2', 0).then(() => cluster.caughtUp()))
     await cluster.kill('replica-2')
     await cluster.start('replica-2')
@@ -151,6 +156,20 @@ test('a balanced address that leads a client to another cluster serves it nothin
   const client = await clientOf(proxy.url)
   await client.query("set tidemark.guarantee = 'eventual'")
   await expect.poll(() => servedBy(client)).toMatch(/^primary.*belongs to another cluster/)
+})
+
+test('a client leaves a server that the balanced address no longer leads to', async () => {
+  const address = await tcpProxy(port('replica-2'))
+  onTestFinished(() => address.close())
+  const proxy = await proxyOf({ nodes: [urlAt(port('primary'))], balanced: [urlAt(address.port)], users })
+  const client = await clientOf(urlAt(proxy.port, 'ann'))
+  const writer = await clientOf(urlAt(port('primary')))
+  await expect.poll(() => portThatShows(writer, client)).toBe(port('replica-2'))
+
+  address.target = port('replica-1')
+  await cluster.query('replica-2', "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'app'")
+
+  await expect.poll(() => portThatShows(writer, client)).toBe(port('replica-1'))
 })
 
 test("a gateway gets its suffix behind each client's name", async () => {

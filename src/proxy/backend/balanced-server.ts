@@ -76,12 +76,17 @@ export class BalancedServer {
     const seen = observationOf(row!, this.identity, sentAt, this.#clock.now())
     // A standby without a WAL receiver tells no timeline. What it has proven stays proven.
     this.seen = seen.epoch === undefined ? { ...seen, epoch: this.seen.epoch, applied: this.seen.applied } : seen
-    const missed = this.#missed?.fence
-    const isOver = missed?.kind === 'at' && (covers(this.seen, missed) || missed.lineage !== this.#lineage)
-    if (this.isFarBehind && isOver) this.#missed = undefined
+    if (this.isFarBehind && this.#isPastMissedFence()) this.#missed = undefined
   }
 
-  get #lineage(): string | undefined {
-    return this.seen.epoch === undefined ? undefined : lineageOf(this.seen.system, this.seen.epoch)
+  /**
+   * Whether it has reached the fence that it missed, or has moved to another timeline. An unknown timeline is neither: a
+   * restarted standby reports none until it has replayed its local WAL, and its clients must leave meanwhile.
+   */
+  #isPastMissedFence(): boolean {
+    const { seen } = this
+    const fence = this.#missed?.fence
+    if (fence?.kind !== 'at' || seen.epoch === undefined) return false
+    return covers(seen, fence) || fence.lineage !== lineageOf(seen.system, seen.epoch)
   }
 }

@@ -54,6 +54,8 @@ export class Balanced {
   #search: AbortController | undefined
   #searchAt = Number.NEGATIVE_INFINITY
   #failure = 'it is being looked for'
+  /** The server that the last search did not find. The balancer may have dropped it, so its clients reconnect. */
+  #notFound: number | undefined
 
   constructor(parts: BalancedParts) {
     this.#parts = parts
@@ -75,7 +77,8 @@ export class Balanced {
       const server = this.#serverAt(startedAt)
       if (server === undefined) {
         this.#lookFor(startedAt)
-        throw unfit(`has no connection of the proxy's own: ${this.#failure}`)
+        const unknown = unfit(`has no connection of the proxy's own: ${this.#failure}`)
+        throw this.#notFound === startedAt ? this.#leaving(socket, openedAt, unknown) : unknown
       }
       const { seen } = server
       const problem = server.problemIn(cluster)
@@ -151,7 +154,9 @@ export class Balanced {
     if (this.#search !== undefined || clock.now() < this.#searchAt || this.#serverAt(startedAt) !== undefined) return
     this.#search = new AbortController()
     void this.#dialUntil(startedAt, this.#search.signal).then(() => {
-      if (!this.#servers.has(startedAt)) this.#searchAt = clock.now() + SEARCH_AGAIN_MS
+      const isFound = this.#servers.has(startedAt)
+      if (!isFound) this.#searchAt = clock.now() + SEARCH_AGAIN_MS
+      this.#notFound = isFound || this.#search?.signal.aborted ? undefined : startedAt
       this.#search = undefined
     })
   }
