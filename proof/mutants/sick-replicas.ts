@@ -42,6 +42,20 @@ export const SICK_REPLICA_MUTANTS: readonly SourceMutant[] = [
     ['recovery-goes-unseen', '++slow.moves % MOVES_PER_RECHECK === 0', 'false', ONLY_GAINS],
     ['probes-without-limit', 'this.#probes < 1', 'false', overloaded('timed reads: many different reports share a few probes')],
   ]),
+  ...mutantsOf('src/core/routing/overload.ts', [
+    [
+      'every-read-queues-first',
+      'SKIP_QUEUE_MS = 2_000',
+      'SKIP_QUEUE_MS = 0',
+      overloaded('while an overload lasts, most reads do not queue before they move'),
+    ],
+    [
+      'overload-renews-itself',
+      'if (isOverdue) this.#noteOverload',
+      'this.#noteOverload',
+      overloaded('after a stall, a replica gets all reads back although its pool is always full'),
+    ],
+  ]),
   ...mutantsOf('src/core/database/node-status.ts', [
     [
       'status-has-own-lag-limit',

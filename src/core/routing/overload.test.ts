@@ -60,11 +60,39 @@ test('a slow replica keeps the reads that it has room for, the others wait only 
   expect(shareOf('b', await reads(200, 0))).toBe(1)
 })
 
+test('while an overload lasts, most reads do not queue before they move', async () => {
+  const { reads } = await opened({ a: 0, b: 200 })
+
+  const late = (await reads(2_000, 6)).slice(500)
+
+  expect(late.filter(({ tookMs }) => tookMs < 50).length / late.length).toBeGreaterThan(0.55)
+  expect(shareOf('b', late)).toBeGreaterThan(0.25)
+})
+
+test('after a stall, a replica gets all reads back although its pool is always full', async () => {
+  const { cluster, during, send } = await opened({ a: 20, b: 2_000 })
+  void cluster.simulation.sleep(1_500).then(() => {
+    cluster.server('b').readDelayMs = 20
+  })
+  const busyClient = async () => {
+    const served = []
+    while (served.length < 120) served.push(...(await send(1, 0)))
+    return served
+  }
+
+  const clients = await during(() => Promise.all(Array.from({ length: 30 }, busyClient)))
+
+  const lastReads = clients.flatMap(served => served.slice(-20))
+  expect(shareOf('a', clients.flat())).toBeGreaterThan(0)
+  expect(shareOf('b', lastReads)).toBe(1)
+})
+
 test('quick reads that come faster than the replica serves them wait about a second', async () => {
   const { reads } = await opened({ a: 0, b: 50 })
   const all = await reads(3_000, 2)
   expect(longest(all.slice(0, 2_400))).toBeLessThan(1_300)
-  expect(shareOf('b', all)).toBeGreaterThan(0.4)
+  // The replica can serve 200 of the 500 reads per second.
+  expect(shareOf('b', all)).toBeCloseTo(0.4, 1)
 })
 
 test('a request does not return to the overloaded replica that it has left', async () => {

@@ -5,8 +5,10 @@
  *
  * 1. A read leaves when it has waited a second for one of the replica's connections. The time in which the queue shrinks
  *    quickly does not count: that is a burst, and it will soon be over. Nor does the time in which the first
- *    connections open. Once a read has left, the others wait only briefly, until the queue is gone.
- * 2. The proxy's reads queue in the application's pool, where the proxy cannot see them. So it times its reads instead
+ *    connections open.
+ * 2. That wait proves an overload. For the next two seconds, a read that finds the pool full leaves without waiting. Only
+ *    another wait renews the proof, though a brief one is enough. A full pool does not: a healthy replica's may always be full.
+ * 3. The proxy's reads queue in the application's pool, where the proxy cannot see them. So it times its reads instead
  *    (`node/read-times.ts`). The library times nothing.
  *
  * **Why this cannot overload the primary.** A time-out that sends the read down its ladder would move the whole queue in
@@ -26,6 +28,10 @@ import type { Ladder } from './ladder.js'
 const STEP_MS = 100
 const PATIENCE_STEPS = 10
 const OVERLOADED_PATIENCE_STEPS = 2
+/** For this long after a wait has proven an overload, reads skip the replica's queue. */
+const SKIP_QUEUE_MS = 2_000
+/** A queue that forms this soon after the proof belongs to the same overload. */
+const SAME_OVERLOAD_MS = SKIP_QUEUE_MS + 1_000
 /** A queue that loses this share of its reads in each step is gone in two seconds. */
 const BURST_SHARE = 0.05
 /** A search ends after so many reads that find no room. Not after one: its ladder or its caller may be the cause. */
@@ -66,7 +72,7 @@ export class Overload {
       connections,
       age: 0,
       lastSize: 0,
-      patience: PATIENCE_STEPS,
+      patience: this.#wasSeenWithin(replica, SAME_OVERLOAD_MS) ? OVERLOADED_PATIENCE_STEPS : PATIENCE_STEPS,
     }
     this.#queues.set(replica, queue)
     queue.reads.set(tryMove, queue.age)
@@ -75,6 +81,11 @@ export class Overload {
       queue.reads.delete(tryMove)
       if (isServed) queue.servedAt = this.#clock.now()
     }
+  }
+
+  /** Whether a read that finds the replica's pool full should move at once. */
+  skipsQueueOf(replica: Node): boolean {
+    return this.#wasSeenWithin(replica, SKIP_QUEUE_MS)
   }
 
   /** Whether a watched read asks `replica` again, which has been busy since `askedAt`. A quick refusal is final. */
@@ -90,7 +101,7 @@ export class Overload {
       const now = this.#clock.now()
       // Distance is not overload.
       if (node.role === 'replica') node.readTimes.note(statement, now - sentAt - node.latencyMs, now)
-      if (left?.readTimes.noteMoved(statement, now - sentAt, now)) this.#tell(left)
+      if (left?.readTimes.noteMoved(statement, now - sentAt, now)) this.#noteOverload(left)
     }
   }
 
@@ -108,13 +119,15 @@ export class Overload {
   #moveFrom(replica: Node, queue: Queue): void {
     let misses = 0
     for (const [tryMove, since] of queue.reads) {
-      if (queue.age - since < queue.patience || misses === MAX_MISSES) return
+      const isOverdue = queue.age - since >= queue.patience
+      if (!isOverdue && !this.skipsQueueOf(replica)) return
+
       if (tryMove()) {
         queue.reads.delete(tryMove)
         queue.lastSize--
         queue.patience = OVERLOADED_PATIENCE_STEPS
-        this.#tell(replica)
-      } else misses++
+        if (isOverdue) this.#noteOverload(replica)
+      } else if (++misses === MAX_MISSES) return
     }
   }
 
@@ -129,11 +142,15 @@ export class Overload {
     this.moveOverdue()
   }
 
-  #tell(replica: Node): void {
-    const now = this.#clock.now()
-    const seenAt = this.#seenAt.get(replica) ?? Number.NEGATIVE_INFINITY
-    this.#seenAt.set(replica, now)
-    if (now - seenAt < QUIET_MS) return
+  #wasSeenWithin(replica: Node, ms: number): boolean {
+    const seenAt = this.#seenAt.get(replica)
+    return seenAt !== undefined && this.#clock.now() - seenAt < ms
+  }
+
+  #noteOverload(replica: Node): void {
+    const isLogged = this.#wasSeenWithin(replica, QUIET_MS)
+    this.#seenAt.set(replica, this.#clock.now())
+    if (isLogged) return
     this.warn(
       `${replica.id} is overloaded: its reads are slow, or wait for a connection. Other servers take them while they have spare capacity. Look for heavy queries on it, or add a replica.`,
     )
