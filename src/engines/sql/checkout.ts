@@ -34,6 +34,7 @@ import { NotServedError } from '../../core/routing/not-served-error.js'
 import { Reroute } from '../../core/routing/reroute.js'
 import { Bookmark } from '../../core/session/bookmark.js'
 import type { Session } from '../../core/session/session.js'
+import { copyWith } from '../../core/support/copy-with.js'
 import { takesSnapshot } from '../../core/transaction/transaction-steps.js'
 import type { SqlClassified } from './classified.js'
 import { type ClientStatement, type Effect, type SqlHeldConnection, type StatementResult, sessionOf } from './held-connection.js'
@@ -341,7 +342,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
   protected async holdConnection(scope: Scope, options: HoldOptions = {}): Promise<C> {
     const heldConnection = await this.queue.waitFor(wait =>
-      this.connectFor(scope, this.#asCaller(scope, { ...options, signal: options.signal ?? wait })),
+      this.connectFor(scope, this.#asCaller(scope, copyWith(options, { signal: options.signal ?? wait }))),
     )
     const telling = this.#keep(heldConnection)
     if (telling !== undefined) await telling
@@ -357,7 +358,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     if (this.#bookmark !== undefined) bookmark.include(this.#bookmark)
     this.#bookmark = bookmark
     if (this.heldConnection !== undefined) this.heldConnection.transaction.bookmark = bookmark
-    return { ...options, bookmark }
+    return copyWith(options, { bookmark })
   }
 
   #keep(heldConnection: C): Promise<void> | undefined {
@@ -386,7 +387,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     const readOnly = plain?.isDeferred || (kind === 'begin' && classified.statement.readOnly && !asksForPrimary(statement))
 
     try {
-      await this.holdConnection(scope, { ...options, on: options.on ?? hint, readOnly })
+      await this.holdConnection(scope, copyWith(options, { on: options.on ?? hint, readOnly }))
     } catch (error) {
       const isRefusedByLadder = readOnly && (error instanceof NotServedError || error instanceof NotReadyError)
       if (plain === undefined || !isRefusedByLadder) throw error

@@ -5,7 +5,7 @@ import { checkDriver } from '../../engines/postgres/driver/check-driver.js'
 import { copyOf, withUser } from '../../engines/postgres/driver/client-config.js'
 import type { Driver } from '../../engines/postgres/driver/driver.js'
 import { LOGIN_TIMEOUT_MS } from '../../engines/postgres/driver/limit-logins.js'
-import { clientCheckouts } from '../../engines/postgres/pool/client-checkouts.js'
+import { checkoutOf } from '../../engines/postgres/pool/client-checkouts.js'
 import { mergedConfig } from './merged-config.js'
 import type { AttachedDatabase, AttachOptions } from './options.js'
 import type { OrmEngine, OrmSettings } from './orm-engine.js'
@@ -25,7 +25,7 @@ export function ormEngine(driver: Driver): OrmEngine {
     create: (settings, options) => new Tidemark(configOf(settings, options), driver) as unknown as AttachedDatabase,
     checkOut: pool => (pool as pg.Pool).connect(),
     release: (client, discard) => (client as pg.PoolClient).release(discard),
-    cancel: async client => clientCheckouts.get(client)?.cancel(false),
+    cancel: async client => checkoutOf(client)?.cancel(false),
     isTimeout: ({ message }) => /(timeout exceeded when trying to connect|due to connection timeout)$/.test(message),
   }
 }

@@ -1,6 +1,7 @@
 /** Runs the statements of a checked-out connection. `SqlCheckout` has the rule; this adds what only MySQL has. */
 import type { Connection } from 'mysql2'
 import type { Scope } from '../../../core/execution/execution-context.js'
+import { copyWith } from '../../../core/support/copy-with.js'
 import { type HoldOptions, runsAnywhere, SqlCheckout, type SqlCheckoutOptions } from '../../sql/checkout.js'
 import type { ClientStatement, StatementResult } from '../../sql/held-connection.js'
 import type { QueryOptions } from '../../sql/query-options.js'
@@ -101,7 +102,10 @@ export class Checkout extends SqlCheckout<MysqlTypes, HeldConnection> {
     const read: LastRead = { ...statement }
     if (!statement.classified.forced) this.#lastRead = read
     this.#reading = new AbortController()
-    const running = super.runWithoutConnection({ ...statement, options: { ...statement.options, signal: this.#reading.signal } })
+    const running = super.runWithoutConnection({
+      ...statement,
+      options: copyWith(statement.options, { signal: this.#reading.signal }),
+    })
     running?.catch(() => (read.hasFailed = true))
     return running
   }

@@ -1,3 +1,4 @@
+import { copyWith } from '../../../core/support/copy-with.js'
 import type { QueryInput } from './driver-query.js'
 
 /**
@@ -6,12 +7,12 @@ import type { QueryInput } from './driver-query.js'
  */
 export function withSettings(input: QueryInput, settings: object): Exclude<QueryInput, string> {
   if (typeof input === 'string') return { text: input, ...settings }
-  if (isPlain(input)) return { ...input, ...settings }
+  if (isPlain(input)) return copyWith(input, settings)
   const properties = Object.assign(Object.getOwnPropertyDescriptors(input), Object.getOwnPropertyDescriptors(settings))
   return Object.create(Object.getPrototypeOf(input), properties)
 }
 
-/** Most statements are, and a spread is many times cheaper. */
+/** Most statements are, and a simple copy is many times cheaper. */
 function isPlain(input: object): boolean {
   return Object.getPrototypeOf(input) === Object.prototype && Reflect.ownKeys(input).length === Object.keys(input).length
 }

@@ -1,7 +1,13 @@
 import type { Checkout } from './checkout.js'
+import { RoutedClient } from './routed-client.js'
+
+/** Only for the driver's clients, which are few and long-lived. An entry per checkout would double the garbage collector's work. */
+export const lentCheckouts = new WeakMap<object, Checkout>()
 
 /**
- * The latest checkout of each client of `connect()`. Adapters cancel a statement through it, because `pg_cancel_backend()`
+ * The latest checkout of a client of `connect()`. Adapters cancel a statement through it, because `pg_cancel_backend()`
  * would need a free connection of the pool.
  */
-export const clientCheckouts = new WeakMap<object, Checkout>()
+export function checkoutOf(client: object): Checkout | undefined {
+  return RoutedClient.checkoutOf(client) ?? lentCheckouts.get(client)
+}

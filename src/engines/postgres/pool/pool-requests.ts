@@ -15,7 +15,7 @@ import type { Statements } from '../send/statements.js'
 import { mayLeaveRegion } from '../send/waits-for-catalog.js'
 import { Checkout } from './checkout.js'
 import type { CheckoutOptions } from './checkout-options.js'
-import { clientCheckouts } from './client-checkouts.js'
+import { lentCheckouts } from './client-checkouts.js'
 import { RoutedClient } from './routed-client.js'
 
 export interface RoutedPoolOptions extends PoolParts<Statements, PostgresNode> {
@@ -253,7 +253,7 @@ export class PoolRequests {
     }
     const { query, release, setTypeParser, getTypeParser } = checkout
     const client = lendClient(connection, { query, release, end, setTypeParser, getTypeParser }, checkout.notified)
-    clientCheckouts.set(client, checkout)
+    lentCheckouts.set(client, checkout)
     this.#pool.emit('acquire', client)
     return client
   }

@@ -1,12 +1,12 @@
 /** The client object that `connect()` gives to an application inside a session. */
 import { EventEmitter } from 'node:events'
 import type pg from 'pg'
+import { copyWith } from '../../../core/support/copy-with.js'
 import { ClientEvents, type Listener } from '../driver/client-events.js'
 import { secretKeyOf, showFields, unconnectedClient, unconnectedWire, wireOf } from '../driver/client-fields.js'
 import { type Connection, type Driver, isDestroyed } from '../driver/driver.js'
 import { Checkout } from './checkout.js'
 import type { CheckoutOptions } from './checkout-options.js'
-import { clientCheckouts } from './client-checkouts.js'
 
 const FORWARDED = ['notification', 'notice', 'end', 'error']
 
@@ -33,14 +33,17 @@ export class RoutedClient extends EventEmitter {
     })
   }
 
+  static checkoutOf(client: object): Checkout | undefined {
+    return #checkout in client ? client.#checkout : undefined
+  }
+
   /** `primary`: the pool of the primary. While the client keeps no connection, its fields are those of that pool's clients. */
   constructor(options: CheckoutOptions, primary: pg.Pool) {
     super()
     this.#driver = options.driver
     this.#primary = primary
     const onHold = (connection: Connection | undefined) => this.#events.listenTo(this.#isEnded ? undefined : connection)
-    this.#checkout = new Checkout({ ...options, onHold, onDrain: () => this.#events.emit('drain') })
-    clientCheckouts.set(this, this.#checkout)
+    this.#checkout = new Checkout(copyWith(options, { onHold, onDrain: () => this.#events.emit('drain') }))
     this.#events.checkedOut(this.#checkout.notified)
     const { query, release, setTypeParser, getTypeParser } = this.#checkout
     this.query = query

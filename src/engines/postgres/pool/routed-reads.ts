@@ -5,6 +5,7 @@
 import { setImmediate } from 'node:timers/promises'
 import type { Node } from '../../../core/node/node.js'
 import { Reroute } from '../../../core/routing/reroute.js'
+import { copyWith } from '../../../core/support/copy-with.js'
 import type { QueryOptions } from '../../sql/query-options.js'
 import { type Lease, PooledLease } from '../connections/lease.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
@@ -27,7 +28,7 @@ export class RoutedReads {
 
   /** Marks a statement as one of these reads. */
   mark(options: QueryOptions): Options {
-    return { ...options, [READS]: this }
+    return copyWith(options, { [READS]: this })
   }
 
   /** Asks the servers to cancel the running read. Never rejects. */
