@@ -50,6 +50,12 @@ export const SICK_REPLICA_MUTANTS: readonly SourceMutant[] = [
       overloaded('while an overload lasts, most reads do not queue before they move'),
     ],
     [
+      'overload-outlasts-idle-pool',
+      'this.#provenAt.delete(replica)',
+      '',
+      overloaded('an idle pool ends the overload, so the next burst stays'),
+    ],
+    [
       'overload-renews-itself',
       'if (isOverdue) this.#noteOverload',
       'this.#noteOverload',

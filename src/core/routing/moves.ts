@@ -21,7 +21,6 @@ import type { Node } from '../node/node.js'
 import type { Clock } from '../support/clock.js'
 import { MovedSlots } from './free-slot.js'
 import type { Rung, Situation } from './ladder.js'
-import type { Overload } from './overload.js'
 import { isTooOld } from './pick-replica.js'
 import { usablePrimary, usesPrimary } from './primary.js'
 import type { Stop } from './stop.js'
@@ -42,7 +41,6 @@ export const NO_SLOT =
 /** What moves need of `router.ts`. */
 interface Router {
   readonly cluster: Cluster
-  readonly overload: Overload
   situation(request: ReadRequest, walk: Walk, roundRobin?: number): Situation
   next(walk: Walk): Stop | Promise<Stop>
   stopAt(walk: Walk, rung: Rung, node: Node): Stop
@@ -78,8 +76,6 @@ export class Moves {
       else if (requester !== undefined && now >= requester.staysUntil) requester.staysUntil = now + DECISION_MS
       return stop
     }
-
-    if (this.#router.overload.skipsQueueOf(replica) && isFull(replica)) return this.fromOverloaded(walk, rung, replica)
 
     if (statement === undefined || replica.inFlight < ROOM_WITHOUT_POOL) return undefined
     const decision = replica.readTimes.decide(statement, now)

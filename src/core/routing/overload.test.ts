@@ -21,6 +21,7 @@ async function opened(readMs: Record<string, number>, options: Partial<Simulated
     }),
   )
   for (const [id, ms] of Object.entries(readMs)) cluster.server(id).readDelayMs = ms
+  db.core.cluster.node('a').connectionsFor = () => options.maxConnections ?? 10
   const timed = async (work: () => Promise<unknown>) => {
     const startedAt = simulation.now()
     await work()
@@ -70,9 +71,9 @@ test('while an overload lasts, most reads do not queue before they move', async 
 })
 
 test('after a stall, a replica gets all reads back although its pool is always full', async () => {
-  const { cluster, during, send } = await opened({ a: 20, b: 2_000 })
+  const { cluster, during, send } = await opened({ a: 50, b: 2_000 })
   void cluster.simulation.sleep(1_500).then(() => {
-    cluster.server('b').readDelayMs = 20
+    cluster.server('b').readDelayMs = 50
   })
   const busyClient = async () => {
     const served = []
@@ -85,6 +86,28 @@ test('after a stall, a replica gets all reads back although its pool is always f
   const lastReads = clients.flatMap(served => served.slice(-20))
   expect(shareOf('a', clients.flat())).toBeGreaterThan(0)
   expect(shareOf('b', lastReads)).toBe(1)
+})
+
+test('an idle pool ends the overload, so the next burst stays', async () => {
+  const { cluster, reads } = await opened({ a: 0, b: 1_500 })
+  expect(shareOf('a', await reads(11, 0))).toBeGreaterThan(0)
+
+  cluster.server('b').readDelayMs = 300
+
+  expect(shareOf('b', await reads(30, 0))).toBe(1)
+})
+
+test("during an overload, a page's parallel reads do not all follow the first one to a slow primary", async () => {
+  const { cluster, db, send, reads, pass } = await opened({ a: 300, b: 1_500 })
+  const stalled = send(11, 0)
+  await pass(1_400)
+  cluster.server('b').readDelayMs = 20
+
+  const page = db.session()
+  const all = await reads(60, 0, () => page)
+
+  expect(shareOf('a', await stalled)).toBeGreaterThan(0)
+  expect(longest(all)).toBeLessThan(1_000)
 })
 
 test('quick reads that come faster than the replica serves them wait about a second', async () => {

@@ -8,6 +8,7 @@
  *    connections open.
  * 2. That wait proves an overload. For the next two seconds, a read that finds the pool full leaves without waiting. Only
  *    another wait renews the proof, though a brief one is enough. A full pool does not: a healthy replica's may always be full.
+ *    An idle pool ends the overload at once.
  * 3. The proxy's reads queue in the application's pool, where the proxy cannot see them. So it times its reads instead
  *    (`node/read-times.ts`). The library times nothing.
  *
@@ -27,11 +28,14 @@ import type { Ladder } from './ladder.js'
 /** A queue ages in steps. So a blocked event loop counts as one step, however long it is. */
 const STEP_MS = 100
 const PATIENCE_STEPS = 10
-const OVERLOADED_PATIENCE_STEPS = 2
+/** A read arrives between two steps, so this is a wait of at least 200 ms. */
+const OVERLOADED_PATIENCE_STEPS = 3
 /** For this long after a wait has proven an overload, reads skip the replica's queue. */
 const SKIP_QUEUE_MS = 2_000
 /** A queue that forms this soon after the proof belongs to the same overload. */
 const SAME_OVERLOAD_MS = SKIP_QUEUE_MS + 1_000
+/** A smaller pool is sometimes idle by chance, even during an overload. */
+const MIN_IDLE_CONNECTIONS = 4
 /** A queue that loses this share of its reads in each step is gone in two seconds. */
 const BURST_SHARE = 0.05
 /** A search ends after so many reads that find no room. Not after one: its ladder or its caller may be the cause. */
@@ -58,7 +62,10 @@ export class Overload {
   readonly #clock: Clock
   readonly #queues = new Map<Node, Queue>()
   readonly #seenAt = new WeakMap<Node, number>()
+  /** Like `#seenAt`, which serves the log, but forgotten when the replica recovers. */
+  readonly #provenAt = new WeakMap<Node, number>()
   #timer: Timer | undefined
+  #skipTimer: Timer | undefined
   #isMoving = false
 
   constructor(clock: Clock) {
@@ -72,20 +79,24 @@ export class Overload {
       connections,
       age: 0,
       lastSize: 0,
-      patience: this.#wasSeenWithin(replica, SAME_OVERLOAD_MS) ? OVERLOADED_PATIENCE_STEPS : PATIENCE_STEPS,
+      patience: this.#wasProvenWithin(replica, SAME_OVERLOAD_MS) ? OVERLOADED_PATIENCE_STEPS : PATIENCE_STEPS,
     }
     this.#queues.set(replica, queue)
     queue.reads.set(tryMove, queue.age)
     this.#timer ??= inBackground(() => this.#clock.setTimer(this.#step, STEP_MS))
+    if (this.#wasProvenWithin(replica, SKIP_QUEUE_MS)) this.#skipQueueSoon()
     return isServed => {
       queue.reads.delete(tryMove)
       if (isServed) queue.servedAt = this.#clock.now()
     }
   }
 
-  /** Whether a read that finds the replica's pool full should move at once. */
-  skipsQueueOf(replica: Node): boolean {
-    return this.#wasSeenWithin(replica, SKIP_QUEUE_MS)
+  /** Call it before a read is sent to `replica`. */
+  endIfIdle(replica: Node): void {
+    if (replica.inFlight > 0 || !this.#provenAt.has(replica)) return
+    if ((replica.freeConnections() ?? 0) < MIN_IDLE_CONNECTIONS) return
+    this.#provenAt.delete(replica)
+    this.#queues.delete(replica)
   }
 
   /** Whether a watched read asks `replica` again, which has been busy since `askedAt`. A quick refusal is final. */
@@ -116,11 +127,23 @@ export class Overload {
     }
   }
 
+  /**
+   * Not within this tick, so that a page's parallel reads all get a place in the queue. Once one of them has left, any
+   * further reads must follow it (`moves.ts`), and could time out on the primary's few slots.
+   */
+  #skipQueueSoon(): void {
+    const skip = () => {
+      this.#skipTimer = undefined
+      this.moveOverdue()
+    }
+    this.#skipTimer ??= inBackground(() => this.#clock.setTimer(skip, 0))
+  }
+
   #moveFrom(replica: Node, queue: Queue): void {
     let misses = 0
     for (const [tryMove, since] of queue.reads) {
       const isOverdue = queue.age - since >= queue.patience
-      if (!isOverdue && !this.skipsQueueOf(replica)) return
+      if (!isOverdue && !this.#wasProvenWithin(replica, SKIP_QUEUE_MS)) return
 
       if (tryMove()) {
         queue.reads.delete(tryMove)
@@ -142,15 +165,17 @@ export class Overload {
     this.moveOverdue()
   }
 
-  #wasSeenWithin(replica: Node, ms: number): boolean {
-    const seenAt = this.#seenAt.get(replica)
-    return seenAt !== undefined && this.#clock.now() - seenAt < ms
+  #wasProvenWithin(replica: Node, ms: number): boolean {
+    const provenAt = this.#provenAt.get(replica)
+    return provenAt !== undefined && this.#clock.now() - provenAt < ms
   }
 
   #noteOverload(replica: Node): void {
-    const isLogged = this.#wasSeenWithin(replica, QUIET_MS)
-    this.#seenAt.set(replica, this.#clock.now())
-    if (isLogged) return
+    const now = this.#clock.now()
+    const seenAt = this.#seenAt.get(replica) ?? Number.NEGATIVE_INFINITY
+    this.#seenAt.set(replica, now)
+    this.#provenAt.set(replica, now)
+    if (now - seenAt < QUIET_MS) return
     this.warn(
       `${replica.id} is overloaded: its reads are slow, or wait for a connection. Other servers take them while they have spare capacity. Look for heavy queries on it, or add a replica.`,
     )

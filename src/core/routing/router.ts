@@ -99,6 +99,7 @@ export class Router {
 
   /** @internal Makes `node` the read's next destination. */
   stopAt(walk: Walk, rung: Rung, node: Node): Stop {
+    this.overload.endIfIdle(node)
     const mayMove = mayLeave(walk, node) && isFull(node)
     const caller = needsSlot(walk, rung) ? undefined : callerOf(walk.request)
     return { rung, to: node, leave: this.#enter(node, rung, walk), caller, mayMove }
