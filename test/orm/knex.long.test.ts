@@ -3,6 +3,7 @@ import { createRequire } from 'node:module'
 import type { Knex } from 'knex'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type AttachOptions, attach } from '../../src/orm/knex/index.js'
+import { tcpProxy } from '../support/tcp-proxy.js'
 import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA } from './servers.js'
 
 const require = createRequire(import.meta.url)
@@ -141,6 +142,22 @@ describeEachEngine('tidemark/knex', servers => {
       if (version !== '2.4') await inSession(db, () => orm.transaction(sleepAndCancel(REPLICA), { readOnly: true }))
       await inSession(db, () => orm.transaction(sleepAndCancel('primary')))
       await sleepAndCancel('primary')(orm)
+    })
+
+    test('cancellation waits for a slow login', async () => {
+      const address = await tcpProxy(servers.login().port)
+      onTestFinished(() => address.close())
+      const { orm } = await attached({ connection: { ...servers.login(), port: address.port } })
+      const connection = await orm.client.acquireConnection()
+      const sleeping = Promise.allSettled([orm.raw(sql.sleep).connection(connection)])
+      onTestFinished(() => orm.client.releaseConnection(connection))
+      await expect.poll(() => servers.cluster.query('primary', sql.sleepers)).toHaveLength(1)
+
+      address.acceptAfterMs = 1_500
+      await orm.client.cancelQuery(connection)
+
+      await expect.poll(() => servers.cluster.query('primary', sql.sleepers)).toEqual([])
+      await sleeping
     })
 
     test('a write that is cancelled while it waits for a connection never runs', async () => {

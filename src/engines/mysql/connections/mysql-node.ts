@@ -222,8 +222,8 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   }
 
   /** Asks the server to cancel the running statement. Keep the lease until this settles: KILL names the connection. */
-  cancel(lease: Lease): Promise<void> {
-    return this.#kill('QUERY', lease)
+  cancel(lease: Lease, timeoutMs?: number): Promise<void> {
+    return this.#kill('QUERY', lease, timeoutMs)
   }
 
   /** Asks the server to end the connection. It does not notice a closed one while a statement runs. Never rejects. */

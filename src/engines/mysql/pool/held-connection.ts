@@ -63,7 +63,9 @@ export class HeldConnection extends SqlHeldConnection<MysqlTypes, KeptLease> {
   /** Asks the server to end the running statement. The request may come late, so nobody gets this connection next. */
   cancel(terminate: boolean): Promise<void> {
     this.transaction.kept.isSpoiled = true
-    return terminate ? this.target.terminate(this.lease) : this.target.cancel(this.lease)
+    const { target, lease } = this
+    // The request may need a login first, on a server that is slow.
+    return terminate ? target.terminate(lease) : target.cancel(lease, target.spec.connectTimeoutMs)
   }
 
   protected async send({ input, values, classified, scope, options }: ClientStatement<MysqlTypes>): Promise<StepAnswer<Result>> {
