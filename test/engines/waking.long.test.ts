@@ -14,6 +14,8 @@ import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 
 const OPTIONS = { idleAfterMs: 200, pollIntervalMs: 50, pollTimeoutMs: 60_000, connectTimeoutMs: 60_000 }
 const INSERT = 'INSERT INTO notes VALUES (1)'
+const OTHER_CLIENTS = `SELECT id FROM information_schema.processlist
+  WHERE id <> CONNECTION_ID() AND user = SUBSTRING_INDEX(USER(), '@', 1) AND command NOT LIKE 'Binlog Dump%'`
 
 const isIdle = (db: Pick<Tidemark, 'status'>) => until(() => db.status().every(({ ageMs }) => ageMs > 0), 'the process is idle')
 
@@ -80,6 +82,8 @@ describeEachFlavor('waking', flavor => {
   test('the monitor sends each server one query', async () => {
     await using db = await open()
     await isIdle(db)
+    // A server's last poll may still be under way. Waking now would keep its connection, which needs no new check.
+    for (const node of cluster().nodes) await expect.poll(() => cluster().query(node, OTHER_CLIENTS)).toEqual([])
     const ask = vi.spyOn(Wire.prototype, 'ask')
     onTestFinished(() => ask.mockRestore())
 

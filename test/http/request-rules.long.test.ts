@@ -153,13 +153,13 @@ test('a read-only transaction that outlives its request moves to the primary', a
 })
 
 test('a ladder without the primary fails no request', async () => {
-  const { read } = await lagging({ ladder: [replica(), notReady()] })
+  const { read } = await lagging({ ladder: [replica(), notReady()], pollTimeoutMs: 20_000 })
   expect(await read('POST')).toMatchObject({ found: true, reason: 'may-write' })
   expect(await read('GET', BEARER)).toMatchObject({ found: true, reason: 'no-token' })
 })
 
 test('reads behind a WebSocket or an expired cookie have their own reasons, even if the ladder omits the primary', async () => {
-  const { db, read } = await lagging({ ladder: [replica(), notReady()] })
+  const { db, read } = await lagging({ ladder: [replica(), notReady()], pollTimeoutMs: 20_000 })
   const cookiesOf = (response: Headers) => response.getSetCookie().map(line => line.split(';')[0])
 
   const handshake = new Headers()

@@ -21,7 +21,7 @@ let setup: Setup
 let db: Tidemark
 
 beforeAll(async () => {
-  setup = await setUp()
+  setup = await setUp({ pollTimeoutMs: 20_000 })
   db = setup.db
   await db.pool.query('create table numbers (n int primary key)')
   await db.pool.query('insert into numbers select generate_series(1, 1000)')

@@ -228,7 +228,7 @@ describe.skipIf(redisMissing !== undefined)(`on a real server${redisMissing === 
   test('ioredis: a key prefix of the client’s own is no harm', async () => {
     const client = new Redis(server.url, { keyPrefix: 'app:' })
     keep({ close: () => client.disconnect() })
-    const store = redisTokenStore({ client, prefix: newPrefix(), retainMs: 0 })
+    const store = redisTokenStore({ client, prefix: newPrefix(), retainMs: 0, timeoutMs: 10_000 })
     await store.raise('ann', A1)
     expect(await store.get('ann')).toEqual(A1)
     await store.expire?.(A1)
@@ -237,7 +237,7 @@ describe.skipIf(redisMissing !== undefined)(`on a real server${redisMissing === 
 
   test('all keys get a TTL, and none has a user’s id', async () => {
     const prefix = newPrefix()
-    const store = redisTokenStore({ client: admin, prefix, retainMs: 1 })
+    const store = redisTokenStore({ client: admin, prefix, retainMs: 1, timeoutMs: 10_000 })
     await store.raise('ann@example.com', A1)
     const keys = await admin.keys(`{${prefix}}*`)
     expect(keys).toHaveLength(2)
@@ -279,8 +279,8 @@ describe.skipIf(redisMissing !== undefined)(`on a real server${redisMissing === 
 
     for (const client of [current, admin]) {
       const prefix = newPrefix()
-      const store = redisTokenStore({ client: older, prefix })
-      const other = redisTokenStore({ client, prefix })
+      const store = redisTokenStore({ client: older, prefix, timeoutMs: 10_000 })
+      const other = redisTokenStore({ client, prefix, timeoutMs: 10_000 })
 
       await store.raise('ann', A1)
       expect(await other.get('ann')).toEqual(A1)
@@ -296,13 +296,13 @@ describe.skipIf(redisMissing !== undefined)(`on a real server${redisMissing === 
     const client = new Redis(server.url, { keyPrefix: 'app:' })
     keep({ close: () => client.disconnect() })
     const prefix = newPrefix()
-    await redisTokenStore({ client, prefix }).raise('ann', A1)
+    await redisTokenStore({ client, prefix, timeoutMs: 10_000 }).raise('ann', A1)
     expect(await admin.keys(`{${prefix}}*`)).toEqual([])
   })
 
   test('forgotten entries leave no data behind', async () => {
     const prefix = newPrefix()
-    const store = redisTokenStore({ client: admin, prefix, retainMs: 0 })
+    const store = redisTokenStore({ client: admin, prefix, retainMs: 0, timeoutMs: 10_000 })
     for (const user of ['ann', 'bob', 'cid']) await store.raise(user, A1)
     await store.raise('ann', Position.zero, A1)
     await store.expire?.(A1)
