@@ -17,7 +17,7 @@ NO_LOGIN = re.compile(r"(?i)^(sec|tidemark|x-vercel)-|[cx]srf|captcha|idempoten|
 FOR_CDN = ["CDN-Cache-Control", "Surrogate-Control"]
 
 # A token's own cookie expires soon, so that a burst cannot lock a browser out. The cookies "last" and "seen" outlast it.
-# Tidemark's src/http/lasting-cookies.ts explains why no write is lost.
+# Tidemark's src/http/cookies/lasting-cookies.ts explains why no write is lost.
 TOKEN_SECONDS = 60
 LASTING_SECONDS = 400 * 86400
 RECENT_MS = 30_000

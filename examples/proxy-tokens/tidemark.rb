@@ -9,7 +9,7 @@ class TidemarkTokens
 
   # The cookies of one request. The methods return the response's cookies as [name, value, seconds].
   # A token's own cookie expires soon, so that a burst cannot lock a browser out. The cookies "last" and "seen" outlast it.
-  # Tidemark's src/http/lasting-cookies.ts explains why no write is lost.
+  # Tidemark's src/http/cookies/lasting-cookies.ts explains why no write is lost.
   class Cookies
     TOKEN_SECONDS = 60
     LASTING_SECONDS = 400 * 86_400

@@ -36,7 +36,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
     ],
     ['inner-request-alone', 'this.session.nestIn(outer)', 'void 0', INNER],
   ]),
-  ...mutantsOf('src/http/lasting-cookies.ts', [
+  ...mutantsOf('src/http/cookies/lasting-cookies.ts', [
     ['any-stamp-confirms', 'stamp === this.stamp', 'true', ANY_ORDER],
     [
       'always-recent',
@@ -45,7 +45,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       bound('a burst keeps a write whose cookie expires before that of an older write'),
     ],
   ]),
-  ...mutantsOf('src/http/bursts.ts', [
+  ...mutantsOf('src/http/cookies/bursts.ts', [
     [
       'shared-token-settles',
       'uncertain: true, lateUntil',
@@ -53,7 +53,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       bound('a burst keeps a write whose shared token a late response removes'),
     ],
   ]),
-  ...mutantsOf('src/http/request-session.ts', [
+  ...mutantsOf('src/http/frameworks/request-session.ts', [
     [
       'second-mount-ignored',
       'options.guarantee !== undefined',
@@ -65,10 +65,10 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
     ['ladder-lacks-primary', "needs.primary === 'by-ladder'", 'true', rule('a ladder without the primary fails no request')],
   ]),
   ...mutantsOf('src/core/read/reads.ts', [['all-fall-back', 'needs.fallsBack', 'true', NO_PRIMARY]]),
-  ...mutantsOf('src/http/node-headers.ts', [
+  ...mutantsOf('src/http/frameworks/node-headers.ts', [
     ['whole-body-streams', '!isWholeBody(res, args)', 'true', told('a whole body with its length announces no late writes')],
   ]),
-  ...mutantsOf('src/http/request-problems.ts', [
+  ...mutantsOf('src/http/request/request-problems.ts', [
     ['dropped-token-untold', 'writer.points + 1', '0', told('one client that drops its token shows among good browsers')],
     [
       'neighbours-blamed',

@@ -5,8 +5,8 @@
 
 import type { Position } from '../../src/core/position/position.js'
 import { allWrites, type Guarantee, isTokenless } from '../../src/core/token/history.js'
-import { isMark, listItems, TOKEN_HEADER } from '../../src/http/carrier.js'
-import type { HeaderReader } from '../../src/http/headers.js'
+import { isMark, listItems, TOKEN_HEADER } from '../../src/http/protocol/carrier.js'
+import type { HeaderReader } from '../../src/http/protocol/headers.js'
 import { act, type Overlooked } from './actions.js'
 import type { AppSession } from './app-session.js'
 import type { Device } from './device.js'

@@ -1,7 +1,8 @@
 /** How a device keeps its tokens: in cookies, like a browser, or in the token set of `withConsistency`, which uses headers. */
-import { REPLACES_SUFFIX, TOKEN_HEADER } from '../../src/http/carrier.js'
-import type { HeaderReader, HeaderWriter } from '../../src/http/headers.js'
-import { TokenSet } from '../../src/http/token-set.js'
+
+import { TokenSet } from '../../src/http/client/token-set.js'
+import { REPLACES_SUFFIX, TOKEN_HEADER } from '../../src/http/protocol/carrier.js'
+import type { HeaderReader, HeaderWriter } from '../../src/http/protocol/headers.js'
 
 /** The headers of one response. The network may deliver them twice, late, or never. */
 export class ResponseHeaders implements HeaderWriter {

@@ -11,7 +11,7 @@
  *   (`core/session/request-needs.ts`).
  * - **A response with a token is `private`.** `Vary: Cookie` would let all first visits share one copy.
  *   `no-store` would disable the browser's cache. So a response for shared caches gets a token only if it must.
- * - **A changed login is saved before the headers go out** (`http/save-login.ts`).
+ * - **A changed login is saved before the headers go out** (`http/frameworks/save-login.ts`).
  * - **Give a function a name before you assign it to a request's property.** V8 creates
  *   `res.writeHead = () => …` in the old generation, where it keeps the whole request alive.
  * - **Between services, a lost response makes the session uncertain,** like an in-doubt commit.
@@ -24,19 +24,19 @@ import { ConfigurationError } from '../core/support/errors.js'
 import { ANYTHING, FLAG, GUARANTEE, HEADER, LADDER, number, oneOf, TEXT } from '../core/support/kinds.js'
 import { checkOptions, type Kind, type Kinds } from '../core/support/options.js'
 import { EMPTY_HISTORY, sameHistory } from '../core/token/history.js'
-import { type Bursts, burstsOf } from './bursts.js'
-import { TOKEN_HEADER } from './carrier.js'
-import { CookieExchange } from './cookie-exchange.js'
-import { type CookieOptions, cookieParts, type SetCookie, TokenCookies } from './cookies.js'
-import { credentialFinder } from './credentials.js'
-import { afterBody, isStreamed, withMutableHeaders } from './fetch-response.js'
-import type { HeaderReader, HeaderWriter } from './headers.js'
-import { fallbackCookie } from './lasting-cookies.js'
-import { LateWrites } from './late-writes.js'
-import { HttpRequestFacts, isEventStream, mayWrite } from './request-facts.js'
-import { type RequestProblems, requestProblemsOf, type WatchedRequest } from './request-problems.js'
-import { ResponseTokens } from './response-tokens.js'
-import { type Carrier, type Received, readTokens } from './token-headers.js'
+import { type Bursts, burstsOf } from './cookies/bursts.js'
+import { CookieExchange } from './cookies/cookie-exchange.js'
+import { type CookieOptions, cookieParts, type SetCookie, TokenCookies } from './cookies/cookies.js'
+import { fallbackCookie } from './cookies/lasting-cookies.js'
+import { TOKEN_HEADER } from './protocol/carrier.js'
+import type { HeaderReader, HeaderWriter } from './protocol/headers.js'
+import { credentialFinder } from './request/credentials.js'
+import { HttpRequestFacts, isEventStream, mayWrite } from './request/request-facts.js'
+import { type RequestProblems, requestProblemsOf, type WatchedRequest } from './request/request-problems.js'
+import { afterBody, isStreamed, withMutableHeaders } from './response/fetch-response.js'
+import { LateWrites } from './response/late-writes.js'
+import { ResponseTokens } from './response/response-tokens.js'
+import { type Carrier, type Received, readTokens } from './response/token-headers.js'
 
 /** A session whose method `run` makes it the current session (`db.currentSession`) while a function runs. */
 export interface HttpSession extends Session {

@@ -2,9 +2,9 @@
 import type { FastifyPluginCallback, FastifyReply, FastifyRequest } from 'fastify'
 import { oneOf } from '../core/support/kinds.js'
 import type { HttpDatabase, HttpSession } from './exchange.js'
-import { type NodeOptions, nodeExchange, openThenContinue } from './node-exchange.js'
-import { requireSession } from './request-session.js'
-import { retryLater } from './retry-later.js'
+import { type NodeOptions, nodeExchange, openThenContinue } from './frameworks/node-exchange.js'
+import { requireSession } from './frameworks/request-session.js'
+import { retryLater } from './frameworks/retry-later.js'
 
 export interface FastifyOptions extends NodeOptions<FastifyRequest> {
   /**

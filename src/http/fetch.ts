@@ -5,11 +5,11 @@
 import { ConfigurationError } from '../core/support/errors.js'
 import { HEADER, having } from '../core/support/kinds.js'
 import { checkOptions, type Kinds } from '../core/support/options.js'
-import { REPLACES_SUFFIX, TOKEN_HEADER } from './carrier.js'
-import { checkOrigins } from './origins.js'
-import { TokenSet, type TokenStorage } from './token-set.js'
+import { TokenSet, type TokenStorage } from './client/token-set.js'
+import { REPLACES_SUFFIX, TOKEN_HEADER } from './protocol/carrier.js'
+import { checkOrigins } from './protocol/origins.js'
 
-export type { TokenStorage } from './token-set.js'
+export type { TokenStorage } from './client/token-set.js'
 
 export interface ConsistencyOptions {
   /**

@@ -3,11 +3,11 @@ import type { Context, MiddlewareHandler } from 'hono'
 import { NotReadyError } from '../core/routing/degrade.js'
 import { CALLBACK } from '../core/support/kinds.js'
 import { type ExchangeOptions, type HttpDatabase, type HttpSession, tokenExchange } from './exchange.js'
-import { afterBody, isStreamed } from './fetch-response.js'
-import { mayWrite } from './request-facts.js'
-import { findExchange, keepSession, mountAgain, requireSession, type UserOf } from './request-session.js'
-import { retryAfter } from './retry-later.js'
-import { visitorAddress } from './visitor-address.js'
+import { findExchange, keepSession, mountAgain, requireSession, type UserOf } from './frameworks/request-session.js'
+import { retryAfter } from './frameworks/retry-later.js'
+import { mayWrite } from './request/request-facts.js'
+import { visitorAddress } from './request/visitor-address.js'
+import { afterBody, isStreamed } from './response/fetch-response.js'
 
 export interface HonoOptions extends ExchangeOptions {
   /** Returns the authenticated user of a request. Put the middleware after authentication. Default: no user. */

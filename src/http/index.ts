@@ -1,7 +1,7 @@
 /** The entry point `tidemark/http`: tokens for frameworks without a middleware of their own, and between services. */
-export { type BaggageOptions, type TokenBaggage, tokenBaggage } from './baggage.js'
-export { REPLACES_SUFFIX, TOKEN_HEADER } from './carrier.js'
-export type { CookieOptions, SetCookie } from './cookies.js'
+export { type BaggageOptions, type TokenBaggage, tokenBaggage } from './client/baggage.js'
+export { betweenServices, type ServiceAnswer, type Services, type ServicesOptions } from './client/services.js'
+export type { CookieOptions, SetCookie } from './cookies/cookies.js'
 export {
   type ApplyOptions,
   type Client,
@@ -12,6 +12,6 @@ export {
   tokenExchange,
   type UserId,
 } from './exchange.js'
-export type { HeaderReader, HeaderWriter } from './headers.js'
-export type { UserOf } from './request-session.js'
-export { betweenServices, type ServiceAnswer, type Services, type ServicesOptions } from './services.js'
+export type { UserOf } from './frameworks/request-session.js'
+export { REPLACES_SUFFIX, TOKEN_HEADER } from './protocol/carrier.js'
+export type { HeaderReader, HeaderWriter } from './protocol/headers.js'

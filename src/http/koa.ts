@@ -2,10 +2,10 @@
 import type { Context, Middleware } from 'koa'
 import { isObject } from '../core/support/describe-value.js'
 import type { HttpDatabase, HttpSession } from './exchange.js'
-import { type NodeOptions, nodeExchange } from './node-exchange.js'
-import { noteEnd } from './node-headers.js'
-import { requireSession } from './request-session.js'
-import { retryLater } from './retry-later.js'
+import { type NodeOptions, nodeExchange } from './frameworks/node-exchange.js'
+import { noteEnd } from './frameworks/node-headers.js'
+import { requireSession } from './frameworks/request-session.js'
+import { retryLater } from './frameworks/retry-later.js'
 
 /**
  * Koa middleware that gives each request a session, which is `db.currentSession` in all later middleware. With the

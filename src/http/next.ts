@@ -10,11 +10,11 @@ import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import { describeValue } from '../core/support/describe-value.js'
 import { ConfigurationError } from '../core/support/errors.js'
 import { isTokenless } from '../core/token/history.js'
-import { TokenCookies } from './cookies.js'
+import { TokenCookies } from './cookies/cookies.js'
 import type { HttpDatabase, HttpSession } from './exchange.js'
-import { showEndOfHandler, type WorkKind, workKindDetector } from './next-server.js'
-import { type NodeOptions, nodeExchange } from './node-exchange.js'
-import { mayWrite } from './request-facts.js'
+import { showEndOfHandler, type WorkKind, workKindDetector } from './frameworks/next-server.js'
+import { type NodeOptions, nodeExchange } from './frameworks/node-exchange.js'
+import { mayWrite } from './request/request-facts.js'
 
 /** Next.js bundles a module several times, and loads it again after each edit. All copies share this map. */
 const DATABASES = Symbol.for('tidemark/next')

@@ -1,10 +1,10 @@
 /** The entry point `tidemark/node`: for request listeners of Node's own HTTP servers. */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import type { HttpDatabase, HttpSession } from './exchange.js'
-import { type NodeOptions, nodeExchange } from './node-exchange.js'
-import { requireSession } from './request-session.js'
+import { type NodeOptions, nodeExchange } from './frameworks/node-exchange.js'
+import { requireSession } from './frameworks/request-session.js'
 
-export type { NodeOptions } from './node-exchange.js'
+export type { NodeOptions } from './frameworks/node-exchange.js'
 
 /**
  * Wraps a listener of `node:http`, `node:https` or the compatibility API of `node:http2`. Each request gets a

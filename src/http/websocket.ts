@@ -16,8 +16,8 @@ import {
   tokenExchange,
   type UserId,
 } from './exchange.js'
-import { requestHeadersOf } from './node-headers.js'
-import { visitorAddress } from './visitor-address.js'
+import { requestHeadersOf } from './frameworks/node-headers.js'
+import { visitorAddress } from './request/visitor-address.js'
 
 export interface WebSocketOptions extends ExchangeOptions {
   /**

@@ -6,7 +6,7 @@ import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-ho
 import { W3CBaggagePropagator } from '@opentelemetry/core'
 import { UndiciInstrumentation } from '@opentelemetry/instrumentation-undici'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { tokenBaggage } from '../../src/http/baggage.js'
+import { tokenBaggage } from '../../src/http/client/baggage.js'
 import { readYourWrites } from '../../src/http/node.js'
 import { type Described, TestDatabase } from './kit.js'
 

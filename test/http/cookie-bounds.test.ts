@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.js'
 import { systemClock } from '../../src/core/support/clock.js'
 import { EMPTY_HISTORY } from '../../src/core/token/history.js'
-import { MAX_CONCURRENT_TOKENS } from '../../src/http/bursts.js'
+import { MAX_CONCURRENT_TOKENS } from '../../src/http/cookies/bursts.js'
 import { tokenExchange } from '../../src/http/exchange.js'
 import { cookieOf, isLastingLine, SECRET, TestDatabase } from './kit.js'
 

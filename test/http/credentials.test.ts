@@ -2,8 +2,8 @@
 import { Hono } from 'hono'
 import { expect, test } from 'vitest'
 import { type ExchangeOptions, tokenExchange } from '../../src/http/exchange.js'
-import type { HeaderReader } from '../../src/http/headers.js'
 import { readYourWrites } from '../../src/http/hono.js'
+import type { HeaderReader } from '../../src/http/protocol/headers.js'
 import { LOGINS, NO_LOGINS } from './credential-names.js'
 import { TestDatabase } from './kit.js'
 

@@ -6,9 +6,9 @@ import { systemClock } from '../../src/core/support/clock.js'
 import { ConfigurationError } from '../../src/core/support/errors.js'
 import { TokenCodec } from '../../src/core/token/codec.js'
 import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '../../src/core/token/history.js'
-import { MAX_TOKENS } from '../../src/http/carrier.js'
+import { TokenSet } from '../../src/http/client/token-set.js'
 import { type Client, type ExchangeOptions, tokenExchange } from '../../src/http/exchange.js'
-import { TokenSet } from '../../src/http/token-set.js'
+import { MAX_TOKENS } from '../../src/http/protocol/carrier.js'
 import { cookieOf, isLastingLine, TestDatabase, warningsDuring } from './kit.js'
 
 const at = (offset: number, lineage = '7000000000000000001/1') => Position.at(lineage, BigInt(offset))

@@ -7,10 +7,10 @@ import { afterEach, describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.js'
 import { ConfigurationError } from '../../src/core/support/errors.js'
 import { EMPTY_HISTORY } from '../../src/core/token/history.js'
-import { MAX_TOKENS } from '../../src/http/carrier.js'
+import { TokenSet, type TokenStorage } from '../../src/http/client/token-set.js'
 import { withConsistency } from '../../src/http/fetch.js'
 import { readYourWrites } from '../../src/http/node.js'
-import { TokenSet, type TokenStorage } from '../../src/http/token-set.js'
+import { MAX_TOKENS } from '../../src/http/protocol/carrier.js'
 import { type Described, TestDatabase } from './kit.js'
 
 const closing: (() => void)[] = []

@@ -3,8 +3,8 @@ import { createServer, type IncomingMessage, request, type ServerResponse } from
 import type { AddressInfo } from 'node:net'
 import { afterEach, describe, expect, test } from 'vitest'
 import { ConfigurationError } from '../../src/core/support/errors.js'
+import { betweenServices } from '../../src/http/client/services.js'
 import { readYourWrites } from '../../src/http/node.js'
-import { betweenServices } from '../../src/http/services.js'
 import { type Described, TestDatabase } from './kit.js'
 
 const closing: (() => void)[] = []

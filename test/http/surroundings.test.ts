@@ -8,7 +8,7 @@ import { describe, expect, onTestFinished, test } from 'vitest'
 import { memoryTokenStore } from '../../src/core/session/token-store.js'
 import { readYourWrites } from '../../src/http/express.js'
 import * as onKoa from '../../src/http/koa.js'
-import { visitorAddress } from '../../src/http/visitor-address.js'
+import { visitorAddress } from '../../src/http/request/visitor-address.js'
 import { closing, listening, running } from './apps/app.js'
 import { send, TestDatabase, warningsDuring } from './kit.js'
 

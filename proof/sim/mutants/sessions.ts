@@ -41,7 +41,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a response replaces all tokens of the client, even those that the server never saw',
     edits: [
       {
-        file: 'src/http/token-set.js',
+        file: 'src/http/client/token-set.js',
         find: 'this.#tokens.set(name, token);\n        this.#attempt(',
         replace: 'this.#tokens.clear();\n        this.#tokens.set(name, token);\n        this.#attempt(',
       },

@@ -13,7 +13,7 @@
  *   token cookies may have expired.
  * - `late-writes`: a stream, a WebSocket or a burst of the same client may still write. Its reads are `latest`.
  *
- * `http/request-facts.ts` takes the facts from HTTP.
+ * `http/request/request-facts.ts` takes the facts from HTTP.
  */
 import type { Precaution } from '../events/primary-reason.js'
 import { type Guarantee, isTokenless, type TokenlessGuarantee } from '../token/history.js'

@@ -59,7 +59,7 @@ export interface History {
   readonly uncertain: boolean
   /**
    * A response to this client may go on writing until this time, in milliseconds since 1970. No answer of the primary
-   * settles that, so a token with this time is always uncertain. `http/late-writes.ts` has the argument.
+   * settles that, so a token with this time is always uncertain. `http/response/late-writes.ts` has the argument.
    */
   readonly lateUntil?: number | undefined
 }

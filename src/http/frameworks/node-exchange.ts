@@ -2,14 +2,14 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Socket } from 'node:net'
-import { CALLBACK } from '../core/support/kinds.js'
-import type { Kind } from '../core/support/options.js'
-import { type ExchangeOptions, type HttpDatabase, type HttpSession, tokenExchange, type UserId } from './exchange.js'
+import { CALLBACK } from '../../core/support/kinds.js'
+import type { Kind } from '../../core/support/options.js'
+import { type ExchangeOptions, type HttpDatabase, type HttpSession, tokenExchange, type UserId } from '../exchange.js'
+import { mayWrite } from '../request/request-facts.js'
+import { visitorAddress } from '../request/visitor-address.js'
 import { holdResponse } from './hold-response.js'
 import { applyBeforeHeaders, applyWhenHeadersLeave, headersOf, requestHeadersOf } from './node-headers.js'
-import { mayWrite } from './request-facts.js'
 import { findExchange, keepSession, mountAgain, type UserOf } from './request-session.js'
-import { visitorAddress } from './visitor-address.js'
 
 export interface NodeOptions<R> extends ExchangeOptions {
   /**

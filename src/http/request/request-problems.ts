@@ -11,12 +11,12 @@
  */
 
 import { createHash } from 'node:crypto'
-import { type Events, publish } from '../core/events/events.js'
-import type { Session, SessionOptions } from '../core/session/session.js'
-import { RecentMap } from '../core/support/recent-map.js'
-import { isTokenless } from '../core/token/history.js'
-import { tokenName } from './carrier.js'
-import type { HeaderReader } from './headers.js'
+import { type Events, publish } from '../../core/events/events.js'
+import type { Session, SessionOptions } from '../../core/session/session.js'
+import { RecentMap } from '../../core/support/recent-map.js'
+import { isTokenless } from '../../core/token/history.js'
+import { tokenName } from '../protocol/carrier.js'
+import type { HeaderReader } from '../protocol/headers.js'
 import { describeRequest, type HttpRequestFacts, type RequestLine } from './request-facts.js'
 import { siblingHostWarning } from './sibling-host.js'
 

@@ -1,5 +1,5 @@
 /** Turns a `NotReadyError` into an HTTP response with status 503. */
-import { NotReadyError } from '../core/routing/degrade.js'
+import { NotReadyError } from '../../core/routing/degrade.js'
 
 /** The value of the header `Retry-After`, in whole seconds. */
 export function retryAfter(error: NotReadyError): string {

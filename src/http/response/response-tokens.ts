@@ -3,13 +3,13 @@
  *
  * A token makes the response `private`. So a response that shared caches may store gets one only if the client needs it.
  */
-import { MAX_OFFSET } from '../core/position/position.js'
-import { allWrites, type History, sameHistory } from '../core/token/history.js'
+import { MAX_OFFSET } from '../../core/position/position.js'
+import { allWrites, type History, sameHistory } from '../../core/token/history.js'
+import type { CookieExchange } from '../cookies/cookie-exchange.js'
+import type { HeaderReader, HeaderWriter } from '../protocol/headers.js'
+import { combinedToken } from '../protocol/replaced-tokens.js'
 import { isCacheable, isForSharedCaches, keepFromSharedCaches } from './cache-control.js'
-import type { CookieExchange } from './cookie-exchange.js'
-import type { HeaderReader, HeaderWriter } from './headers.js'
 import type { LateWrites } from './late-writes.js'
-import { combinedToken } from './replaced-tokens.js'
 import { type Carrier, carriersOf, type Line, linesFor, logoutLines, type Reply } from './token-headers.js'
 
 interface TokenContext extends Reply {

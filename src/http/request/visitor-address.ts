@@ -5,7 +5,7 @@
  * and time out in a backlog that a plain pool survives. A forged address only selects a queue, as a second real one would.
  */
 import { BlockList, isIP } from 'node:net'
-import type { HeaderReader } from './headers.js'
+import type { HeaderReader } from '../protocol/headers.js'
 
 const LOOPBACK = subnets('127.0.0.0/8', '::1/128')
 const PRIVATE = subnets(

@@ -1,13 +1,13 @@
 /** Decides which cookies one response sets and removes. `lasting-cookies.ts` and `bursts.ts` have the arguments. */
-import type { Session } from '../core/session/session.js'
+import type { Session } from '../../core/session/session.js'
+import { tokenName } from '../protocol/carrier.js'
+import type { HeaderReader } from '../protocol/headers.js'
+import { tokensEndedBy, tokensReplacedBy } from '../protocol/replaced-tokens.js'
+import type { Line, Received } from '../response/token-headers.js'
 import { type Bursts, browserOf, sharedToken } from './bursts.js'
-import { tokenName } from './carrier.js'
 import { confirmationKey, confirmationsOf } from './confirmations.js'
 import type { Cookie, TokenCookies } from './cookies.js'
-import type { HeaderReader } from './headers.js'
 import { fallbackCookie, lastCookie, newStamp } from './lasting-cookies.js'
-import { tokensEndedBy, tokensReplacedBy } from './replaced-tokens.js'
-import type { Line, Received } from './token-headers.js'
 
 /** nginx answers 502 if a response's headers exceed 4 kB. Later responses remove the rest. */
 const MAX_REMOVALS = 8

@@ -1,11 +1,11 @@
 /** Reads the tokens in a request's headers, and writes the headers that give a client a new one. */
-import type { Session } from '../core/session/session.js'
-import { tokensInBaggage } from './baggage.js'
-import { isMark, isTokenText, listItems, MAX_TOKENS, REPLACES_SUFFIX, tokenName } from './carrier.js'
-import type { Cookie, TokenCookies } from './cookies.js'
-import type { HeaderReader } from './headers.js'
-import { isLasting, LastingCookies } from './lasting-cookies.js'
-import { tokensEndedBy, tokensReplacedBy } from './replaced-tokens.js'
+import type { Session } from '../../core/session/session.js'
+import { tokensInBaggage } from '../client/baggage.js'
+import type { Cookie, TokenCookies } from '../cookies/cookies.js'
+import { isLasting, LastingCookies } from '../cookies/lasting-cookies.js'
+import { isMark, isTokenText, listItems, MAX_TOKENS, REPLACES_SUFFIX, tokenName } from '../protocol/carrier.js'
+import type { HeaderReader } from '../protocol/headers.js'
+import { tokensEndedBy, tokensReplacedBy } from '../protocol/replaced-tokens.js'
 
 /** Everything that the token headers of one response depend on. */
 export interface Reply {

@@ -1,12 +1,12 @@
 /** Carries tokens from one service to another and back, for the current session. */
 
-import type { Session } from '../core/session/session.js'
-import { checkDatabase } from '../core/support/check-database.js'
-import { EMPTY_HISTORY, sameHistory } from '../core/token/history.js'
-import { listItems, TOKEN_HEADER } from './carrier.js'
+import type { Session } from '../../core/session/session.js'
+import { checkDatabase } from '../../core/support/check-database.js'
+import { EMPTY_HISTORY, sameHistory } from '../../core/token/history.js'
+import { listItems, TOKEN_HEADER } from '../protocol/carrier.js'
+import { checkHeader, checkOrigins } from '../protocol/origins.js'
+import { mayWrite } from '../request/request-facts.js'
 import { followRedirects, type SendRequest } from './follow-redirects.js'
-import { checkHeader, checkOrigins } from './origins.js'
-import { mayWrite } from './request-facts.js'
 
 export interface ServicesOptions {
   /**

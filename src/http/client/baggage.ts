@@ -5,11 +5,11 @@
  * carry a trace context.
  */
 import type { BaggageEntry } from '@opentelemetry/api'
-import type { Session } from '../core/session/session.js'
-import { checkDatabase } from '../core/support/check-database.js'
-import { requirePeer } from '../core/support/require-peer.js'
-import { isTokenText, listItems, TOKEN_HEADER } from './carrier.js'
-import { checkHeader } from './origins.js'
+import type { Session } from '../../core/session/session.js'
+import { checkDatabase } from '../../core/support/check-database.js'
+import { requirePeer } from '../../core/support/require-peer.js'
+import { isTokenText, listItems, TOKEN_HEADER } from '../protocol/carrier.js'
+import { checkHeader } from '../protocol/origins.js'
 
 export interface BaggageOptions {
   /**

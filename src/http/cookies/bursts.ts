@@ -15,13 +15,13 @@
  * cookies of a browser that is not recognised expire (`lasting-cookies.ts`).
  */
 import { hash } from 'node:crypto'
-import type { Position } from '../core/position/position.js'
-import type { Session } from '../core/session/session.js'
-import { RecentMap } from '../core/support/recent-map.js'
-import { allWrites } from '../core/token/history.js'
-import { placeholdersFor } from '../core/token/overflow.js'
+import type { Position } from '../../core/position/position.js'
+import type { Session } from '../../core/session/session.js'
+import { RecentMap } from '../../core/support/recent-map.js'
+import { allWrites } from '../../core/token/history.js'
+import { placeholdersFor } from '../../core/token/overflow.js'
+import type { HeaderReader } from '../protocol/headers.js'
 import { TOKEN_COOKIE_SECONDS, type TokenCookies } from './cookies.js'
-import type { HeaderReader } from './headers.js'
 
 /** A token cookie has about 100 bytes, so 16 processes stay below nginx's 8 kB. */
 export const MAX_CONCURRENT_TOKENS = 4

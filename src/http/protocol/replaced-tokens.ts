@@ -4,9 +4,9 @@
  * **Known limit:** a response to Ann is under way while more than eight other users come and go in the same browser.
  */
 
-import type { Session } from '../core/session/session.js'
-import { EMPTY_HISTORY, sameHistory } from '../core/token/history.js'
-import type { TokenContent } from '../core/token/layout.js'
+import type { Session } from '../../core/session/session.js'
+import { EMPTY_HISTORY, sameHistory } from '../../core/token/history.js'
+import type { TokenContent } from '../../core/token/layout.js'
 import { isIncluded, isOfAnotherUser, readToken, sameAudience } from './carrier.js'
 
 /**

@@ -33,10 +33,10 @@
  * - Another user used the same browser in the minute after concurrent writes.
  */
 import { randomUUID } from 'node:crypto'
-import type { Session } from '../core/session/session.js'
-import type { TokenCodec } from '../core/token/codec.js'
-import { UNCERTAIN_HISTORY } from '../core/token/history.js'
-import { readToken, TOKEN_PATTERN, tokenName } from './carrier.js'
+import type { Session } from '../../core/session/session.js'
+import type { TokenCodec } from '../../core/token/codec.js'
+import { UNCERTAIN_HISTORY } from '../../core/token/history.js'
+import { readToken, TOKEN_PATTERN, tokenName } from '../protocol/carrier.js'
 import { type Cookie, TOKEN_COOKIE_SECONDS } from './cookies.js'
 
 const RECENT_MS = (TOKEN_COOKIE_SECONDS * 1_000) / 2

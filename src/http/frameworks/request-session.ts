@@ -1,7 +1,7 @@
 /** Remembers which session belongs to a request. */
-import { checkDatabase } from '../core/support/check-database.js'
-import { ConfigurationError } from '../core/support/errors.js'
-import type { Exchange, ExchangeOptions, HttpDatabase, HttpSession, UserId } from './exchange.js'
+import { checkDatabase } from '../../core/support/check-database.js'
+import { ConfigurationError } from '../../core/support/errors.js'
+import type { Exchange, ExchangeOptions, HttpDatabase, HttpSession, UserId } from '../exchange.js'
 
 /** Returns the user of a request. The request is the framework's own object. */
 export type UserOf<R> = (request: R) => UserId | Promise<UserId>

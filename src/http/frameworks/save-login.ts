@@ -11,8 +11,8 @@
  * So the second save is suppressed.
  */
 import type { NextFunction, Request, Response } from 'express'
-import { publish } from '../core/events/events.js'
-import type { HttpDatabase, HttpSession } from './exchange.js'
+import { publish } from '../../core/events/events.js'
+import type { HttpDatabase, HttpSession } from '../exchange.js'
 import { noteEnd } from './node-headers.js'
 
 type Done = (error?: unknown) => void

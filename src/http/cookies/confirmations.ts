@@ -8,10 +8,10 @@
  * a stamp. An evicted entry, or another process, only costs one more position query.
  */
 import { hash } from 'node:crypto'
-import type { Session } from '../core/session/session.js'
-import { RecentMap } from '../core/support/recent-map.js'
-import type { TokenCodec } from '../core/token/codec.js'
-import type { Received } from './token-headers.js'
+import type { Session } from '../../core/session/session.js'
+import { RecentMap } from '../../core/support/recent-map.js'
+import type { TokenCodec } from '../../core/token/codec.js'
+import type { Received } from '../response/token-headers.js'
 
 const MAX_BROWSERS = 10_000
 

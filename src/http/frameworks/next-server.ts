@@ -1,8 +1,8 @@
 /** What `tidemark/next` must know of the server of Next.js. */
 
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { requirePeer } from '../core/support/require-peer.js'
-import { setImmediate } from '../core/support/timers.js'
+import { requirePeer } from '../../core/support/require-peer.js'
+import { setImmediate } from '../../core/support/timers.js'
 import { noteEnd } from './node-headers.js'
 
 /** The module in which Next.js 15 and 16 keep the kind of the present work. It is never bundled, so there is one copy. */
