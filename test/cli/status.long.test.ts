@@ -226,7 +226,7 @@ describe('tidemark status', () => {
     const { code, stdout, stderr } = await look()
     expect(code).toBe(0)
     expect(stdout).toMatch(
-      /the user stranger may not see where this standby is.*run the SQL that this prints: npx tidemark grants stranger\./,
+      /the user stranger may not see where this standby is.*run the SQL that this prints: npx --no tidemark grants stranger\./,
     )
     expect(stdout).toMatch(new RegExp(`^${idOf('replica-1')} .* not used`, 'm'))
     expect(stdout + stderr).not.toContain('sesame')

@@ -17,7 +17,7 @@ interface CommandLine {
 
 /** In code, inline or in a block: `tidemark verify --json` or `npm run sim -- --seeds 10`, to the end of the code or of the line. */
 const COMMAND_LINE =
-  /(?:^|[`\s])(?:npx )?(?:(?<!install )(tidemark (?:use-primary|[a-z]+))|npm run (sim|chaos|fuzz|bench) --)(?=[ `\n])([^`\n]*)/g
+  /(?:^|[`\s])(?:npx --no )?(?:(?<!install )(tidemark (?:use-primary|[a-z]+))|npm run (sim|chaos|fuzz|bench) --)(?=[ `\n])([^`\n]*)/g
 
 const paths = ['', 'docs', 'docs/recipes', 'docs/operation', 'docs/advanced', 'examples', 'examples/regions'].flatMap(folder =>
   readdirSync(join(PROJECT, folder)).flatMap(name =>

@@ -160,8 +160,11 @@ describe('a replica that may give other answers serves, with one line', () => {
 })
 
 test('a primary that is undefined is named as the reason why none is known', async () => {
-  const { lines } = await open({ primary: undefined as never, replicas: urlOf('replica-1') })
+  const { db, lines } = await open({ primary: undefined as never, replicas: urlOf('replica-1') })
   expect(lines.join()).toContain('the option primary is undefined')
+  await expect(db.session().query('CREATE TABLE never_created ()')).rejects.toThrow(
+    /Check that the primary's URL is in the configuration/,
+  )
   const found = await open({ primary: undefined as never, nodes: urlOf('primary') })
   expect(found.lines.join()).not.toContain('undefined')
 })

@@ -249,6 +249,6 @@ describe('the right', () => {
     await cluster.pause('replica-1')
     await outsider.query('INSERT INTO busy VALUES (1)')
     await expectCurrent(db, 'busy')
-    expect(warnings).toEqual([expect.stringContaining('npx tidemark grants --tables')])
+    expect(warnings).toEqual([expect.stringContaining('npx --no tidemark grants --tables')])
   })
 })

@@ -184,7 +184,7 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
     await cluster.caughtUp()
     const { username: user, password } = new URL(cluster.url('primary'))
     const lines: string[] = []
-    const advice = () => lines.filter(line => line.includes('npx tidemark grants clerk'))
+    const advice = () => lines.filter(line => line.includes('npx --no tidemark grants clerk'))
     await open({ monitor: { user, password }, logger: { warn: line => lines.push(line) } }, {}, 'clerk')
     const session = db.session()
     const readAndGetServer = () => latest(session, 'clerk').then(() => session.lastOutcome?.node)

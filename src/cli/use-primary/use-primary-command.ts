@@ -38,7 +38,6 @@ Options:
 
 Exit codes: 0 the decision is stored, 1 it is not.`
 
-const OLDER_RELEASES = 'If processes of a build before Tidemark 0.1.0 still run, repeat this command with --older-releases.'
 const TIMEOUT_MS = 5_000
 /**
  * Each decision about the primary has a number, and the greatest number counts. A server that does not answer may
@@ -84,7 +83,7 @@ export const usePrimaryCommand: Command = {
     await leave(chosen, user, { number: decisionAfter(servers), asObject }, driver)
     const others = servers.filter(server => server.name !== chosen.id).map(stateOf)
     if (values.json === true) terminal.print(JSON.stringify({ primary: chosen.id, database, others }, null, 2))
-    else terminal.print(...describe(chosen.id, database, others), ...(asObject ? [] : [OLDER_RELEASES]))
+    else terminal.print(...describe(chosen.id, database, others))
     return EXIT.OK
   },
 }

@@ -82,7 +82,7 @@ export interface DatabaseConfig {
   /**
    * A read with the guarantee `latest` waits only for commits to the tables that it reads. So a replica that lags still
    * serves reads of quiet tables. Tidemark learns the tables of each commit from the primary's log. On PostgreSQL that
-   * needs version 15, and the privilege that `npx tidemark grants --tables` prints. Default false.
+   * needs version 15, and the privilege that `npx --no tidemark grants --tables` prints. Default false.
    */
   readonly latestByTable?: boolean
   /** How long a read waits for the token store at most. Milliseconds, default 100. */

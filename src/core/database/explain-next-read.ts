@@ -8,20 +8,22 @@ import { type Explanation, explainRead } from '../routing/explain.js'
 import { fenceOf } from '../routing/fence.js'
 import type { Ladder } from '../routing/ladder.js'
 import type { Router } from '../routing/router.js'
-import { LADDER, text } from '../support/kinds.js'
+import { SESSION_OPTIONS } from '../session/session-options.js'
+import { userOf } from '../session/user-id.js'
+import { LADDER } from '../support/kinds.js'
 import { checkOptions, type Kinds } from '../support/options.js'
 import type { TokenCodec } from '../token/codec.js'
 import { EMPTY_HISTORY, type Guarantee, isTokenless, UNCERTAIN_HISTORY } from '../token/history.js'
 import { TokenRejectedError } from '../token/layout.js'
 
 export interface ExplainOptions {
-  /** The user that the token is bound to. */
-  readonly user?: string | undefined
-  /** Default: the database's. */
+  /** The ID of the user that the token is bound to. */
+  readonly user?: string | number | bigint | undefined
+  /** The routing strategy to explain. Default: the database's `ladder`. */
   readonly ladder?: Ladder
 }
 
-const OPTIONS: Kinds<ExplainOptions> = { user: text('the id of a user'), ladder: LADDER }
+const OPTIONS: Kinds<ExplainOptions> = { user: SESSION_OPTIONS.user, ladder: LADDER }
 
 export interface ExplainContext {
   readonly cluster: Cluster
@@ -37,7 +39,8 @@ export interface ExplainContext {
 export function explainNextRead(token: string | undefined, options: ExplainOptions, context: ExplainContext): Explanation {
   checkOptions('explain()', options, OPTIONS)
   const { cluster, router, codec, guarantee = 'read-your-writes', hasStore, ageMs } = context
-  const { user, ladder = context.ladder } = options
+  const { ladder = context.ladder } = options
+  const user = userOf(options.user)
   let history = user === undefined ? EMPTY_HISTORY : UNCERTAIN_HISTORY
   let rejected = ''
   try {
@@ -47,7 +50,7 @@ export function explainNextRead(token: string | undefined, options: ExplainOptio
     rejected = `The token is rejected (${error.reason}) and counts as none. `
   }
   const explained = explainRead(router, ladder, fenceOf(history, guarantee, cluster))
-  const unasked = user === undefined || !hasStore ? '' : ' What the token store keeps of this user is not looked at.'
+  const unasked = user === undefined || !hasStore ? '' : " The user's entry in the token store was not checked."
   const seconds = Math.round(ageMs / 1_000)
   const idle =
     ageMs === 0 ? '' : ` This process is idle: the read would ask the servers first. They answered last ${seconds} s ago.`

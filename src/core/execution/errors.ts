@@ -42,7 +42,7 @@ const MEANING: Readonly<Record<Verdict, string>> = {
     'was made after the switch point from its timeline to the present one: it is possibly lost in a failover. (Timeline 0 stands for WAL that a restore or a crash has cut off.) Check, and write it again',
   foreign: 'belongs to a timeline that is no ancestor of the present one: of another system, or abandoned',
   unknown:
-    'belongs to another timeline, and it is not known how much of that the present one includes. If it is an older timeline, give the user the privileges to read the timeline history (for PostgreSQL: npx tidemark grants). If it is a later one, its primary cannot be reached',
+    'belongs to another timeline, and it is not known how much of that the present one includes. If it is an older timeline, give the user the privileges to read the timeline history (for PostgreSQL: npx --no tidemark grants). If it is a later one, its primary cannot be reached',
 }
 
 /** There is no node to write to. */
@@ -50,11 +50,19 @@ export class NoPrimaryError extends TidemarkError {
   declare readonly code: 'TIDEMARK_NO_PRIMARY'
   constructor({ nodes, dispute, isRenumbering }: Pick<Cluster, 'nodes' | 'dispute'> & { readonly isRenumbering?: boolean }) {
     const said = nodes.map(node => `${node.id}: ${node.problem?.reason ?? node.role ?? 'not heard of yet'}`).join('; ')
-    const advice = isRenumbering ? 'Try again in a moment.' : 'Promote a standby or start the primary.'
+    const advice = isRenumbering ? 'Try again in a moment.' : adviceWithoutPrimary(nodes)
     let message = `no primary is known, so there is nowhere to write. ${said}. ${advice}`
     if (dispute !== undefined) message = `no server is used as the primary, so there is nowhere to write. ${dispute}`
     super('TIDEMARK_NO_PRIMARY', message)
   }
+}
+
+/** Promotion comes last: if the primary is healthy and merely missing from the configuration, it causes a split brain. */
+function adviceWithoutPrimary(nodes: Cluster['nodes']): string {
+  const check = nodes.some(node => node.definesCluster && node.role !== 'replica')
+    ? 'Check that the primary is running and reachable.'
+    : "Check that the primary's URL is in the configuration (is its environment variable set?), and that the primary is reachable."
+  return `${check} Promote a replica only if the primary has failed.`
 }
 
 /**

@@ -63,12 +63,12 @@ export function whyRefused({ node, epoch, isStray }: Claim, choice: Choice, { in
   if (!isStray) return `was promoted, and the primary ${inUse.node.id} is asked whether it still is one`
   return (
     `is a stray: it was promoted (timeline ${epoch}) while the primary ${inUse.node.id} kept running (split brain), and receives no queries. Rebuild it as a standby. ` +
-    `If it is to be the primary, run: npx tidemark use-primary NAME URL…`
+    `If it is to be the primary, run: npx --no tidemark use-primary NAME URL…`
   )
 }
 
 function howToChoose({ executed }: Node): string {
-  return executed === undefined ? 'run: npx tidemark use-primary NAME URL…' : 'point the replicas at the new primary'
+  return executed === undefined ? 'run: npx --no tidemark use-primary NAME URL…' : 'point the replicas at the new primary'
 }
 
 function namesOf(writers: readonly Claim[]): string {

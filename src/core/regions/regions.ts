@@ -114,7 +114,7 @@ const ARRIVAL_MS = 5_000
  */
 const SHORT_ARRIVAL_MS = 1_000
 const WARN_EVERY_MS = 60_000
-const STUCK = `writes of another region have not arrived within ${ARRIVAL_MS / 1_000} s. Its subscription here has stopped, is lagging, or does not include tidemark_regions. Run npx tidemark status with the URLs of all regions`
+const STUCK = `writes of another region have not arrived within ${ARRIVAL_MS / 1_000} s. Its subscription here has stopped, is lagging, or does not include tidemark_regions. Run npx --no tidemark status with the URLs of all regions`
 
 export class Regions {
   readonly ownLog: OwnLog

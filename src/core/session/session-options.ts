@@ -9,28 +9,31 @@ import type { RequestFacts } from './request-needs.js'
 
 export interface SessionOptions {
   /**
-   * The id of the user or tenant. Tokens are bound to it, and tokens of other users are refused.
+   * The ID of the user or tenant, as a string or an integer. Tokens are bound to it, and other users' tokens are rejected.
    *
-   * A known user may have written on another device. So Tidemark asks the token store for the user's position. If the
-   * store does not know the user, Tidemark asks the primary for the primary's position. Without a store, it does so
-   * only if the user has no acceptable token. The first read then goes to a server that has reached this position.
+   * Because the user may have written on another device, Tidemark looks up the user's position in the token store. It uses
+   * the primary's current position instead if the store has no entry, or if there is neither a store nor a valid token.
+   * The first read goes to a server that has reached that position.
    *
-   * Without a user, every genuine token counts, whichever user it is bound to: see {@link Session.identify}.
+   * Without a user, the session accepts any validly signed token: see {@link Session.identify}.
    */
-  readonly user?: string | undefined
+  readonly user?: string | number | bigint | undefined
   /**
-   * The network address that the user's request came from. When too many reads want to use the primary, they take
-   * turns: by user, or by address if the user is not known. A function is called only when the address is needed.
-   * Default: without a user, each session takes turns for itself.
+   * The client's network address. When reads queue for the primary, Tidemark shares its capacity fairly among users, or among
+   * addresses if the user is unknown. A function is called only when the address is needed. Without a user or an address,
+   * each session counts as a separate client.
    */
   readonly address?: string | (() => string | undefined) | undefined
   /** @internal @deprecated Has no effect. */
   readonly device?: (() => string) | undefined
-  /** Default: the database's, which is `read-your-writes` unless it is configured. */
+  /** Which writes this session's reads must see. Default: the database's `guarantee`. */
   readonly guarantee?: Guarantee | undefined
-  /** The ladder of this session's reads. Default: the database's. */
+  /** The routing strategy for this session's reads. Default: the database's `ladder`. */
   readonly ladder?: Ladder | undefined
-  /** The policy of this session's writes. `COMMITTED` also skips commit wait, for a bulk job. Default: the database's. */
+  /**
+   * When this session's writes are acknowledged. `COMMITTED` also skips commit wait, which suits a bulk job.
+   * Default: the database's `writePolicy`.
+   */
   readonly writePolicy?: WritePolicy | undefined
   /**
    * @internal Marks a session of Tidemark itself, not of a user. Its reads publish no events and are not counted.
@@ -42,13 +45,16 @@ export interface SessionOptions {
 }
 
 export const SESSION_OPTIONS: Kinds<SessionOptions> = {
-  // "[object Object]" is what becomes of an object that is made a text. It is the same for all users.
   user: {
-    expected: 'the id of a user as a text, or left out when nobody is known',
-    fits: user => typeof user === 'string' && user !== '' && !/^\[object \w+\]$/.test(user),
+    expected: 'the id of a user, as a string or an integer (omit it for an anonymous session)',
+    // An object that was converted to a string, such as "[object Object]", would be the same ID for all users.
+    fits: user =>
+      typeof user === 'string'
+        ? user !== '' && !/^\[object \w+\]$/.test(user)
+        : typeof user === 'bigint' || Number.isSafeInteger(user),
   },
   address: {
-    expected: 'an address as a text, or a function that returns one',
+    expected: 'an address as a string, or a function that returns one',
     fits: value => typeof value === 'string' || typeof value === 'function',
   },
   device: CALLBACK,

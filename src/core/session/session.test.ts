@@ -70,9 +70,14 @@ describe('a new session', () => {
     },
   )
 
-  test('refuses a user that is no text, before any token is made', () => {
+  test('converts a numeric user to a string, as identify() does', () => {
     const { session } = bench()
-    for (const user of [7, null, {}, '', '[object Object]', '[object Promise]'])
+    expect([42, 42n, 0].map(user => session(undefined, { user }).user)).toEqual(['42', '42', '0'])
+  })
+
+  test('refuses a user that is not an ID, before any token is made', () => {
+    const { session } = bench()
+    for (const user of [1.5, null, {}, '', '[object Object]', '[object Promise]'])
       expect(() => session(undefined, { user } as never)).toThrow(/user must be the id of a user/)
   })
 

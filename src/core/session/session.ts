@@ -123,7 +123,7 @@ export class Session {
     this.#origin = origin
     this.bookmark = origin?.bookmark ?? new Bookmark()
 
-    this.#user = origin === undefined ? options.user : origin.user
+    this.#user = origin === undefined ? userOf(options.user) : origin.user
     this.ladder = options.ladder
     this.writePolicy = options.writePolicy
     this.quiet = options.quiet ?? false
@@ -280,7 +280,7 @@ export class Session {
    * record. So until this call every genuine token counts, whichever user it is bound to.
    *
    * ```ts
-   * db.currentSession?.identify(userId)
+   * await db.currentSession?.identify(userId)
    * ```
    *
    * After this call the session behaves as if it had been opened with `user`: tokens of other users do not count any

@@ -55,7 +55,7 @@ export interface TidemarkConfig extends SqlConfig<NodeAddress> {
   readonly authority?: AuthorityOption
   /**
    * The database user for Tidemark's own queries: which position has a server reached, and which writes has a
-   * failover preserved? They need privileges (`npx tidemark grants`). With this option the application's user
+   * failover preserved? They need privileges (`npx --no tidemark grants`). With this option the application's user
    * needs them only for replicas behind a pooler. If it lacks them, monotonic reads go to the primary more often.
    * Default: the user of each node.
    */

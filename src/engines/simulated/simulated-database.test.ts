@@ -276,7 +276,7 @@ describe('a session', () => {
   })
 
   test('explain() says that it does not read the token store', async () => {
-    const said = 'What the token store keeps of this user is not looked at'
+    const said = 'entry in the token store was not checked'
     const without = await opened(physical)
     expect(without.db.core.explain(undefined, { user: 'ann' }).needs).not.toContain(said)
     const { db } = await opened(physical, { store: memoryTokenStore() })

@@ -216,16 +216,16 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   }
 
   /**
-   * Sets the operator's decision on which node is the primary. It counts more than what Tidemark has seen. It does
-   * not promote the server.
+   * Chooses the primary manually, overriding Tidemark's own detection. It does not promote the server: until that server
+   * accepts writes, this process has no primary. Later failovers are followed as usual.
    *
-   * - All processes of the application follow as soon as the node takes writes. Until then this process writes
-   *   nowhere.
-   * - Later failovers are followed as usual.
-   * - `undefined` takes back a decision, as long as its node does not take writes.
-   * - With the option `authority`, the decision counts in this process only, until it is taken back.
+   * - **PostgreSQL:** the decision is stored on the server once it accepts writes, and all processes then follow it.
+   * - **MySQL and MariaDB: only the calling process switches,** because the decision is not stored. To end a split brain
+   *   for all processes, set `read_only = ON` on every other server.
+   * - With the `authority` option, the decision applies only to this process, until you withdraw it.
    *
-   * Throws {@link ConfigurationError} when there is no such node.
+   * Pass `undefined` to withdraw a decision whose server does not accept writes yet. Throws {@link ConfigurationError} if
+   * no server has this name.
    */
   usePrimary(name: string | undefined): void {
     this.#database.usePrimary(name)

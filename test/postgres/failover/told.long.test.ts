@@ -61,7 +61,7 @@ test('a standby is promoted by mistake', async () => {
   await aMinute()
   expect(log).toEqual([
     'warn: shop: replica-1 is a stray: it was promoted (timeline 2) while the primary primary kept running (split brain), and receives no queries. ' +
-      'Rebuild it as a standby. If it is to be the primary, run: npx tidemark use-primary NAME URL…',
+      'Rebuild it as a standby. If it is to be the primary, run: npx --no tidemark use-primary NAME URL…',
   ])
 })
 

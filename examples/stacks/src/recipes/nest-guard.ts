@@ -20,7 +20,7 @@ class ApiKeyGuard implements CanActivate {
     const request = context.switchToHttp().getRequest()
     request.user = await ownerOf(request.headers.authorization)
     if (request.user === undefined) throw new UnauthorizedException()
-    db.currentSession?.identify(request.user)
+    await db.currentSession?.identify(request.user)
     return true
   }
 }

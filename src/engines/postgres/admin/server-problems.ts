@@ -11,7 +11,7 @@ const MIN_VERSION = 130_000
 
 export const ADVICE: Advice = {
   asReplica: 'as a standby (pg_rewind or a new base backup)',
-  choosePrimary: 'npx tidemark use-primary NAME URL…',
+  choosePrimary: 'npx --no tidemark use-primary NAME URL…',
 }
 
 const WITHOUT_POSITIONS: Problem = {
@@ -202,5 +202,5 @@ function receiverProblems({ maySeeReceiver, receiver, settings, user }: ServerFa
 }
 
 function grantsAdvice(user: string): string {
-  return `as a superuser on the primary, run the SQL that this prints: npx tidemark grants ${user}`
+  return `as a superuser on the primary, run the SQL that this prints: npx --no tidemark grants ${user}`
 }

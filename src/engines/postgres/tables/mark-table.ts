@@ -34,7 +34,7 @@ const SAVE_FLOOR = `UPDATE ${MARK_TABLE} SET floor_position = $2 WHERE ${VERSION
 
 const SETUP: TableSetUp = {
   name: MARK_TABLE,
-  advice: 'Run the SQL of "npx tidemark grants ROLE" for the role of the application',
+  advice: 'Run the SQL of "npx --no tidemark grants ROLE" for the role of the application',
   create: query => query(CREATE, []).catch(refuseIfReadOnly),
   problemOf(error) {
     const code = codeOf(error)
