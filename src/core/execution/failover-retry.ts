@@ -1,8 +1,8 @@
 /**
  * Decides whether one failed request waits for the next primary, and keeps its deadlines across its attempts.
  *
- * **Only a request that has changed nothing may ask:** a statement that was not sent, a read, or a single write that a
- * read-only server has refused. A write that may have run is never sent again, since it could commit twice.
+ * **Only a request that has changed nothing may ask:** a statement that was not sent, a read, a bare BEGIN, or a write that
+ * a read-only server or a pooler has refused. A write that may have run is never sent again, since it could commit twice.
  *
  * **The request then starts over.** Its old fence was judged by the old primary's timeline. Reusing it would hide a write that
  * the failover has lost.
@@ -64,7 +64,7 @@ export class FailoverRetry {
     return !this.#hasSamePrimary('read') && this.waitForPrimary('read', signal)
   }
 
-  /** As {@link afterError}, for a write that the primary has refused as read-only. */
+  /** As {@link afterError}, for a write that was refused: see `Sent.isRefused`. */
   async afterRefusal(signal: AbortSignal | undefined): Promise<boolean> {
     if (this.#failover.limitMs === 0) return false
 

@@ -61,9 +61,14 @@ export class FailoverWait {
     return this.size < MAX_FAILOVER_WAITERS ? this.#budgetAt(this.context.clock.now()) : 0
   }
 
-  /** Whether a write should wait although the primary answers. A MySQL switchover begins by making the primary read-only. */
-  get holdsWrites(): boolean {
-    return this.limitMs > 0 && this.hasPrimaryFor('read') && !this.hasPrimaryFor('write') && this.allowedMs > 0
+  /**
+   * Whether a request should wait although it could get a connection to the primary. A pooler keeps its connections open while
+   * the server is down, and a MySQL switchover begins by making the primary read-only. A write that is sent there counts as in
+   * flight, and may be impossible to retry.
+   */
+  holds(need: PrimaryNeed): boolean {
+    if (this.limitMs === 0 || this.hasPrimaryFor(need)) return false
+    return (this.hasPrimaryFor('read') || this.#isPrimaryDown) && this.allowedMs > 0
   }
 
   hasPrimaryFor(need: PrimaryNeed): boolean {
@@ -113,6 +118,12 @@ export class FailoverWait {
 
   close(): void {
     for (const waiter of this.#waiters) waiter.end('cancelled')
+  }
+
+  /** A primary that refuses a login is running. */
+  get #isPrimaryDown(): boolean {
+    const { cluster, engine } = this.context
+    return cluster.primary?.reachable === false && engine.isLoginRefused?.(cluster.primary.problem?.cause) !== true
   }
 
   #onChange(node: Node): void {

@@ -103,17 +103,17 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
 
   /** As {@link acquire}, but waits out a failover. `undefined`: there is a primary again, and the request must start over. */
   async acquireOrWait({ need, retry, signal, session, caller }: PrimaryRequest): Promise<NodeLease<L> | undefined> {
-    // If the primary stays read-only, the statement is sent all the same, and the server decides.
-    const isHeld = need === 'write' && this.failover.holdsWrites
+    // If the wait runs out, the statement is sent all the same, and the server decides.
+    const isHeld = this.failover.holds(need)
     if (isHeld && (await retry.waitForPrimary(need, signal))) return undefined
 
     try {
       const leased = await this.acquire(signal, session, caller, retry.spentMs)
-      if (isHeld || need === 'read') return leased
+      if (isHeld) return leased
 
-      // The primary may have become read-only meanwhile. A transaction that began there would fail at its first write.
-      const confirming = retry.hasAwaitedPoll ? undefined : this.failover.confirming
-      if (confirming === undefined && !this.failover.holdsWrites) return leased
+      // The primary may have stopped or become read-only meanwhile. A transaction that began there would fail at its first write.
+      const confirming = need === 'read' || retry.hasAwaitedPoll ? undefined : this.failover.confirming
+      if (confirming === undefined && !this.failover.holds(need)) return leased
       leased.lease.release()
       if (confirming !== undefined) await retry.awaitPoll(confirming, signal)
     } catch (error) {

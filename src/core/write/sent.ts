@@ -9,7 +9,7 @@ export interface Sent<R> {
   readonly result?: R | undefined
   /** Why the statement failed, or why its answer was lost. In the second case the commit may have happened. */
   readonly error?: unknown
-  /** A read-only server has refused the whole statement, so it has changed nothing and may be sent again. Default false. */
+  /** A read-only server or a pooler has refused the whole statement, so it changed nothing and may be retried. Default false. */
   readonly isRefused?: boolean
   /**
    * A position that includes the write, if the write was committed. `undefined`: not known. Then the session does not

@@ -205,7 +205,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     const request = this.#requestOf(options, session, needs, fence)
 
     // 1. Get a connection to the primary.
-    const leased = options.on ?? this.#primary.take() ?? (await this.#acquire(request, retry))
+    const leased = options.on ?? this.#take(request) ?? (await this.#acquire(request, retry))
     if (leased === undefined) return this.write(scope, options, send, retry)
     this.#checkPrimary(request, leased)
 
@@ -258,6 +258,11 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     const policy = mayWrite ? policyOf(ownPolicy, this.#context) : undefined
     const wantsCommitWait = mayWrite && waitsWith(ownPolicy)
     return { options, session, isRead, mayWrite, needs, fence, policy, wantsCommitWait }
+  }
+
+  /** Returns a free connection, unless the request must wait out a failover. */
+  #take<R>({ isRead }: WriteRequest<R, L>): NodeLease<L> | undefined {
+    return this.#primary.failover.holds(isRead ? 'read' : 'write') ? undefined : this.#primary.take()
   }
 
   /** Resolves to `undefined` if the request has waited out a failover, and must start over. */
