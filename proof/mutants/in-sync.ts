@@ -3,6 +3,7 @@ import { mutantsOf, type SourceMutant } from './mutant.js'
 
 const missed = (when: string) => ['src/engines/simulated/in-sync.test.ts', `no write is missed ${when}`] as const
 const UNNOTICED = missed("when the writer's entry has ended unnoticed")
+const WITHOUT_TOKEN = 'src/engines/simulated/commit-wait.test.ts'
 
 export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/commit-wait/wait-list.ts', [
@@ -60,6 +61,20 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
       'if (admission !== this.#admission) this.#samples = []',
       '',
       missed('when the replica is admitted again'),
+    ],
+  ]),
+  ...mutantsOf('src/core/latest/latest-fences.ts', [
+    [
+      'settles-every-known-user',
+      'session.causal.isInDoubt ||',
+      'true ||',
+      [WITHOUT_TOKEN, 'reads from a replica, with a secret'],
+    ],
+    [
+      'settles-no-in-doubt-commit',
+      'session.causal.isInDoubt ||',
+      '',
+      [WITHOUT_TOKEN, 'asks the primary after an in-doubt commit'],
     ],
   ]),
 ]

@@ -75,7 +75,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/session/session.js',
-        find: 'this.#isUnknownToStore = true;\n            this.causal.doubt();',
+        find: 'this.#isUnknownToStore = true;\n            this.#allowForUnstoredWrites();',
         replace: '',
       },
     ],

@@ -31,7 +31,7 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
    * With the option `lostWrites: 'error'`, it throws {@link LostWriteError} for a write that may be lost. If `signal`
    * has aborted, no caller would get that error. So the session keeps the write, and its next read reports the loss.
    *
-   * `onPrimary`: only the primary may serve the read.
+   * `onPrimary`: an uncertain session is not settled first, because the primary serves the read or the caller has its own fence.
    */
   of(
     session: Session,

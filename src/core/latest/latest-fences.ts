@@ -92,10 +92,19 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
     return this.#latestFence(own, keepsOwn, ladder, options)
   }
 
-  /** As {@link of}, for a read with commit wait. */
+  /**
+   * As {@link of}, for a read with commit wait.
+   *
+   * **A known user without a token is uncertain, but needs no position from the primary.** Settling the session would put the
+   * primary's newest position into the fence, and under steady writes no replica ever has that. It would also add nothing: the
+   * user's earlier writes were acknowledged before this read began, so a recent position covers them like anybody else's.
+   *
+   * The session stays uncertain, and so does any token that it issues. A later read that relies on tokens, in this request or
+   * on another route, therefore still asks the primary before it trusts a lagging replica.
+   */
   recent(session: Session | undefined, options: LatestRead, ladder: Ladder): Fence | Promise<Fence> {
     if (session === undefined) return this.#recentFence() ?? this.#latestFence(NO_FENCE, false, ladder, options)
-    const own = this.#fences.of(session, options.scopes, options.signal)
+    const own = this.#fences.of(session, options.scopes, options.signal, !this.#mustSettle(session))
     const join = (fence: Fence) => this.#recentWith(fence, session) ?? this.#latestFence(fence, false, ladder, options)
     return own instanceof Promise ? own.then(join) : join(own)
   }
@@ -143,12 +152,20 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
   }
 
   /**
+   * Whether the session, if it is uncertain, may have a write that commit wait does not cover. An in-doubt commit may have
+   * finished after its hold, and a write in another region has not waited for the replicas here.
+   */
+  #mustSettle(session: Session): boolean {
+    return session.causal.isInDoubt || this.#context.regions !== undefined
+  }
+
+  /**
    * Joins a recent position with the session's own, which may be of a write that skipped the wait. `undefined`: the
-   * primary must be asked. A known user without a token is uncertain, too, but that user's earlier writes have waited.
+   * primary must be asked.
    */
   #recentWith(own: Fence, session: Session): Fence | undefined {
-    const { cluster, regions } = this.#context
-    const isInDoubt = own.kind === 'primary' && (session.causal.doubts > 0 || regions !== undefined)
+    const { cluster } = this.#context
+    const isInDoubt = own.kind === 'primary' && this.#mustSettle(session)
     const recent = isInDoubt || own.kind === 'possibly-lost' ? undefined : this.#recentFence()
     const position = positionOf(own)
     if (recent === undefined || (position === undefined && !own.lacksAbroad)) return recent

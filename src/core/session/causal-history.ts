@@ -47,6 +47,12 @@ export class CausalHistory {
   /** When the furthest position was reached, by some host's wall clock. `undefined`: not known. */
   grewAt: number | undefined
   #doubts = 0
+  /**
+   * Whether the history is uncertain because of something that happened, such as an in-doubt commit, here or in the request
+   * that issued a token. It stays false if the session is uncertain only because neither a token nor the token store has
+   * the user's earlier writes.
+   */
+  isInDoubt = false
   /** The user may have written in another region, at a position that the session does not know. */
   isUnsureOfRemote = false
   /**
@@ -93,11 +99,16 @@ export class CausalHistory {
     return joinHistories(own, { ...EMPTY_HISTORY, writes: here })
   }
 
-  /** Adds a precaution: the user is not known to have written up to `floor`, but may have. */
+  /**
+   * Adds a precaution: the user is not known to have written up to `floor`, but may have. An uncertain floor is no new doubt.
+   * It stands for writes from before the session began, which every answer of the primary to this session includes.
+   */
   addFloor(floor: History): void {
     const before = this.history
     if (includesHistory(before, floor) && !floor.uncertain) return
-    this.joinAsOf(undefined, floor)
+
+    this.joinAsOf(undefined, { ...floor, uncertain: false })
+    if (floor.uncertain) this.history = joinHistories(this.history, UNCERTAIN_HISTORY)
     if (!before.uncertain) this.#floor = { before, after: this.history }
   }
 
@@ -151,11 +162,13 @@ export class CausalHistory {
     this.joinAsOf(this.#clock.wallNow(), history)
   }
 
-  joinAsOf(at: number | undefined, history: History): void {
+  /** `isInDoubt`: see {@link isInDoubt}. Only a live session knows it, so an uncertain token always counts as in doubt. */
+  joinAsOf(at: number | undefined, history: History, isInDoubt = history.uncertain): void {
     if (!includesHistory(this.history, history)) this.grewAt = at
     const joined = joinHistories(this.history, history)
     const isNew = lineageCount(joined) > lineageCount(this.history)
     if (history.uncertain || isNew || isHidden(history, joined)) this.#doubts++
+    this.isInDoubt ||= isInDoubt
     this.history = joined
     this.#floor = undefined
   }
@@ -249,6 +262,7 @@ export class CausalHistory {
     const { history: before, withoutFloor } = this
     const kept = mapHistory(before, old => Position.of(old.entries.filter(entry => !isSettled(entry))))
     this.history = joinHistories({ ...kept, uncertain: before.uncertain && !current }, { ...EMPTY_HISTORY, writes: position })
+    if (current) this.isInDoubt = false
 
     const settled = Position.of(allWrites(before).entries.filter(isSettled))
     // If only the floor was unknown, the primary's position is the floor.
@@ -280,12 +294,12 @@ export class CausalHistory {
    * Takes over the changes of `fork`, a copy of this session that has worked on its own: the positions that
    * it has added and removed. `before` has the positions that the copy began with.
    */
-  reconcile(fork: { readonly history: History }, before: History): void {
+  reconcile({ causal: fork }: { readonly causal: CausalHistory }, before: History): void {
     this.#drop(removedFrom(allWrites(before), allWrites(fork.history)))
     // Otherwise the loss of something that the session has only read would be reported again.
     const unread = removedFrom(before.reads, fork.history.reads)
     if (!unread.isZero) this.history = { ...this.history, reads: beyond(this.history.reads, unread) }
-    this.join(fork.history)
+    this.joinAsOf(this.#clock.wallNow(), fork.history, fork.isInDoubt)
   }
 
   #drop(lost: Position): void {

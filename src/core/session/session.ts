@@ -149,6 +149,7 @@ export class Session {
       ignoredTokens?.note(token, reason, options, this.guarantee),
     )
     this.causal.grewAt = brought.issuedAt
+    this.causal.isInDoubt = brought.history.uncertain
 
     const accepted = brought.accepted.length
     if (accepted > 0) publish('tidemark:token', () => ({ db: this.db, issued: 0, accepted, merged: accepted - 1 }))
@@ -159,6 +160,7 @@ export class Session {
     this.admitted = true
     this.onWrite = isWrite => origin.onWrite?.(isWrite)
     this.causal.grewAt = origin.causal.grewAt
+    this.causal.isInDoubt = origin.causal.isInDoubt
     this.causal.isUnsureOfRemote = origin.causal.isUnsureOfRemote
 
     this.#shareLookup(origin)
@@ -324,7 +326,7 @@ export class Session {
   }
 
   #setUser(user: string): void {
-    const isAsBegun = !this.changed
+    const isAsBegun = !this.#hasNewHistory
     this.#user = user
     this.#author = authorOf(user)
 
@@ -384,7 +386,10 @@ export class Session {
   get changed(): boolean {
     // No other process could read the token, and none needs it.
     if (this.#context.missSecret !== undefined && !this.needs.usesTokens) return false
+    return this.#hasNewHistory
+  }
 
+  get #hasNewHistory(): boolean {
     // If the session began uncertain, one more write of unknown position changes nothing visible. It still needs a new
     // token: another response, which knows nothing of this write, may replace the old token by a certain one.
     const history = this.causal.withoutFloor ?? this.history
@@ -436,7 +441,7 @@ export class Session {
 
   #mergeSession({ bookmark, causal, history }: Session): void {
     this.bookmark.include(bookmark)
-    this.causal.joinAsOf(causal.grewAt, history)
+    this.causal.joinAsOf(causal.grewAt, history, causal.isInDoubt)
     this.#noteUnsure(history)
   }
 
@@ -591,8 +596,8 @@ export class Session {
 
     this.#deferredLookup ??= async () => {
       await other.startLookup()
-      const { grewAt, withoutFloor } = other.causal
-      this.causal.joinAsOf(grewAt, withoutFloor ?? other.history)
+      const { grewAt, withoutFloor, isInDoubt } = other.causal
+      this.causal.joinAsOf(grewAt, withoutFloor ?? other.history, isInDoubt)
       if (withoutFloor !== undefined) this.causal.addFloor(other.history)
       this.#lookupInFlight = undefined
     }
@@ -606,7 +611,7 @@ export class Session {
       // The store failed, or does not know the user any more. So the user may have written anywhere. A token of the
       // client does not help: it may be older than what another device wrote.
       this.#isUnknownToStore = true
-      this.causal.doubt()
+      this.#allowForUnstoredWrites()
     } else {
       const floor = await readingFloor
       // Even a position that is not trusted may reveal a write that a failover has lost.
@@ -614,6 +619,12 @@ export class Session {
       this.causal.addFloor(floor === undefined ? UNCERTAIN_HISTORY : { ...EMPTY_HISTORY, writes: floor })
     }
     this.#lookupInFlight = undefined
+  }
+
+  /** With commit wait no read settles the session, and a floor keeps that uncertainty out of the client's token. */
+  #allowForUnstoredWrites(): void {
+    if (this.guarantee === 'commit-wait') this.causal.addFloor(UNCERTAIN_HISTORY)
+    else this.causal.doubt()
   }
 }
 

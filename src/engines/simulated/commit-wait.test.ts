@@ -1,7 +1,12 @@
-import { expect, test, vi } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { primary } from '../../core/routing/primary.js'
+import { replica } from '../../core/routing/replica.js'
+import { COMMITTED } from '../../core/routing/write-policy.js'
+import { memoryTokenStore } from '../../core/session/token-store.js'
 import { SimulatedCluster } from './cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from './simulated-database.js'
+import type { SimulatedSession } from './simulated-session.js'
 
 /** A reader and a writer in two processes. The primary is `a`, and the replicas are `b` and `c`. */
 async function opened(config: Partial<SimulatedDatabaseConfig> = {}) {
@@ -87,4 +92,71 @@ test('a position is too old when only the wall clock has gone on, as on a machin
   clocks.reader.jumpWall(1_000)
   await read()
   expect(internalQueries).toHaveBeenCalledTimes(2)
+})
+
+describe('a known user without a token, while others write steadily', () => {
+  /** Each read follows another commit that the replicas lack, so a fence at the primary's newest position means the primary. */
+  async function busy(config: Partial<SimulatedDatabaseConfig> = {}) {
+    const world = await opened({ ladder: [replica(), primary()], ...config })
+    const { during, writer, lag } = world
+    lag(30)
+    await world.read()
+    await world.write('acknowledged')
+
+    const readIn = async (session: SimulatedSession) => {
+      await world.read()
+      const [row] = await during(async () => {
+        await writer.write([['other', 'x']], { writePolicy: COMMITTED })
+        return session.read(['k'])
+      })
+      return [row!.value, session.lastOutcome!.rung]
+    }
+    return { ...world, readIn }
+  }
+
+  test.each([
+    ['a secret', () => ({})],
+    ['no secret', () => ({ secret: undefined })],
+    ['a store that does not know the user', () => ({ store: memoryTokenStore() })],
+  ])('reads from a replica, with %s', async (_, config) => {
+    const { reader, during, readIn } = await busy(config())
+    const ann = reader.session(undefined, { user: 'ann' })
+    expect(await readIn(ann)).toEqual(['acknowledged', 'replica'])
+    expect(await readIn(ann.fork())).toEqual(['acknowledged', 'replica'])
+    expect(await readIn(reader.session().merge(ann))).toEqual(['acknowledged', 'replica'])
+    expect(ann.changed).toBe(false)
+
+    await during(() => ann.write([['k', 'own']]))
+    expect(await readIn(ann)).toEqual(['own', 'replica'])
+  })
+
+  test('still asks the primary once the session or its token relies on tokens', async () => {
+    const { reader, during, readIn, lag, write } = await busy()
+    const ann = reader.session(undefined, { user: 'ann' })
+    await readIn(ann)
+    const later = reader.session(ann.token(), { user: 'ann', guarantee: 'read-your-writes' })
+    ann.setGuarantee('read-your-writes')
+
+    lag(1_000)
+    await write('from her phone')
+    for (const session of [ann, later])
+      expect(await during(() => session.read(['k']))).toMatchObject([{ value: 'from her phone' }])
+  })
+
+  test('asks the primary after an in-doubt commit, also in a fork, after a merge and by its token', async () => {
+    const { reader, readIn } = await busy()
+    const ann = reader.session(undefined, { user: 'ann' })
+    ann.causal.doubt()
+
+    const sessions = [ann.fork(), reader.session().merge(ann), reader.session(ann.token(), { user: 'ann' }), ann]
+    for (const session of sessions) expect(await readIn(session)).toEqual(['acknowledged', 'primary'])
+  })
+
+  test('sees a write that skipped the wait before identify(), also without a secret', async () => {
+    const { reader, during, readIn } = await busy({ secret: undefined })
+    const session = reader.session()
+    await during(() => session.write([['k', 'skipped']], { writePolicy: COMMITTED }))
+    await session.identify('ann')
+    expect((await readIn(session))[0]).toBe('skipped')
+  })
 })
