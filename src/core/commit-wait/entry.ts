@@ -44,6 +44,8 @@ export interface EntriesAnswer {
   /** The connection that shows the caller's entry, as in `LatestAnswer`. `undefined`: none can, as behind a pooler. */
   readonly connection: object | undefined
   readonly others: readonly ShownEntry[]
+  /** @internal Set if the engine itself logs why it has no `connection`. */
+  readonly isExplained?: boolean
 }
 
 /** How an engine keeps the entries of commit wait on the primary `node`. Each method settles within `timeoutMs`. */

@@ -77,6 +77,8 @@ export class InSync {
   others: readonly OtherEntry[] = []
   /** Set while exchanges fail. `isLasting`: for longer than a lease, while the primary was usable. */
   failure: { readonly cause: unknown; readonly since: number; readonly isLasting: boolean } | undefined
+  /** Whether the engine itself logs why the entry {@link isHidden}. */
+  isExplained = false
   /** Called after each exchange. */
   onExchanged: () => void = () => {}
   readonly #context: InSyncContext
@@ -225,6 +227,7 @@ export class InSync {
       if (primary !== cluster.primary || exchange.incarnation !== primary.incarnation)
         throw new Error('another server has answered')
       this.#accept(primary, entry, exchange, sent)
+      this.isExplained = exchange.isExplained === true
       return true
     } catch (cause) {
       const since = this.failure?.since ?? clock.now()

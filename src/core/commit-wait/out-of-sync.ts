@@ -63,6 +63,7 @@ function ownEntryLogger(inSync: InSync, cluster: Cluster, log: Log): () => void 
   let logged: 'shown' | 'hidden' | 'failing' = 'shown'
 
   return () => {
+    if (inSync.isHidden && inSync.isExplained) return
     const isRelevant = cluster.nodes.length > 1 || inSync.failure !== undefined
     const problem = isRelevant ? ownProblem(inSync) : undefined
 
@@ -127,7 +128,7 @@ function unknownReplicaLogger(inSync: InSync, clock: Clock, log: Log): () => voi
 function ownProblem({ failure, isHidden }: InSync): string | undefined {
   const cost = 'So its writes wait for every replica, also for a dead one'
   if (isHidden)
-    return `this process cannot publish its commit wait entry on the primary, for example because of a pooler. ${cost}. Connect it to the servers directly, or use sessions`
+    return `this process cannot publish its commit wait entry on the primary, for example because of a pooler. ${cost}. Give each server a directUrl, or connect the proxy to the servers directly`
   if (failure?.isLasting !== true) return undefined
   return `this process cannot publish its entry of commit wait on the primary (${describeError(failure.cause)}). ${cost}, and it reads as with latest`
 }

@@ -8,7 +8,15 @@ import type { PostgresTokenStoreFactory } from './tables/postgres-token-store.js
 export { type AuthorityFunction, DEFAULTS, type MonitorOptions }
 
 /** One server, or one address that leads to several. */
-export interface NodeOptions extends SqlNodeOptions<pg.PoolConfig, pg.Pool> {}
+export interface NodeOptions extends SqlNodeOptions<pg.PoolConfig, pg.Pool> {
+  /**
+   * For a server behind a pooler: the URL of the same server without the pooler. While that server is the primary, each active
+   * process keeps one connection there, so that commit wait can stop waiting for a dead replica. A user, password, database or
+   * TLS setting that the URL leaves out is taken from the server's other options. If the URL does not work, Tidemark logs a
+   * warning and uses the pooler. Default: none.
+   */
+  readonly directUrl?: string | undefined
+}
 
 export type NodeAddress = string | pg.Pool | NodeOptions
 
@@ -92,6 +100,8 @@ export interface PostgresNodeSpec extends SqlNodeSpec {
    * Each use reads the certificates that the URL names, as the driver does for each connection.
    */
   readonly monitorConfig: pg.PoolConfig | undefined
+  /** Computes the driver's options for one connection to the `directUrl`. `undefined`: the option is not set. */
+  readonly directConfig?: (() => pg.PoolConfig) | undefined
   /** Whether the option `monitor` is set. */
   readonly hasMonitorUser: boolean
   /** The application's own pool, if it gave one. */

@@ -181,6 +181,11 @@ export class Tidemark extends SqlDatabase<Types> {
   }
 }
 
+function withDirectUrlProblem(status: NodeStatus, nodes: readonly PostgresNode[]): NodeStatus {
+  const directUrlProblem = nodes.find(({ spec }) => spec.id === status.node)?.direct?.problem
+  return directUrlProblem === undefined ? status : { ...status, directUrlProblem }
+}
+
 /** `own`: the configuration of the servers' region. */
 function dialectOf(
   config: TidemarkConfig,
@@ -191,6 +196,7 @@ function dialectOf(
   const clock = config.clock ?? systemClock
   let classifier: CatalogClassifier
   let warn: (message: string) => void
+  let nodes: () => readonly PostgresNode[]
   const settingNames = new Set<string>()
   return {
     poolIdleMs(spec) {
@@ -207,6 +213,7 @@ function dialectOf(
     },
     statements(options, core) {
       warn = message => core.warn(message)
+      nodes = () => core.nodes
       classifier = new CatalogClassifier({
         cluster: core.cluster,
         nodes: () => core.nodes,
@@ -238,7 +245,7 @@ function dialectOf(
     checkOut: options => new Checkout({ ...options, driver }),
     Session: PostgresSession,
     joiningSpec: address => joiningSpec(address, config, driver),
-    statusOf,
+    statusOf: status => withDirectUrlProblem(statusOf(status), nodes()),
     canaryTable,
   }
 }

@@ -206,3 +206,52 @@ describe('a request for TLS is obeyed, or refused by name', () => {
     expect(namesOf({ primary })).toHaveLength(1)
   })
 })
+
+describe('directUrl', () => {
+  const POOLED = 'postgres://app:s3cret@pooler:6432/shop_1?sslmode=no-verify'
+  const directOf = (config: TidemarkConfig) => reading(nodeSpecs(config)[0]?.directConfig?.())
+  const inherited = { host: 'db-0', port: 5432, user: 'app', password: 's3cret', ssl: { rejectUnauthorized: false } }
+
+  test.each([
+    ['postgres://db-0', { database: 'shop_1' }],
+    ['postgres://db-0/shop', { database: 'shop' }],
+    ['postgres://ann@db-0:5433/', { user: 'ann', port: 5433, database: 'shop_1' }],
+    ['postgres://ann:p%40ss@db-0/shop?sslmode=disable', { user: 'ann', password: 'p@ss', database: 'shop', ssl: false }],
+    ['postgres:///shop?host=/run/pg&user=ann&password=x', { host: '/run/pg', user: 'ann', password: 'x', database: 'shop' }],
+  ])('%s takes what it leaves out from the server, except for the port', (directUrl, own) => {
+    setVariable('PGPASSWORD', 'of another program')
+    expect(directOf({ primary: { url: POOLED, directUrl } })).toEqual({ ...inherited, ...own })
+  })
+
+  test("it follows a password that changes in the application's pool, and the option monitor overrides the login", () => {
+    const pool = new pg.Pool({ host: 'pooler', user: 'app', password: 'old' })
+    const primary = { pool, directUrl: 'postgres://db-0' }
+    const [spec] = nodeSpecs({ primary })
+    pool.options.password = 'new'
+    expect(reading(spec?.directConfig?.())).toMatchObject({ host: 'db-0', password: 'new' })
+
+    const monitor = { user: 'tidemark', password: 'own' }
+    expect(directOf({ primary, monitor })).toMatchObject({ host: 'db-0', ...monitor })
+  })
+
+  test('a list of servers takes a list, and an empty variable means none', () => {
+    const specs = nodeSpecs({
+      primary: { url: POOLED, directUrl: '' },
+      replicas: [{ url: 'postgres://pooler-1,pooler-2/shop', directUrl: `${ONE},${TWO}` }],
+    })
+    expect(specs.map(({ directConfig }) => directConfig?.().host)).toEqual([undefined, 'db-1', 'db-2'])
+  })
+
+  test.each([
+    [{ directUrl: `${ONE},${TWO}` }, /directUrl must list as many servers as its node, which has 1, not 2/],
+    [{ directUrl: ONE, balanced: true }, /balanced address .* cannot have a directUrl/],
+    [{ directUrl: 'mysql://app:s3cret@db-1/shop' }, /^directUrl: .*begins with mysql/],
+    [{ directUrl: 'postgres://app:s3cret@db-1:port/shop' }, /^directUrl: .*cannot be parsed/],
+    [{ directUrl: `${ONE}?sslMode=require` }, /^directUrl: the driver would ignore the option "sslMode"/],
+    [{ directUrl: new URL(ONE) as never }, /directUrl must be the URL of the server without its pooler/],
+  ])('%j is refused without quoting the password', (options, message) => {
+    const open = () => nodeSpecs({ primary: PRIMARY, replicas: [{ url: 'postgres://pooler/shop', ...options }] })
+    expect(open).toThrow(message)
+    expect(open).not.toThrow(/s3cret/)
+  })
+})

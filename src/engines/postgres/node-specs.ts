@@ -4,11 +4,12 @@ import { ConfigurationError } from '../../core/support/errors.js'
 import { ANYTHING, FLAG, having, object } from '../../core/support/kinds.js'
 import { checkOptions, type Kinds } from '../../core/support/options.js'
 import { MONITOR_OPTIONS, NODES, SQL_OPTIONS, unquoted } from '../sql/config.js'
-import { type Addressing, joiningServer, type Server, serversIn, serversOf, toOptions } from '../sql/node-specs.js'
+import { type Addressing, inDirectUrl, joiningServer, type Server, serversIn, serversOf, toOptions } from '../sql/node-specs.js'
 import type { NodeAddress, NodeOptions, PostgresNodeSpec, TidemarkConfig } from './config.js'
 import { checkDriver } from './driver/check-driver.js'
 import { checkTls } from './driver/check-tls.js'
 import { copyOf, destinationOf, withUser } from './driver/client-config.js'
+import { directConfigOf } from './driver/direct-config.js'
 import { type Driver, requireDriver } from './driver/driver.js'
 import { refusePoolOptions } from './pool-options.js'
 import { splitUrls } from './split-urls.js'
@@ -118,6 +119,7 @@ function addressingOf(config: TidemarkConfig, driver: Driver): Addressing<pg.Poo
     port: 5432,
     poolName: 'pg.Pool',
     pool: having('a pg.Pool', 'connect'),
+    hasDirectUrl: true,
     isPool: address => 'totalCount' in address && 'connect' in address && typeof address.connect === 'function',
     urlIn: own => own.connectionString,
     withUrl: (own, connectionString) => ({ ...copyOf(own), connectionString }),
@@ -134,6 +136,29 @@ function clientConfigFor({ url, config: given = {}, pool }: NodeOptions, config:
   return () => (pool === undefined ? own : copyOf(pool.options))
 }
 
+function directConfigFor(
+  { directUrl }: NodeOptions,
+  clientConfig: () => pg.PoolConfig,
+  { monitor }: TidemarkConfig,
+  driver: Driver,
+): (() => pg.PoolConfig) | undefined {
+  if (!directUrl) return undefined
+  checkDirectUrl(directUrl, clientConfig(), driver)
+
+  return () => {
+    const direct = directConfigOf(directUrl, clientConfig(), driver)
+    return monitor === undefined ? direct : withUser(monitor, direct, driver)
+  }
+}
+
+/** Throws {@link ConfigurationError} if the driver cannot parse the URL, or would ignore its request for TLS. */
+function checkDirectUrl(directUrl: string, server: pg.PoolConfig, driver: Driver): void {
+  inDirectUrl(() => {
+    destinationOf({ connectionString: directUrl }, driver)
+    checkTls({ connectionString: directUrl, ssl: server.ssl }, driver, {})
+  })
+}
+
 function specOf({ spec, options }: Server<pg.PoolConfig, pg.Pool>, config: TidemarkConfig, driver: Driver): PostgresNodeSpec {
   const { pool } = options
   const { monitor } = config
@@ -148,6 +173,7 @@ function specOf({ spec, options }: Server<pg.PoolConfig, pg.Pool>, config: Tidem
     get monitorConfig() {
       return monitor && withUser(monitor, clientConfig(), driver)
     },
+    directConfig: directConfigFor(options, clientConfig, config, driver),
     hasMonitorUser: monitor !== undefined,
     pool,
   }

@@ -25,6 +25,8 @@ export interface Addressing<C, P> {
   readonly poolName: string
   /** Checks the option `pool` of a node. */
   readonly pool: Kind
+  /** Whether a node may have the option `directUrl`. */
+  readonly hasDirectUrl?: boolean
   /** Tells a pool from an object of options. No `instanceof`: the application may use another copy of the driver. */
   isPool(address: object): boolean
   urlIn(config: C): string | undefined
@@ -101,6 +103,7 @@ function serversAt<C, P>(address: Address<C, P> | undefined, addressing: Address
     region: NAME,
     weight: number({ above: 0 }),
     balanced: FLAG,
+    ...(addressing.hasDirectUrl && { directUrl: unquoted({ ...TEXT, expected: 'the URL of the server without its pooler' }) }),
   })
   const { url, config, pool, name } = options
   const given = [url, config, pool].filter(each => each !== undefined).length
@@ -111,12 +114,41 @@ function serversAt<C, P>(address: Address<C, P> | undefined, addressing: Address
     )
   }
   const text = url ?? ((config && addressing.urlIn(config)) || undefined)
-  if (typeof text !== 'string') return [options]
-  return addressing.splitUrls(text).map((connectionString, index, all) => ({
+  if (typeof text !== 'string') return withDirectUrls([options], options, addressing)
+  const servers = addressing.splitUrls(text).map((connectionString, index, all) => ({
     ...options,
     ...(url === undefined ? { config: addressing.withUrl(config!, connectionString) } : { url: connectionString }),
     ...(name !== undefined && all.length > 1 && { name: `${name}-${index + 1}` }),
   }))
+  return withDirectUrls(servers, options, addressing)
+}
+
+/** One address may list several servers. Its `directUrl` must then list the same servers, in the same order. */
+function withDirectUrls<C, P>(
+  servers: SqlNodeOptions<C, P>[],
+  { directUrl, balanced }: SqlNodeOptions<C, P> & { readonly directUrl?: string | undefined },
+  addressing: Addressing<C, P>,
+): SqlNodeOptions<C, P>[] {
+  if (!directUrl || servers.length === 0) return servers
+  if (balanced)
+    throw new ConfigurationError('a balanced address leads to several servers, so it cannot have a directUrl; remove it')
+
+  const urls = inDirectUrl(() => addressing.splitUrls(directUrl))
+  if (urls.length !== servers.length) {
+    throw new ConfigurationError(
+      `directUrl must list as many servers as its node, which has ${servers.length}, not ${urls.length}; list them in the same order`,
+    )
+  }
+  return servers.map((server, index) => ({ ...server, directUrl: urls[index] }))
+}
+
+/** Runs a check that all URLs share, and names the option in its error. */
+export function inDirectUrl<T>(check: () => T): T {
+  try {
+    return check()
+  } catch (error) {
+    throw error instanceof ConfigurationError ? new ConfigurationError(`directUrl: ${error.message}`) : error
+  }
 }
 
 function named<C, P>(

@@ -1,3 +1,5 @@
+import { isObject } from '../../core/support/describe-value.js'
+import { ConfigurationError } from '../../core/support/errors.js'
 import type { AttachOptions } from './options.js'
 import type { DriverOptions, OrmSettings } from './orm-engine.js'
 
@@ -19,8 +21,32 @@ export function mergedConfig(settings: OrmSettings, limits: DriverOptions, optio
     ...(!listsAllServers && servers),
     connectTimeoutMs: settings.limits.acquireMs,
     ...pick(options),
+    ...(!listsAllServers && withOrmAddresses(options, servers)),
     pool: { ...shared, ...overrides },
   }
+}
+
+interface OrmServers {
+  readonly primary: object
+  readonly replicas: readonly object[]
+}
+
+/** Completes each server that has a `directUrl`, but no address, with the ORM's address. */
+function withOrmAddresses({ primary, replicas }: AttachOptions, servers: OrmServers): object {
+  const completeReplica = (replica: unknown, index: number) => {
+    if (!lacksAddress(replica)) return replica
+    if (index < servers.replicas.length) return { ...servers.replicas[index], ...replica }
+    throw new ConfigurationError(`attach(): replicas[${index}] has a directUrl, but the ORM has no such replica; add its url`)
+  }
+
+  return {
+    ...(lacksAddress(primary) && { primary: { ...servers.primary, ...primary } }),
+    ...(Array.isArray(replicas) && { replicas: replicas.map(completeReplica) }),
+  }
+}
+
+function lacksAddress(server: unknown): server is object {
+  return isObject(server) && 'directUrl' in server && !['url', 'config', 'pool'].some(name => name in server)
 }
 
 /** Also drops options that are `undefined`, so that they override nothing. */

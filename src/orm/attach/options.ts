@@ -8,7 +8,15 @@ import type { DatabaseTypes } from '../../engines/sql/dialect.js'
 import type { SessionTypes, SqlSession } from '../../engines/sql/session.js'
 
 /** On PostgreSQL, a `pg.Pool` is an address too. */
-type Address = string | SqlNodeOptions<object, object> | { readonly totalCount: number }
+type Address = string | NodeOptions | { readonly totalCount: number }
+
+interface NodeOptions extends SqlNodeOptions<object, object> {
+  /**
+   * PostgreSQL only: the URL of this server without its pooler, as for `tidemark()`. Without `url`, `config` and `pool`, it belongs
+   * to the ORM's own address: its primary, or its replica at the same place in the list.
+   */
+  readonly directUrl?: string | undefined
+}
 
 /**
  * The options of `tidemark()` for the ORM's database. They override the ORM's configuration, which supplies `primary`,

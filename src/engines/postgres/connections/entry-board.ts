@@ -2,7 +2,7 @@
 import type { EntryBoard } from '../../../core/commit-wait/entry.js'
 import { entriesIn, SHOW_ENTRY, SHOWN_ENTRIES, serverOf } from '../server/entries.js'
 import { askOwn } from './latest-query.js'
-import type { Lease } from './lease.js'
+import type { OwnLease } from './lease.js'
 import type { PostgresNode } from './postgres-node.js'
 
 const LOOK = `SELECT ${SHOWN_ENTRIES} AS shown`
@@ -10,7 +10,7 @@ type Row = { readonly shown: string | null }
 
 const shownOn = new WeakMap<object, string>()
 
-async function show(lease: Lease, text: string): Promise<void> {
+async function show(lease: OwnLease, text: string): Promise<void> {
   if (shownOn.get(lease.connection) !== text) await askOwn(lease, 'tidemark_entry', SHOW_ENTRY, [text])
   shownOn.set(lease.connection, text)
 }
@@ -24,7 +24,7 @@ export const ENTRY_BOARD: EntryBoard<PostgresNode> = {
       // Both are pipelined. The server still shows the entry before it reads the others.
       const showing = connection && show(lease, text)
       const [[row]] = await Promise.all([askOwn<Row>(lease, 'tidemark_entries', LOOK), showing])
-      return { incarnation: lease.incarnation, connection, others: entriesIn(row?.shown) }
+      return { incarnation: lease.incarnation, connection, others: entriesIn(row?.shown), isExplained: node.direct !== undefined }
     }),
   withdraw: async node => node.endOwn(),
   read: async node => entriesIn((await node.askBehindMonitor<Row>(LOOK))[0]?.shown),

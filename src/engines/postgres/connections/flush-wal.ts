@@ -11,7 +11,7 @@ import { isFlushed, noteFlushed } from '../server/flushed-lsn.js'
 import { endOfLastRecord, parseLsn } from '../server/lsn.js'
 import { lastRows } from './kept-plan.js'
 import { askOwn } from './latest-query.js'
-import type { Lease } from './lease.js'
+import type { OwnLease } from './lease.js'
 
 const FLUSHED = 'SELECT pg_catalog.pg_current_wal_flush_lsn() AS flushed'
 /** PostgreSQL 19 raises the effective level by itself while there is a logical slot. */
@@ -33,7 +33,7 @@ interface Gap {
  * Flushes all WAL, unless it is on disk up to `offset`. Resolves to whether it has flushed, or to the server's refusal.
  * The connection can be used further in both cases.
  */
-export async function flushWal(lease: Lease, offset: bigint): Promise<boolean | Error> {
+export async function flushWal(lease: OwnLease, offset: bigint): Promise<boolean | Error> {
   const { connection, identity, incarnation } = lease
   let text: string | undefined
   try {

@@ -17,7 +17,7 @@ import { sendPlan } from '../driver/send-plan.js'
 import type { Reply } from '../driver/steps.js'
 import { planPositionQuery } from '../send/plan.js'
 import { observationOf, type PositionRow } from '../server/position-query.js'
-import type { Lease, LeaseCallback } from './lease.js'
+import type { Lease, LeaseCallback, OwnLease } from './lease.js'
 
 interface LatestRow extends PositionRow {
   readonly snapshot: string
@@ -60,12 +60,12 @@ export function onLease<T>(
 }
 
 /** Runs a query of Tidemark's own, as the prepared statement `name`. Not through a pooler: its next session may lack that. */
-export async function askOwn<R>(lease: Lease, name: string, text: string, values?: readonly (string | null)[]): Promise<R[]> {
+export async function askOwn<R>(lease: OwnLease, name: string, text: string, values?: readonly (string | null)[]): Promise<R[]> {
   const input = { text, types: OWN_TYPES, ...(values && { values: [...values] }), ...(lease.pooler === undefined && { name }) }
   return (await sendAndWait(lease.connection, input)).rows
 }
 
-export async function askLatest({ connection, internalQueries, identity }: Lease, clock: Clock): Promise<LatestAnswer> {
+export async function askLatest({ connection, internalQueries, identity }: OwnLease, clock: Clock): Promise<LatestAnswer> {
   const sentAt = clock.now()
   const { position, positionError } = await new Promise<Reply>(resolve => {
     sendPlan(connection, planPositionQuery(internalQueries.latest), undefined, resolve)

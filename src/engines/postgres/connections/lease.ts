@@ -41,6 +41,9 @@ export interface Lease extends EngineLease {
   wasReset?(rows: readonly unknown[]): void
 }
 
+/** What Tidemark's position queries need of a connection. */
+export type OwnLease = Pick<Lease, 'connection' | 'identity' | 'incarnation' | 'internalQueries' | 'pooler'>
+
 /** The facts that `ConnectionCheck` has found out about a connection, and the state that its users have left there. */
 export interface Tag {
   identity: ServerIdentity

@@ -13,7 +13,7 @@ import { keepAliveFor } from '../../../core/support/keep-alive.js'
 import type { PostgresNodeSpec } from '../config.js'
 import { type Driver, destroy, OWN_TYPES, processIdOf, sendAndWait } from '../driver/driver.js'
 import { connectTimedOut } from '../driver/driver-errors.js'
-import { type OwnQueryOptions, onOwnConnection } from '../driver/own-connection.js'
+import { OwnConnection, type OwnQueryOptions, onOwnConnection } from '../driver/own-connection.js'
 import { requestCancel } from '../driver/request-cancel.js'
 import { sendPlan } from '../driver/send-plan.js'
 import { SharedConnection } from '../driver/shared-connection.js'
@@ -22,13 +22,14 @@ import { planPositionQuery } from '../send/plan.js'
 import { isFlushed } from '../server/flushed-lsn.js'
 import { observationOf, type PositionRow } from '../server/position-query.js'
 import type { AskCatalog, CatalogQuery } from '../statement/index.js'
-import { Connections } from './connections.js'
+import { Connections, PIPELINED } from './connections.js'
 import { DecisionKeeper } from './decision-keeper.js'
+import { DirectConnection } from './direct-connection.js'
 import { flushWal } from './flush-wal.js'
 import { type AsMonitor, Identifier } from './identifier.js'
 import { lastRows, withKeptPlan } from './kept-plan.js'
 import { askLatest, onLease } from './latest-query.js'
-import type { Lease, LeaseCallback } from './lease.js'
+import type { Lease, LeaseCallback, OwnLease } from './lease.js'
 import { MonitorConnection } from './monitor-connection.js'
 import { PoolProbe } from './pool-probe.js'
 import { Prober } from './prober.js'
@@ -48,6 +49,8 @@ export class PostgresNode implements EngineNode<Lease> {
   readonly spec: PostgresNodeSpec
   readonly node: Node
   readonly settings: SettingsWatch
+  /** `undefined` without the option `directUrl`. */
+  readonly direct: DirectConnection | undefined
   readonly #driver: Driver
   readonly #clock: Clock
   readonly #cluster: Cluster
@@ -93,6 +96,7 @@ export class PostgresNode implements EngineNode<Lease> {
     this.#monitor = new MonitorConnection(spec, driver, context)
     this.#prober = new Prober({ ...context, monitor: this.#monitor, hasMonitorUser, settings })
     this.#lookUps = new SharedConnection(driver, spec.clientConfig, clock)
+    this.direct = spec.directConfig && this.#directTo(spec.directConfig)
     if (limit.isStrict || this.pool.options.connectionTimeoutMillis) node.waitLimitMs = this.connectTimeoutMs
     this.node.connectionsFor = () => this.pool.options.max
     this.node.freeConnections = () => this.#connections.freeCount - this.#turns.waitingCount
@@ -115,6 +119,18 @@ export class PostgresNode implements EngineNode<Lease> {
         this.#monitor.renew()
         this.#connections.replaceAll()
       },
+    })
+  }
+
+  #directTo(config: () => pg.ClientConfig): DirectConnection {
+    const limit = { keepAlive: false, skipsStandstill: true }
+    return new DirectConnection({
+      node: this.node,
+      clock: this.#clock,
+      connectTimeoutMs: this.#connectTimeoutMs,
+      connect: () => new OwnConnection(this.#driver, { ...config(), ...PIPELINED }, this.#clock, limit),
+      identify: this.#identifier.forOwnPool(),
+      warn: message => this.#identifier.warn(message),
     })
   }
 
@@ -181,8 +197,16 @@ export class PostgresNode implements EngineNode<Lease> {
     return isFlushed(this.node.incarnation ?? '', offset)
   }
 
-  /** Runs `work` on the connection for the guarantee `latest`, as the monitor's user. Rejects after `timeoutMs`. */
-  forLatest<T>(timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
+  /**
+   * Runs `work` on the connection for the guarantee `latest`, as the monitor's user. Rejects after `timeoutMs`. With a
+   * `directUrl` that fails, `work` runs a second time, and its time limit starts again.
+   */
+  forLatest<T>(timeoutMs: number, work: (lease: OwnLease) => Promise<T>): Promise<T> {
+    const onOwnPool = () => this.#onOwnPool(timeoutMs, work)
+    return this.direct === undefined ? onOwnPool() : this.direct.run(work, timeoutMs, onOwnPool)
+  }
+
+  #onOwnPool<T>(timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
     return onLease(
       callback => this.#acquireFor('latest', 1, this.spec.monitorConfig ?? this.spec.clientConfig, callback),
       this.#clock,
@@ -214,6 +238,7 @@ export class PostgresNode implements EngineNode<Lease> {
     const seen = await this.#prober.probe(timeoutMs)
     this.#decisions.notice(seen)
     this.settings.polled()
+    this.direct?.polled(seen)
     return seen
   }
 
@@ -234,6 +259,7 @@ export class PostgresNode implements EngineNode<Lease> {
   /** Closes the connections for position queries and the token store, until they are needed again. */
   endOwn(): void {
     for (const connections of this.#own.values()) connections.endAll()
+    this.direct?.rest()
   }
 
   decide(decision: Omit<Decision, 'node'>, timeoutMs: number): Promise<boolean> {
@@ -366,7 +392,9 @@ export class PostgresNode implements EngineNode<Lease> {
     this.#monitor.close()
     this.#decisions.close()
     void this.#lookUps.rest()
-    this.#closed ??= Promise.all([this.#connections, ...this.#own.values()].map(each => each.close())).then(() => {})
+    this.#closed ??= Promise.all([this.#connections, ...this.#own.values(), this.direct].map(each => each?.close())).then(
+      () => {},
+    )
     return this.#closed
   }
 }

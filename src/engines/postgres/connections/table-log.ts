@@ -22,7 +22,7 @@ import { observationOf, type PositionRow } from '../server/position-query.js'
 import { FILES_QUERY, type FileRow, TableFiles } from '../server/table-files.js'
 import { CHANGES, MAY_READ_LOG } from '../server/table-log-grants.js'
 import { askOwn } from './latest-query.js'
-import type { Lease } from './lease.js'
+import type { OwnLease } from './lease.js'
 
 /** Whether a table may be stored otherwise than as a heap. Its changes need not be in the log in a form that is known here. */
 const HAS_OTHER_STORAGE = `EXISTS (SELECT FROM pg_catalog.pg_am
@@ -67,7 +67,7 @@ export class TableLog {
   }
 
   /** See `Engine.readLog`. */
-  read(lease: Lease, { from, isFirst, answer }: LogRequest): Promise<LogAnswer> {
+  read(lease: OwnLease, { from, isFirst, answer }: LogRequest): Promise<LogAnswer> {
     const snapshot = parseSnapshot(answer.ended!)
     return isFirst ? this.#begin(lease, from, snapshot) : this.#goOn(lease, from, snapshot)
   }
@@ -76,7 +76,7 @@ export class TableLog {
    * Reads nothing yet, and reports every transaction that may have logged something before `from`. A snapshot does not
    * list those from its `xmax` on. So the next id is asked for, too.
    */
-  async #begin(lease: Lease, from: bigint, { xmax, running }: Snapshot): Promise<LogAnswer> {
+  async #begin(lease: OwnLease, from: bigint, { xmax, running }: Snapshot): Promise<LogAnswer> {
     const { row, seen } = await this.#ask<BeginningRow>(lease, 'tidemark_log_begin', BEGINNING, '')
     if (!row.may_read)
       throw new Error('the user lacks the privilege: run on the primary what `npx --no tidemark grants --tables` prints')
@@ -89,7 +89,7 @@ export class TableLog {
     return { seen, to: from, records: [...this.#older].map(xid => ({ kind: 'change', transaction: String(xid) })) }
   }
 
-  async #goOn(lease: Lease, from: bigint, snapshot: Snapshot): Promise<LogAnswer> {
+  async #goOn(lease: OwnLease, from: bigint, snapshot: Snapshot): Promise<LogAnswer> {
     let part = await this.#lines(lease, from)
     const files = part.lines.flatMap(([kind, , file]) => (kind === 'change' && file !== '?' ? [file!] : []))
     const missing = [...new Set(files)].filter(file => !this.#files.has(file))
@@ -123,7 +123,7 @@ export class TableLog {
     this.#onSchemaChange()
   }
 
-  async #lines(lease: Lease, from: bigint): Promise<Lines> {
+  async #lines(lease: OwnLease, from: bigint): Promise<Lines> {
     const columns = `c.read_to::text, c.records, ${HAS_OTHER_STORAGE} AS has_other_storage`
     const { row, seen } = await this.#ask<ChangesRow>(lease, 'tidemark_log', columns, `, ${CHANGES}($1) c`, [formatLsn(from)])
     if (row.has_other_storage) throw new Error(OTHER_STORAGE)
@@ -131,7 +131,7 @@ export class TableLog {
   }
 
   /** Asks for `columns`, and in the same statement which server answers: through a pooler it may be another one by now. */
-  async #ask<R extends PositionRow>(lease: Lease, name: string, columns: string, from: string, values?: readonly string[]) {
+  async #ask<R extends PositionRow>(lease: OwnLease, name: string, columns: string, from: string, values?: readonly string[]) {
     const sentAt = this.#clock.now()
     const [row] = await askOwn<R>(
       lease,

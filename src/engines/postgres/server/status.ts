@@ -9,6 +9,8 @@ export interface NodeStatus extends Omit<CoreStatus, 'epoch' | 'applied' | 'behi
   readonly applied: string | undefined
   /** How many bytes of log this node is behind the primary's newest known position. */
   readonly behindBytes: number | undefined
+  /** Set while the server's `directUrl` cannot be used, with the reason. Tidemark then uses the pooler instead. */
+  readonly directUrlProblem?: string
 }
 
 /** Converts a node's status from the terms of `src/core` into those of PostgreSQL. */
