@@ -220,7 +220,8 @@ describe.skipIf(pgBouncerMissing)('directUrl', () => {
     const orm = knex({ client: 'pg', connection })
     onTestFinished(() => orm.destroy())
 
-    await attachKnex(orm, { ...COMMIT_WAIT, primary: { directUrl: `postgres://127.0.0.1:${directPort}` } })
+    const primary = { directUrl: `postgres://127.0.0.1:${directPort}` }
+    await attachKnex(orm, { ...COMMIT_WAIT, primary, logger: { warn() {} } })
     await expect.poll(entries, LONG).toEqual([{ usename: 'bob' }])
 
     current = 'second'
