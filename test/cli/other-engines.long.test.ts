@@ -66,13 +66,22 @@ describeEachFlavor('the commands', flavor => {
     expect(await codeOf(password, { MYSQL_PWD: 'wrong' })).toBe(0)
   })
 
+  test.each([
+    ['a wrong password', { password: 'wrong' }, /rejected the user name or password: .*\n.*\n {2}Fix: .*MYSQL_PWD/],
+    ['a wrong database', { pathname: '/missing' }, /cannot open the database: .*\n.*\n {2}Fix: Check the database name/],
+    ['a wrong port', { port: '1' }, /is unreachable: .*ECONNREFUSED/],
+  ])('status recognizes %s', async (_, change, finding) => {
+    const { stdout } = await cli.run(['status', Object.assign(new URL(cluster.url('primary')), change).href])
+    expect(stdout).toMatch(finding)
+  })
+
   test('status tells a primary in maintenance from a missing one', async () => {
     await cluster.query('primary', 'SET GLOBAL read_only = ON')
     onTestFinished(async () => void (await cluster.query('primary', 'SET GLOBAL read_only = OFF')))
     const { stdout } = await cli.run(['status', ...urls()])
     expect(await found()).toContain('is read-only, and other servers replicate from it')
-    expect(stdout).not.toMatch(/promote\s+a\s+replica/)
-    expect((await cli.run(['status', cluster.url('replica-1')])).stdout).toMatch(/promote\s+a\s+replica/)
+    expect(stdout).not.toMatch(/Promote a replica/)
+    expect((await cli.run(['status', cluster.url('replica-1')])).stdout).toMatch(/Promote a replica/)
   })
 
   test('the dashboard shows the nodes', async () => {

@@ -1,4 +1,4 @@
-/** `tidemark status` with the servers of several regions, and with replication between them that stands still. */
+/** `tidemark status` with the servers of several regions, and with replication between them that is stalled. */
 import pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import type { StatusReport } from '../../src/cli/status/observer.js'
@@ -52,7 +52,7 @@ async function found(...given: string[]): Promise<string[]> {
 test('each region has its own primary and replicas', async () => {
   const all = [...urls('eu'), ...urls('us')]
   const { code, stdout } = await cli.run(['status', ...all])
-  expect(stdout).toMatch(/^region +node +role/)
+  expect(stdout).toMatch(/^region +server +role/)
   expect(stdout).toMatch(new RegExp(`^1 +${hostOf('eu', 'primary')} +primary +used `, 'm'))
   expect(stdout).toMatch(new RegExp(`^2 +${hostOf('us', 'primary')} +primary +used `, 'm'))
   expect(stdout).not.toMatch(/^✗/m)
@@ -70,7 +70,7 @@ test('each region has its own primary and replicas', async () => {
 
 test('a region without its primary is named, and a server that does not answer belongs to none', async () => {
   const { code, stdout } = await cli.run(['status', ...urls('eu'), urls('us')[1]!, 'postgres://127.0.0.1:1/nowhere'])
-  expect(stdout).toMatch(/^✗ region 2: there is no primary that can be used/m)
+  expect(stdout).toMatch(/^✗ region 2: there is no usable primary/m)
   expect(stdout).toMatch(/^\? +127\.0\.0\.1:1 +\? +not used/m)
   expect(stdout).not.toMatch(/^✗ (cluster|region 1)/m)
   expect(code).toBe(1)
@@ -94,7 +94,7 @@ test('writes that do not arrive are told, although every server and subscription
   await mark('0/2')
   const eu = hostOf('eu', 'primary')
   expect(await found(...all)).toEqual([
-    `${eu}: the last writes of the region of ${hostOf('us', 'primary')} have not arrived for some seconds`,
+    `${eu}: the latest writes from the region of ${hostOf('us', 'primary')} have not arrived after several seconds`,
   ])
   await locking.query('ROLLBACK')
   await expect.poll(() => found(...all), { timeout: 20_000 }).toEqual([])
@@ -108,7 +108,7 @@ test('tables that users may edit in three regions need a rule which version wins
   expect(facts.withoutRule).toBe('photos')
   const found = (others: number) => regionProblems(facts, others, [], 'app').map(problem => problem.found)
   expect(found(1)).toEqual([])
-  expect(found(2)).toContain('no rule decides which version of a row wins in photos')
+  expect(found(2)).toContain('there is no conflict resolution rule for photos')
   await client.query('CREATE FUNCTION newest() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NEW; END $$')
   await client.query('CREATE TRIGGER newest BEFORE UPDATE ON photos FOR EACH ROW EXECUTE FUNCTION newest()')
   await client.query('ALTER TABLE photos ENABLE ALWAYS TRIGGER newest')
@@ -119,7 +119,7 @@ test('tables that users may edit in three regions need a rule which version wins
 test('a missing right on the table of positions is told', async () => {
   await sql('eu', 'REVOKE INSERT ON tidemark_regions FROM app')
   expect(await found(...urls('eu'))).toEqual([
-    `${hostOf('eu', 'primary')}: the user app lacks the privilege INSERT on the table tidemark_regions`,
+    `${hostOf('eu', 'primary')}: role "app" lacks the privilege INSERT on the table tidemark_regions`,
   ])
   await sql('eu', 'GRANT INSERT ON tidemark_regions TO app')
 })
@@ -139,7 +139,7 @@ test('a duplicate key that stops a subscription is told, with the number of erro
   await sql('eu', 'INSERT INTO photos VALUES (1)')
   await sql('us', 'INSERT INTO photos VALUES (1)')
   await regions.heal()
-  const stopped = [expect.stringMatching(`${eu}: the subscription from_us stands still, after \\d+ errors`)]
+  const stopped = [expect.stringMatching(`${eu}: the subscription from_us is stalled, after \\d+ errors`)]
   await expect.poll(() => found(...urls('eu')), { timeout: 30_000 }).toEqual(stopped)
   await sql('eu', 'DELETE FROM photos')
   await sql('us', 'DELETE FROM photos')
@@ -150,7 +150,7 @@ test('a standby that stops the replication to other regions is told', async () =
   await regions.cluster('us').stop('replica-1')
   const us = hostOf('us', 'primary')
   expect(await found(urls('us')[0]!)).toEqual([
-    `${us}: no standby uses the slot replica_1, and synchronized_standby_slots names it`,
+    `${us}: synchronized_standby_slots lists the slot replica_1, but no standby uses it`,
   ])
   await regions.cluster('us').start('replica-1')
   await expect.poll(() => found(urls('us')[0]!), { timeout: 20_000 }).toEqual([])
@@ -160,11 +160,11 @@ test('a missing subscription is told, and one that lacks tidemark_regions', asyn
   const eu = hostOf('eu', 'primary')
   await sql('eu', 'ALTER SUBSCRIPTION from_us DROP PUBLICATION tidemark_regions WITH (refresh = true)')
   expect((await found(...urls('eu'), ...urls('us'))).sort()).toEqual([
-    `${eu}: the subscription from_us brings rows of another region, but not the table tidemark_regions`,
-    `${eu}: the table tidemark_regions arrives from 0 of 1 other regions`,
+    `${eu}: the subscription from_us replicates another region's rows, but not the table tidemark_regions`,
+    `${eu}: the table tidemark_regions is replicated from 0 of 1 other regions`,
   ])
   await sql('eu', 'ALTER SUBSCRIPTION from_us DISABLE')
   await sql('eu', 'ALTER SUBSCRIPTION from_us SET (slot_name = NONE)')
   await sql('eu', 'DROP SUBSCRIPTION from_us')
-  expect(await found(...urls('eu'))).toEqual([`${eu}: the table tidemark_regions arrives from 0 of 1 other regions`])
+  expect(await found(...urls('eu'))).toEqual([`${eu}: the table tidemark_regions is replicated from 0 of 1 other regions`])
 })

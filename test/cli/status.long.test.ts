@@ -63,7 +63,7 @@ function standby(overrides: Overrides = {}, node: Partial<NodeStatus> = {}): Nod
 }
 
 function unreachable(hotStandbyOff = false): NodeReport {
-  const failure = { message: 'the database system is not accepting connections', hotStandbyOff }
+  const failure = { kind: 'unreachable', message: 'timeout expired', hotStandbyOff } as const
   return { status: status('x', { role: undefined, usable: false, problem: failure.message }), inspection: { failure } }
 }
 
@@ -78,13 +78,18 @@ describe('findings', () => {
     ['asynchronous commits', primary({ settings: { synchronous_commit: 'off' } }), 'warning', /^synchronous_commit = off/],
     ['no fsync', primary({ settings: { fsync: 'off' } }), 'warning', /^fsync = off/],
     ['a read-only primary', primary({ settings: { default_transaction_read_only: 'on' } }), 'warning', /read_only = on/],
-    ['a primary that may not see', primary({ maySeeReceiver: false }), 'note', /app may not see where a standby is/],
-    ['a primary that may not read', primary({ mayReadHistory: false }), 'note', /app may not read what a failover has kept/],
+    [
+      'a primary that may not see',
+      primary({ maySeeReceiver: false }),
+      'note',
+      /"app" lacks permission to read pg_stat_wal_receiver/,
+    ],
+    ['a primary that may not read', primary({ mayReadHistory: false }), 'note', /"app" cannot read the timeline history/],
     [
       'a standby that may not see',
       standby({ maySeeReceiver: false, receiver: undefined }),
       'warning',
-      /app may not see where this standby is/,
+      /"app" lacks permission to read pg_stat_wal_receiver/,
     ],
     ['a standby without a receiver', standby({ receiver: undefined }), 'warning', /no WAL receiver/],
     ['a receiver that waits', standby({ receiver: 'waiting' }), 'warning', /waiting, not streaming/],
@@ -101,10 +106,10 @@ describe('findings', () => {
     ['another timeline', standby({ settings: { recovery_target_timeline: '3' } }), 'note', /timeline = 3/],
     ['a stuck standby', standby({}, { isStuck: true }), 'warning', /is stuck/],
     ['the cause of a stuck standby', standby({ replayPaused: true }, { isStuck: true }), 'warning', /replay is paused/],
-    ['a long lag', standby({}, { stalenessMs: 90_000 }), 'note', /as it was 2 min ago/],
+    ['a long lag', standby({}, { stalenessMs: 90_000 }), 'note', /replication lag is 2 min/],
     ['an old server', standby({ version: '12.3', versionNumber: 120_003 }, { usable: false }), 'warning', /12\.3 is too old/],
     ['whatever else', standby({}, { usable: false, problem: 'it sulks' }), 'warning', /is not used: it sulks/],
-    ['no answer', unreachable(), 'warning', /does not answer/],
+    ['no answer', unreachable(), 'warning', /is unreachable/],
   ])('%s', (_, report, severity, found) => {
     const isPrimary = report.status.role === 'primary'
     const findings = findingsOf(isPrimary ? [report, standby()] : [primary(), report, standby()])
@@ -138,18 +143,18 @@ describe('findings', () => {
   })
 
   test('without a primary or any node nothing can be guaranteed; two primaries are no better than none', () => {
-    expect(brief(findingsOf([standby()]))).toEqual([['fatal', undefined, expect.stringMatching(/no primary/)]])
-    expect(brief(findingsOf([unreachable()]))[0]).toEqual(['fatal', undefined, 'not one node can be used'])
+    expect(brief(findingsOf([standby()]))).toEqual([['fatal', undefined, expect.stringMatching(/no usable primary/)]])
+    expect(brief(findingsOf([unreachable()]))[0]).toEqual(['fatal', undefined, 'no server is usable'])
     const torn = { usable: false, problem: 'two primaries' }
     expect(brief(findingsOf([primary({}, torn), primary({}, torn)])).slice(0, 2)).toEqual([
-      ['fatal', undefined, 'not one node can be used'],
-      ['warning', undefined, '2 of these nodes take writes, and none is used as the primary'],
+      ['fatal', undefined, 'no server is usable'],
+      ['warning', undefined, '2 servers accept writes, and none is used as the primary'],
     ])
     const stray = primary({}, { usable: false, problem: 'is a stray: it gets nothing. Rebuild it.' })
     expect(brief(findingsOf([primary(), stray, standby()]))).toEqual([
       ['warning', stray.status.node, 'is a stray: it gets nothing'],
     ])
-    expect(brief(findingsOf([primary()]))).toEqual([['note', undefined, expect.stringMatching(/no replica/)]])
+    expect(brief(findingsOf([primary()]))).toEqual([['note', undefined, expect.stringMatching(/no usable replica/)]])
   })
 })
 
@@ -186,7 +191,8 @@ describe('tidemark status', () => {
       const role = node === cluster.primary ? 'primary' : 'replica'
       expect(stdout).toMatch(new RegExp(`^${idOf(node)} +${role} +used +1 +[0-9A-F]+/[0-9A-F]+ .*\\d+\\.\\d+$`, 'm'))
     }
-    expect(stdout).toMatch(/^! \S+: fsync = off\. A crash .* To do: /m)
+    expect(stdout).toMatch(/^! \S+: fsync = off\n {2}A power failure .*\n {2}Fix: Turn it on/m)
+    expect(stdout).toMatch(/\nOK: 1 primary, 2 usable replicas, 1 warning\n$/)
     expect(stdout).not.toContain('\x1b')
     expect(stdout + stderr).not.toContain(new URL(cluster.url('primary')).password)
   })
@@ -226,7 +232,7 @@ describe('tidemark status', () => {
     const { code, stdout, stderr } = await look()
     expect(code).toBe(0)
     expect(stdout).toMatch(
-      /the user stranger may not see where this standby is.*run the SQL that this prints: npx --no tidemark grants stranger\./,
+      /role "stranger" lacks permission to read pg_stat_wal_receiver\n.*\n {2}Fix: .*: npx --no tidemark grants stranger\n/,
     )
     expect(stdout).toMatch(new RegExp(`^${idOf('replica-1')} .* not used`, 'm'))
     expect(stdout + stderr).not.toContain('sesame')
@@ -245,7 +251,7 @@ describe('tidemark status', () => {
     const primary = cluster.url('primary')
     const { code, stdout } = await cli.run(['status', '--authority', primary, ...cluster.urls])
     expect(code).toBe(0)
-    expect(stdout).toContain(`\n${idOf('primary')} decides, and says that ${idOf('primary')} is the primary.\n`)
+    expect(stdout).toContain(`\nThe authority ${idOf('primary')} names ${idOf('primary')} as the primary.\n`)
     const refused = await cli.run(['status', '--authority', 'mysql://a:sesame@db', ...cluster.urls])
     expect(refused).toMatchObject({ code: 2, stderr: expect.stringMatching(/a URL of authority begins with mysql:/) })
     expect(refused.stderr).not.toContain('sesame')
@@ -265,7 +271,7 @@ describe('tidemark status', () => {
   test('without a primary the exit code is 1', async () => {
     const { code, stdout } = await cli.run(['status', cluster.url('replica-1'), cluster.url('replica-2')])
     expect(code).toBe(1)
-    expect(stdout).toMatch(/^✗ cluster: there is no primary/m)
+    expect(stdout).toMatch(/^✗ cluster: there is no usable primary/m)
   })
 
   test('with nobody there the exit code is 1, and each node says why', async () => {
@@ -275,8 +281,20 @@ describe('tidemark status', () => {
     await other.stop('primary')
     const { code, stdout, stderr } = await cli.run(['status', url])
     expect([code, stderr]).toEqual([1, ''])
-    expect(stdout).toMatch(/does not answer: .*ECONNREFUSED/)
+    expect(stdout).toMatch(/is unreachable: .*ECONNREFUSED/)
     expect(stdout).not.toContain(password)
+  })
+
+  test.each([
+    ['a wrong password', { password: 'wrong' }, /rejected the user name or password: .*\n.*\n {2}Fix: .*PGPASSWORD/],
+    ['a missing password', { password: '' }, /rejected the user name or password: /],
+    ['a wrong database', { pathname: '/missing' }, /cannot open the database: .*\n.*\n {2}Fix: Check the database name/],
+  ])('%s is not reported as an outage', async (_, change, finding) => {
+    const primary = Object.assign(new URL(cluster.url('primary')), change).href
+    const { code, stdout } = await cli.run(['status', primary, cluster.url('replica-1')])
+    expect(code).toBe(1)
+    expect(stdout).toMatch(finding)
+    expect(stdout).not.toMatch(/unreachable|server is running|Add the primary's URL/)
   })
 
   test.skipIf(tlsMissing || pgBouncerMissing)('says how to reach a server with a certificate of its own', async context => {
@@ -289,7 +307,7 @@ describe('tidemark status', () => {
     expect(refused.stdout).toContain('sslmode=no-verify')
 
     const withSystemRoots = await statusWith('sslrootcert=system')
-    expect(withSystemRoots.stdout).toContain('replace sslrootcert=system')
+    expect(withSystemRoots.stdout).toContain('Replace sslrootcert=system')
 
     const asAdvised = await statusWith('sslmode=no-verify')
     expect(asAdvised.code).toBe(0)
@@ -302,9 +320,9 @@ describe('tidemark status', () => {
     const strangers = report.nodes.filter(({ usable }) => !usable).map(({ node }) => node)
     expect([cluster.nodes.map(idOf), [new URL(other.url('primary')).host]]).toContainEqual(strangers)
     expect(without('fsync = off', report)).toEqual([
-      ['warning', undefined, 'these nodes belong to 2 different systems'],
+      ['warning', undefined, 'these servers belong to 2 different systems'],
       ...strangers.map(node => ['warning', node, expect.stringContaining('another system')]),
-      ...(strangers.length > 1 ? [['note', undefined, expect.stringContaining('no replica')]] : []),
+      ...(strangers.length > 1 ? [['note', undefined, expect.stringContaining('no usable replica')]] : []),
     ])
   })
 

@@ -6,13 +6,13 @@ import { type Paint, printable, type Style } from '../terminal.js'
 import type { StatusReport } from './observer.js'
 
 const COLUMNS = [
-  { title: 'node' },
+  { title: 'server' },
   { title: 'role' },
   { title: 'state' },
   { title: 'timeline', align: 'right' },
-  { title: 'applied' },
+  { title: 'position' },
   { title: 'behind', align: 'right' },
-  { title: 'staleness', align: 'right' },
+  { title: 'max lag', align: 'right' },
   { title: 'version' },
 ] as const
 
@@ -22,7 +22,7 @@ const MARKS: Readonly<Record<Finding['severity'], readonly [string, Style]>> = {
   note: ['·', 'cyan'],
 }
 
-/** The report as text: a table of nodes, then one line for each finding. */
+/** The report as text: a table of servers, the findings, and a summary. */
 export function describeReport({ ok, nodes, findings, authority }: StatusReport, paint: Paint): string[] {
   const hasRegions = nodes.some(({ region }) => region !== undefined)
   const rows = nodes.map((node): Cell[] => [
@@ -40,8 +40,8 @@ export function describeReport({ ok, nodes, findings, authority }: StatusReport,
     ...table(hasRegions ? [{ title: 'region' }, ...COLUMNS] : COLUMNS, rows, paint),
     ...(authority === undefined ? [] : ['', describeAuthority(authority)]),
     '',
-    ...findings.map(finding => describeFinding(finding, paint)),
-    verdict({ ok, nodes, findings }, paint),
+    ...findings.flatMap(finding => describeFinding(finding, paint)),
+    summary({ ok, nodes, findings }, paint),
   ]
 }
 
@@ -55,28 +55,54 @@ function behindOf({ behindBytes, behind }: StatusReport['nodes'][number]): strin
 }
 
 function describeAuthority({ name, primary, problem }: AuthorityStatus): string {
-  const says = primary === undefined ? 'has named no node' : `says that ${primary} is the primary`
-  return printable(`${name} decides, and ${says}${problem === undefined ? '' : `; now: ${problem}`}.`)
+  const answer = primary === undefined ? 'has not named a primary' : `names ${primary} as the primary`
+  return printable(`The authority ${name} ${answer}${problem === undefined ? '' : `. Current problem: ${problem}`}.`)
 }
 
-function describeFinding({ severity, region, node, found, why, advice }: Finding, paint: Paint): string {
+/** The fix has no final period, because it often ends with a command to copy. */
+function describeFinding({ severity, region, node, found, why, advice }: Finding, paint: Paint): string[] {
   const [mark, style] = MARKS[severity]
-  const whole = region === undefined ? 'cluster' : `region ${region}`
-  const what = paint('bold', `${node ?? whole}: ${printable(found)}.`)
-  return `${paint(style, mark)} ${what} ${why.charAt(0).toUpperCase()}${why.slice(1)}. To do: ${printable(advice)}.`
+  const subject = node ?? (region === undefined ? 'cluster' : `region ${region}`)
+  return [
+    `${paint(style, mark)} ${paint('bold', `${subject}: ${printable(found)}`)}`,
+    `  ${capitalized(why)}.`,
+    `  Fix: ${capitalized(printable(advice))}`,
+    '',
+  ]
 }
 
-function verdict({ ok, nodes, findings }: Omit<StatusReport, 'authority'>, paint: Paint): string {
-  if (!ok) return paint('red', 'The guarantee cannot be given.')
+function capitalized(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1)
+}
+
+function summary({ ok, nodes, findings }: Omit<StatusReport, 'authority'>, paint: Paint): string {
+  if (!ok) return paint('red', 'Failed: Tidemark cannot provide the guarantee.')
   if (findings.some(({ mayMissWrites }) => mayMissWrites)) return paint('yellow', 'Reads may miss writes: see above.')
+
   const usable = nodes.filter(node => node.usable)
   const stuck = usable.map(({ node }) => node).filter(name => findings.some(({ node, isStuck }) => isStuck && node === name))
-  if (stuck.length > 0)
-    return paint('yellow', `Warning: replication is stuck on ${stuck.join(' and ')}, so reads there get old data.`)
+  if (stuck.length > 0) {
+    return paint('yellow', `Warning: replication is stuck on ${stuck.join(' and ')}, so reads there return stale data.`)
+  }
+
   const alone = usable.filter(({ region }) => !usable.some(other => other.region === region && other.role === 'replica'))
   if (alone.length > 0) {
     const where = alone.length === usable.length ? '' : ` in region ${alone.map(({ region }) => region).join(' or ')}`
-    return paint('yellow', `No replica can be used${where}: the primary serves every read, and so gives the guarantee.`)
+    return paint('yellow', `No usable replica${where}: the guarantee holds, but the primary serves every read.`)
   }
-  return findings.length === 0 ? paint('green', 'Fine: nothing endangers the guarantee.') : 'The guarantee can be given.'
+
+  const line = `OK: ${counts(usable, findings).join(', ')}`
+  return findings.length === 0 ? paint('green', line) : line
+}
+
+function counts(usable: StatusReport['nodes'], findings: readonly Finding[]): string[] {
+  const primaries = usable.filter(({ role }) => role === 'primary').length
+  const warnings = findings.filter(({ severity }) => severity === 'warning').length
+  const notes = findings.length - warnings
+  return [
+    primaries === 1 ? '1 primary' : `${primaries} primaries`,
+    count(usable.length - primaries, 'usable replica'),
+    ...(warnings > 0 ? [count(warnings, 'warning')] : []),
+    ...(notes > 0 ? [count(notes, 'note')] : []),
+  ]
 }

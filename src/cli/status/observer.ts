@@ -90,7 +90,7 @@ export class Observer {
     const { region, servers } = group
     // Nobody knows the region of servers that have never answered.
     const isUnknown = region === undefined && !isOnly
-    const statuses = isUnknown ? servers.map(({ name }) => unheard(name, 'no answer')) : await this.#statuses(group)
+    const statuses = isUnknown ? servers.map(({ name }) => unheard(name, 'no response')) : await this.#statuses(group)
     const reports = servers.map(server => ({
       status:
         statuses.find(({ node }) => node === server.name) ?? unheard(server.name, 'is another address of a server in this list'),

@@ -11,8 +11,8 @@ const HELP = `Shows each server's role and replication lag, and any problems tha
 
 Usage: tidemark status URL… [options]
 
-Connects to each node as the user in its URL: postgres://…, mysql://… or mariadb://…
-PostgreSQL nodes may belong to several writable regions.
+Connects to each server as the user in its URL: postgres://…, mysql://… or mariadb://…
+PostgreSQL servers may belong to several writable regions.
 Each finding says what is wrong, why it matters, and how to fix it.
 Other users of this machine can see a password in a URL. Use PGPASSWORD, a .pgpass file or MYSQL_PWD instead.
 
@@ -24,7 +24,7 @@ Options:
       --json             Print one JSON object; with --watch, one per line
   -h, --help             Show this help
 
-Exit codes: 0 Tidemark can provide the guarantee, 1 the cluster or one of its regions has no usable node or no primary.`
+Exit codes: 0 Tidemark can provide the guarantee, 1 the cluster or one of its regions has no usable server or no primary.`
 
 const OPTIONS = { authority: { type: 'string', multiple: true }, watch: { type: 'string' }, json: { type: 'boolean' } } as const
 
@@ -34,7 +34,7 @@ export const statusCommand: Command = {
   help: HELP,
   async run(args, terminal) {
     const { values, positionals: urls } = parse(withInterval(args), OPTIONS)
-    if (urls.length === 0) throw new UsageError('Expected the URLs of the nodes, such as postgres://user@host:5432/database')
+    if (urls.length === 0) throw new UsageError('Expected the URLs of the servers, such as postgres://user@host:5432/database')
     const intervalS = values.watch === undefined ? undefined : Number(values.watch)
     if (intervalS !== undefined && !(intervalS >= 0.1 && intervalS <= 86_400)) {
       throw new UsageError(`--watch takes a number of seconds from 0.1 to 86400, not '${values.watch}'`)

@@ -12,6 +12,7 @@ import { shownEntries } from '../server/entries.js'
 import { askLogFilters } from '../server/filters.js'
 import { type Ask, CHECK, GROUP, isOn, PLAIN_CHECK, tablesQuery, variablesIn } from '../server/internal-queries.js'
 import { askReplication } from '../server/replication.js'
+import { failureKindOf } from './failure-kind.js'
 import { ADVICE, examined, type Inspection, SETTINGS, type ServerFacts } from './server-problems.js'
 
 /** `MYSQL_PWD` has the password for URLs without one. Throws `ConfigurationError` for URLs that cannot be used. */
@@ -35,7 +36,7 @@ export function mysqlAdmin(urls: readonly string[], { authority, ...rest }: Admi
 
 function inspect({ options, connectTimeoutMs }: MysqlNodeSpec, driver: Driver): Promise<Inspection> {
   return onOwnWire(driver, options, systemClock, connectTimeoutMs, wire => factsOf(sql => wire.ask(sql))).catch(error => ({
-    failure: describeError(error),
+    failure: { kind: failureKindOf(error), message: describeError(error) },
   }))
 }
 

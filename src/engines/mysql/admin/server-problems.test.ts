@@ -29,10 +29,10 @@ test.each<[RegExp, Inspection, Partial<ServerStatus>?]>([
   [/^innodb_flush_log_at_trx_commit = 0/, primary({}, { innodb_flush_log_at_trx_commit: '0' })],
   [/^is a stray: rebuild it/, primary(), { usable: false, problem: 'is a stray. It gets nothing.' }],
   [/^is not used: has diverged/, replica(), { usable: false, problem: 'has diverged' }],
-  [/^shows the primary as it was/, replica(), { stalenessMs: 60_000 }],
+  [/^replication lag is/, replica(), { stalenessMs: 60_000 }],
   [/: grant REPLICATION CLIENT$/, { ...replica(), replication: { follows: undefined } }],
-  [/^does not answer: refused: check/, { failure: 'refused' }],
-  [/: use TLS/, { failure: 'the public key is not available' }],
+  [/^is unreachable: refused: check/, { failure: { kind: 'unreachable', message: 'refused' } }],
+  [/: use TLS/, { failure: { kind: 'unreachable', message: 'the public key is not available' } }],
 ])('status finds %s', (finding, server, status) => {
   expect(found([server], status)).toEqual([expect.stringMatching(finding)])
 })
@@ -45,8 +45,8 @@ test.each<[RegExp, boolean, ServerFacts]>([
     { ...replica(), replication: { follows: true, filters: [{ replicate_do_db: 'a' }] } },
   ],
   [/^has MEMORY tables.*app\.hits/, false, { ...primary(), memoryTables: ['app.hits'] }],
-  [/^hides its replication filters/, true, { ...primary(), logFilters: undefined }],
-  [/^hides its replication filters/, true, { ...replica(), replication: { follows: true } }],
+  [/permission to read the replication filters/, true, { ...primary(), logFilters: undefined }],
+  [/permission to read the replication filters/, true, { ...replica(), replication: { follows: true } }],
   [/sql_log_bin = OFF/, true, primary({}, { sql_log_bin: 'OFF' })],
 ])('status finds %s, and says whether reads may miss writes', (finding, mayMiss, server) => {
   const problems = examined('db', server, [server, replica()]).problems({ usable: true } as ServerStatus, true)

@@ -1,7 +1,8 @@
 /** Finds what endangers the guarantee on a MySQL or MariaDB server. Pure functions of the servers' answers. */
 import type { ShownEntry } from '../../../core/commit-wait/entry.js'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/admin/admin.js'
-import { longLag, otherBounds, secondWriter, silent, unusable } from '../../sql/admin/findings.js'
+import { type ConnectionFailure, connectionProblem, type LoginAdvice } from '../../sql/admin/connection-problem.js'
+import { longLag, otherBounds, secondWriter, unusable } from '../../sql/admin/findings.js'
 import { describeFilter, type Filter, privilegesForFilters } from '../server/filters.js'
 import { parseGtids } from '../server/gtid-set.js'
 import { isMariadb, isOn, type Row } from '../server/internal-queries.js'
@@ -20,7 +21,7 @@ export interface ServerFacts {
   readonly entries?: readonly ShownEntry[]
 }
 
-export type Inspection = ServerFacts | { readonly failure: string }
+export type Inspection = ServerFacts | { readonly failure: ConnectionFailure }
 
 export const SETTINGS = `SHOW VARIABLES WHERE Variable_name IN ('innodb_flush_log_at_trx_commit', 'sync_binlog', 'sql_log_bin')`
 
@@ -29,15 +30,23 @@ export const ADVICE: Advice = {
   choosePrimary: 'make it the only server with read_only = OFF',
 }
 
+const LOGIN_ADVICE: LoginAdvice = {
+  credentials:
+    "check the user name in the URL, the password in the URL or MYSQL_PWD, and that the account's host matches this machine",
+  'client-host': 'create an account whose host matches this machine',
+  database: 'check the database name at the end of the URL, and that the user has privileges on it',
+}
+
 const NEEDS_KEY = 'use TLS. On a network that you trust, add ?allowPublicKeyRetrieval=true to the URL'
+const CHECK_TLS = "check the URL's TLS options, and that the server's certificate is trusted and matches its host name"
 
 const warning = (found: string, why: string, advice: string): Problem => ({ severity: 'warning', found, why, advice })
 const takesWrites = ({ row, replication }: ServerFacts) => !isOn(row.read_only) && replication.follows !== true
 
 const RESTING = warning(
   'is read-only, and other servers replicate from it',
-  'writes fail. Reads that need the primary work only while every other server answers and replicates from it',
-  'after the maintenance, set read_only = OFF. In a switchover, do that on its successor',
+  'writes fail, and reads that need the primary work only while every other server is reachable and replicates from this one',
+  'after the maintenance, set read_only = OFF. In a switchover, set it on the new primary instead',
 )
 
 /** Whether it replicates from nobody, and another server replicates from it. */
@@ -49,11 +58,8 @@ function isSource({ row, replication }: ServerFacts, all: readonly Inspection[])
 
 /** `all`: the answers of all servers of the cluster. */
 export function examined(name: string, inspection: Inspection, all: readonly Inspection[]): ExaminedServer {
-  if ('failure' in inspection) {
-    const problem = silent(inspection.failure, 'that this user may log in from this machine')
-    const advice = /public ?key/i.test(inspection.failure) ? NEEDS_KEY : problem.advice
-    return { name, problems: () => [{ ...problem, advice }] }
-  }
+  if ('failure' in inspection) return { name, problems: () => [failureProblem(inspection.failure)] }
+
   const writers = all.flatMap(each => ('row' in each && takesWrites(each) ? [each] : []))
   const version = /^[\d.]+(-MariaDB)?/.exec(inspection.row.version ?? '')?.[0] ?? '?'
   const isResting = writers.length === 0 && isSource(inspection, all)
@@ -74,13 +80,21 @@ export function examined(name: string, inspection: Inspection, all: readonly Ins
   }
 }
 
+function failureProblem(failure: ConnectionFailure): Problem {
+  const problem = connectionProblem(failure, LOGIN_ADVICE)
+  const found = `login failed: ${failure.message}`
+  if (/public ?key/i.test(failure.message)) return { ...problem, found, advice: NEEDS_KEY }
+  if (/certificate|secure connection/i.test(failure.message)) return { ...problem, found, advice: CHECK_TLS }
+  return problem
+}
+
 function problemsOf(facts: ServerFacts, status: ServerStatus, hasPrimary: boolean, writers: readonly ServerFacts[]): Problem[] {
   const isPrimary = takesWrites(facts)
   if (isPrimary && !status.usable && hasPrimary) return [secondWriter(status, ADVICE)]
   const refusal = refusalOf(facts.row, { isPrimary, group: facts.settings })
   if (refusal !== undefined) {
     const [found = '', advice = 'use it as the only node'] = refusal.split('. ')
-    return [warning(found, isPrimary ? 'it serves every read, and no replica does' : 'it serves no reads', advice)]
+    return [warning(found, isPrimary ? 'the primary serves every read' : 'this replica serves no reads', advice)]
   }
   return [
     ...(status.usable ? [] : [unusable(status)]),
@@ -100,24 +114,31 @@ function unreplicated(facts: ServerFacts): Problem[] {
   const note = (found: string, advice: string): Problem => ({ severity: 'note', found, why, advice })
   const misses = (...parts: [string, string, string]): Problem => ({ ...warning(...parts), mayMissWrites: true })
   const problems = (filters ?? []).map(filter =>
-    note(`has the filter ${describeFilter(filter)}`, 'if it drops tables of the application, remove it and rebuild the replicas'),
+    note(
+      `has the filter ${describeFilter(filter)}`,
+      'if the filter excludes application tables, remove it and rebuild the replicas',
+    ),
   )
   if (filters === undefined) {
-    const hidden = 'if it has any, reads of the filtered tables miss writes'
-    problems.push(misses('hides its replication filters from this user', hidden, `grant ${privilegesForFilters(row)}`))
+    const hidden = 'if the server has filters, reads of the filtered tables miss writes'
+    problems.push(
+      misses('the user lacks permission to read the replication filters', hidden, `grant ${privilegesForFilters(row)}`),
+    )
   }
   if (isPrimary && settings.sql_log_bin === 'OFF') {
-    problems.push(misses('gives this user sql_log_bin = OFF', 'no replica gets his writes', 'remove that from init_connect'))
+    problems.push(
+      misses('sql_log_bin = OFF for this user', "the user's writes are not replicated", 'remove the setting from init_connect'),
+    )
   }
   if (isPrimary && memoryTables.length > 0) {
-    problems.push(note(`has MEMORY tables, which a restart of a replica empties: ${memoryTables.join(', ')}`, 'use InnoDB'))
+    problems.push(note(`has MEMORY tables, which a replica empties when it restarts: ${memoryTables.join(', ')}`, 'use InnoDB'))
   }
   return problems
 }
 
 function relaxedFlushing({ innodb_flush_log_at_trx_commit: rows, sync_binlog: log }: Row): Problem[] {
-  const lostRows = 'a crash loses rows whose GTIDs stay, so nobody can tell that they are lost'
-  const lostLog = 'after a power failure the server gives out GTIDs again, and replicas claim writes that they lack'
+  const lostRows = 'a crash can lose rows but keep their GTIDs, so Tidemark cannot detect the loss'
+  const lostLog = 'after a power failure the server reuses GTIDs, so replicas appear to have writes that they are missing'
   return [
     ...(rows === '0' || rows === '2' ? [warning(`innodb_flush_log_at_trx_commit = ${rows}`, lostRows, 'set it to 1')] : []),
     ...(log !== '1' ? [warning(`sync_binlog = ${log}`, lostLog, 'set it to 1')] : []),
@@ -129,9 +150,9 @@ function gaps({ executed }: Row): Problem[] {
     .filter(([, { complete, highest }]) => complete < highest)
     .map(([origin, { complete, highest }]) =>
       warning(
-        `has a gap in its GTIDs: it lacks ${origin}:${complete + 1n}, and has number ${highest}`,
-        'nothing behind a gap counts as applied, so those authors read from the primary',
-        'set replica_preserve_commit_order = ON. If the gap stays, rebuild the server from a new copy',
+        `has a gap in its GTIDs: it lacks ${origin}:${complete + 1n}, but has number ${highest}`,
+        'transactions after a gap do not count as applied, so the users who wrote them read from the primary',
+        'set replica_preserve_commit_order = ON. If the gap persists, rebuild the server from a new copy',
       ),
     )
 }
@@ -139,20 +160,20 @@ function gaps({ executed }: Row): Problem[] {
 function replicaProblems({ row, replication: { follows, status } }: ServerFacts): Problem[] {
   const problems: Problem[] = []
   if (!isOn(row.read_only)) {
-    const why = 'other programs can write to it, and once it stops replicating it looks like a primary'
+    const why = 'other programs can write to it, and it will look like a primary if replication stops'
     problems.push(warning('is a replica, but not read-only', why, `set ${isMariadb(row) ? '' : 'super_'}read_only = ON`))
   }
   const stopped = Object.entries(status ?? {}).filter(([name, is]) => /_(IO|SQL)_Running$/.test(name) && is !== 'Yes')
   if (stopped.length > 0) {
     const found = stopped.map(([name, is]) => `${name} is ${is}`).join(' and ')
     const advice = 'look for the error in SHOW REPLICA STATUS, and run START REPLICA'
-    problems.push({ ...warning(found, 'it gets no new writes', advice), isStuck: true })
+    problems.push({ ...warning(found, 'the replica receives no new writes', advice), isStuck: true })
   }
   if (follows === undefined) {
     problems.push({
       severity: 'note',
-      found: 'the user may not see which server it follows',
-      why: 'this command cannot see whether it has stopped. And if two servers take writes, a new process uses neither',
+      found: 'the user lacks permission to run SHOW REPLICA STATUS',
+      why: 'this command cannot detect stopped replication, and if two servers accept writes, a new process uses neither',
       advice: `grant ${isMariadb(row) ? 'REPLICA MONITOR' : 'REPLICATION CLIENT'}`,
     })
   }
@@ -171,8 +192,8 @@ function errant(replica: ServerFacts, [primary, ...others]: readonly ServerFacts
     .map(origin => ({
       ...warning(
         `has errant transactions of ${origin}, up to number ${highest.get(origin)}`,
-        'they never reached the primary, so its rows may differ from the primary’s',
-        'if they changed rows, rebuild it from a new copy of the primary',
+        'they never reached the primary, so this replica’s data may differ from the primary’s',
+        'if they changed any rows, rebuild the replica from a new copy of the primary',
       ),
       mayMissWrites: true,
     }))

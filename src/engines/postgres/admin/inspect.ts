@@ -1,10 +1,12 @@
 import type pg from 'pg'
 import type { ShownEntry } from '../../../core/commit-wait/entry.js'
 import { describeError } from '../../../core/support/describe-error.js'
+import type { ConnectionFailure } from '../../sql/admin/connection-problem.js'
 import type { PostgresNodeSpec } from '../config.js'
 import type { Driver } from '../driver/driver.js'
 import { entriesIn, SHOWN_ENTRIES } from '../server/entries.js'
 import { FUNCTION_SCHEMA, type FunctionSchema, OWNER, serverFunction } from '../server/grants.js'
+import { failureKindOf } from './failure-kind.js'
 import { askRegion, type RegionFacts } from './region-facts.js'
 
 /** A server's answers about itself: version, role, rights and settings. */
@@ -32,13 +34,18 @@ export interface ServerFacts {
 }
 
 /** Why the server gave no facts. */
-export interface InspectionFailure {
-  readonly message: string
+export interface InspectionFailure extends ConnectionFailure {
   /** The standby refuses all queries, because of `hot_standby = off`. */
   readonly hotStandbyOff: boolean
 }
 
-export type Inspection = { readonly facts: ServerFacts } | { readonly failure: InspectionFailure }
+export type Inspection =
+  | { readonly facts: ServerFacts }
+  | { readonly failure: InspectionFailure }
+  | { readonly oldVersion: string }
+
+/** The server is too old to be inspected. The message is its major version. */
+class TooOldError extends Error {}
 
 const TIMEOUT_MS = 5_000
 /**
@@ -92,7 +99,8 @@ export async function inspect(spec: PostgresNodeSpec, driver: Driver): Promise<I
   try {
     return { facts: await onConnection(spec, driver, ask) }
   } catch (error) {
-    return { failure: { message: describeError(error), hotStandbyOff: isHotStandbyOff(error) } }
+    if (error instanceof TooOldError) return { oldVersion: error.message }
+    return { failure: { kind: failureKindOf(error), message: describeError(error), hotStandbyOff: isHotStandbyOff(error) } }
   }
 }
 
@@ -121,7 +129,7 @@ export async function onConnection<R>(
 async function ask(client: pg.Client): Promise<ServerFacts> {
   const { rows: versions } = await client.query<{ number: number }>(`select current_setting('server_version_num')::int as number`)
   const versionNumber = versions[0]!.number
-  if (versionNumber < MIN_VERSION) throw new Error(`PostgreSQL ${Math.floor(versionNumber / 10_000)} is too old`)
+  if (versionNumber < MIN_VERSION) throw new TooOldError(String(Math.floor(versionNumber / 10_000)))
   const { rows: rights } = await client.query<{ schema: FunctionSchema | null }>(`select ${FUNCTION_SCHEMA} as schema`)
   const row = (await client.query<FactsRow>(factsQuery(rights[0]!.schema))).rows[0]!
   return {

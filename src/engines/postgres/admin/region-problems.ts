@@ -12,7 +12,7 @@ import type { RegionFacts } from './region-facts.js'
 const LONG_SILENCE_MS = 60_000
 
 const NOTHING_ARRIVES =
-  'the writes of another region do not arrive. Users who have written there wait, and may then be told that their writes are lost'
+  "another region's writes do not arrive, so users who wrote there wait, and their writes may then be reported as lost"
 const GUIDE = 'docs/advanced/regions.md'
 
 /**
@@ -28,24 +28,24 @@ export function regionProblems(facts: RegionFacts, others: number, late: readonl
   if (arriving < expected && !hasOtherTool) {
     problems.push({
       severity: 'warning',
-      found: `the table tidemark_regions arrives from ${arriving} of ${expected} other regions`,
-      why: 'users who have written in a region without it wait here, and may then be told that their writes are lost',
+      found: `the table tidemark_regions is replicated from ${arriving} of ${expected} other regions`,
+      why: 'users who wrote in one of the missing regions wait here, and their writes may then be reported as lost',
       advice: `subscribe to the publication tidemark_regions of each other region, together with its tables (${GUIDE})`,
     })
   }
   for (const slot of missingStandbys) {
     problems.push({
       severity: 'warning',
-      found: `no standby uses the slot ${slot}, and synchronized_standby_slots names it`,
-      why: 'other regions get no writes of this region until that standby is back',
+      found: `synchronized_standby_slots lists the slot ${slot}, but no standby uses it`,
+      why: "other regions receive none of this region's writes until that standby is back",
       advice: `start the standby. If it stays down, remove the slot from synchronized_standby_slots (${GUIDE})`,
     })
   }
   if (missingRights.length > 0) {
     problems.push({
       severity: 'warning',
-      found: `the user ${user} lacks the privilege ${missingRights.join(', ')} on the table tidemark_regions`,
-      why: 'if the application uses this user, users who travel between the regions wait, and may then miss their writes',
+      found: `role "${user}" lacks the privilege ${missingRights.join(', ')} on the table tidemark_regions`,
+      why: 'if the application connects as this role, users who switch regions wait, and may then miss their writes',
       advice: `run: GRANT SELECT, INSERT, DELETE ON tidemark_regions TO "${user}"`,
     })
   }
@@ -54,8 +54,8 @@ export function regionProblems(facts: RegionFacts, others: number, late: readonl
   if (others + 1 >= NEEDS_RULE && withoutRule !== null) {
     problems.push({
       severity: 'warning',
-      found: `no rule decides which version of a row wins in ${withoutRule}`,
-      why: 'with three regions, an older version can arrive last. It then replaces the newer one, and nobody is told',
+      found: `there is no conflict resolution rule for ${withoutRule}`,
+      why: 'with three or more regions, an older version of a row can arrive last and silently overwrite the newer one',
       advice:
         'if users edit these rows, use examples/regions/converge.sql, or a tool with such a rule (docs/advanced/regions.md)',
     })
@@ -66,9 +66,9 @@ export function regionProblems(facts: RegionFacts, others: number, late: readonl
 function lateRegion(other: string): Problem {
   return {
     severity: 'warning',
-    found: `the last writes of the region of ${other} have not arrived for some seconds`,
+    found: `the latest writes from the region of ${other} have not arrived after several seconds`,
     why: NOTHING_ARRIVES,
-    advice: `check the network to that region, and whether the subscription's worker waits for a lock (pg_stat_activity). ${GUIDE} has more`,
+    advice: `check the network to that region, and whether pg_stat_activity shows the subscription's worker waiting for a lock (${GUIDE})`,
   }
 }
 
@@ -80,14 +80,14 @@ function subscriptionProblems(subscription: Subscription): Problem[] {
       severity: 'warning',
       found: `the subscription ${name} is disabled`,
       why: NOTHING_ARRIVES,
-      advice: `repair the reason, which the log of this server has, and run: ALTER SUBSCRIPTION ${name} ENABLE`,
+      advice: `fix the cause shown in this server's log, and then run: ALTER SUBSCRIPTION ${name} ENABLE`,
     })
   } else if (!running) {
     problems.push({
       severity: 'warning',
-      found: `the subscription ${name} stands still${errors > 0 ? `, after ${errors} errors` : ''}`,
+      found: `the subscription ${name} is stalled${errors > 0 ? `, after ${errors} errors` : ''}`,
       why: NOTHING_ARRIVES,
-      advice: `look for the reason in the log of this server: the other region cannot be reached, or a row is in conflict (${GUIDE})`,
+      advice: `check this server's log for a connection error or a conflicting row (${GUIDE})`,
     })
   } else if (silentMs !== null && silentMs > LONG_SILENCE_MS) {
     problems.push({
@@ -100,9 +100,9 @@ function subscriptionProblems(subscription: Subscription): Problem[] {
   if (lacksPositions(subscription)) {
     problems.push({
       severity: 'warning',
-      found: `the subscription ${name} brings rows of another region, but not the table tidemark_regions`,
-      why: 'reads may miss writes of that region, without a report',
-      advice: `let one subscription bring both (${GUIDE})`,
+      found: `the subscription ${name} replicates another region's rows, but not the table tidemark_regions`,
+      why: "reads may silently miss that region's writes",
+      advice: `replicate both through one subscription (${GUIDE})`,
     })
   }
   return problems

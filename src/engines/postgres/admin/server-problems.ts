@@ -2,8 +2,9 @@
 
 import { duration } from '../../../core/support/duration.js'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/admin/admin.js'
-import { isPrimary, longLag, otherBounds, secondWriter, silent, unusable } from '../../sql/admin/findings.js'
-import type { Inspection, ServerFacts } from './inspect.js'
+import { connectionProblem, type LoginAdvice } from '../../sql/admin/connection-problem.js'
+import { isPrimary, longLag, otherBounds, secondWriter, unusable } from '../../sql/admin/findings.js'
+import type { Inspection, InspectionFailure, ServerFacts } from './inspect.js'
 import { regionProblems } from './region-problems.js'
 import { tlsAdvice } from './tls-advice.js'
 
@@ -14,11 +15,17 @@ export const ADVICE: Advice = {
   choosePrimary: 'npx --no tidemark use-primary NAME URL…',
 }
 
+const LOGIN_ADVICE: LoginAdvice = {
+  credentials: 'check the user name in the URL, and the password in the URL, PGPASSWORD or .pgpass',
+  'client-host': 'allow this user, database and client address in pg_hba.conf. If the entry is hostssl, set sslmode in the URL',
+  database: 'check the database name at the end of the URL, and that the user has the CONNECT privilege on it',
+}
+
 const WITHOUT_POSITIONS: Problem = {
   severity: 'warning',
   found: 'refuses position queries',
-  why: 'it is used like a plain pool: it serves every read, and no replica does',
-  advice: 'let the user call functions such as pg_current_wal_insert_lsn(). Amazon Aurora does not allow that',
+  why: 'Tidemark works like a plain pool, so the primary serves every read',
+  advice: 'allow the role to call functions such as pg_current_wal_insert_lsn(). This is not possible on Amazon Aurora',
 }
 
 /** A region beside others. */
@@ -53,30 +60,39 @@ export function examined(name: string, inspection: Inspection, several?: RegionO
 
 function nodeProblems(inspection: Inspection, status: ServerStatus, hasPrimary: boolean): Problem[] {
   if (status.usable && status.role === 'primary' && !status.balanced && status.applied === undefined) return [WITHOUT_POSITIONS]
-  if ('failure' in inspection) {
-    const { message, hotStandbyOff } = inspection.failure
-    const problem = silent(message, 'that pg_hba.conf lets this user in')
-    if (!hotStandbyOff) return [{ ...problem, advice: tlsAdvice(message) ?? problem.advice }]
-    const why = 'a standby with hot_standby = off refuses every query'
-    return [{ ...problem, why, advice: 'set hot_standby = on and restart the standby' }]
-  }
+  if ('failure' in inspection) return [failureProblem(inspection.failure)]
+  if ('oldVersion' in inspection) return [tooOld(inspection.oldVersion)]
+
   const { facts } = inspection
-  if (facts.versionNumber < MIN_VERSION) {
-    return [
-      {
-        severity: 'warning',
-        found: `PostgreSQL ${facts.version} is too old`,
-        why: 'it does not report the positions that Tidemark needs',
-        advice: 'upgrade the server to 13 or newer',
-      },
-    ]
-  }
+  if (facts.versionNumber < MIN_VERSION) return [tooOld(facts.version)]
   if (!facts.recovering && !status.usable && hasPrimary) return [secondWriter(status, ADVICE)]
   const problems = facts.recovering ? standbyProblems(facts, status) : primaryProblems(facts)
   // `standbyProblems` has already said why: the user lacks a right.
   const explained = facts.recovering && !facts.maySeeReceiver
   if (!status.usable && !explained) problems.unshift(unusable(status))
   return problems
+}
+
+function failureProblem(failure: InspectionFailure): Problem {
+  const problem = connectionProblem(failure, LOGIN_ADVICE)
+  if (failure.hotStandbyOff) {
+    return {
+      ...problem,
+      why: 'a standby with hot_standby = off rejects every query',
+      advice: 'set hot_standby = on and restart the standby',
+    }
+  }
+  const advice = tlsAdvice(failure.message)
+  return advice === undefined ? problem : { ...problem, found: `TLS setup failed: ${failure.message}`, advice }
+}
+
+function tooOld(version: string): Problem {
+  return {
+    severity: 'warning',
+    found: `PostgreSQL ${version} is too old`,
+    why: 'it does not report the positions that Tidemark needs',
+    advice: 'upgrade the server to 13 or newer',
+  }
 }
 
 function primaryProblems({ settings, user, maySeeReceiver, mayReadHistory }: ServerFacts): Problem[] {
@@ -86,15 +102,15 @@ function primaryProblems({ settings, user, maySeeReceiver, mayReadHistory }: Ser
       severity: 'warning',
       found: 'default_transaction_read_only = on',
       why: 'writes fail',
-      advice: 'turn it off for the server, the database and the user',
+      advice: 'turn it off for the server, the database and the role',
     })
   }
   if (settings.synchronous_commit === 'off') {
     problems.push({
       severity: 'warning',
       found: 'synchronous_commit = off',
-      why: 'a crash of the primary loses commits that it has already confirmed, and no token brings them back',
-      advice: 'set it to on, or at least to local. Use off only in transactions that may be lost',
+      why: 'if the primary crashes, it loses commits that it has already acknowledged',
+      advice: 'set it to on, or at least to local. Use off only in transactions that you can afford to lose',
     })
   }
   for (const name of ['fsync', 'full_page_writes'] as const) {
@@ -102,22 +118,22 @@ function primaryProblems({ settings, user, maySeeReceiver, mayReadHistory }: Ser
     problems.push({
       severity: 'warning',
       found: `${name} = off`,
-      why: 'a crash of the machine can lose or corrupt everything',
-      advice: 'turn it on, except for tests',
+      why: 'a power failure or an operating system crash can corrupt the database',
+      advice: 'turn it on, unless this is a test server',
     })
   }
   if (!maySeeReceiver) {
     problems.push({
       severity: 'note',
-      found: `the user ${user} may not see where a standby is`,
-      why: 'after a failover this node may be a standby, and Tidemark could not use it. It may also report lost writes that are not lost',
+      found: `role "${user}" lacks permission to read pg_stat_wal_receiver`,
+      why: 'after a failover, Tidemark could not use this server as a replica, and might report intact writes as possibly lost',
       advice: grantsAdvice(user),
     })
   } else if (!mayReadHistory) {
     problems.push({
       severity: 'note',
-      found: `the user ${user} may not read what a failover has kept`,
-      why: 'after a failover Tidemark may report writes as possibly lost that are not lost',
+      found: `role "${user}" cannot read the timeline history`,
+      why: 'after a failover, Tidemark might report intact writes as possibly lost',
       advice: grantsAdvice(user),
     })
   }
@@ -133,7 +149,7 @@ function standbyProblems(facts: ServerFacts, status: ServerStatus): Problem[] {
     problems.push({
       severity: 'warning',
       found: 'replay is paused',
-      why: 'it does not get new writes, so authors read from other nodes',
+      why: 'the replica applies no new writes, so users who have written read from other servers',
       advice: 'run: SELECT pg_wal_replay_resume()',
       isStuck: true,
     })
@@ -142,24 +158,23 @@ function standbyProblems(facts: ServerFacts, status: ServerStatus): Problem[] {
     problems.push({
       severity: 'note',
       found: `recovery_min_apply_delay = ${duration(delayMs)}`,
-      why: 'for that long after a write, its author reads from other nodes',
-      advice: 'set it to 0. If the delay is there to undo mistakes, keep it and leave out the URL of this standby',
+      why: 'after a write, the user reads from other servers for that long',
+      advice: "set it to 0. If the delay is intentional, remove this standby's URL instead",
     })
   }
   if (conflictMs !== 0 && settings.hot_standby_feedback === 'off') {
     problems.push({
       severity: 'note',
       found: `max_standby_streaming_delay = ${conflictMs < 0 ? '-1' : duration(conflictMs)} with hot_standby_feedback = off`,
-      why: `a long query here may stop replay ${conflictMs < 0 ? 'for ever' : 'for that long'}. Meanwhile other nodes take its reads, and with commit wait it is out of sync`,
-      advice:
-        'set hot_standby_feedback = on. The price: while a query runs here, VACUUM on the primary keeps the dead rows that it may need',
+      why: `a long query can block WAL replay ${conflictMs < 0 ? 'indefinitely' : 'for that long'}, which moves this replica's reads to other servers`,
+      advice: 'set hot_standby_feedback = on. The primary then keeps dead rows for as long as a query here may need them',
     })
   }
   if (settings.recovery_target_timeline !== 'latest') {
     problems.push({
       severity: 'note',
       found: `recovery_target_timeline = ${settings.recovery_target_timeline}`,
-      why: 'after a failover this standby does not follow the new primary',
+      why: 'after a failover, this standby will not follow the new primary',
       advice: 'set it to latest',
     })
   }
@@ -172,8 +187,8 @@ function receiverProblems({ maySeeReceiver, receiver, settings, user }: ServerFa
     return [
       {
         severity: 'warning',
-        found: `the user ${user} may not see where this standby is`,
-        why: 'a standby with an unknown position counts as behind, so Tidemark does not use it',
+        found: `role "${user}" lacks permission to read pg_stat_wal_receiver`,
+        why: "Tidemark cannot determine this replica's position, and therefore does not use it",
         advice: grantsAdvice(user),
       },
     ]
@@ -183,8 +198,8 @@ function receiverProblems({ maySeeReceiver, receiver, settings, user }: ServerFa
     return [
       {
         severity: 'warning',
-        found: 'gets its log from an archive and does not stream',
-        why: 'Tidemark cannot tell whether it follows the primary, so it counts as behind for ever',
+        found: 'restores WAL from an archive instead of streaming it',
+        why: 'Tidemark cannot verify that it follows the primary, and therefore always treats it as behind',
         advice: 'set primary_conninfo, so that it streams from the primary',
       },
     ]
@@ -193,14 +208,14 @@ function receiverProblems({ maySeeReceiver, receiver, settings, user }: ServerFa
     {
       severity: 'warning',
       found: receiver === undefined ? 'no WAL receiver is running' : `the WAL receiver is ${receiver}, not streaming`,
-      why: 'it gets no new writes',
+      why: 'the replica receives no new writes',
       advice:
-        'check that the primary runs, primary_conninfo here, and pg_hba.conf on the primary. The standby’s log has the reason',
+        "look for the cause in the standby's log. Check that the primary is running, primary_conninfo here, and pg_hba.conf there",
       isStuck: true,
     },
   ]
 }
 
 function grantsAdvice(user: string): string {
-  return `as a superuser on the primary, run the SQL that this prints: npx --no tidemark grants ${user}`
+  return `as a superuser on the primary, run the SQL printed by: npx --no tidemark grants ${user}`
 }

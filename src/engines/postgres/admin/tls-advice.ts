@@ -4,8 +4,8 @@ const UNTRUSTED_CERTIFICATE = /self.signed certificate|unable to (verify|get) .*
 const OTHER_HOST = /does not match certificate's/i
 const SYSTEM_AS_FILE = /ENOENT.*'system'/
 
-const STRICTER = 'Unlike psql and the proxy, this command and the library also verify it with sslmode=require'
-const WITHOUT_VERIFYING = 'To encrypt without verifying, write sslmode=no-verify'
+const STRICTER = 'Unlike psql and the proxy, this command and the library verify the certificate even with sslmode=require'
+const WITHOUT_VERIFYING = 'To encrypt without verifying, use sslmode=no-verify'
 
 /** Returns what to change in the URL after this connection error, or `undefined` if the error has another cause. */
 export function tlsAdvice(message: string): string | undefined {

@@ -11,9 +11,9 @@ export function entryProblems(shown: readonly ShownEntry[], servers: number): Pr
   if (servers > 1 && entries.length > 0 && !entries.some(entry => isOld(entry) || entry.readsFrom.length > 0)) {
     problems.push({
       severity: 'note',
-      found: `its clients with commit wait use no replica (${entries[0]!.by})`,
-      why: 'they have switched replicas off, or none is in sync',
-      advice: 'nothing, if replicas are switched off. Otherwise the log of that process has the reason',
+      found: `its commit wait clients use no replica (${entries[0]!.by})`,
+      why: 'either they have switched replicas off, or no replica is in sync',
+      advice: 'unless you switched replicas off, look for the reason in the log of that process',
     })
   }
   return problems
@@ -22,8 +22,8 @@ export function entryProblems(shown: readonly ShownEntry[], servers: number): Pr
 function oldRelease({ by }: OtherEntry): Problem {
   return {
     severity: 'warning',
-    found: `a client runs commit wait of Tidemark 0.2.0 (${by})`,
-    why: 'meanwhile the writes of all processes wait for every replica, also for a dead one',
+    found: `a client uses commit wait with Tidemark 0.2.0 (${by})`,
+    why: 'while it runs, the writes of all processes wait for every replica, even a dead one',
     advice: 'upgrade that process',
   }
 }
@@ -40,11 +40,11 @@ export function keptOut(shown: readonly ShownEntry[], incarnation: string, serve
   return [
     {
       severity: 'warning',
-      found: `is out of sync: the writes of a process do not wait for it (${other.by} on the primary)`,
-      why: 'it serves reads with commit wait only while it has every commit',
+      found: `is out of sync: one process's writes do not wait for it (${other.by} on the primary)`,
+      why: 'with commit wait, a replica serves reads only while it has every commit',
       advice: isWanted
-        ? 'other processes find it healthy. The log of this one says whether it finds the replica slow, or cannot reach it'
-        : `check that it lags by less than ${other.boundMs} ms, and that the processes list it and reach it`,
+        ? "other processes find it healthy, so check that process's log to see whether it considers the replica slow or unreachable"
+        : `check that its replication lag is less than ${other.boundMs} ms, and that every process lists it and can reach it`,
     },
   ]
 }

@@ -17,11 +17,13 @@ export interface NodeReport {
   readonly server: ExaminedServer
 }
 
+const SEE_SERVERS = 'see the findings for each server'
+
 const STUCK: Problem = {
   severity: 'warning',
-  found: `is stuck: it lacks writes that may be older than ${duration(LAG_DEFAULTS.stuckMs)}`,
-  why: 'other servers take its reads as far as they have room, and the rest get old data',
-  advice: 'look for an error of replication in its log, and at its load',
+  found: `is stuck: it is missing writes that may be more than ${duration(LAG_DEFAULTS.stuckMs)} old`,
+  why: 'other servers take over its reads while they have capacity, and the remaining reads return stale data',
+  advice: 'check its log for replication errors, and check its load',
   isStuck: true,
 }
 
@@ -64,44 +66,44 @@ function clusterProblems(reports: readonly NodeReport[], hasPrimary: boolean, ad
   if (usable.length === 0) {
     problems.push({
       severity: 'fatal',
-      found: 'not one node can be used',
-      why: 'nothing can be read or written',
-      advice: 'read the findings for each node',
+      found: 'no server is usable',
+      why: 'all reads and writes fail',
+      advice: SEE_SERVERS,
     })
   } else if (!hasPrimary) {
     problems.push({
       severity: 'fatal',
-      found: 'there is no primary that can be used',
-      why: 'writes fail, and so do reads of a write that no replica has applied',
+      found: 'there is no usable primary',
+      why: 'writes fail, as do reads that need a write which no replica has applied',
       advice:
         primaries > 0 || facts.some(({ isResting }) => isResting)
-          ? 'read the findings for each node'
-          : 'give the URL of the primary too, or promote a replica',
+          ? SEE_SERVERS
+          : `${facts.length < reports.length ? SEE_SERVERS : "add the primary's URL"}. Promote a replica only if the primary has failed`,
     })
   }
   const systems = new Set(facts.map(({ system }) => system)).size
   if (systems > 1) {
     problems.push({
       severity: 'warning',
-      found: `these nodes belong to ${systems} different systems`,
-      why: 'they do not replicate each other. Tidemark uses only the system of the first node that answers',
-      advice: 'leave out the URLs of the other systems',
+      found: `these servers belong to ${systems} different systems`,
+      why: 'they do not replicate from each other, so Tidemark uses only the system of the first server that responds',
+      advice: 'remove the URLs of the other systems',
     })
   }
   if (primaries > 1 && systems === 1 && !hasPrimary) {
     problems.push({
       severity: 'warning',
-      found: `${primaries} of these nodes take writes, and none is used as the primary`,
+      found: `${primaries} servers accept writes, and none is used as the primary`,
       why: 'this is a split brain: a write to one of them never reaches the others',
-      advice: `choose the primary (${advice.choosePrimary}), and rebuild every other one ${advice.asReplica}`,
+      advice: `choose the primary (${advice.choosePrimary}), and rebuild each of the others ${advice.asReplica}`,
     })
   }
   if (usable.length > 0 && !usable.some(({ status }) => status.role === 'replica')) {
     problems.push({
       severity: 'note',
-      found: 'there is no replica that can be used',
+      found: 'there is no usable replica',
       why: 'the primary serves every read',
-      advice: reports.length > usable.length ? 'read the findings for each node' : 'give the URLs of the replicas too',
+      advice: reports.length > usable.length ? SEE_SERVERS : "add the replicas' URLs",
     })
   }
   return problems
@@ -114,9 +116,9 @@ function clusterProblems(reports: readonly NodeReport[], hasPrimary: boolean, ad
 export function secondWriter({ problem }: ServerStatus, advice: Advice): Problem {
   return {
     severity: 'warning',
-    found: problem?.split('. ')[0]?.replace(/\.$/, '') ?? 'takes writes beside the primary',
-    why: 'what is written to it never reaches the primary',
-    advice: `rebuild it ${advice.asReplica}. If it is to be the primary: ${advice.choosePrimary}`,
+    found: problem?.split('. ')[0]?.replace(/\.$/, '') ?? 'accepts writes, but is not the primary',
+    why: 'writes to this server never reach the primary',
+    advice: `rebuild it ${advice.asReplica}. If it should be the primary: ${advice.choosePrimary}`,
   }
 }
 
@@ -124,18 +126,8 @@ export function unusable({ problem }: ServerStatus): Problem {
   return {
     severity: 'warning',
     found: `is not used: ${problem?.replace(/\.$/, '')}`,
-    why: 'Tidemark sends it no reads and no writes',
-    advice: 'repair it, or leave out its URL',
-  }
-}
-
-/** The finding for a server that does not answer. `alsoCheck`: what else may keep the user out. */
-export function silent(message: string, alsoCheck: string): Problem {
-  return {
-    severity: 'warning',
-    found: `does not answer: ${message}`,
-    why: 'Tidemark cannot use it',
-    advice: `check that the server runs, that the address is right, and ${alsoCheck}`,
+    why: 'Tidemark sends no reads or writes to this server',
+    advice: 'repair the server, or remove its URL',
   }
 }
 
@@ -146,8 +138,8 @@ export function otherBounds(shown: readonly ShownEntry[] | undefined, status: Se
   return [
     {
       severity: 'note',
-      found: `its clients have different bounds of commit wait: ${[...bounds.values()].join(', ')}`,
-      why: 'replicas serve only while they lag by less than the least bound',
+      found: `its clients use different values of commitWaitMs: ${[...bounds.values()].join(', ')}`,
+      why: 'replicas serve reads only while their replication lag is below the smallest value',
       advice: 'give all processes the same commitWaitMs',
     },
   ]
@@ -160,9 +152,9 @@ export function longLag({ stalenessMs, isStuck, usable }: ServerStatus): Problem
   return [
     {
       severity: 'note',
-      found: `shows the primary as it was ${duration(stalenessMs)} ago`,
-      why: 'for about that long after a write, its author reads from other nodes',
-      advice: 'look at its load, its disk and the network to it',
+      found: `replication lag is ${duration(stalenessMs)}`,
+      why: 'after a write, the user reads from other servers for about that long',
+      advice: "check the replica's load, its disk, and its network connection to the primary",
     },
   ]
 }
