@@ -84,14 +84,20 @@ function outOfSyncSamples(status: ObservedNode): Sample[] {
   return OUT_OF_SYNC_REASONS.map(reason => [Number(status.outOfSync?.reason === reason), { node: status.node, reason }])
 }
 
+const CANARY_HELP = {
+  reads: 'Canary reads that got a response.',
+  violations: 'Canary reads that missed their own write.',
+  failures: 'Canary runs that failed.',
+}
+
 export const MEASURES: readonly Measure[] = Object.freeze([
-  nodeGauge('staleness', 's', 'Upper bound of the age of the data on this node.', node => seconds(node.stalenessMs)),
-  nodeGauge('lag', 'By', 'Bytes of log between the primary and this node.', node => node.behindBytes),
+  nodeGauge('staleness', 's', 'Replication lag of this server (upper bound).', node => seconds(node.stalenessMs)),
+  nodeGauge('lag', 'By', 'Bytes of log between the primary and this server.', node => node.behindBytes),
   // Not the unit `1`: on the way from OpenTelemetry to Prometheus, a gauge of that unit gets the suffix `_ratio`.
-  nodeGauge('usable', '{node}', '1 if Tidemark may use the node, else 0.', node => Number(node.usable)),
-  nodeGauge('in_flight', '{statement}', 'Statements of this process that the node has not answered yet.', node => node.inFlight),
-  nodeGauge('round_trip', 's', "Moving average of the monitor's round trip.", node => seconds(node.latencyMs)),
-  gaugeOfNodes('age', 's', 'How long ago this process became idle and stopped asking the node; 0 while requests run.', node =>
+  nodeGauge('usable', '{node}', '1 if the server is usable, else 0.', node => Number(node.usable)),
+  nodeGauge('in_flight', '{statement}', 'Statements of this process that are in flight on the server.', node => node.inFlight),
+  nodeGauge('round_trip', 's', 'Moving average of the round-trip time of position queries.', node => seconds(node.latencyMs)),
+  gaugeOfNodes('age', 's', 'How long ago this process became idle and stopped polling the server; 0 while requests run.', node =>
     seconds(node.ageMs),
   ),
   {
@@ -123,7 +129,7 @@ export const MEASURES: readonly Measure[] = Object.freeze([
     each(reads.onPrimary, 'reason'),
   ),
   counter('reads.refused', '{read}', 'Reads that failed, by error code.', ['code'], ({ reads }) => each(reads.refused, 'code')),
-  counter('reroutes', '{read}', 'Reads that moved to another node, by reason.', ['reason'], ({ reads }) =>
+  counter('reroutes', '{read}', 'Reads that moved to another server, by reason.', ['reason'], ({ reads }) =>
     each(reads.reroutes, 'reason'),
   ),
   counter(
@@ -133,7 +139,7 @@ export const MEASURES: readonly Measure[] = Object.freeze([
     ['result'],
     ({ waits }) => each(waits, 'result'),
   ),
-  counter('writes', '{write}', 'Writes. certain=false: the answer was lost.', ['certain'], ({ writes }) =>
+  counter('writes', '{write}', 'Writes. certain=false: the response was lost.', ['certain'], ({ writes }) =>
     byFlag([[writes.certain]], [[writes.uncertain]], 'certain'),
   ),
   counter('acknowledgements', '{write}', 'Writes that waited for a write policy.', ['policy', 'reached'], ({ writes }) =>
@@ -142,7 +148,7 @@ export const MEASURES: readonly Measure[] = Object.freeze([
   counter(
     'commit_wait.timeouts',
     '{write}',
-    'Writes held for the whole bound, by the node that lacked them.',
+    'Writes delayed for all of commitWaitMs, by the server that was missing them.',
     ['node'],
     ({ writes }) => each(writes.heldBy ?? {}, 'node'),
   ),
@@ -157,10 +163,10 @@ export const MEASURES: readonly Measure[] = Object.freeze([
   counter('tokens.rejected', '{token}', 'Rejected tokens, by reason.', ['reason'], ({ tokens }) =>
     each(tokens.rejected, 'reason'),
   ),
-  counter('request_problems', '{request}', 'Requests whose token or user was missing by a mistake.', ['problem'], stats =>
+  counter('request_problems', '{request}', 'Requests whose token or user was missing by mistake.', ['problem'], stats =>
     each({ 'token-not-returned': 0, 'no-token': 0, 'no-user': 0, ...stats.requestProblems }, 'problem'),
   ),
-  counter('quorum.reads', '{read}', 'Quorum reads, by the number of nodes that answered.', ['size'], ({ quorums }) =>
+  counter('quorum.reads', '{read}', 'Quorum reads, by the number of servers that responded.', ['size'], ({ quorums }) =>
     each(quorums, 'size'),
   ),
   counter(
@@ -193,7 +199,7 @@ export const MEASURES: readonly Measure[] = Object.freeze([
     [(failoverWaits?.waitedMs ?? 0) / 1_000],
   ]),
   ...(['reads', 'violations', 'failures'] as const).map(what =>
-    counter(`canary.${what}`, '{read}', `Canary reads by path: ${what}.`, ['path'], ({ canary }) =>
+    counter(`canary.${what}`, '{read}', CANARY_HELP[what], ['path'], ({ canary }) =>
       Object.entries(canary).map(([path, counts]): Sample => [counts[what], { path }]),
     ),
   ),

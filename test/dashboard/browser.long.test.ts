@@ -209,7 +209,7 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     await cluster.promote('replica-1', { repoint: false })
     const far = page.locator('.node[data-node=far]')
     await far.locator('.problem').waitFor()
-    expect(await far.innerText()).toContain('still in timeline 1, the primary is in 2')
+    expect(await far.innerText()).toContain('still on timeline 1, while the primary is on 2')
     const shown = page.locator('.node[data-role=primary][data-state=ok]')
     await expect.poll(() => shown.count(), { timeout: 10_000 }).toBe(1)
     expect(await shown.innerText()).toContain(HOSTILE)

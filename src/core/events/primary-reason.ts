@@ -2,26 +2,26 @@
 
 /** Each reason, and its meaning in words. docs/operation/observability.md says what to do about each. */
 export const PRIMARY_REASONS = Object.freeze({
-  behind: 'no replica was known to have every commit that it must see',
+  behind: 'no replica was known to have every commit that the read must see',
   'no-replica': 'no replica is usable',
-  'replica-failed': 'a replica failed, or answered with an error',
-  'replica-overloaded': 'its replica was slow or full, and the primary had room',
-  'replica-stuck': 'every replica is far behind, and the primary had a free slot',
+  'replica-failed': 'a replica failed or returned an error',
+  'replica-overloaded': 'the replica was slow or its pool was full, and the primary had spare capacity',
+  'replica-stuck': 'every replica is far behind, and the primary had spare capacity',
   'replica-promoted': 'the balanced address of the replicas leads to the primary',
-  'may-write': 'its request may write back what it reads',
+  'may-write': 'the request may write back what it reads',
   'no-token': 'its client has credentials or a user, and has brought no token, or its token cookie has expired',
   'outlives-request': 'it runs in a WebSocket, in an event stream or after the response, so it must see every commit',
   'late-writes': 'a WebSocket, a stream or a burst of its client may still write, so it must see every commit',
   transaction: 'its transaction may write, or is pinned to the primary. With deferBegin, its first reads may use a replica',
   isolation: 'its isolation level needs the primary',
-  'primary-only': 'it locks, calls a volatile function, or uses an object that only the primary has',
-  'catalog-pending': 'its names have not been looked up yet',
+  'primary-only': 'the statement takes a lock, calls a volatile function, or uses an object that only the primary has',
+  'catalog-pending': 'Tidemark has not yet looked up its tables and functions in the catalog',
   'connection-state': 'its connection has state or settings that a replica cannot get',
-  'no-table': 'it reads no table',
-  'no-session': 'it belongs to no session',
+  'no-table': 'the statement reads no table',
+  'no-session': 'the read ran outside of a session',
   requested: 'a hint, an option or the ladder asks for the primary',
   'replicas-off': 'a replica could have served it, but replicas are switched off',
-  'not-understood': 'its text or its protocol messages were not understood',
+  'not-understood': 'Tidemark could not parse the statement or its protocol messages',
 })
 
 /** Why the primary served a read: see docs/operation/observability.md#why-reads-run-on-the-primary. */

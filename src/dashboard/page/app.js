@@ -26,7 +26,7 @@ function element(tag, attributes = {}, ...children) {
 
 const whole = new Intl.NumberFormat('en')
 const short = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 })
-const ms = value => (value === null || value === undefined ? 'not known' : `${short.format(value)} ms`)
+const ms = value => (value === null || value === undefined ? 'unknown' : `${short.format(value)} ms`)
 const share = value => (value === null ? '–' : `${short.format(value * 100)} %`)
 const behind = node => {
   const [amount, unit] = node.behindBytes == null ? [node.behind, 'transactions'] : [node.behindBytes, 'bytes']
@@ -48,7 +48,9 @@ function nodeCard(node, primary) {
   card.append(element('h3', {}, node.node, ' ', element('span', { class: 'tag' }, tags(node))))
   if (node.role === 'primary') card.append(element('p', {}, `at ${node.applied ?? 'an unknown position'}`))
   else {
-    card.append(element('p', {}, node.stalenessMs == null ? 'staleness not known' : `staleness at most ${ms(node.stalenessMs)}`))
+    card.append(
+      element('p', {}, node.stalenessMs == null ? 'replication lag unknown' : `replication lag at most ${ms(node.stalenessMs)}`),
+    )
     card.append(element('p', {}, `${behind(node)}, at ${node.applied ?? 'an unknown position'}`))
   }
   card.append(element('p', {}, `round trip ${ms(node.latencyMs)}, ${whole.format(node.inFlight)} in flight`))
@@ -61,10 +63,10 @@ function nodeCard(node, primary) {
 /** Why a replica that looks healthy needs attention: it has not followed the last promotion. */
 function historyProblem(node, primary) {
   if (node.role !== 'replica' || node.timeline == null || primary?.timeline == null || node.timeline >= primary.timeline) return
-  return `still in timeline ${node.timeline}, the primary is in ${primary.timeline}: it has not followed the promotion`
+  return `has not followed the promotion: still on timeline ${node.timeline}, while the primary is on ${primary.timeline}`
 }
 
-const tags = node => [node.role ?? 'role not known', node.region && `region ${node.region}`].filter(Boolean).join(', ')
+const tags = node => [node.role ?? 'role unknown', node.region && `region ${node.region}`].filter(Boolean).join(', ')
 
 function showTopology(nodes) {
   const list = $('#topology > ul')
@@ -129,7 +131,7 @@ function showChart(id, labels, valueAt) {
 function describe(figure, labels, valueAt) {
   const last = points[points.length - 1]
   const said = last && labels.map(label => `${label} ${ms(valueAt(last, label))}`).join(', ')
-  figure.querySelector('figcaption').textContent = said ? `Now: ${said}` : 'Nothing yet'
+  figure.querySelector('figcaption').textContent = said ? `Now: ${said}` : 'No data yet'
 }
 
 function options(figure, labels) {
@@ -173,8 +175,8 @@ function showNumbers(state) {
   const { numbers } = state
   const shown = [
     ['reads', whole.format(numbers.reads)],
-    ['fell back', share(numbers.fallbackShare), numbers.fallbackShare > 0.05 ? 'warn' : ''],
-    ['refused', whole.format(numbers.refused), numbers.refused > 0 ? 'warn' : ''],
+    ['fallbacks', share(numbers.fallbackShare), numbers.fallbackShare > 0.05 ? 'warn' : ''],
+    ['failed reads', whole.format(numbers.refused), numbers.refused > 0 ? 'warn' : ''],
     [
       'violations',
       numbers.canaryReads > 0 ? whole.format(numbers.violations) : 'not tested',
@@ -183,9 +185,9 @@ function showNumbers(state) {
     ['canary reads', whole.format(numbers.canaryReads)],
     ['writes', whole.format(numbers.writes)],
     ...(numbers.skippedReplica > 0 ? [['skipped a replica', whole.format(numbers.skippedReplica)]] : []),
-    ['possibly lost', whole.format(numbers.possiblyLost), numbers.possiblyLost > 0 ? 'bad' : ''],
+    ['possibly lost writes', whole.format(numbers.possiblyLost), numbers.possiblyLost > 0 ? 'bad' : ''],
     ['failovers', whole.format(numbers.failovers), numbers.failovers > 0 ? 'warn' : ''],
-    ['waiting now', whole.format(numbers.waiting)],
+    ['reads waiting', whole.format(numbers.waiting)],
   ]
   $('#numbers').replaceChildren(
     ...shown.map(([name, value, mark = '']) =>
@@ -268,7 +270,7 @@ function show(state) {
   showBudgets(state.budgets)
   showAlerts(state.alerts)
   showEvents('#warnings', state.warnings, ({ message }) => message)
-  showEvents('#lost', state.lost, ({ position, verdict }) => `${position}, judged ${verdict}`)
+  showEvents('#lost', state.lost, ({ position, verdict }) => `${position}: ${verdict}`)
   showEvents('#rejected', state.rejected, ({ reason }) => reason)
 }
 
@@ -298,7 +300,7 @@ function connect() {
     show(JSON.parse(event.data))
   })
   source.onerror = () => {
-    connection('lost', 'connection lost, trying again…')
+    connection('lost', 'connection lost, retrying…')
     // The browser reconnects by itself, except after a response with an error status.
     if (source.readyState === EventSource.CLOSED) setTimeout(connect, 2_000)
   }
@@ -329,7 +331,7 @@ $('#explain').addEventListener('submit', async event => {
       element('ol', {}, ...answer.steps.map(step => element('li', {}, element('strong', {}, `${step.rung}: `), step.says))),
     )
   } catch (error) {
-    target.replaceChildren(element('p', { class: 'answer' }, `No answer: ${error instanceof Error ? error.message : error}`))
+    target.replaceChildren(element('p', { class: 'answer' }, `Request failed: ${error instanceof Error ? error.message : error}`))
   }
 })
 
