@@ -16,16 +16,32 @@ test('the reference is up to date, and every option has a description and a defa
 
 test.each([
   ['a default that begins on a new line', 'http.md', '| `name` | `tidemark` |'],
-  ['a default that another sentence follows', 'http.md', 'Default `lax`. `none` is for'],
+  ['a default that another sentence follows', 'http.md', '| `sameSite` | `lax` |'],
   ['a method that is named by a symbol', 'proxy.md', '\n`[Symbol.asyncDispose]()'],
-  ['an inherited method', 'postgres.md', '#### PostgresSession.setGuarantee()\n\n`setGuarantee(guarantee: Guarantee)'],
+  ['an inherited method', 'postgres.md', '#### PostgresSession.setGuarantee()\n\n<code>setGuarantee(guarantee: [Guarantee]('],
   ["a method's example", 'postgres.md', '\n```ts\nconsole.table(db.reasons())\n'],
-  ['a getter whose setter is internal', 'strategies.md', '- `lastOutcome: Outcome | undefined`'],
+  ['a getter whose setter is internal', 'strategies.md', '- <code>lastOutcome: [Outcome](#outcome) | undefined</code>'],
   ['a long default', 'observe.md', "| prom-client's global registry |"],
   ['a class that is named like a function', 'README.md', '[`Tidemark`](postgres.md#tidemark-1)'],
-  ['a property within a property', 'strategies.md', '- `reads.onPrimary: Counts`: '],
+  ['a property within a property', 'strategies.md', '- <code>reads.onPrimary: [Counts](#counts)</code>: '],
+  [
+    'the values of a named union',
+    'postgres.md',
+    "[Guarantee](strategies.md#guarantee) = 'read-your-writes' \\| 'monotonic-reads'",
+  ],
+  ['the meaning of each value', 'strategies.md', "- `'latest'`: A read sees every commit"],
+  ['a link to a shared option', 'mysql.md', '[`secret`](postgres.md#essential-options)'],
+  ['a metric', 'metrics.md', '| `tidemark_failover_waited_seconds_total` | Counter.'],
+  ['an event', 'metrics.md', '| `tidemark:failover-wait` |'],
 ])('the reference shows %s', (_, page, text) => {
   expect(readFileSync(join(FOLDER, page), 'utf8')).toContain(text)
+})
+
+test('no row states its default twice, and a shared option is described once', () => {
+  const lines = readdirSync(FOLDER).flatMap(page => readFileSync(join(FOLDER, page), 'utf8').split('\n'))
+  const rows = lines.filter(line => line.startsWith('| `'))
+  expect(rows.filter(row => /\. Default[: ]|, default \d/.test(row))).toEqual([])
+  expect(rows.filter(row => row.startsWith('| `pollIntervalMs` |'))).toHaveLength(1)
 })
 
 test.each(readdirSync(FOLDER))('links of %s lead somewhere', page => {

@@ -1,0 +1,50 @@
+// The layout of the reference.
+
+/**
+ * Each page lists the package's subpaths that it describes, and the names to put first. Order matters, because a name or an
+ * option is described only on the first page that has it.
+ */
+export const PAGES = {
+  postgres: {
+    title: 'PostgreSQL',
+    subpaths: ['postgres', 'prisma'],
+    first: ['tidemark', 'Tidemark', 'PostgresSession', 'postgresTokenStore'],
+  },
+  mysql: { title: 'MySQL and MariaDB', subpaths: ['mysql'], first: ['tidemark', 'Tidemark', 'MysqlSession'] },
+  http: {
+    title: 'HTTP middleware',
+    subpaths: ['express', 'fastify', 'hono', 'koa', 'next', 'node', 'fetch', 'websocket', 'http'],
+  },
+  adapters: { title: 'ORM adapters', subpaths: ['knex', 'sequelize'], first: ['attach'] },
+  proxy: { title: 'The proxy within a Node process', subpaths: ['proxy'], first: ['startProxy'] },
+  strategies: { title: 'Sessions, statistics, strategies, caches and errors', subpaths: ['.'], first: ['Session'] },
+  'redis-stores': { title: 'Redis stores', subpaths: ['redis-stores'] },
+  observe: { title: 'Exporters, alerts and the dashboard', subpaths: ['observe', 'dashboard'] },
+  testing: { title: 'Test clusters and checks', subpaths: ['testing'], first: ['startCluster', 'Cluster'] },
+  engine: { title: 'Writing an engine', subpaths: ['engine'] },
+}
+
+/** The pages in docs/reference that are not generated, with their titles. */
+export const HANDWRITTEN = { 'verify.md': 'A run of `tidemark verify`', 'histories.md': 'Histories' }
+
+/** The groups of `tidemark()`'s options. Options that are not listed go into {@link LAST_GROUP}. */
+export const OPTION_GROUPS = {
+  'Essential options': ['primary', 'replicas', 'secret', 'guarantee', 'useReplicas', 'pool', 'logger'],
+  'Failover and topology options': ['failoverWaitMs', 'authority', 'lostWrites', 'nodes', 'monitor', 'region', 'regions'],
+  'Routing options': [
+    'store',
+    'deferBegin',
+    'commitWaitMs',
+    'latestByTable',
+    'scopes',
+    'writesWithoutSession',
+    'preset',
+    'ladder',
+    'writePolicy',
+  ],
+}
+
+export const LAST_GROUP = 'Tuning options'
+
+/** In all other tables, these options come first. */
+export const FIRST_OPTIONS = ['primary', 'replicas', 'url', 'secret', 'user', 'guarantee', 'useReplicas', 'pool', 'store']

@@ -1,0 +1,126 @@
+// The Markdown blocks for one exported function, class, type, error or constant. `exported` is the list of the page's exports.
+import { ts } from 'ts-morph'
+import { labelOf } from './links.mjs'
+import { commentOf, inline, proseOf } from './markdown.mjs'
+import { isNamedAsOptions, optionSections, optionTables } from './option-tables.mjs'
+import { checker, declarationOf, inheritedMembers, isInternal, isMethod, isOurs, publicMembers } from './program.mjs'
+import { codeOf, parametersOf, signatureOf, stringValuesOf, textOf, typeTextOf } from './signatures.mjs'
+
+export function functionSection({ name, symbol }, exported) {
+  const declaration = symbol.declarations.find(ts.isFunctionDeclaration)
+  return [
+    `### ${name}${labelOf(symbol)}`,
+    codeOf(name + signatureOf(declaration), declaration),
+    ...proseOf(symbol),
+    ...optionSections(declaration.parameters, exported),
+  ]
+}
+
+export function classSection({ name, symbol }, exported) {
+  const declaration = symbol.declarations.find(ts.isClassDeclaration)
+  const members = [...publicMembers(declaration), ...inheritedMembers(symbol)]
+  const fields = members.filter(member => !isMethod(member)).map(member => memberLine(member, symbol))
+  const parameters = members.flatMap(member => [...(member.parameters ?? [])])
+  return [
+    `### ${name}${labelOf(symbol)}`,
+    ...proseOf(symbol),
+    fields.join('\n'),
+    ...methodSections(name, members.filter(isMethod), symbol),
+    ...optionSections(parameters, exported),
+  ]
+}
+
+export function typeSection({ name, symbol }, exported) {
+  const [declaration] = symbol.declarations
+  const heading = [`### ${name}${labelOf(symbol)}`, ...proseOf(symbol)]
+  if (!ts.isInterfaceDeclaration(declaration)) return [...heading, ts.isTypeAliasDeclaration(declaration) ? aliasOf(symbol) : '']
+
+  const properties = checker
+    .getDeclaredTypeOfSymbol(symbol)
+    .getProperties()
+    .filter(each => isOurs(each) && !isInternal(each) && !each.name.startsWith('#'))
+  if (isNamedAsOptions(name)) return [...heading, ...optionTables(symbol, properties, exported)]
+
+  const fields = properties.filter(property => !property.declarations.some(isMethod))
+  const methods = properties.flatMap(property => property.declarations.filter(isMethod))
+  return [...heading, fields.map(field => propertyLine(field)).join('\n'), ...methodSections(name, methods)]
+}
+
+export function errorLine({ name, symbol }) {
+  const declaration = symbol.declarations.find(ts.isClassDeclaration)
+  const code = declaration.members.find(member => member.name?.getText() === 'code')?.type?.getText()
+  const fields = publicMembers(declaration).filter(member => ts.isPropertyDeclaration(member) && member.name.getText() !== 'code')
+  const names = fields.map(field => `\`${field.name.getText()}\``).join(', ')
+  const about = [
+    code?.startsWith("'") ? `\`${code.slice(1, -1)}\`.` : '',
+    inline(commentOf(symbol)),
+    names && `Fields: ${names}.`,
+  ]
+  return `- **\`${name}\`** ${about.filter(Boolean).join(' ')}`
+}
+
+export function constantLine({ name, symbol }) {
+  return `- ${[`**\`${name}\`**`, inline(commentOf(symbol))].filter(Boolean).join(': ')}`
+}
+
+/** A union whose members all have comments becomes a list. */
+function aliasOf(symbol) {
+  const { type } = symbol.declarations[0]
+  const comments = ts.isUnionTypeNode(type) ? type.types.map((_, index) => commentOfMember(type, index)) : []
+  if (comments.length === 0 || comments.includes(undefined)) return codeOf(stringValuesOf(symbol) ?? textOf(type), type)
+  return type.types.map((member, index) => `- ${codeOf(textOf(member), member)}: ${inline(comments[index])}`).join('\n')
+}
+
+/** The compiler does not attach doc comments to the members of a union. */
+function commentOfMember(union, index) {
+  const before = union.getSourceFile().text.slice(union.types[index - 1]?.end ?? union.pos, union.types[index].getStart())
+  const comment = /\/\*\*([\s\S]*?)\*\//.exec(before)?.[1]
+  return comment?.replaceAll(/^ *\* ?/gm, '').trim()
+}
+
+/** Each method gets a heading, so that it has an anchor. Overloads share their heading. */
+function methodSections(ownerName, declarations, ownerClass) {
+  const names = new Set(declarations.map(each => each.name.getText()))
+  return [...names].flatMap(name => {
+    const all = declarations.filter(each => each.name.getText() === name)
+    const overloads = all.filter(each => each.body === undefined)
+    const signatures = (overloads.length > 0 ? overloads : all).map(each =>
+      codeOf(`${isStatic(each) ? 'static ' : ''}${name}${each.questionToken ? '?' : ''}${signatureOf(each)}`, each, ownerClass),
+    )
+
+    const heading = name.startsWith('[') ? `#### \`${ownerName}${name}()\`` : `#### ${ownerName}.${name}()`
+    return [heading, ...signatures, ...proseOf(checker.getSymbolAtLocation(all[0].name))]
+  })
+}
+
+function memberLine(member, ownerClass) {
+  const className = member.parent.name.text
+  if (ts.isConstructorDeclaration(member)) return `- ${codeOf(`new ${className}${parametersOf(member)}`, member, ownerClass)}`
+
+  const symbol = checker.getSymbolAtLocation(member.name)
+  const name = `${isStatic(member) ? `${className}.` : ''}${member.name.getText()}`
+  return listItem(codeOf(`${name}: ${typeTextOf(symbol)}`, member, ownerClass), symbol)
+}
+
+/** A nested object gets a line for each of its properties, if they have comments. */
+function propertyLine(property, prefix = '') {
+  const declaration = declarationOf(property)
+  const name = `${prefix}${declaration.name.getText()}${declaration.questionToken ? '?' : ''}`
+  if (isMethod(declaration)) return listItem(codeOf(name + signatureOf(declaration), declaration), property)
+
+  const { type } = declaration
+  const inner = type && ts.isTypeLiteralNode(type) ? type.members.map(each => each.symbol) : []
+  if (!inner.some(commentOf)) return listItem(codeOf(`${name}: ${typeTextOf(property)}`, declaration), property)
+
+  const own = commentOf(property) === '' ? [] : [listItem(`\`${name}\``, property)]
+  return [...own, ...inner.filter(each => !isInternal(each)).map(each => propertyLine(each, `${name}.`))].join('\n')
+}
+
+/** Keeps the comment's paragraphs, lists and examples. */
+function listItem(code, symbol) {
+  return `- ${[code, ...proseOf(symbol)].join(': ').replaceAll(/\n(?=.)/g, '\n  ')}`
+}
+
+function isStatic(member) {
+  return (ts.getCombinedModifierFlags(member) & ts.ModifierFlags.Static) !== 0
+}
