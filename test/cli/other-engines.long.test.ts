@@ -67,7 +67,11 @@ describeEachFlavor('the commands', flavor => {
   })
 
   test.each([
-    ['a wrong password', { password: 'wrong' }, /rejected the user name or password: .*\n.*\n {2}Fix: .*MYSQL_PWD/],
+    [
+      'a wrong password',
+      { password: 'wrong', search: '?allowPublicKeyRetrieval=true' },
+      /rejected the user name or password: .*\n.*\n {2}Fix: .*MYSQL_PWD/,
+    ],
     ['a wrong database', { pathname: '/missing' }, /cannot open the database: .*\n.*\n {2}Fix: Check the database name/],
     ['a wrong port', { port: '1' }, /is unreachable: .*ECONNREFUSED/],
   ])('status recognizes %s', async (_, change, finding) => {

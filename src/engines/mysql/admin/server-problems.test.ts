@@ -32,7 +32,7 @@ test.each<[RegExp, Inspection, Partial<ServerStatus>?]>([
   [/^replication lag is/, replica(), { stalenessMs: 60_000 }],
   [/: grant REPLICATION CLIENT$/, { ...replica(), replication: { follows: undefined } }],
   [/^is unreachable: refused: check/, { failure: { kind: 'unreachable', message: 'refused' } }],
-  [/: use TLS/, { failure: { kind: 'unreachable', message: 'the public key is not available' } }],
+  [/: check the password.* use TLS/, { failure: { kind: 'unreachable', message: 'the public key is not available' } }],
 ])('status finds %s', (finding, server, status) => {
   expect(found([server], status)).toEqual([expect.stringMatching(finding)])
 })

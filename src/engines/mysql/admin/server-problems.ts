@@ -37,7 +37,9 @@ const LOGIN_ADVICE: LoginAdvice = {
   database: 'check the database name at the end of the URL, and that the user has privileges on it',
 }
 
-const NEEDS_KEY = 'use TLS. On a network that you trust, add ?allowPublicKeyRetrieval=true to the URL'
+/** Without TLS, caching_sha2_password needs the server's key for any password that it has not cached, including a wrong one. */
+const NEEDS_KEY =
+  'check the password, because a wrong one also causes this error. If it is correct, use TLS, or on a trusted network add ?allowPublicKeyRetrieval=true to the URL'
 const CHECK_TLS = "check the URL's TLS options, and that the server's certificate is trusted and matches its host name"
 
 const warning = (found: string, why: string, advice: string): Problem => ({ severity: 'warning', found, why, advice })
