@@ -150,7 +150,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
     ['portal-cut-short', 'more.rows.length > 0 ||', '', conversation('a portal in a transaction')],
     [
       'cancelled-read-repeated',
-      "code !== '57014'",
+      'isRetryable(error)',
       'true',
       faults('a read that the replica itself cancels, as at a time-out, is not repeated'),
     ],

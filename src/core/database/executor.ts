@@ -7,6 +7,7 @@ import type { RerouteReason } from '../events/events.js'
 import type { Served } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import { type ExecutionContext, type NodeLease, needsOf, type ReadScope, type Scope } from '../execution/execution-context.js'
+import { FailedSetups } from '../execution/failed-setups.js'
 import { FailoverRetry } from '../execution/failover-retry.js'
 import type { FailoverWait } from '../execution/failover-wait.js'
 import { Fences } from '../execution/fences.js'
@@ -14,12 +15,14 @@ import { InFlight } from '../execution/in-flight.js'
 import { LogFlusher } from '../execution/log-flusher.js'
 import { PrimaryAccess } from '../execution/primary-access.js'
 import { checkArrived, PrimaryReplaced } from '../execution/primary-replaced.js'
+import { isForReplicasOnly, ReplicaErrors } from '../execution/replica-errors.js'
 import { Admission } from '../fairness/admission.js'
 import { LatestFences } from '../latest/latest-fences.js'
 import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
 import { keepWritten } from '../read/own-values.js'
 import type { ReadOptions, RouteOptions } from '../read/read-options.js'
+import { ladderFor } from '../read/read-request.js'
 import type { Reading } from '../read/reading.js'
 import { type Read, type ReadAttempt, Reads, type SendRead } from '../read/reads.js'
 import type { OtherRegion } from '../regions/regions.js'
@@ -54,6 +57,10 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   readonly commitWait: CommitWait | undefined
   /** @internal Keeps each caller's reads from going backwards. */
   readonly callers: Callers
+  /** @internal */
+  readonly replicaErrors: ReplicaErrors
+  /** @internal */
+  readonly failedSetups: FailedSetups
   readonly #admission: Admission
   readonly #fences: Fences<L, N>
   readonly #latest: LatestFences<L, N>
@@ -65,6 +72,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   constructor(context: ExecutionContext<L, N>) {
     this.context = context
     this.inFlight = new InFlight(context.cluster, (node, lease, reason) => context.nodes.get(node)?.cut(lease, reason))
+    this.replicaErrors = new ReplicaErrors(context)
+    this.failedSetups = new FailedSetups(context)
     this.#admission = new Admission(context)
     this.#primary = new PrimaryAccess(context, this.inFlight)
     this.#fences = new Fences(context, this.#primary)
@@ -78,6 +87,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
       fences: this.#fences,
       latest: this.#latest,
       inFlight: this.inFlight,
+      replicaErrors: this.replicaErrors,
+      failedSetups: this.failedSetups,
       failover: this.failover,
       whenReady: (session, signal, work) => this.#whenReady(session, signal, work),
     })
@@ -211,6 +222,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     const { result, outcome } = await this.#route(scope, { needs, options: routing, attempt, isUncounted: true })
     if (result.onPrimary || slot) result.onRelease = this.context.router.moves.slots.enterTransaction(session?.bookmark, slot)
     result.reads.routed(outcome)
+    result.isForReplicasOnly = isForReplicasOnly(options.on, ladderFor({ session, options, needs }, this.context))
     result.bookmark = options.bookmark ?? session?.bookmark
     result.needsLatest = isTokenless(outcome.guarantee) && !result.onPrimary
     result.isRecentEnough = outcome.guarantee === 'commit-wait'

@@ -181,6 +181,8 @@ export interface Engine<S extends NodeSpec = NodeSpec, N extends EngineNode = En
   connect(spec: S, cluster: Cluster): N
   /** Why another node may run a *read* that failed with this error. `undefined`: the caller gets the error. */
   rerouteReasonOf(error: unknown, onReplica: boolean): RerouteReason | undefined
+  /** @internal Whether the server has failed a statement, other than by a timeout or a cancel. See `replica-errors.ts`. */
+  isRetryable?(error: unknown): boolean
   /** Whether a running server has refused the user, the password or the database. No request waits for a failover then. */
   isLoginRefused?(error: unknown): boolean
   /**

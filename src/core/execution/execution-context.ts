@@ -39,7 +39,7 @@ export function needsOf(scope: Scope, read?: ReadFacts): ReadNeeds {
 }
 
 export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> extends AdmissionOptions {
-  readonly engine: Pick<Engine<NodeSpec, N>, 'rerouteReasonOf' | 'isLoginRefused' | 'readLog'>
+  readonly engine: Pick<Engine<NodeSpec, N>, 'rerouteReasonOf' | 'isRetryable' | 'isLoginRefused' | 'readLog'>
   readonly cluster: Cluster
   readonly router: Router
   readonly monitor: Monitor

@@ -36,7 +36,8 @@ export function rerouted(error: unknown, node: Node, connecting: boolean, contex
   // After `close()` no other node has a connection either.
   if (error instanceof Reroute || (connecting && context.monitor.isStopped)) return error
   noteError(error, node, connecting, context)
-  const reason = context.engine.rerouteReasonOf(error, node.role === 'replica')
+  // The error of a connection hook says nothing about the read: a hook that writes does not make the read a write.
+  const reason = context.engine.rerouteReasonOf(error, node.role === 'replica' && !connecting)
   if (reason !== undefined) return new Reroute(reason, error)
   // No connection could be had here, for whatever reason. Another node may have one.
   return connecting ? new Reroute('unreachable', error) : error

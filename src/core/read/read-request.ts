@@ -3,9 +3,11 @@
 import type { Outcome } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import type { ExecutionContext } from '../execution/execution-context.js'
+import type { FailedSetups } from '../execution/failed-setups.js'
 import type { FailoverRetry } from '../execution/failover-retry.js'
 import type { Fences } from '../execution/fences.js'
 import type { InFlight } from '../execution/in-flight.js'
+import type { ReplicaErrors } from '../execution/replica-errors.js'
 import type { LatestFences } from '../latest/latest-fences.js'
 import { type Fence, NO_FENCE } from '../routing/fence.js'
 import type { CacheEntry, Ladder } from '../routing/ladder.js'
@@ -23,6 +25,8 @@ export interface ReadingParts<L extends Lease, N extends EngineNode<L>> {
   readonly fences: Fences<L, N>
   readonly latest: LatestFences<L, N>
   readonly inFlight: InFlight<L>
+  readonly replicaErrors: ReplicaErrors
+  readonly failedSetups: FailedSetups
 }
 
 export interface WantedRead {

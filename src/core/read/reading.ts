@@ -39,6 +39,7 @@ import type { EngineNode, Lease } from '../execution/engine.js'
 import type { NodeLease } from '../execution/execution-context.js'
 import type { FailoverRetry } from '../execution/failover-retry.js'
 import { rerouted } from '../execution/node-errors.js'
+import { isForReplicasOnly, type PrimaryRetry } from '../execution/replica-errors.js'
 import type { Node } from '../node/node.js'
 import { type Fence, isOvertaken } from '../routing/fence.js'
 import type { Cached, CacheEntry, Gather } from '../routing/ladder.js'
@@ -74,6 +75,8 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   #attempt: Attempt<L> | undefined
   /** The timeline of the primary that the read has waited for as its last resort. */
   #awaitedTimeline: string | undefined
+  /** Set once a replica has answered with an error that the primary may not have. */
+  #primaryRetry: PrimaryRetry | undefined
 
   constructor(parts: ReadingParts<L, N>, read: WantedRead, cached?: CacheEntry) {
     const { session, options, needs } = read
@@ -135,6 +138,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     }
 
     if (stop.keepSlot !== undefined) this.#read.options.onMoved?.(stop.keepSlot())
+    if (this.#primaryRetry && pass?.node.role === 'primary') this.#parts.replicaErrors.logSuccess(this.#primaryRetry)
     this.#endAttempt(attempt)
     return this.#reportOutcome(attempt)
   }
@@ -152,9 +156,14 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   fail(error: unknown): void {
     const use = this.#attempt?.pass?.use
     if (use === undefined) this.#failAttempt(error)
-    else if (use.successor === undefined) this.#failAttempt(rerouted(error, use.node, false, this.#parts.context))
+    else if (use.successor === undefined) this.#failAttempt(this.#rerouteFor(error, use.node))
     // Another server took over. If it has the same address, it may serve the read.
     else this.#failAttempt(new Reroute(use.successor === use.node.id ? 'new-incarnation' : 'unreachable', error))
+  }
+
+  /** @internal The error for the caller of a read that has ended. If no primary could retry it, that is the replica's error. */
+  finalError(error: unknown): unknown {
+    return error instanceof NotServedError && this.#primaryRetry !== undefined ? this.#primaryRetry.cause : error
   }
 
   /** @internal Whether the read needed the primary only for the token store's floor, and the primary has failed since. */
@@ -198,12 +207,23 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const walk = new Walk(requestFor(this.#read, fence, context, this.#callerRead?.bookmark, this.#cached))
     walk.slotWaitMs = this.#read.retry?.spentMs ?? 0
     this.#walk = walk
+    this.#skipFailedSetups(walk)
 
     if (context.useReplicas === false) {
       const withReplicas = { ...walk.request, ladder: ladderFor(this.#read, context, true) }
       walk.primaryReason = reasonWithoutReplicas(withReplicas, context.router, context.commitWaitMs)
     }
     return walk
+  }
+
+  /** A read that the primary cannot take over still tries such a replica, since the alternative is to fail. */
+  #skipFailedSetups(walk: Walk): void {
+    const { context, failedSetups } = this.#parts
+    const paused = failedSetups.paused()
+    if (!paused?.length || !context.cluster.writable || isForReplicasOnly(undefined, walk.request.ladder)) return
+
+    for (const node of paused) walk.exclude(node)
+    walk.primaryReason = 'replica-failed'
   }
 
   /**
@@ -267,7 +287,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     try {
       lease = await inFlight.arrival(node, own => this.#acquire(attempt, node, pool, own), signal, wait)
     } catch (error) {
-      if (moved === undefined) throw signal?.aborted ? error : rerouted(error, node, true, context)
+      if (moved === undefined) throw signal?.aborted ? error : this.#connectFailed(error, node)
     } finally {
       unwatch?.(lease !== undefined)
       returnController(wait)
@@ -278,7 +298,15 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       return moved
     }
     if (lease === undefined) throw new Reroute(node.reachable ? 'new-incarnation' : 'unreachable')
+    this.#parts.failedSetups.noteSuccess(node)
     return this.#keepConnection(attempt, { node, lease })
+  }
+
+  #connectFailed(error: unknown, node: Node): unknown {
+    const { context, failedSetups } = this.#parts
+    const reroute = rerouted(error, node, true, context)
+    if (reroute !== error && context.cluster.nodes.includes(node)) failedSetups.noteFailure(node, error)
+    return reroute
   }
 
   /** Asks the pool for a connection. Retries after a timeout while a busy replica's queue advances (`overload.ts`). */
@@ -395,6 +423,16 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     if (session !== undefined) session.lastOutcome = outcome
     options.onServed?.(outcome)
     return outcome
+  }
+
+  /** Returns a `Reroute` if another node may run a read that was sent to `node`. Otherwise returns the error itself. */
+  #rerouteFor(error: unknown, node: Node): unknown {
+    const { context, replicaErrors } = this.#parts
+    const mayRetry = !isForReplicasOnly(this.#read.options.on, this.#currentAttempt().walk.request.ladder)
+    const retry = mayRetry && this.#primaryRetry === undefined ? replicaErrors.retryFor(error, node) : undefined
+
+    this.#primaryRetry ??= retry
+    return retry ?? rerouted(error, node, false, context)
   }
 
   /** Throws unless another node may serve. It looks the attempt up, because the read may have moved while it waited. */

@@ -111,9 +111,9 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
   /** Starts a read over on the next primary, with a new fence and without its cached value. Otherwise rejects with `error`. */
   async #retry<R>(read: Read<L, R>, reading: Reading<L, N>, error: unknown): Promise<R> {
     if (reading.mayDropFloor(error)) return this.read(read)
-    if (read.retry === undefined) throw error
+    if (read.retry === undefined) throw reading.finalError(error)
 
-    await reading.waitForPrimary(error, read.retry)
+    await reading.waitForPrimary(error, read.retry).catch(final => Promise.reject(reading.finalError(final)))
     return this.#parts.whenReady(read.session, read.options.signal, () => this.read(read))
   }
 

@@ -22,6 +22,8 @@ export class Reroute {
   readonly cause: unknown
   /** The outcome's reason if the primary serves the read after this. By default it follows from `reason`. */
   readonly primaryReason: PrimaryReason | undefined
+  /** @internal The error may be the application's own, so the event is published only if the next node succeeds. */
+  readonly isTentative: boolean = false
   constructor(reason: RerouteReason, cause?: unknown, primaryReason = PRIMARY_REASON_OF[reason]) {
     this.primaryReason = primaryReason
     this.reason = reason

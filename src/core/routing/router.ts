@@ -127,7 +127,8 @@ export class Router {
 
     const { reason, cause } = error
     const node = to.kind === 'node' ? to : undefined
-    publish('tidemark:reroute', () => ({ db: this.cluster.name, node: node?.id ?? rung.name, reason, cause }))
+    if (!error.isTentative)
+      publish('tidemark:reroute', () => ({ db: this.cluster.name, node: node?.id ?? rung.name, reason, cause }))
 
     if (++walk.reroutes > MAX_REROUTES) throw cause ?? this.notServed(walk)
     walk.lastCause = cause ?? walk.lastCause

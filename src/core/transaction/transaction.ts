@@ -109,6 +109,8 @@ export class Transaction<L extends Lease, K extends L = L> {
   readonly kept: K
   /** @internal Whether each read must see every commit that was acknowledged before it, and runs on a replica. */
   needsLatest = false
+  /** @internal Whether the application has asked to keep its reads off the primary: see `replica-errors.ts`. */
+  isForReplicasOnly = false
   /** @internal Whether those reads have commit wait, so that a recent position of the primary is enough. */
   isRecentEnough = false
   /** @internal The bookmark of the caller that has begun a read-only transaction. */

@@ -29,7 +29,7 @@ import { joiningSpec, type MysqlNodeSpec, type TidemarkConfig } from './config.j
 import { entryBoard } from './connections/entry-board.js'
 import { MysqlNode } from './connections/mysql-node.js'
 import type { Driver } from './driver/driver.js'
-import { isLoginRefused, rerouteReasonOf } from './driver/driver-errors.js'
+import { isLoginRefused, isRetryable, rerouteReasonOf } from './driver/driver-errors.js'
 import { onOwnWire } from './driver/wire.js'
 import { POSITION } from './server/internal-queries.js'
 import { incarnationOf } from './server/positions.js'
@@ -53,6 +53,7 @@ export function mysqlEngine(
       return target
     },
     rerouteReasonOf,
+    isRetryable,
     isLoginRefused,
     entries: entryBoard(),
   }

@@ -195,6 +195,7 @@ function dialectOf(
 ): Omit<SqlDialect<Types>, 'specs'> {
   const clock = config.clock ?? systemClock
   let classifier: CatalogClassifier
+  let executor: Statements['executor']
   let warn: (message: string) => void
   let nodes: () => readonly PostgresNode[]
   const settingNames = new Set<string>()
@@ -206,12 +207,13 @@ function dialectOf(
     engine(pools) {
       const onNode = (node: PostgresNode) => {
         node.onWarning(message => warn(message))
-        for (const pool of pools) forwardEvents(node, pool)
+        for (const pool of pools) forwardEvents(node, pool, () => executor)
         node.settings.names = settingNames
       }
       return postgresEngine(driver, clock, own, onNode, () => classifier.invalidate())
     },
     statements(options, core) {
+      executor = core.executor
       warn = message => core.warn(message)
       nodes = () => core.nodes
       classifier = new CatalogClassifier({

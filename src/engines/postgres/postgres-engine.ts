@@ -10,7 +10,7 @@ import { PostgresNode } from './connections/postgres-node.js'
 import { TableLog } from './connections/table-log.js'
 import { readTimelineHistory } from './connections/timeline-history.js'
 import type { Driver } from './driver/driver.js'
-import { isLoginRefused, rerouteReasonOf } from './driver/driver-errors.js'
+import { isLoginRefused, isRetryable, rerouteReasonOf } from './driver/driver-errors.js'
 import { epochOf } from './server/decisions.js'
 
 /**
@@ -35,6 +35,7 @@ export function postgresEngine(
       return node
     },
     rerouteReasonOf,
+    isRetryable,
     isLoginRefused,
     readLog: (node, request, timeoutMs) => node.forLatest(timeoutMs, lease => log.read(lease, request)),
     entries: ENTRY_BOARD,

@@ -25,10 +25,11 @@
  * A read-only transaction moves to the primary when its replica cannot go on: see `movable-transaction.ts`.
  * `plain-transaction.ts` says when a transaction without READ ONLY counts as one.
  */
-import { publish, type RerouteReason } from '../../core/events/events.js'
+import { publish } from '../../core/events/events.js'
 import type { PrimaryReason } from '../../core/events/primary-reason.js'
 import type { Scope } from '../../core/execution/execution-context.js'
 import { noteError } from '../../core/execution/node-errors.js'
+import { PrimaryRetry } from '../../core/execution/replica-errors.js'
 import { NotReadyError } from '../../core/routing/degrade.js'
 import { NotServedError } from '../../core/routing/not-served-error.js'
 import { Reroute } from '../../core/routing/reroute.js'
@@ -67,6 +68,16 @@ export interface SqlCheckoutOptions<T extends SqlTypes> {
 /** Where a client needs a connection. `readOnly`: on any node that has the session's writes. Otherwise on the primary. */
 export type HoldOptions = QueryOptions & { readonly readOnly?: boolean }
 
+/**
+ * Sends a cursor or a stream, and resolves to its error, if any. After an error before the first row it may call `willRetry`. If
+ * that returns true, it must hide the error from the application, and is called again with a connection to the primary.
+ */
+export type StreamWork<T extends SqlTypes, C> = (
+  heldConnection: C,
+  statement: () => ClientStatement<T>,
+  willRetry: (error: unknown) => boolean,
+) => Promise<unknown>
+
 export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnection<T> = SqlHeldConnection<T>> {
   protected readonly queue: StatementQueue
   protected heldConnection: C | undefined
@@ -89,7 +100,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   /** Takes a connection by `Executor.begin`, and wraps it. */
   protected abstract connectFor(scope: Scope, options: HoldOptions): Promise<C>
 
-  /** Whether the error may be the replica's own. It may lack a migration, have failed, or refuse what the primary does. */
+  /** Whether the error has a known cause on a replica: it lacks a migration, has failed, or refuses what the primary does. */
   protected abstract mayWorkOnPrimary(classified: T['classified'], error: unknown): boolean
 
   /** Whether the connection that the client keeps has closed. */
@@ -303,10 +314,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
    * Lends `work` a connection for a cursor or a stream, which stays open across round trips. Call it within
    * {@link enqueue}. `statement` judges the text for that connection.
    */
-  protected async hold<R>(
-    text: string | undefined,
-    work: (heldConnection: C, statement: () => ClientStatement<T>) => Promise<R>,
-  ): Promise<R> {
+  protected async hold(text: string | undefined, work: StreamWork<T, C>): Promise<unknown> {
     const scope = this.#options.scope(text)
     if (this.heldConnection?.transaction.held !== undefined) await this.heldConnection.transaction.held
     const opening = this.readyFor(scope, text)
@@ -316,10 +324,11 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     const statement = () => ({ input: text ?? '', values: undefined, classified: classify(), scope, options: {} })
 
     this.#plain?.stay()
-    // A cursor cannot be retried if its replica fails. So a deferred transaction opens it on the primary.
+    // A cursor cannot be retried once it has delivered rows. So a deferred transaction opens it on the primary.
     const isDeferred = this.#plain?.isDeferred === true
     if (isDeferred) this.heldConnection?.pin()
 
+    let canMove = true
     if (this.heldConnection === undefined) await this.#holdConnectionForStream(scope, classify)
     else if (this.heldConnection.onPrimary)
       await this.heldConnection.transaction.waitForOtherRegions(classify(), sessionOf(scope))
@@ -327,16 +336,54 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
       // Its values are not known here, so nothing that it leaves can be carried.
       const effect = !isDeferred && this.heldConnection.effectOf(statement()) === 'none' ? 'none' : 'needs-primary'
       await this.#stayOrMove(statement(), effect)
+      canMove = this.canMove && effect === 'none'
       await this.#movable?.ran(statement(), effect)
     }
 
+    this.#plain?.ran(statement(), text, this.#connection.transaction.reads.outcome)
+    return this.#runStream(work, statement, canMove)
+  }
+
+  /** Runs a cursor or a stream, and once more on the primary if its replica fails before the first row. */
+  async #runStream(work: StreamWork<T, C>, statement: () => ClientStatement<T>, canMove: boolean): Promise<unknown> {
     const heldConnection = this.#connection
+    const wasInTransaction = this.inTransaction
+    const first = statement()
+    const mayRetry = canMove && !heldConnection.onPrimary && !staysOnReplica(first, heldConnection)
+
+    let reroute: Reroute | undefined
+    const willRetry = (error: unknown) => {
+      reroute = mayRetry && !heldConnection.isEnded ? this.#rerouteFor(first, heldConnection, error) : undefined
+      return reroute !== undefined
+    }
+
     try {
-      this.#plain?.ran(statement(), text, heldConnection.transaction.reads.outcome)
-      return await work(heldConnection, statement)
+      const failure = await work(heldConnection, statement, willRetry)
+      if (reroute === undefined) return failure
+      await this.#moveStream(first, reroute, heldConnection, wasInTransaction)
     } finally {
-      if (heldConnection.transaction.isLost) this.#movable?.failed(statement(), 'none')
+      if (heldConnection.transaction.isLost) this.#movable?.failed(first, 'none')
       if (this.heldConnection === heldConnection && !heldConnection.isNeeded) this.releaseConnection()
+    }
+
+    // A statement that a replica has refused may write.
+    const reason = reroute.primaryReason ?? 'replica-failed'
+    const asWrite = reason === 'primary-only' && { standby: false, onlyReads: false, scopes: undefined }
+    const moved = () => ({ ...first, reason, classified: { ...statement().classified, ...asWrite } })
+    const failure = await this.#runStream(work, moved, false)
+    if (failure === undefined) this.#logRetry(reroute)
+    return failure
+  }
+
+  /** Takes a connection to the primary for a stream that has failed. Without one, rejects with the replica's error. */
+  async #moveStream(statement: ClientStatement<T>, reroute: Reroute, replica: C, inTransaction: boolean): Promise<void> {
+    try {
+      if (inTransaction) return void (await this.#reroute(statement, reroute))
+      this.releaseConnection()
+      await this.holdConnection(statement.scope)
+      this.#publishReroute(replica, reroute)
+    } catch {
+      throw reroute.cause
     }
   }
 
@@ -452,11 +499,11 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
       return this.#move(statement, primaryReasonOf(statement, true)).catch(abort)
 
     const isUnreachable = this.isClosed || !transaction.node.reachable
-    if (canMove && isUnreachable) return this.#reroute(statement, 'unreachable').catch(() => statement)
+    if (canMove && isUnreachable) return this.#reroute(statement, new Reroute('unreachable')).catch(() => statement)
 
     const lacksOwn = canMove && takesSnapshot(classified.statement) && transaction.reads.lacksWritesOf(sessionOf(scope))
     const isBehind = lacksOwn || (await transaction.waitForLatest(classified.statement, canMove, options.signal)) === false
-    return isBehind ? this.#reroute(statement, 'not-caught-up').catch(abort) : statement
+    return isBehind ? this.#reroute(statement, new Reroute('not-caught-up')).catch(abort) : statement
   }
 
   /**
@@ -479,6 +526,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     const movable = this.#movable
     const effect = heldConnection.effectOf(statement)
     const canMove = movable.canMoveFor(statement)
+    const wasAborted = heldConnection.transaction.hasFailed
 
     try {
       const answer = await heldConnection.query(statement, canMove)
@@ -488,13 +536,16 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     } catch (error) {
       noteError(error, heldConnection.transaction.node, false, executor.context)
 
-      const { hasWrongIsolation } = movable
-      const moves =
-        canMove && !heldConnection.isEnded && (hasWrongIsolation || this.mayWorkOnPrimary(statement.classified, error))
-      // Without such a reason, the replica lacks a migration.
-      const reason = hasWrongIsolation ? 'needs-primary' : (executor.rerouteReasonOf(error, true) ?? 'not-caught-up')
-      const moved = moves && (await this.#reroute(statement, reason, error).catch(() => undefined))
-      if (moved) return await this.#connection.query(moved)
+      const reroute = movable.hasWrongIsolation
+        ? new Reroute('needs-primary', error)
+        : this.#rerouteFor(statement, heldConnection, error, wasAborted)
+      const moves = reroute !== undefined && canMove && !heldConnection.isEnded
+      const moved = moves && (await this.#reroute(statement, reroute).catch(() => undefined))
+      if (moved) {
+        const answer = await this.#connection.query(moved)
+        this.#logRetry(reroute)
+        return answer
+      }
 
       // The client's settings may have failed behind the BEGIN. A BEGIN that fails must leave no transaction.
       if (isFirst && heldConnection.inTransaction) this.releaseConnection()
@@ -504,13 +555,34 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     }
   }
 
-  async #reroute(statement: ClientStatement<T>, reason: RerouteReason, cause?: unknown): Promise<ClientStatement<T>> {
-    const db = this.#options.statements.executor.cluster.name
-    const node = this.#connection.transaction.node.id
+  /** Why the primary should run a statement that has failed on a replica. `undefined`: the application gets the error. */
+  #rerouteFor(statement: ClientStatement<T>, replica: C, error: unknown, wasAborted = false): Reroute | undefined {
+    const { executor } = this.#options.statements
+    if (hasDeliveredRows(statement.input)) return undefined
 
-    const moved = await this.#move(statement, new Reroute(reason).primaryReason ?? 'replica-failed')
-    publish('tidemark:reroute', () => ({ db, node, reason, cause }))
+    // Without a reason of the engine's, the replica lacks a migration.
+    if (this.mayWorkOnPrimary(statement.classified, error))
+      return new Reroute(executor.rerouteReasonOf(error, true) ?? 'not-caught-up', error)
+
+    // In an aborted transaction the error only repeats an earlier one.
+    if (wasAborted || staysOnReplica(statement, replica)) return undefined
+    return executor.replicaErrors.retryFor(error, replica.transaction.node)
+  }
+
+  #logRetry(reroute: Reroute): void {
+    if (reroute instanceof PrimaryRetry) this.#options.statements.executor.replicaErrors.logSuccess(reroute)
+  }
+
+  async #reroute(statement: ClientStatement<T>, reroute: Reroute): Promise<ClientStatement<T>> {
+    const replica = this.#connection
+    const moved = await this.#move(statement, reroute.primaryReason ?? 'replica-failed')
+    this.#publishReroute(replica, reroute)
     return moved
+  }
+
+  #publishReroute({ transaction }: C, { reason, cause, isTentative }: Reroute): void {
+    const db = this.#options.statements.executor.cluster.name
+    if (!isTentative) publish('tidemark:reroute', () => ({ db, node: transaction.node.id, reason, cause }))
   }
 
   /** Moves the transaction to the primary, and returns `statement` for that connection. If it rejects, nothing has changed. */
@@ -535,6 +607,16 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     await replica.leave()
     return { ...statement, reason, classified: statements.classify(statements.textOf(input), options, primary.transaction.kept) }
   }
+}
+
+/** Whether the application has asked to keep the statement, or its whole transaction, off the primary. */
+function staysOnReplica<T extends SqlTypes>({ classified, options }: ClientStatement<T>, replica: SqlHeldConnection<T>): boolean {
+  return replica.transaction.isForReplicasOnly || (options.on ?? classified.statement.hint) === 'replica'
+}
+
+/** A stream of mysql2 is sent like any other statement, and cannot be repeated after its first row. */
+function hasDeliveredRows(input: unknown): boolean {
+  return (input as { readonly isSpent?: boolean }).isSpent === true
 }
 
 /** Whether the statement is one read, outside a transaction, on a connection to the primary. */

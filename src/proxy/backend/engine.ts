@@ -192,6 +192,7 @@ export function proxyEngine(engine: Postgres, parts: ProxyEngineParts): Engine<P
   return {
     authority: engine.authority,
     rerouteReasonOf: engine.rerouteReasonOf,
+    isRetryable: error => engine.isRetryable?.(error) === true,
     isLoginRefused: error => engine.isLoginRefused?.(error) === true,
     history: ({ own }, ...rest) => engine.history!(own, ...rest),
     async readLog({ own, isInRefuge }, ...rest) {

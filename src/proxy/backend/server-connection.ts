@@ -70,7 +70,9 @@ export class ServerConnection implements SocketLease {
   #deallocated = 0
   #load = 0
   /** Called once, when the primary has answered the next request, or the connection has closed. */
-  onRequestEnd: ((isAnswered: boolean) => void) | undefined
+  onRequestEnd: ((isAnswered: boolean, hasError: boolean) => void) | undefined
+  /** Whether the client has got an error since the connection was last idle. */
+  #hasError = false
   #pings = 0
 
   constructor(node: Node, server: ServerSocket) {
@@ -154,7 +156,8 @@ export class ServerConnection implements SocketLease {
     const load = Number(this.writes !== undefined && !this.isQuiet && !this.isClosed)
     this.node.inFlight += load - this.#load
     if (load < this.#load) {
-      this.onRequestEnd?.(!this.isClosed)
+      this.onRequestEnd?.(!this.isClosed, this.#hasError)
+      this.#hasError = false
       this.onRequestEnd = undefined
     }
     this.#load = load
@@ -344,6 +347,7 @@ export class ServerConnection implements SocketLease {
     }
 
     if (step?.type === FRONT.parse && !step.isHidden) this.receiver?.onChange(step, false)
+    this.#hasError = true
     this.receiver?.onError(error)
     return true
   }

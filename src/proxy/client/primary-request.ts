@@ -22,7 +22,7 @@ export interface Fallback extends Obstacle {
   /** Whether a replica has refused it because it writes, whatever the catalog says. */
   readonly writes?: boolean
   /** Ends the read's timing, and frees its slot. The answer to a deferred BEGIN must do neither. May be called again. */
-  readonly onEnd?: ((isAnswered: boolean) => void) | undefined
+  readonly onEnd?: ((isAnswered: boolean, hasError?: boolean) => void) | undefined
 }
 
 export const startsStatement = ({ type }: WireStep): boolean =>

@@ -10,6 +10,7 @@
  */
 import { Reroute } from '../../core/routing/reroute.js'
 import { queueMicrotask } from '../../core/support/timers.js'
+import { isRetryable } from '../../engines/postgres/driver/driver-errors.js'
 import type { Receiver, ServerConnection } from '../backend/server-connection.js'
 import { type InternalQuery, ownQuery, WireStep } from '../backend/step.js'
 import * as wire from '../wire/index.js'
@@ -146,8 +147,9 @@ export class ReplicaAnswer implements Receiver {
     else this.#changes.push([step, isDone])
   }
 
-  /** One error is final: after a time-out or a cancel request, the read must not run again. */
-  onError({ code, message }: ErrorFields): void {
+  /** Follows the retry rule of `core/execution/replica-errors.ts`. */
+  onError({ code, message, severity }: ErrorFields): void {
+    const error = Object.assign(new Error(`${code}: ${message}`), { code, severity })
     // The server's own copies of the request's statements may have other columns by now.
     if (code === '0A000')
       for (const { name } of this.#reader.request) if (name !== undefined) this.connection.expected.disown(name)
@@ -155,9 +157,9 @@ export class ReplicaAnswer implements Receiver {
     this.writes ||= code === '25006'
     if (!this.isHeld && code.startsWith('40')) this.#client.context.countFailure(code)
     if (!this.isHeld) this.#failTransaction()
-    else if (code !== '57014') {
+    else if (isRetryable(error)) {
       const reason = code.startsWith('40') ? 'recovery-conflict' : 'needs-primary'
-      this.failure ??= new Reroute(reason, new Error(`${code}: ${message}`), this.writes ? 'primary-only' : 'replica-failed')
+      this.failure ??= new Reroute(reason, error, this.writes ? 'primary-only' : 'replica-failed')
     }
   }
 

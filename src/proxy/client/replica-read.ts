@@ -9,6 +9,7 @@
 import type { Outcome } from '../../core/events/outcome.js'
 import type { ReadScope } from '../../core/execution/execution-context.js'
 import type { Use } from '../../core/execution/in-flight.js'
+import type { PrimaryRetry } from '../../core/execution/replica-errors.js'
 import type { Node } from '../../core/node/node.js'
 import type { Observation } from '../../core/position/lineage.js'
 import type { ReadAnswer } from '../../core/read/read-form.js'
@@ -17,6 +18,7 @@ import type { Pass, Reading } from '../../core/read/reading.js'
 import type { Fence } from '../../core/routing/fence.js'
 import { Reroute } from '../../core/routing/reroute.js'
 import type { Source } from '../../core/session/bookmark.js'
+import { isCatalogError } from '../../engines/postgres/driver/driver-errors.js'
 import type { ProxyNode, SocketLease, Ticket } from '../backend/engine.js'
 import { ConnectionLostError, type ServerConnection } from '../backend/server-connection.js'
 import * as wire from '../wire/index.js'
@@ -60,6 +62,8 @@ export class ReplicaRead {
   #onAnswered: (() => void) | undefined
   #releaseSlot: (() => void) | undefined
   #failure: string | undefined
+  /** To be logged if the primary succeeds. */
+  #primaryRetry: PrimaryRetry | undefined
   /** Whether a replica has refused the request because it writes. */
   #writes = false
 
@@ -219,6 +223,11 @@ export class ReplicaRead {
     const { node } = answer.connection
     const isLost = !answer.isWhole && answer.connection.isClosed
     this.#writes ||= answer.writes
+    // A replica that lacks a migration is only behind.
+    const error = answer.failure?.cause
+    const retry = isCatalogError(error) ? undefined : this.client.context.database.executor.replicaErrors.retryFor(error, node)
+    if (retry !== undefined) answer.failure = this.#primaryRetry = retry
+
     if (isLost) answer.failure ??= new Reroute('unreachable', new ConnectionLostError(node))
     if (isLost && this.isCancelled) this.#accept(NOT_SERVED)
     else if (answer.failure !== undefined) this.#fail(this.#noted(node, answer.failure))
@@ -289,8 +298,10 @@ export class ReplicaRead {
     const { reason, words } = because(outcome?.reason ?? 'no-replica')
     const note = isStricter && reason === 'behind' ? ', since its transaction needs a stronger guarantee than the client' : ''
     const isCounted = outcome !== undefined
-    const onEnd = (isAnswered: boolean) => {
+    const { replicaErrors } = this.client.context.database.executor
+    const onEnd = (isAnswered: boolean, hasError = true) => {
       if (isAnswered) this.#onAnswered?.()
+      if (isAnswered && !hasError && this.#primaryRetry) replicaErrors.logSuccess(this.#primaryRetry)
       this.#releaseSlot?.()
       this.#onAnswered = this.#releaseSlot = undefined
     }

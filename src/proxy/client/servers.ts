@@ -8,6 +8,7 @@ import type { Context } from '../backend/context.js'
 import { incarnationOf, type SocketLease } from '../backend/engine.js'
 import type { ServerConnection } from '../backend/server-connection.js'
 import type { Login } from '../login/open-server.js'
+import { Refusal } from '../wire/index.js'
 import { OtherSettingsError, ReplicaSettings } from './replica-settings.js'
 import type { Settings } from './settings.js'
 
@@ -100,7 +101,9 @@ export class Servers {
         throw cause
       }
       this.#drop(node)
-      if (!signal.aborted) this.#refusals.set(node, { until: database.clock.now() + REFUSED_MS, cause })
+      if (signal.aborted) throw cause
+      this.#refusals.set(node, { until: database.clock.now() + REFUSED_MS, cause })
+      if (isLoginRefusal(cause)) database.executor.failedSetups.log(node, cause)
       throw cause
     }
   }
@@ -135,4 +138,9 @@ export class Servers {
     this.#replicas.get(node)?.connection.release()
     if (this.#replicas.delete(node) && node.balanced) this.#ended.set(node, (this.#ended.get(node) ?? 0) + 1)
   }
+}
+
+/** Whether a running server has refused the client's user or database. The monitor reports a server that is down. */
+function isLoginRefusal(cause: unknown): boolean {
+  return cause instanceof Refusal && /^(28|3D|42501)/.test(cause.code)
 }

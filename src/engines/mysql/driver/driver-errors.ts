@@ -18,6 +18,8 @@ const ENDING = new Set([1053, 1152, 1184, 1927, 4031])
 const NO_SERVER = new Set([2002, 2003, 2006, 2013, 9001])
 /** The statement, or its sort, was interrupted: by KILL QUERY, or because the server shuts down. */
 const INTERRUPTED = new Set([1028, 1317])
+/** The statement has exceeded `max_execution_time`, or MariaDB's `max_statement_time`. */
+const TIMED_OUT = new Set([3024, 1969])
 /** The server, or this connection, takes no writes. */
 const READ_ONLY = new Set([1290, 1792, 1836])
 /** A lock was not free in time. On a replica, the applier holds it. */
@@ -57,7 +59,12 @@ export function breaksConnection(error: unknown): boolean {
   return (error as DriverError)?.fatal === true || ENDING.has(errnoOf(error)) || isDriverTimeout(error)
 }
 
-/** Why a failed *read* may be tried on another node. `undefined`: the caller gets the error, as after his own time-out. */
+/** Whether the server has failed a statement, other than by a timeout or a cancel. See `core/execution/replica-errors.ts`. */
+export function isRetryable(error: unknown): boolean {
+  return isServerError(error) && !isInterrupted(error) && !TIMED_OUT.has(errnoOf(error))
+}
+
+/** The known cause of a failed *read*, for which another node may serve it. `undefined`: see {@link isRetryable}. */
 export function rerouteReasonOf(error: unknown, onReplica: boolean): RerouteReason | undefined {
   if (error instanceof PoolError || isFull(error)) return 'busy'
   if (ENDING.has(errnoOf(error))) return 'unreachable'

@@ -175,8 +175,20 @@ export class RoutedQuery extends EventEmitter implements Request {
     const seen: unknown[] = []
     let hasEnded = false
     let isHeader = false
+    // The server describes the columns before it runs the statement. Until a row follows, another server can still take over.
+    let heldFields: unknown
+    const emitFields = () => {
+      const fields = heldFields
+      if (fields === undefined) return
+      heldFields = undefined
+      this.isSpent = true
+      this.#flow?.follow(connection)
+      this.#emitHeaders()
+      this.#emit!('fields', fields)
+    }
     const end = (error?: unknown) => {
       if (hasEnded) return
+      if (!error) emitFields()
       hasEnded = true
       // A command without a callback does not hear that its connection has broken.
       connection.off('error', end)
@@ -186,16 +198,15 @@ export class RoutedQuery extends EventEmitter implements Request {
     connection.on('error', end)
     command.on('error', end).on('end', end)
     command.on('fields', fields => {
+      if (hasEnded) return
+      emitFields()
       isHeader = fields === undefined
-      if (isHeader || hasEnded) return
-      this.isSpent = true
-      seen.push([])
-      this.#flow?.follow(connection)
-      this.#emitHeaders()
-      this.#emit!('fields', fields)
+      heldFields = fields
+      if (!isHeader) seen.push([])
     })
     command.on('result', (row, index) => {
       if (hasEnded) return
+      emitFields()
       if (!isHeader) return this.#emit!('result', row, index)
       seen.push(row)
       this.#headers = [...(this.#headers ?? []), row]

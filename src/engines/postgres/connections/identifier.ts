@@ -15,7 +15,7 @@ import type { NodeViews } from '../../../core/node/node-view.js'
 import { codeOf } from '../driver/driver-errors.js'
 import { ServerReplacedError } from '../server/answerer.js'
 import { ConnectionView } from '../server/connection-view.js'
-import type { Ask, IdentifiedServer } from '../server/internal-queries.js'
+import { type Ask, type IdentifiedServer, identifyServer } from '../server/internal-queries.js'
 import { OWN_TYPES } from '../server/own-types.js'
 import { identifyPlainly } from '../server/plain-queries.js'
 import { type CheckRow, isSameStart, startOf } from '../server/position-query.js'
@@ -72,13 +72,16 @@ export class Identifier {
       await this.#askSettings('application', ask)
       this.noteView('application', server.row)
     }
-    return this.#completed(server)
+    return this.#completed(await asLoginRole(server, processID, ask))
   }
 
   /** For Tidemark's other pools. They lack the application's set-up. */
   forOwnPool(): Identify {
     const check = new RememberedCheck()
-    return async (processID, ask) => this.#completed(await this.#identify(processID, ask, check))
+    return async (processID, ask) => {
+      const server = await this.#identify(processID, ask, check)
+      return this.#completed(await asLoginRole(server, processID, ask))
+    }
   }
 
   noteView(kind: keyof NodeViews, row: CheckRow): void {
@@ -145,4 +148,16 @@ export class Identifier {
     const { incarnation } = this.#node
     return incarnation?.startsWith(`${own.incarnation}/`) ? { ...own, incarnation } : own
   }
+}
+
+/**
+ * Repeats the check under the login's role, if a connection hook has switched to a role that may not see all answers. Two
+ * statements in one text form a transaction, so the hook's role is back afterwards, also after an error. The connection's later
+ * position queries remain those that the hook's role may run.
+ */
+async function asLoginRole(server: IdentifiedServer, processID: number | undefined, ask: Ask): Promise<IdentifiedServer> {
+  if (server.row.may_see || !server.row.can_leave_role) return server
+
+  const { row } = await identifyServer(processID, query => ask({ ...query, text: `SET LOCAL role TO DEFAULT; ${query.text}` }))
+  return row.may_see ? { ...server, row: { ...row, search_path: server.row.search_path } } : server
 }

@@ -113,6 +113,12 @@ function isFatalTimeout(error: Error): boolean {
   return TIMEOUTS.has(codeOf(error)) || POOLER_TIMEOUT.test(error.message)
 }
 
+/** Whether the server has failed a statement, other than by a timeout or a cancel. See `core/execution/replica-errors.ts`. */
+export function isRetryable(error: unknown): boolean {
+  if (!isServerError(error)) return false
+  return endsConnection(error as CodedError) ? !isFatalTimeout(error as Error) : codeOf(error) !== QUERY_CANCELED
+}
+
 /** Whether the connection cannot be used any more after this error. */
 export function breaksConnection(error: unknown): boolean {
   return !isServerError(error) || (error as CodedError).severity === 'FATAL' || (error as CodedError).severity === 'PANIC'
@@ -161,9 +167,9 @@ export function isDriverTimeout(error: unknown): boolean {
 }
 
 /**
- * Why a failed *read* may be tried on another node. `undefined`: the caller gets the error.
+ * The known cause of a failed *read*, for which another node may serve it. `undefined`: see {@link isRetryable}.
  *
- * A time-out goes to the caller, too. The caller has set the limit and does not want to wait longer, and the next
+ * A time-out goes to the caller. The caller has set the limit and does not want to wait longer, and the next
  * node would be as slow.
  */
 export function rerouteReasonOf(error: unknown, onStandby: boolean): RerouteReason | undefined {

@@ -23,6 +23,7 @@ import {
   rerouteReasonOf,
   withCallersStack,
 } from '../driver/driver-errors.js'
+import { rewindOnFailure } from '../driver/rewind-cursor.js'
 import { bindCursorCallbacks, isSubmittable, type Submittable, textOf, watchForClose } from '../driver/submittable.js'
 import { withSettings } from '../driver/with-settings.js'
 import type { PostgresTypes } from '../postgres-types.js'
@@ -107,9 +108,9 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   /** Runs a cursor or a stream after the previous statements. Resolves at its end, to the error that it got, if any. */
   submit(submittable: Submittable): Promise<unknown> {
     bindCursorCallbacks(submittable)
-    const stopWatching = watchForClose(submittable)
-    return this.enqueue(() => this.#submit(submittable, stopWatching)).catch(error => {
-      stopWatching()
+    const watch = { stop: watchForClose(submittable) }
+    return this.enqueue(() => this.#submit(submittable, watch)).catch(error => {
+      watch.stop()
       process.nextTick(() => submittable.handleError(error, undefined))
       return error
     })
@@ -187,7 +188,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   }
 
   protected override failed(error: unknown): unknown {
-    this.#isLost ||= isServerError(error) && breaksConnection(error)
+    this.#isLost ||= isServerError(error) && breaksConnection(error) && this.heldConnection?.onPrimary !== false
     return withCallersStack(error)
   }
 
@@ -255,9 +256,10 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
     if (id !== undefined) void this.settled.then(() => dropStandIn(id))
   }
 
-  #submit(submittable: Submittable, stopWatching: () => boolean): Promise<unknown> {
+  /** `watch.stop` ends the watch for a `close()` of the cursor while it is not sent, and returns whether there was one. */
+  #submit(submittable: Submittable, watch: { stop: () => boolean }): Promise<unknown> {
     const text = textOf(submittable)
-    return this.hold(text, async ({ enclosesCursors }, statement) => {
+    return this.hold(text, async ({ enclosesCursors }, statement, willRetry) => {
       const isEnclosed = enclosesCursors && !this.inTransaction && statement().classified.standby
       if (isEnclosed) await this.runNow('BEGIN READ ONLY', undefined, {})
       this.#isEnclosing = isEnclosed
@@ -268,10 +270,10 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
           : (heldConnection.keepSettings() ?? heldConnection.askIsolation(statement().classified))
         if (asking !== undefined) await asking
         this.queue.throwIfAborted()
-        if (stopWatching()) throw new Error('The cursor was closed before it was sent')
+        if (watch.stop()) throw new Error('The cursor was closed before it was sent')
+        if (!heldConnection.onPrimary) rewindOnFailure(submittable, willRetry, () => (watch.stop = watchForClose(submittable)))
         const error = await heldConnection.submit(submittable, statement())
-        // This read cannot be repeated, since the application may have rows from it. But the next read with this text
-        // goes to the primary.
+        // The next read with this text goes to the primary at once.
         if ((isEnclosed || !heldConnection.isNeeded) && text !== undefined && isRefusedByStandby(error))
           this.#options.statements.classifier.rememberPrimary(text)
         return error

@@ -16,6 +16,7 @@ import { mayLeaveRegion } from '../send/waits-for-catalog.js'
 import { Checkout } from './checkout.js'
 import type { CheckoutOptions } from './checkout-options.js'
 import { lentCheckouts } from './client-checkouts.js'
+import { emitPoolError } from './pool-errors.js'
 import { RoutedClient } from './routed-client.js'
 
 export interface RoutedPoolOptions extends PoolParts<Statements, PostgresNode> {
@@ -271,7 +272,7 @@ export class PoolRequests {
         pool.emit('release', error as Error, client() as never)
       },
       // The driver's pool takes such a client back as an idle one, and then emits the error of its connection.
-      onLoss: () => pool.listenerCount('error') > 0 && pool.emit('error', connectionLost(), client() as never),
+      onLoss: () => emitPoolError(pool, statements.executor, connectionLost(), client() as pg.PoolClient),
     }
   }
 }

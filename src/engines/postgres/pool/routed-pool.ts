@@ -1,5 +1,6 @@
 /** The pool that applications use: a `pg.Pool` whose statements go to the right server. */
 import type pg from 'pg'
+import type { Executor } from '../../../core/database/executor.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import { lentClient, whileSetUp } from '../connections/lent-client.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
@@ -7,6 +8,7 @@ import { emitConnect, ownListener } from '../connections/set-up.js'
 import { clientsOf } from '../driver/client-fields.js'
 import type { QueryInput } from '../driver/driver.js'
 import { isSubmittable, type Submittable } from '../driver/submittable.js'
+import { emitPoolError } from './pool-errors.js'
 import { PoolRequests, type Release, type RoutedPoolOptions } from './pool-requests.js'
 import { RoutedClient } from './routed-client.js'
 
@@ -45,8 +47,9 @@ type ConnectCallback = (error: Error | undefined, client: unknown, release: Rele
  *
  * **Differences in events and properties**
  *
- * - Counts, and the events `connect`, `remove` and `error`, cover the pools of all servers. The events
+ * - Counts, and the events `connect` and `remove`, cover the pools of all servers. The events
  *   come only on `db.pool` and `db.eventual.pool`.
+ * - `error` is emitted only for the primary's idle connections, and not at all with `failoverWaitMs`.
  * - `options` are those of the current primary's pool. So they change with a failover.
  * - Callbacks and a client's events run in their caller's session. Reads in a `notification` listener see
  *   the commit that has notified.
@@ -143,13 +146,17 @@ function combinedFields(nodes: RoutedPoolOptions['nodes'], requests: PoolRequest
  * Makes `pool()` emit the events of a node's pool. Do not call it for a session's pool: the node's pool would keep
  * that pool in memory after the session.
  */
-export function forwardEvents(node: PostgresNode, pool: () => RoutedPool): void {
+export function forwardEvents(
+  node: PostgresNode,
+  pool: () => RoutedPool,
+  executor: () => Pick<Executor, 'cluster' | 'failover'>,
+): void {
   if (!node.owned) return
   const passOn = (client: pg.PoolClient) => whileSetUp(client, emitConnect(pool(), lentClient(client)))
   node.pool.on('connect', ownListener(passOn, pool))
   node.pool.on('remove', client => pool().emit('remove', lentClient(client)))
-  // An "error" event without a listener throws. The node's pool replaces a broken idle connection by itself.
-  node.pool.on('error', (error, client) => pool().listenerCount('error') > 0 && pool().emit('error', error, lentClient(client)))
+  // The node's pool replaces a broken idle connection by itself.
+  node.pool.on('error', (error, client) => emitPoolError(pool(), executor(), error, lentClient(client), node.node))
 }
 
 const NO_OPTIONS =

@@ -135,6 +135,10 @@ const NOTE = 'tidemark.incarnation'
 const NOTED = `CASE WHEN pg_catalog.current_setting('${NOTE}', true) OPERATOR(pg_catalog.<>) ''
          THEN pg_catalog.current_setting('${NOTE}', true) END`
 
+/** Inside a transaction that the application has left open, `SET LOCAL` would outlast the check. */
+const CAN_LEAVE_ROLE = `(current_user OPERATOR(pg_catalog.<>) session_user
+         AND pg_catalog.statement_timestamp() OPERATOR(pg_catalog.=) pg_catalog.transaction_timestamp())`
+
 function internalQueriesOf(
   { received, checkpointer, record, maySee }: RestrictedFacts,
   isPooled: boolean,
@@ -163,6 +167,7 @@ function internalQueriesOf(
        pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_segment_size'))::text AS segment_size,
        pg_catalog.current_setting('wal_block_size') AS block_size,
        ${maySee} AS may_see,
+       ${CAN_LEAVE_ROLE} AS can_leave_role,
        ${replayAge(received)} AS replay_age,
        ${FUNCTION_SCHEMA} AS function_schema,
        ${searchPath("pg_catalog.current_setting('search_path')")} AS search_path,

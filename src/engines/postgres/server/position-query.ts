@@ -35,6 +35,8 @@ export interface CheckRow extends PositionRow, ViewRow {
   readonly block_size: string
   /** Whether the role may see which history a standby follows. */
   readonly may_see: boolean
+  /** Whether the connection has changed its role, and a query can return to the login's role for its own duration. */
+  readonly can_leave_role?: boolean
   /** Where the role may call Tidemark's own function (`grants.ts`), which also tells the history that a standby follows. */
   readonly function_schema: FunctionSchema | null
   readonly search_path: SearchPath

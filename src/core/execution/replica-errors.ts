@@ -1,0 +1,78 @@
+/**
+ * The retry rule for a read that a replica has answered with an error: the primary runs it once more, unless it has timed out,
+ * was cancelled, or has delivered rows.
+ *
+ * No list of codes can tell the replica's errors from the application's. A damaged page, a full disk and a missing library each
+ * have their own, and an extension may raise any. So the primary decides: if it fails too, the caller gets the primary's error,
+ * and nothing is held against the replica. The price is that an application's own error runs twice, which is safe for a read.
+ */
+import { publish } from '../events/events.js'
+import type { Node } from '../node/node.js'
+import type { Ladder } from '../routing/ladder.js'
+import { usesPrimary } from '../routing/primary.js'
+import { Reroute } from '../routing/reroute.js'
+import type { Clock } from '../support/clock.js'
+import { describeError } from '../support/describe-error.js'
+import { RecentMap } from '../support/recent-map.js'
+import type { Engine } from './engine.js'
+
+/** Each replica gets one line per error code in this time. */
+const LOG_EVERY_MS = 60_000
+const MAX_LOGGED = 100
+
+export interface ReplicaErrorsContext {
+  readonly engine: Pick<Engine, 'rerouteReasonOf' | 'isRetryable'>
+  readonly cluster: { readonly name: string }
+  readonly clock: Clock
+  warn(message: string): void
+}
+
+/** Sends a read to the primary, after an error that may be the replica's own. */
+export class PrimaryRetry extends Reroute {
+  override readonly isTentative = true
+  readonly replica: Node
+
+  constructor(replica: Node, error: unknown) {
+    super('needs-primary', error, 'replica-failed')
+    this.replica = replica
+  }
+}
+
+export class ReplicaErrors {
+  readonly #context: ReplicaErrorsContext
+  readonly #loggedAt = new RecentMap<string, number>(MAX_LOGGED)
+
+  constructor(context: ReplicaErrorsContext) {
+    this.#context = context
+  }
+
+  /**
+   * `undefined`: the error is final, or the engine knows its cause and reroutes the read for that reason. The caller must
+   * make sure that no rows were delivered.
+   */
+  retryFor(error: unknown, node: Node): PrimaryRetry | undefined {
+    const { engine } = this.#context
+    const isRetried = node.role === 'replica' && engine.isRetryable?.(error) && engine.rerouteReasonOf(error, true) === undefined
+    return isRetried ? new PrimaryRetry(node, error) : undefined
+  }
+
+  /** Call it when the primary has run the read without an error. Only that proves that the error was the replica's. */
+  logSuccess({ replica, reason, cause }: PrimaryRetry): void {
+    const { cluster, clock } = this.#context
+    publish('tidemark:reroute', () => ({ db: cluster.name, node: replica.id, reason, cause }))
+
+    const now = clock.now()
+    const key = `${replica.id} ${(cause as { readonly code?: unknown }).code}`
+    if (now - (this.#loggedAt.get(key) ?? Number.NEGATIVE_INFINITY) < LOG_EVERY_MS) return
+
+    this.#loggedAt.set(key, now)
+    this.#context.warn(
+      `${replica.id} failed a read that then succeeded on the primary. Check the replica's log, disk and settings. Error: ${describeError(cause)}`,
+    )
+  }
+}
+
+/** Whether the application has asked to keep a read off the primary, by a hint, the option `on`, or its ladder. */
+export function isForReplicasOnly(on: string | undefined, ladder: Ladder): boolean {
+  return on === 'replica' || !ladder.some(rung => usesPrimary(rung) && !rung.pins)
+}
