@@ -320,7 +320,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     const opening = this.readyFor(scope, text)
     if (opening !== undefined) await opening
 
-    const classify = () => this.#options.statements.classify(text, undefined, this.heldConnection?.transaction.kept)
+    const classify = this.#classifierOf(text)
     const statement = () => ({ input: text ?? '', values: undefined, classified: classify(), scope, options: {} })
 
     this.#plain?.stay()
@@ -342,6 +342,20 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
     this.#plain?.ran(statement(), text, this.#connection.transaction.reads.outcome)
     return this.#runStream(work, statement, canMove)
+  }
+
+  /**
+   * Classifies the text once per connection. A verdict expires with the catalog's last check, so a second one could refuse the
+   * replica that the first has chosen.
+   */
+  #classifierOf(text: string | undefined): () => T['classified'] {
+    let last: { readonly on: C | undefined; readonly classified: T['classified'] } | undefined
+    return () => {
+      const on = this.heldConnection
+      if (last === undefined || last.on !== on)
+        last = { on, classified: this.#options.statements.classify(text, undefined, on?.transaction.kept) }
+      return last.classified
+    }
   }
 
   /** Runs a cursor or a stream, and once more on the primary if its replica fails before the first row. */
