@@ -24,11 +24,14 @@ export interface ShownDatabase extends Observed {
 }
 
 export interface DashboardOptions {
-  /** An error budget to show, with its alerts: `errorBudget(db)` of `tidemark/observe`. You close it. Default: none. */
+  /**
+   * An error budget to show with its alerts, from `errorBudget(db)` in `tidemark/observe`. The dashboard does not close it.
+   * Default: none.
+   */
   readonly budget?: ShownBudget
-  /** The greatest number of pages that may be open at the same time. Further pages get status 503. Default 50. */
+  /** The maximum number of open dashboard pages. Further pages get status 503. Default 50. */
   readonly maxClients?: number
-  /** The source of time and timers; tests give a virtual one. Default: the system clock. */
+  /** The source of time and timers, which tests can replace with a virtual one. Default: the system clock. */
   readonly clock?: Clock
 }
 
@@ -49,10 +52,7 @@ const HEADERS = Object.freeze({
   'cache-control': 'no-cache',
 })
 
-/**
- * Creates the dashboard: a handler that answers the requests of its page. You can serve it under any path,
- * because it looks only at the part of the URL's path after the last slash.
- */
+/** Creates the dashboard's request handler. You can mount it under any path, because it looks only at the URL's last segment. */
 export function dashboard(db: ShownDatabase, options: DashboardOptions = {}): Dashboard {
   checkDatabase('dashboard()', db, 'status')
   checkOptions('dashboard()', options, {

@@ -13,9 +13,9 @@ export interface HonoOptions extends ExchangeOptions {
   /** Returns the authenticated user of a request. Put the middleware after authentication. Default: no user. */
   readonly user?: UserOf<Context> | undefined
   /**
-   * Returns the client's address, by which visitors without a user take turns. Behind a proxy, return the address that
-   * the proxy has seen. Default: on Hono's server for Node, the address of the connection, or the forwarded one if that is
-   * private. None on other servers.
+   * Returns the client's address, which Tidemark uses to share the primary fairly among anonymous visitors. Behind a proxy,
+   * return the address that the proxy saw. Default: on Hono's Node server, the connection's address, or the forwarded one if
+   * that is private. None on other servers.
    */
   readonly address?: ((c: Context) => string | undefined) | undefined
 }

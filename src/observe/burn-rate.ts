@@ -19,7 +19,7 @@ interface Condition {
   readonly severity: Severity
   readonly longMs: number
   readonly shortMs: number
-  /** How many times the allowed rate. */
+  /** The burn rate, as a multiple of the allowed rate. */
   readonly burn: number
 }
 
@@ -50,7 +50,7 @@ export interface Burn {
 }
 
 export class BurnRate {
-  /** The share that may be bad. */
+  /** The fraction of events that may be bad. */
   readonly budget: number
   /** With fewer events than this in the short window nothing is said: one bad read of three at night is no trend. */
   readonly minEvents: number

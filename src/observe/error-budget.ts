@@ -11,15 +11,15 @@ import { CALLBACK, CLOCK, MAX_TIMER_MS, number, object } from '../core/support/k
 import { checkOptions, type Kind, type Kinds, withDefaults } from '../core/support/options.js'
 import { type Burn, BurnRate, type Severity } from './burn-rate.js'
 
-/** The limits that reads should keep. */
+/** The service level objectives for reads. */
 export interface Objective {
-  /** Share of canary reads that may miss their own write. Default 1e-6. */
+  /** The fraction of canary reads that may miss their own write. Default 1e-6. */
   readonly violations?: number
-  /** 99 of 100 reads add at most this many milliseconds. Default 20. */
+  /** The limit for the 99th percentile of added read latency, in milliseconds. Default 20. */
   readonly addedLatencyP99Ms?: number
-  /** No usable node of a region is further behind than this. Default 1 000. */
+  /** The maximum replication lag of any usable server in a region, in milliseconds. Default 1 000. */
   readonly regionLagMs?: number
-  /** Share of reads that may fall back, as from a replica to the primary, or be refused. Default 0.05. */
+  /** The fraction of reads that may fail or fall back, for example from a replica to the primary. Default 0.05. */
   readonly fallbackShare?: number
 }
 
@@ -42,18 +42,21 @@ export interface Alert {
   readonly severity: Severity
   /** For people. */
   readonly message: string
-  /** Of the rates; absent for a region's lag. */
+  /** The burn rate. Absent in alerts about a region's replication lag. */
   readonly burn?: Burn
 }
 
 export interface ErrorBudgetOptions {
   /** The limits to watch. Default: {@link OBJECTIVE_DEFAULTS}. */
   readonly objective?: Objective
-  /** Called when an alert begins, becomes more or less urgent, or ends; also a `tidemark:alert` event. An error in it is warned about. */
+  /**
+   * Called when an alert fires, changes severity or resolves, like the `tidemark:alert` event. Errors that it throws are
+   * logged.
+   */
   readonly onAlert?: (alert: Alert) => void | Promise<void>
-  /** The time between two checks of the objective. Milliseconds, default 10 000. */
+  /** The interval between checks of the objective, in milliseconds. Default 10 000. */
   readonly everyMs?: number
-  /** The source of time and timers; tests give a virtual one. Default: the system clock. */
+  /** The source of time and timers, which tests can replace with a virtual one. Default: the system clock. */
   readonly clock?: Clock
 }
 
@@ -74,14 +77,14 @@ const OBJECTIVE: Kinds<Objective> = {
   fallbackShare: SHARE,
 }
 
-/** How one rate stands. */
+/** The state of one objective's error budget. */
 export interface BudgetStatus {
   readonly name: AlertName
-  /** The share that may be bad. */
+  /** The fraction of events that may be bad. */
   readonly budget: number
-  /** How many times the allowed rate, over 5 minutes, 1 hour and 6 hours; `undefined` when nothing happened. */
+  /** The burn rates over 5 minutes, 1 hour and 6 hours, as multiples of the allowed rate. `undefined` if there were no events. */
   readonly burns: readonly (number | undefined)[]
-  /** Of the last three days' budget: 1 all, 0 none, negative overspent. */
+  /** The fraction of the last three days' budget that is left. It is negative if the budget is overspent. */
   readonly left: number
 }
 
@@ -92,8 +95,8 @@ const MIN_READS = 100
 const MAX_REGIONS = 100
 
 /**
- * Watches a database's events until `close`. Violations are counted from canaries (`db.canary()`): nobody else knows what a
- * read should have seen. Throws {@link ConfigurationError} for an objective that cannot be one.
+ * Tracks a database's error budget until you call `close`. Violations are counted only with `db.canary()`, because nothing
+ * else knows what a read should have seen. Throws {@link ConfigurationError} for an invalid objective.
  */
 export function errorBudget(db: Observed, options: ErrorBudgetOptions = {}): ErrorBudget {
   return new ErrorBudget(db, options)

@@ -29,8 +29,8 @@ export interface PrismaExtension {
 }
 
 /**
- * An extension of Prisma's client that makes each operation run in its caller's session, also when Prisma batches it.
- * Throws `ConfigurationError` when `db` is not a database of Tidemark.
+ * A Prisma Client extension that runs each operation in its caller's session, even when Prisma batches operations. Throws
+ * `ConfigurationError` if `db` is not a Tidemark database.
  *
  * ```ts
  * import { readYourWrites } from 'tidemark/prisma'
@@ -38,8 +38,8 @@ export interface PrismaExtension {
  * const prisma = new PrismaClient({ adapter: new PrismaPg(db.pool) }).$extends(readYourWrites(db))
  * ```
  *
- * Add it after all other extensions, and use only the extended client. It does not cover an operation that a later
- * extension delays, or that a loader of your own collects from several requests.
+ * Add it after all other extensions, and use only the extended client. It does not cover operations that a later extension
+ * delays, or that your own data loader batches across requests.
  */
 export function readYourWrites(db: PrismaDatabase): PrismaExtension {
   checkDatabase('readYourWrites()', db, 'currentSession')

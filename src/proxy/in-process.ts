@@ -18,13 +18,16 @@ export interface ProxyConfig extends Pick<DatabaseConfig, 'name' | 'commitWaitMs
    * modes are libpq's. `PGPASSWORD` is read, and `.pgpass` is not.
    */
   readonly primary: string
-  /** The replicas' URLs, in a list or with commas between them. Empty and `undefined` entries are left out. Default none. */
+  /** The replicas' URLs, as an array or a comma-separated string. Empty and `undefined` entries are ignored. Default none. */
   readonly replicas?: readonly (string | undefined)[] | string | undefined
   /** As `replicas`, for addresses that lead to several replicas each, such as a reader endpoint. Default none. */
   readonly balanced?: readonly (string | undefined)[] | string | undefined
-  /** `latest`: each read asks the primary for its position. `commit-wait`: writes wait for replicas. Default `latest`. */
+  /**
+   * With `latest`, each read queries the primary's position. With `commit-wait`, writes wait for the replicas. Default
+   * `latest`.
+   */
   readonly guarantee?: 'latest' | 'commit-wait' | undefined
-  /** The URLs of Patroni's REST API, or one of an address that always leads to the primary. Default: Tidemark chooses. */
+  /** The URLs of Patroni's REST API, or a URL that always leads to the primary. Default: Tidemark detects the primary. */
   readonly authority?: string
   /** Whether a table's first read waits until it can use a replica. For scripts and tests. Default false. */
   readonly waitForCatalog?: boolean
@@ -37,11 +40,14 @@ export interface ProxyConfig extends Pick<DatabaseConfig, 'name' | 'commitWaitMs
 
 /** A proxy that runs in this process. Without clients, it does not keep the process alive. */
 export interface LocalProxy {
-  /** Takes the place of the primary's URL, and has its user, database and session options. It holds a password. */
+  /** Use this instead of the primary's URL. It has the same user, database and session options, and contains a password. */
   readonly url: string
   /** For `prometheus()`, `openTelemetry()` and `dashboard()`. */
   readonly db: Observed
-  /** Ends each client once it is outside a transaction, and all after ten seconds. Then closes all connections. Idempotent. */
+  /**
+   * Disconnects each client once it is outside a transaction, or after ten seconds, and then closes all connections.
+   * Idempotent.
+   */
   close(): Promise<void>
   [Symbol.asyncDispose](): Promise<void>
 }
@@ -69,8 +75,8 @@ const OPTIONS: Kinds<ProxyConfig> = {
 }
 
 /**
- * Starts the proxy on a free port of 127.0.0.1. It needs no `pg`. It does not pool: each connection of the driver has one
- * to the primary. Rejects with `ConfigurationError` for options that cannot work, and when no server answers.
+ * Starts the proxy on a free port of 127.0.0.1, without needing `pg`. The proxy does not pool, so each client connection has
+ * its own connection to the primary. Rejects with `ConfigurationError` if an option is invalid or no server responds.
  *
  * ```ts
  * import postgres from 'postgres'

@@ -43,7 +43,7 @@ test('serves the page of a cluster until it is interrupted', async () => {
 })
 
 test.each([
-  ['no nodes', [], 'Expected the URLs of the nodes'],
+  ['no nodes', [], 'Expected the URLs of the servers'],
   ['a port that is none', ['postgres://127.0.0.1:1/x', '--port', '99999'], '--port must be a whole number'],
 ])('%s is a usage error', async (_, args, message) => {
   const { code, stderr } = await cli.run(['dashboard', ...args])

@@ -63,7 +63,7 @@ test('a stray becomes the primary, and the processes of an application follow', 
   const { code, stdout, stderr } = await usePrimary('replica-1')
   expect([code, stderr]).toEqual([0, ''])
   expect(stdout).toContain(`${idOf('replica-1')} is the primary now`)
-  expect(stdout).toContain(`${idOf('primary')} takes writes, too.`)
+  expect(stdout).toContain(`${idOf('primary')} also accepts writes,`)
   expect(stdout).toMatch(/'authority' do not follow/)
   await until(async () => (await authors('replica-1')).length === 2, 'both write to the one that the operator has chosen')
 
@@ -88,7 +88,7 @@ test('a stray becomes the primary, and the processes of an application follow', 
 test('a standby, or a server that does not answer, cannot be chosen', async () => {
   const standby = await usePrimary('replica-1')
   expect([standby.code, standby.stdout]).toEqual([1, ''])
-  expect(standby.stderr).toMatch(/is a standby and takes no writes.*promote it first.*Nothing has changed\./)
+  expect(standby.stderr).toMatch(/is a standby\. .*promote it first.*Nothing has changed\./)
   await cluster.stop('primary')
   const silent = await usePrimary('primary')
   expect([silent.code, silent.stdout]).toEqual([1, ''])

@@ -188,7 +188,7 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     await page.keyboard.press('Enter')
     await page.locator('#explanation ol').waitFor()
     expect(await text('#explanation .answer')).toMatch(/would serve it\.$/)
-    expect(await text('#explanation')).toContain('It needs a node that has applied')
+    expect(await text('#explanation')).toContain('It needs a server that has applied')
     expect(wrong).toEqual([])
   })
 

@@ -182,7 +182,7 @@ describe('where a read would go', () => {
     try {
       await session.query('INSERT INTO seen VALUES (1)')
       const behind = await said({ token: session.token() })
-      expect(behind.needs).toMatch(/^It needs a node that has applied \d+\/1@\d+\.$/)
+      expect(behind.needs).toMatch(/^It needs a server that has applied \d+\/1@\d+\.$/)
       expect(behind.steps[0]).toMatchObject({ rung: 'fastest' })
       expect(behind.steps.map(step => step.says).join()).toContain('replica-1 is at')
     } finally {

@@ -350,7 +350,7 @@ describe('appliedOn', () => {
           const error = await write(author).catch((reason: unknown) => reason)
           expect(error).toBeInstanceOf(NotAppliedError)
           expect(error).toMatchObject({ code: 'TIDEMARK_NOT_APPLIED', committed: true, policy: 'appliedOn(replica-1)' })
-          expect((error as Error).message).toMatch(/^the write is committed, at .+Do not repeat it/)
+          expect((error as Error).message).toMatch(/^the write is committed, at .+Do not retry it/)
           expect(await onNode('primary', author)).toBe(1)
         }
         expect(session.lastWrite).toMatchObject({ acknowledged: false, policy: 'appliedOn(replica-1)' })

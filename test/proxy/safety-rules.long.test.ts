@@ -153,7 +153,7 @@ test('with eventual, a transaction stays on its replica', async () => {
 
 test('the primary serves a user whose connection cannot be checked', async () => {
   const client = await RawClient.open(Object.assign(new URL(proxy.url), { username: 'unchecked', password: 'pw' }).href)
-  expect(await why(client)).toMatch(/^primary .* its user may not check a connection/)
+  expect(await why(client)).toMatch(/^primary .* its database user lacks permission to check a connection/)
 })
 
 test.skipIf(pgBouncerMissing)('the primary serves a client whose session is behind a pooler', async () => {
@@ -161,5 +161,5 @@ test.skipIf(pgBouncerMissing)('the primary serves a client whose session is behi
   onTestFinished(() => pooler.close())
   const own = await start({ nodes: [pooler.url, cluster.url('replica-1')] })
   onTestFinished(() => own.close())
-  expect(await why(await RawClient.open(own.url))).toMatch(/^primary .* a pooler stands before it/)
+  expect(await why(await RawClient.open(own.url))).toMatch(/^primary .* it is behind a pooler/)
 })

@@ -44,7 +44,7 @@ export const dashboardCommand: Command = {
   help: HELP,
   async run(args, terminal) {
     const { values, positionals: nodes } = parse(args, OPTIONS)
-    if (nodes.length === 0) throw new UsageError('Expected the URLs of the nodes, such as postgres://user@host:5432/database')
+    if (nodes.length === 0) throw new UsageError('Expected the URLs of the servers, such as postgres://user@host:5432/database')
     const port = wholeNumber('--port', values.port, DEFAULT_PORT, 0, 65_535)
     const host = values.host ?? '127.0.0.1'
     const secret = terminal.env.TIDEMARK_SECRET || randomBytes(32).toString('base64url')

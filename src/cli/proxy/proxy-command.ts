@@ -48,7 +48,8 @@ SIGHUP reloads the --servers, --users, --tls-cert and --tls-key files.
 To switch replicas off or on without a restart, add or remove the line "no-replicas" in the --servers file, and send SIGHUP.`
 
 const GUARANTEE_LINES = {
-  latest: 'The guarantee is latest: each read asks the primary first. To relieve the primary, use --guarantee commit-wait.',
+  latest:
+    'The guarantee is latest: each read first queries the position of the primary. To offload the primary further, use --guarantee commit-wait.',
   'commit-wait': 'The guarantee is commit-wait: writes wait for the replicas.',
 } as const
 

@@ -124,15 +124,15 @@ function checked(name: string, servers: readonly Server[]): Answer {
   if ('problem' in chosen) throw refusal(`${name} does not answer: ${chosen.problem}`)
   const { answer } = chosen
   if (answer.recovering) {
-    throw refusal(`${name} is a standby and takes no writes. If it is to be the primary, promote it first: SELECT pg_promote()`)
+    throw refusal(`${name} is a standby. To make it the primary, promote it first: SELECT pg_promote()`)
   }
   for (const other of servers) {
     if ('problem' in other) continue
     const { system, database } = other.answer
-    if (system !== answer.system) throw refusal(`${other.name} belongs to another system than ${name}. Leave out its URL`)
+    if (system !== answer.system) throw refusal(`${other.name} belongs to another system than ${name}. Remove its URL`)
     if (database !== answer.database) {
       throw refusal(
-        `the URLs name the databases ${answer.database} and ${database}. Give the one that the application connects to`,
+        `the URLs name the databases ${answer.database} and ${database}. Use the one that the application connects to`,
       )
     }
   }
@@ -167,7 +167,7 @@ async function leave({ id, clientConfig }: PostgresNodeSpec, user: string, decis
       code === '42501' && decision.asObject
         ? `. As a superuser, run: GRANT EXECUTE ON FUNCTION lo_create(oid) TO ${quoted(user)}`
         : ''
-    throw refusal(`${id} does not take the decision: ${describeError(error)}${advice}`, error)
+    throw refusal(`${id} could not store the decision: ${describeError(error)}${advice}`, error)
   }
 }
 
@@ -186,7 +186,7 @@ function stateOf(server: Server): Other {
 function describe(name: string, database: string, others: readonly Other[]): string[] {
   const lines = others.flatMap(({ node, state, problem = '' }) => {
     if (state === 'takes-writes')
-      return [`${node} takes writes, too. Tidemark no longer sends it any. Stop it, and rebuild it as a standby.`]
+      return [`${node} also accepts writes, but Tidemark no longer sends it any. Stop it, and rebuild it as a standby.`]
     if (state === 'silent')
       return [
         `${node} does not answer: ${printable(problem)}. If it was the primary, rebuild it as a standby before you use it again.`,

@@ -27,7 +27,7 @@ export interface CacheStore {
 }
 
 export interface MemoryCacheStoreOptions {
-  /** The greatest number of entries. When there are more, the least recently used is dropped. Default 10 000. */
+  /** The maximum number of entries, beyond which the least recently used one is evicted. Default 10 000. */
   readonly maxEntries?: number
   /** The clock for `ttlMs`: monotonic, in milliseconds. Default: the clock of this process. */
   readonly now?: () => number

@@ -50,44 +50,39 @@ export interface CachingSession extends Session {
 }
 
 export interface FencedCacheOptions {
-  /** How long a value is cached at most. Milliseconds, default 60 000. */
+  /** The maximum time for which a value is cached, in milliseconds. Default 60 000. */
   readonly ttlMs?: number
-  /**
-   * Shortens the time to live of each value by a random share, at most this one, so that not all values expire at once.
-   * Default 0.1.
-   */
+  /** Shortens each value's TTL by a random fraction up to this one, so that values do not all expire at once. Default 0.1. */
   readonly jitter?: number
-  /** How long a tombstone lives: the entry that `invalidate` leaves in place of a value. Milliseconds, default 600 000. */
+  /** The TTL of the tombstone that `invalidate` leaves in place of a value, in milliseconds. Default 600 000. */
   readonly tombstoneMs?: number
-  /** How long to wait for the store. After that, the operation counts as failed. Milliseconds, default 250. */
+  /** The timeout of a store operation, in milliseconds. Default 250. */
   readonly storeTimeoutMs?: number
   /**
-   * The greatest number of loads that callers can share at the same time. Beyond it, each caller loads the
-   * value itself. Default 10 000.
+   * The maximum number of concurrent loads that callers can share. Beyond it, each caller loads its own value. Default
+   * 10 000.
    */
   readonly maxLoads?: number
-  /** The source of time and timers; tests give a virtual one. Default: the system's. */
+  /** The source of time and timers, which tests can replace with a virtual one. Default: the system clock. */
   readonly clock?: Clock
 }
 
 export interface CacheReadOptions {
   /**
-   * The scopes (keys, objects or tables) that the value depends on. Then the session's writes to other scopes
-   * do not make a cached value too old. The value must depend on nothing else.
+   * The scopes (keys, objects or tables) that the value depends on, so that the session's writes to other scopes do not make
+   * it stale. The value must not depend on anything else.
    */
   readonly scope?: string | readonly string[]
 }
 
 export interface FencedCache {
   /**
-   * The value under `key`: from the cache if the cached one is new enough for this session, otherwise from
-   * `load`.
+   * Returns the cached value for `key` if it is fresh enough for this session, and otherwise calls `load`.
    *
-   * `load` must read through the session that it receives, and through no other. This is how the cache learns
-   * the position of the value. Values are stored as JSON. If the store fails, the value is loaded; the call
-   * does not fail.
+   * `load` must read only through the session that it receives, because that is how the cache learns the value's position.
+   * Values are stored as JSON. If the store fails, the call loads the value instead of failing.
    *
-   * With the guarantee `latest`, a cached value serves only if nothing was committed since it was read.
+   * With the `latest` guarantee, a cached value is used only if nothing has been committed since it was loaded.
    */
   get<T, S extends CachingSession>(
     session: S,
@@ -96,11 +91,10 @@ export interface FencedCache {
     options?: CacheReadOptions,
   ): Promise<T>
   /**
-   * Makes the cached value under `key` invalid. Call this after a write of `session` has changed the value and
-   * is committed.
+   * Invalidates the cached value for `key`. Call this after `session` has committed a write that changes the value.
    *
-   * Resolves to `false` when the store failed, and publishes a warning. Then other sessions may get the old
-   * value until it expires. This session never does.
+   * If the store fails, this logs a warning and resolves to `false`. Other sessions may then get the stale value until it
+   * expires, but this session never does.
    */
   invalidate(session: Session, key: string): Promise<boolean>
 }

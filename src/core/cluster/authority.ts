@@ -46,15 +46,15 @@ export interface ChosenServer {
   isAt(node: Node): boolean
 }
 
-/** The state of the authority, for the application. */
+/** The state of the `authority`, as `db.authority` returns it. */
 export interface AuthorityStatus {
   readonly name: string
   /**
-   * The id of the node that the authority named last. `undefined`: it has not answered yet, or it named a server that
-   * is none of this cluster's nodes.
+   * The server that the authority last named as the primary. `undefined` if it has not responded yet, or named a server that
+   * is not configured.
    */
   readonly primary: string | undefined
-  /** Why its last answer is missing or cannot be followed. */
+  /** Why the authority's last response is missing or cannot be followed. */
   readonly problem: string | undefined
 }
 

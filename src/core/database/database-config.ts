@@ -28,94 +28,104 @@ import type { Guarantee } from '../token/history.js'
 /** Options of a database, whatever its engine. */
 export interface DatabaseConfig {
   /**
-   * Tells databases of one process apart, in events, metrics and `stats()`. Databases with the same name are counted
-   * together. Default `default`.
+   * Identifies this database in events, metrics and `stats()` when a process opens several. Databases with the same name
+   * share their counters. Default `default`.
    */
   readonly name?: string
   /**
-   * Signs tokens. At least 16 bytes, and the same in all processes. A list allows rotation: the first secret signs, and
-   * all are accepted. Default: a random secret, with a warning. With `NODE_ENV=production` there is no default. The
-   * guarantees `latest` and `commit-wait` need no secret.
+   * The key that signs tokens. It must be at least 16 bytes long, and the same in every process. To rotate it, pass a list:
+   * the first secret signs, and all are accepted. Sessions require it when `NODE_ENV=production`, whereas the `latest` and
+   * `commit-wait` guarantees never need it. Default: a random secret, with a warning.
    */
   readonly secret?: string | readonly string[] | undefined
-  /** The region of this process. Nodes in the same region are preferred. */
+  /** The region that this process runs in. Reads prefer servers in the same region. */
   readonly region?: string | undefined
-  /** Chooses a `ladder` and a `writePolicy` by one word. The options of these names override it. Default `fastest`. */
+  /**
+   * A named combination of `ladder` and `writePolicy`. Setting either option overrides that part of the preset. Default
+   * `fastest`.
+   */
   readonly preset?: PresetName
-  /** How reads are served. Default: the ladder of the preset. */
+  /**
+   * The routing strategy: the steps (*rungs*) that each read tries in order, such as `[replica(), wait(), primary()]`.
+   * Default: the preset's.
+   */
   readonly ladder?: Ladder
-  /** When a write counts as done. Default: as the preset says; with `fastest`, when the primary has committed it. */
+  /**
+   * When a write is acknowledged. With the `fastest` preset, that is as soon as the primary has committed it. Default: the
+   * preset's.
+   */
   readonly writePolicy?: WritePolicy
   /**
-   * What happens when a failover has lost a write of a session, or may have lost it. Default `reissue`.
+   * How a session reports that a failover has lost, or may have lost, one of its writes. Default `reissue`.
    *
-   * - `reissue`: the primary serves the session's next read. The read's outcome and an event tell of the loss. The next
-   *   token does not contain the lost write.
+   * - `reissue`: the primary serves the session's next read, whose outcome reports the loss, as does an event. The next
+   *   token no longer includes the lost write.
    * - `error`: the next read rejects with `LostWriteError`, once.
    */
   readonly lostWrites?: LostWrites
   /**
-   * How long requests wait for the next primary during a switchover or a restart, instead of failing. Only unsent statements
-   * and unanswered reads wait; a write that may have run is never sent again. The time counts from the start of the outage,
-   * for the whole process, so later requests fail at once. A connection timeout, a signal or `close()` ends a wait sooner.
-   * Milliseconds, default 0. 10 000 suits most applications.
+   * How long requests wait for a new primary during a switchover or restart instead of failing, in milliseconds. 10 000
+   * suits most applications. Only unsent statements and unanswered reads wait, so a write that may have run is never
+   * retried. The time is measured from the start of the outage for the whole process, and requests after that fail
+   * immediately. A connection timeout, an abort signal or `close()` ends a wait earlier. Default 0.
    */
   readonly failoverWaitMs?: number | undefined
-  /** Limits the size of the session cache: users' own recent values, which a ladder with `sessionCache()` serves. */
+  /** The size limits of the session cache, which holds users' own recent values for a ladder with `sessionCache()`. */
   readonly sessionCache?: SessionCacheLimits
   /**
-   * The guarantee of sessions that choose none. Default `read-your-writes`. `latest` and `commit-wait` also hold for
-   * statements without a session, so replicas serve those, too.
+   * Which writes a read must see, unless its session chooses otherwise. `latest` and `commit-wait` also apply outside of
+   * sessions, so replicas can serve those reads too. Default `read-your-writes`.
    */
   readonly guarantee?: Guarantee
   /**
-   * Limits commit wait: a write is acknowledged when every in-sync replica has it, or after this many milliseconds,
-   * from 10 to 10 000. Reads use the least value of all processes. Beside another `guarantee` it only makes the writes wait.
-   * Default 100 with the guarantee `commit-wait`; otherwise writes do not wait.
+   * The longest that commit wait delays a write until every in-sync replica has it, from 10 to 10 000 milliseconds. If
+   * processes use different values, reads go by the smallest. With a guarantee other than `commit-wait`, writes still wait
+   * and reads are unaffected. Default 100 with `commit-wait`; otherwise writes do not wait.
    */
   readonly commitWaitMs?: number | undefined
   /**
-   * `false` sends every read to the primary, whatever its guarantee or ladder. Reads that a replica could have served have
-   * the reason `replicas-off`. Commit wait then waits only for replicas that other processes read from. Default true.
+   * Set this to `false` for a dry run, or as an off switch. The primary then serves every read, and those that a replica
+   * could have served are counted with the reason `replicas-off`. Commit wait waits only for replicas that other processes
+   * read from. Default true.
    */
   readonly useReplicas?: boolean | undefined
   /**
-   * A read with the guarantee `latest` waits only for commits to the tables that it reads. So a replica that lags still
-   * serves reads of quiet tables. Tidemark learns the tables of each commit from the primary's log. On PostgreSQL that
-   * needs version 15, and the privilege that `npx --no tidemark grants --tables` prints. Default false.
+   * Makes a `latest` read wait only for commits to the tables that it reads, so a lagging replica can still serve tables
+   * that rarely change. Tidemark finds each commit's tables in the primary's WAL, which requires PostgreSQL 15 and the
+   * privileges that `npx --no tidemark grants --tables` prints. Default false.
    */
   readonly latestByTable?: boolean
-  /** How long a read waits for the token store at most. Milliseconds, default 100. */
+  /** The longest that a read waits for the token store, in milliseconds. Default 100. */
   readonly storeTimeoutMs?: number
-  /** The pause between two polls of a server's position, while no read waits. Milliseconds, default 500. */
+  /** The interval between position queries to each server while no read is waiting, in milliseconds. Default 500. */
   readonly pollIntervalMs?: number
   /**
-   * How long a server may take to answer a poll (the query for its position). A server that takes longer is not used
-   * until it answers again. An `authority` has five times as long. Milliseconds, default 1 000. Servers of other
-   * `regions` have at least 4 000.
+   * The timeout of a position query, in milliseconds. A server that exceeds it is not used until it responds again. An
+   * `authority` gets five times as long, and servers in other `regions` get at least 4 000. Default 1 000.
    */
   readonly pollTimeoutMs?: number
   /**
-   * How long this process goes on polling the servers after the last request. Then it stops, and closes its own connections. The
-   * next request asks all servers first. Milliseconds. Default: a second less than the pool's idle time, from 1 000 to 15 000.
+   * How long after the last request this process stops polling the servers and closes its internal connections, in
+   * milliseconds. The next request then queries all servers first. Default: one second less than the pool's idle timeout,
+   * between 1 000 and 15 000.
    */
   readonly idleAfterMs?: number
-  /** At most this many reads wait for replication at once. Default 100 000. */
+  /** The maximum number of reads that can wait for replication at once. Default 100 000. */
   readonly maxWaiting?: number
   /**
-   * Slows down one client that floods this process to so many requests a second, while others use it, too. The further
-   * requests wait, for half a second at most. Default `Infinity`: a flood only takes turns with the others.
+   * Throttles a client that floods this process to this many requests per second, while other clients are active too. Its
+   * excess requests wait for up to half a second. Without a limit, that client still has to share the primary fairly with
+   * the others. Default `Infinity`.
    */
   readonly floodPerSecond?: number
   /**
-   * Gets the log lines for an operator: `console`, pino, or any other object with `warn(message)` and, for good news,
-   * `info(message)`. Default: warnings go to `process.emitWarning`, and good news nowhere. Errors in the logger are
-   * ignored.
+   * Receives Tidemark's log messages: `console`, pino, or any object with `warn(message)` and, optionally, `info(message)`.
+   * Errors thrown by the logger are ignored. Default: warnings go to `process.emitWarning`, and info messages are discarded.
    */
   readonly logger?: Logger
-  /** @deprecated Use `logger: { warn }`. This function gets each warning, as `logger.warn` does. */
+  /** @deprecated Use `logger: { warn }`. This function receives each warning, as `logger.warn` does. */
   readonly onWarning?: (message: string) => void
-  /** The source of time and timers; tests give a virtual one. Default: the system's. */
+  /** The source of time and timers, which tests can replace with a virtual one. Default: the system clock. */
   readonly clock?: Clock
 }
 

@@ -77,7 +77,7 @@ export class Decisions {
     if (isStored === false && !this.#refusing.has(node)) {
       this.#refusing.add(node)
       this.#warn(
-        `${node.id} refuses to store that it is the primary, so processes that start later may not know it. Run npx --no tidemark use-primary to see the server's reason, or configure an authority.`,
+        `${node.id} could not store the decision that it is the primary, so processes that start later may choose another server. Run npx --no tidemark use-primary to see the server's reason, or configure an authority.`,
       )
     }
     // An engine without `decide` stores no decisions on who is the primary.

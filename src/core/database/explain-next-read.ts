@@ -53,9 +53,9 @@ export function explainNextRead(token: string | undefined, options: ExplainOptio
   const unasked = user === undefined || !hasStore ? '' : " The user's entry in the token store was not checked."
   const seconds = Math.round(ageMs / 1_000)
   const idle =
-    ageMs === 0 ? '' : ` This process is idle: the read would ask the servers first. They answered last ${seconds} s ago.`
+    ageMs === 0 ? '' : ` This process is idle: the read would query the servers first. They last responded ${seconds} s ago.`
   const latest = isTokenless(guarantee)
-    ? ` The guarantee is ${guarantee}: the read also needs the primary's position, which is not asked here.`
+    ? ` The guarantee is ${guarantee}: the read also needs the primary's position, which was not queried here.`
     : ''
   return { ...explained, needs: rejected + explained.needs + latest + unasked + idle }
 }

@@ -88,11 +88,13 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
     const { engine, cluster, byNode, ladder, writePolicy, warn } = this.#context
     const node = this.find(name)
     if (node === cluster.primary && node.usable) {
-      throw new ConfigurationError(`${name} is the primary; promote another node before it leaves`)
+      throw new ConfigurationError(`${name} is the primary; promote another server before you remove it`)
     }
     // An authority's choice may leave. Then there is no primary until the authority names another server.
     if (engine.authority === undefined && node === cluster.appointed) {
-      throw new ConfigurationError(`${name} was chosen by usePrimary(); choose another node, or none, before it leaves`)
+      throw new ConfigurationError(
+        `${name} was chosen by usePrimary(); choose another server, or call usePrimary(undefined), before you remove it`,
+      )
     }
     const rest = cluster.nodes.filter(each => each !== node)
     // One copy of each write may leave with the node.

@@ -10,26 +10,32 @@ export interface NodeStatus {
   readonly node: string
   readonly role: Role | undefined
   readonly usable: boolean
-  /** Why it is not usable. */
+  /** Why the server is unusable. */
   readonly problem: string | undefined
   readonly region: string | undefined
-  /** Whether the node's address leads to several servers, as a load balancer's does. Then its position is not known. */
+  /** Whether the address leads to several servers, as a load balancer's does. Its position is then unknown. */
   readonly balanced: boolean
   /** The number of the node's history (PostgreSQL: the timeline). Each promotion begins one with a higher number. */
   readonly epoch: number | undefined
   readonly applied: bigint | undefined
-  /** How much log the node lacks, compared with the primary's newest known position. PostgreSQL: bytes. MySQL: commits. */
+  /** How far the server is behind the primary's latest known position: in bytes on PostgreSQL, and in commits on MySQL. */
   readonly behind: number | undefined
-  /** How old the node's data are at most, compared with the primary's. Milliseconds. */
+  /** An upper bound on the server's replication lag, in milliseconds. */
   readonly stalenessMs: number | undefined
-  /** Set if the replica lacks a write from over 30 s ago (or the ladder's `maxLagMs`), or has stopped at an unknown time. */
+  /**
+   * Set if the replica is missing a write that is over 30 seconds old (or the ladder's `maxLagMs`), or stopped at an unknown
+   * time.
+   */
   readonly isStuck?: true
   /** With commit wait: why this replica is out of sync. */
   readonly outOfSync?: OutOfSync | undefined
   readonly inFlight: number
-  /** How long the node takes to answer a poll: a moving average. */
+  /** The moving average of the server's response time to position queries, in milliseconds. */
   readonly latencyMs: number | undefined
-  /** The age of this status in milliseconds: 0 while requests run. An idle process asks no server until the next request. */
+  /**
+   * The age of this status in milliseconds. It is 0 while requests are running, and grows while the process is idle and does
+   * not poll.
+   */
   readonly ageMs: number
 }
 

@@ -14,14 +14,14 @@ export interface ObservedNode extends Omit<NodeStatus, 'epoch' | 'applied' | 'be
 
 /** Any database of Tidemark. */
 export interface Observed {
-  /** Tells databases of one process apart, in events and labels. */
+  /** Identifies the database in events and metric labels. */
   readonly name: string
   /** The engine, by its name in OpenTelemetry's `db.system.name`. */
   readonly system: string
   stats(): Stats
   status(): readonly ObservedNode[]
-  /** Makes an idle process ask its servers again. Settles when `status()` is up to date. */
+  /** Makes an idle process query its servers again. Settles when `status()` is up to date. */
   wake?(): Promise<void>
-  /** The number of reads that wait for a replica to catch up. */
+  /** The number of reads that are waiting for a replica to catch up. */
   readonly waiting: number
 }

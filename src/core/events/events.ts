@@ -20,51 +20,45 @@ interface About {
   readonly db: string
 }
 
-/** The name and content of each event. */
+/** The name and payload of each event. */
 export interface Events {
   /** A read was served. Published once for each read. */
   'tidemark:read': About & Outcome
-  /** A read failed: no rung of its ladder could serve it, no primary was available, or the error reports a lost write. */
+  /** A read failed because no rung of its ladder could serve it, no primary was available, or a write was lost. */
   'tidemark:refused': About & { readonly code: string; readonly wait?: Outcome['wait']; readonly waitedMs: number }
-  /** A node could not serve a read, and the read went on to another node or to the next rung. */
+  /** A server could not serve a read, which moved on to another server or to the next rung. */
   'tidemark:reroute': About & { readonly node: string; readonly reason: RerouteReason; readonly cause?: unknown }
   /**
-   * A write was committed, or may have been. `position` is `undefined` when it is not known, because an answer was
-   * lost. Then the session's next read goes to the primary.
+   * A write was committed, or may have been. `position` is `undefined` if the server's response was lost, in which case the
+   * session's next read goes to the primary.
    */
   'tidemark:write': About & { readonly node: string; readonly position: string | undefined }
-  /** A node became usable, or unusable for the given reason. */
+  /** A server became usable, or became unusable for the given reason. */
   'tidemark:node': About & { readonly node: string; readonly usable: boolean; readonly reason?: string; readonly cause?: unknown }
-  /**
-   * A node has become the primary. `previous` is the primary before it. That may be the same node, after a time
-   * without a primary.
-   */
+  /** A server became the primary. `previous` is the former primary, which can be the same server after an outage. */
   'tidemark:primary': About & { readonly node: string; readonly previous: string | undefined; readonly lineage: string }
-  /**
-   * A server was promoted although the primary went on working. Tidemark sends neither reads nor writes to the
-   * promoted server.
-   */
+  /** A server was promoted while the primary kept running (split brain). Tidemark sends it neither reads nor writes. */
   'tidemark:stray': About & { readonly node: string; readonly primary: string; readonly lineage: string }
-  /** A request begins or ends its wait for the next primary (`failoverWaitMs`). */
+  /** A request started or stopped waiting for a new primary (`failoverWaitMs`). */
   'tidemark:failover-wait': About & { readonly state: FailoverWaitState; readonly waitedMs: number }
   /** Tokens were issued or accepted. `merged` counts the accepted tokens beyond the first one of a request. */
   'tidemark:token': About & { readonly issued: number; readonly accepted: number; readonly merged: number }
-  /** A token was refused. The request continues as if it had brought no token. */
+  /** A token was rejected. The request continues as if it had no token. */
   'tidemark:token-rejected': About & { readonly reason: TokenRejection }
   /**
-   * A request has shown a mistake in the application's use of sessions. The log names the route.
+   * A request revealed a mistake in how the application uses sessions. The log names the route.
    *
    * - `token-not-returned`: a client drops new tokens, so it may miss its writes
-   * - `no-token`: a client with credentials drops all tokens, so each of its requests asks the primary
-   * - `no-user`: the middleware's option `user` never names anybody
+   * - `no-token`: a client with credentials drops all tokens, so each of its requests queries the primary
+   * - `no-user`: the middleware's `user` option never returns a user
    */
   'tidemark:request-problem': About & { readonly problem: 'token-not-returned' | 'no-token' | 'no-user' }
-  /** A session's write may be lost: as far as is known, the cluster's present history does not include it. */
+  /** A session's write may have been lost, because the current timeline is not known to include it. */
   'tidemark:possibly-lost': About & { readonly position: string; readonly verdict: Verdict; readonly lineage: string | undefined }
   /**
-   * Tidemark has held back a write's acknowledgement until enough nodes had applied the write, as its write
-   * policy asks. `reached` tells whether they did so in time. Commit wait has the policy `commit-wait`, and `lacking`
-   * names the nodes that have cost the write the whole bound. `skipped` names the replicas that it did not wait for.
+   * A write was acknowledged after waiting for its write policy, or for commit wait. `reached` is whether enough servers
+   * applied it in time. With the policy `commit-wait`, `lacking` lists the servers that delayed the write for all of
+   * `commitWaitMs`, and `skipped` lists the replicas that it did not wait for.
    */
   'tidemark:acknowledged': About & {
     readonly policy: string
@@ -73,14 +67,14 @@ export interface Events {
     readonly lacking?: readonly string[]
     readonly skipped?: readonly string[]
   }
-  /** A quorum read has asked `size` nodes for their positions. */
+  /** A quorum read queried the positions of `size` servers. */
   'tidemark:quorum': About & { readonly size: number }
   /**
-   * The result of a look-up in a cache. `fenced` is the shared cache; `session` holds each user's own recent values.
+   * A value was looked up in a cache. `fenced` is the shared cache, and `session` holds each user's own recent values.
    *
-   * - `refused`: the entry was older than what the session must see
-   * - `bypassed`: the cache was not used, because no entry could have served, or because a replica already had the
-   *   user's value
+   * - `refused`: the entry was too stale for the session
+   * - `bypassed`: the cache was not used, because no entry could have been fresh enough, or a replica already had the user's
+   *   value
    */
   'tidemark:cache': About & {
     readonly cache: 'fenced' | 'session'
@@ -95,7 +89,7 @@ export interface Events {
     readonly severity: 'page' | 'ticket'
     readonly message: string
   }
-  /** A problem that an operator should fix. */
+  /** Tidemark logged a problem that an operator should fix. */
   'tidemark:warning': About & { readonly message: string; readonly cause?: unknown }
 }
 
@@ -116,17 +110,17 @@ export interface CanaryResult {
    * - `write`: not at all, because the write failed
    */
   readonly path: string
-  /** The read missed the canary's own write although its outcome guaranteed to show it. */
+  /** Whether the read missed the canary's own write, although its outcome claimed the guarantee. */
   readonly violated: boolean
-  /** How long after its acknowledgement the write was readable on the replica that `path` names. Milliseconds. */
+  /** The time from the write's acknowledgement until it was readable on the replica in `path`, in milliseconds. */
   readonly lagMs?: number
-  /** Milliseconds until the answer or the failure. */
+  /** The time until the response or the failure, in milliseconds. */
   readonly waitedMs: number
-  /** The reason for the failure, in words. `undefined` when the canary got an answer. */
+  /** The error message, or `undefined` if the canary got a response. */
   readonly failed?: string
 }
 
-/** Why a node could not serve a read. */
+/** Why a server could not serve a read. */
 export type RerouteReason =
   | 'new-incarnation'
   | 'not-caught-up'

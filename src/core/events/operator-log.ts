@@ -1,11 +1,11 @@
 /** Writes lines for an operator to the application's logger. */
 import { DEFAULT_NAME, publish } from './events.js'
 
-/** A logger for an operator, such as `console` or pino. Each call has one argument, a plain string. */
+/** A logger such as `console` or pino. Each call has a single string argument. */
 export interface Logger {
-  /** Logs that an earlier problem is over. Without this method, only problems are logged. */
+  /** Logs recovery from an earlier problem. Without this method, only problems are logged. */
   info?(message: string): void
-  /** Logs a problem that an operator should know of, or repair. */
+  /** Logs a problem that an operator should know about or fix. */
   warn(message: string): void
 }
 

@@ -17,7 +17,7 @@ export type FallbackReason =
    * position. So no replica can prove that it is new enough.
    */
   | 'uncertain'
-  /** A failover may have cut off a write of the session. */
+  /** A failover may have lost one of the session's writes. */
   | 'possibly-lost'
   /** Something that the session has written or read in another region has not arrived in this one. */
   | 'other-region'
@@ -30,47 +30,47 @@ export type FallbackReason =
 
 /** How a read was served. Every read returns one. */
 export interface Outcome {
-  /** The id of the node that served the read; `session-cache` when the value came from memory. */
+  /** The name of the server that served the read, or `session-cache` if the value came from memory. */
   readonly node: string
   /**
-   * The rung of the ladder that served the read: `replica`, `wait`, `primary`, `stale`, … The rung `fastest` is
+   * The step of the routing strategy that served the read, such as `replica`, `wait`, `primary` or `stale`. `fastest` is
    * reported as `replica`, `wait` or `primary`.
    */
   readonly rung: string
-  /** Why the read fell back to this rung. `undefined` when it did not, or when no earlier rung spares the primary. */
+  /** Why the read fell back to this rung. `undefined` if it did not, or if no earlier rung offloads the primary. */
   readonly fallback: FallbackReason | undefined
-  /** Why the primary served the read, also one that never could have run elsewhere. `undefined`: another server did. */
+  /** Why the primary served the read, even if it could never have run elsewhere. `undefined` if another server served it. */
   readonly reason?: PrimaryReason | undefined
   /**
-   * The result of waiting for a replica. `skipped`: no replica was expected to catch up in time. `undefined`:
-   * the read did not have to wait.
+   * The result of waiting for a replica, or `undefined` if the read did not have to wait. `skipped` means that no replica
+   * was expected to catch up in time.
    */
   readonly wait: 'succeeded' | 'timed-out' | 'skipped' | undefined
-  /** How long the read waited for replication, in milliseconds. 0 when it was served at once. */
+  /** How long the read waited for replication, in milliseconds. */
   readonly waitedMs: number
   /**
-   * The guarantee that holds for this read. It is `eventual` in five cases:
+   * The guarantee that this read achieved. It is `eventual` in these cases:
    *
-   * - the session asked for no guarantee
-   * - the caller's ladder has a rung that gives less, and that rung served
-   * - the middleware wanted the latest commits for the request, and there was no primary
-   * - a write of the session may be lost (see `possiblyLost`, which a transaction that may write does not set)
-   * - a write of the session in another region has not arrived in this one (`fallback` is `other-region`)
+   * - the session requested no guarantee
+   * - a rung of your ladder that gives a weaker guarantee served the read
+   * - the middleware required the latest commits, but there was no primary
+   * - one of the session's writes may be lost (see `possiblyLost`, which is not set in a transaction that may write)
+   * - one of the session's writes has not arrived from another region (`fallback` is `other-region`)
    */
   readonly guarantee: Guarantee | 'eventual'
-  /** A failover may have cut off a write of the session: the cluster's present history may not include it. */
+  /** Whether a failover may have lost one of the session's writes. */
   readonly possiblyLost: boolean
   /**
-   * The greatest possible age of the data that the read saw, in milliseconds on this process's own clock. 0 for the
-   * primary, `undefined` when not known.
+   * An upper bound on the replication lag of the data that the read saw, in milliseconds. 0 for the primary, and `undefined`
+   * if unknown.
    */
   readonly stalenessMs: number | undefined
   /**
-   * All replicas were further behind than the rung's `maxLagMs`, so the freshest one served. Other users'
-   * writes may be missing.
+   * Whether the freshest replica served the read because all replicas lagged by more than `maxLagMs`. Other users' writes
+   * may be missing.
    */
   readonly tooOld: boolean
-  /** How many nodes failed or refused the read before this node served it. */
+  /** How many servers failed or rejected the read before this one served it. */
   readonly reroutes: number
 }
 

@@ -16,8 +16,8 @@ export const OTHER = 'other'
 export type Counts = Readonly<Record<string, number>>
 
 /**
- * Results of the canary, a built-in test that writes a row and reads it back. `reads`: tests that got an answer.
- * `violations`: answers that lacked the row, against their guarantee. `failures`: tests that got no answer.
+ * The results of the canary, which writes a row and reads it back. `reads` counts the tests that got a response,
+ * `violations` the responses that missed the row despite their guarantee, and `failures` the tests that got no response.
  */
 export interface CanaryStats {
   readonly reads: number
@@ -30,21 +30,21 @@ export interface Stats {
   readonly reads: {
     /** All reads that were served, by any server or cache. */
     readonly total: number
-    /** Reads by the way in which they were served, such as `replica` or `primary`. */
+    /** Reads by how they were served, such as `replica` or `primary`. */
     readonly byRung: Counts
-    /** Reads by the guarantee that they got. */
+    /** Reads by the guarantee that they achieved. */
     readonly byGuarantee: Counts
     /** Reads by rung and guarantee together. The keys are `<rung> <guarantee>`. */
     readonly byRungAndGuarantee: Counts
     /** Reads that fell back to the primary or to a weaker rung, by reason. See `Outcome.fallback`. */
     readonly fallbacks: Counts
-    /** All reads that the primary served, by {@link PrimaryReason}. In a dry run, `replicas-off` is the gain. */
+    /** All reads that the primary served, by {@link PrimaryReason}. In a dry run, `replicas-off` estimates the offload. */
     readonly onPrimary: Counts
-    /** Reads that reported that a failover may have lost a write of their session. */
+    /** Reads that reported a possibly lost write of their session. */
     readonly possiblyLost: number
-    /** Reads that failed, by the code of the error. */
+    /** Failed reads, by error code. */
     readonly refused: Counts
-    /** How often a node could not serve a read and another one was tried, by reason. */
+    /** Reads that were retried on another server, by reason. */
     readonly reroutes: Counts
   }
   /** How long reads waited for replication, in milliseconds. The first bucket, 0, holds the reads that did not wait. */
@@ -54,33 +54,33 @@ export interface Stats {
   readonly writes: {
     /** Committed writes whose position is known. */
     readonly certain: number
-    /** Writes whose position is not known, because an answer was lost. They may or may not be committed. */
+    /** Writes that may or may not have committed, because the server's response was lost. */
     readonly uncertain: number
-    /** Writes that enough nodes had applied in time, by the name of their write policy. `unreached` counts the others. */
+    /** Writes that enough servers applied in time, by write policy. `unreached` counts the others. */
     readonly reached: Counts
     readonly unreached: Counts
-    /** Writes that commit wait has delayed by all of `commitWaitMs`, by the node that lacked them. Absent while there is none. */
+    /** Writes that commit wait delayed for all of `commitWaitMs`, by the server that was missing them. Absent until the first. */
     readonly heldBy?: Counts
-    /** Writes that commit wait has acknowledged without waiting for a replica that was out of sync. Absent while there is none. */
+    /** Writes that commit wait acknowledged without waiting for an out-of-sync replica. Absent until the first. */
     readonly skippedReplica?: number
   }
-  /** Tokens that sessions have made and received. `rejected` counts by reason. */
+  /** Tokens that sessions have issued and received. `rejected` is counted by reason. */
   readonly tokens: { readonly issued: number; readonly accepted: number; readonly merged: number; readonly rejected: Counts }
-  /** The events `tidemark:request-problem`, by problem. Absent while there is none. */
+  /** `tidemark:request-problem` events, by problem. Absent until the first. */
   readonly requestProblems?: Counts
-  /** Quorum reads, by the number of nodes that were asked. */
+  /** Quorum reads, by the number of servers queried. */
   readonly quorums: Counts
-  /** Look-ups in caches by their result. `fenced`: the shared cache. `session`: the cache of each user's own recent values. */
+  /** Cache lookups by result. `fenced` is the shared cache, and `session` holds each user's own recent values. */
   readonly cache: { readonly fenced: Counts; readonly session: Counts }
-  /** How often a session was told that its write may be lost, by the reason (see `Verdict`). */
+  /** Reports of possibly lost writes, by {@link Verdict}. */
   readonly lostWrites: Counts
   /** How often another server became the primary. */
   readonly failovers: number
   /** Waits for the next primary: how many are in progress, and the results and total time of the others. Absent before the first. */
   readonly failoverWaits?: { readonly waiting: number; readonly byResult: Counts; readonly waitedMs: number }
-  /** The results of `db.canary()`, for each way in which it reads. */
+  /** The results of `db.canary()`, by path. */
   readonly canary: Readonly<Record<string, CanaryStats>>
-  /** The number of events `tidemark:warning`. */
+  /** The number of `tidemark:warning` events. */
   readonly warnings: number
 }
 

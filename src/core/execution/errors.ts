@@ -5,15 +5,15 @@ import type { Verdict } from '../position/failover-verdict.js'
 import { TidemarkError } from '../support/errors.js'
 
 /**
- * How a session learns that a failover may have lost its writes. `error`: a read throws an error, once. `reissue`: the
- * read succeeds, and its outcome and an event tell of the loss.
+ * How a session reports that a failover may have lost its writes. With `error`, the next read rejects, once. With `reissue`,
+ * the read succeeds, and its outcome and an event report the loss.
  */
 export type LostWrites = 'error' | 'reissue'
 
 /**
- * The cluster does not have a write of this session any more, or cannot tell whether it has. The usual reason is a
- * failover. The error is thrown once, because the session then forgets the write. Its next read shows the data that
- * the primary has, and its next token does not contain the write.
+ * One of this session's writes is lost, or Tidemark cannot verify that it survived, usually after a failover. The error is
+ * thrown only once, because the session then forgets the write: its next read returns the primary's data, and its next token
+ * no longer includes the write.
  */
 export class LostWriteError extends TidemarkError {
   declare readonly code: 'TIDEMARK_LOST_WRITE'
@@ -39,13 +39,13 @@ export class LostWriteError extends TidemarkError {
 const MEANING: Readonly<Record<Verdict, string>> = {
   preserved: 'is preserved',
   'possibly-lost':
-    'was made after the switch point from its timeline to the present one: it is possibly lost in a failover. (Timeline 0 stands for WAL that a restore or a crash has cut off.) Check, and write it again',
-  foreign: 'belongs to a timeline that is no ancestor of the present one: of another system, or abandoned',
+    'is possibly lost in a failover, because it was made after the switch point from its timeline to the current one. (Timeline 0 means WAL that was lost in a restore or a crash.) Check whether the write exists, and redo it if not',
+  foreign: 'belongs to another system, or to an abandoned timeline that is not an ancestor of the current one',
   unknown:
-    'belongs to another timeline, and it is not known how much of that the present one includes. If it is an older timeline, give the user the privileges to read the timeline history (for PostgreSQL: npx --no tidemark grants). If it is a later one, its primary cannot be reached',
+    'belongs to another timeline, and Tidemark cannot verify that the current one includes it. If it is an older timeline, grant the privileges to read the timeline history (for PostgreSQL: npx --no tidemark grants). If it is a later one, its primary cannot be reached',
 }
 
-/** There is no node to write to. */
+/** There is no primary to write to. The statement was not sent. */
 export class NoPrimaryError extends TidemarkError {
   declare readonly code: 'TIDEMARK_NO_PRIMARY'
   constructor({ nodes, dispute, isRenumbering }: Pick<Cluster, 'nodes' | 'dispute'> & { readonly isRenumbering?: boolean }) {
@@ -66,27 +66,26 @@ function adviceWithoutPrimary(nodes: Cluster['nodes']): string {
 }
 
 /**
- * A write was not sent, because this region still lacks an earlier write that the session made in another region. The
- * new write would not have seen the earlier one, and might have conflicted with it. Thrown only with several regions
- * and `lostWrites: 'error'`.
+ * A write was not sent, because an earlier write that the session made in another region has not arrived here and the two
+ * might conflict. Thrown only with several regions and `lostWrites: 'error'`.
  */
 export class NotArrivedError extends TidemarkError {
   declare readonly code: 'TIDEMARK_NOT_ARRIVED'
   constructor() {
     super(
       'TIDEMARK_NOT_ARRIVED',
-      "this write was not sent: an earlier write of this session, made in another region, has not arrived here. Try again later. If this lasts, look at the replication between the regions. With lostWrites: 'reissue' such writes go on, and session.lastWrite tells",
+      "this write was not sent: an earlier write of this session, made in another region, has not arrived here. Retry later, and check the replication between the regions if this persists. With lostWrites: 'reissue', such writes proceed and set session.lastWrite.lacksEarlier",
     )
   }
 }
 
 /**
- * It is not known whether a statement was done: another server became the primary before the old one answered. A write,
- * or the COMMIT of a transaction, may have been done on the old server. The new primary may have it or not. A
- * transaction whose COMMIT was not sent yet has written nothing.
+ * Another server became the primary before the old one responded, so the statement's outcome is unknown. A write or a COMMIT
+ * may have succeeded on the old server, and the new primary may or may not have it. A transaction whose COMMIT had not been
+ * sent has written nothing.
  *
- * A read that lacks the write does not prove that it has failed: the COMMIT may still be running. Repeat the write
- * only if that is harmless, as with a unique key.
+ * A read that does not see the write is no proof that it failed, because the COMMIT may still be running. Retry the write
+ * only if it is idempotent, for example through a unique key.
  */
 export class OutcomeUnknownError extends TidemarkError {
   declare readonly code: 'TIDEMARK_OUTCOME_UNKNOWN'
@@ -98,7 +97,7 @@ export class OutcomeUnknownError extends TidemarkError {
     const change = node === successor ? `another server took over ${node}` : `${successor} took over from ${node} as the primary`
     super(
       'TIDEMARK_OUTCOME_UNKNOWN',
-      `${change} before this was answered: whether it was done is not known. Repeat it only if doing it twice is harmless, as with a unique key.`,
+      `${change} before this statement got a response: whether it was done is not known. Retry it only if it is idempotent, for example through a unique key.`,
     )
     this.node = node
     this.successor = successor

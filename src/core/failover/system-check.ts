@@ -120,7 +120,7 @@ export class SystemCheck {
     const { system } = seen
     if (system === this.system) return undefined
     if (this.#members.primary?.refusal !== undefined)
-      return { reason: 'cannot be compared with a primary that tells no positions' }
+      return { reason: 'cannot be compared with a primary that reports no positions' }
     return {
       reason: `belongs to another system (${system}) than the rest of the cluster (${this.system}): it is not a replica of this primary. Check its address. After a major upgrade, every address must lead to the new system`,
     }

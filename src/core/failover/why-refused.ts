@@ -9,7 +9,7 @@ const FOLLOWED = {
   none: 'no standby follows either',
   each: 'standbys follow each',
   either: 'standbys may follow either',
-  untold: 'no replica tells which one it follows (that takes the privilege REPLICATION CLIENT, on MariaDB REPLICA MONITOR)',
+  untold: 'no replica reports which one it follows (that requires the privilege REPLICATION CLIENT, on MariaDB REPLICA MONITOR)',
 } as const
 
 /** Why no server is used as the primary, and what to do. */
@@ -24,7 +24,7 @@ export function whyNoPrimary(refusal: NoPrimaryReason): string {
     case 'unreachable':
       return `${refusal.node.id} is the primary, and cannot be reached. Start it, or ${howToChoose(refusal.node)}`
     case 'polling':
-      return `${refusal.node.id} has restarted, and another server was promoted. The servers are being asked which of the two is the primary`
+      return `${refusal.node.id} has restarted, and another server was promoted. Tidemark is checking which of the two is the primary`
     case 'outdated': {
       const { writers, witness, newer } = refusal
       const known = `${namesOf(writers)} can be written to, but ${witness.id} knows of a newer primary`
@@ -60,7 +60,7 @@ export function whyRefused({ node, epoch, isStray }: Claim, choice: Choice, { in
     return `is an old primary: it writes timeline ${epoch}, and ${inUse.node.id} was promoted to timeline ${inUse.epoch}. Rejoin it as a standby before using it.`
   if (!isStray && epoch === inUse.epoch)
     return `is one of two primaries (split brain): it takes writes on the same timeline as ${inUse.node.id}, like a copy that follows no server, and receives no queries. Rebuild it as a standby.`
-  if (!isStray) return `was promoted, and the primary ${inUse.node.id} is asked whether it still is one`
+  if (!isStray) return `was promoted, and Tidemark is checking whether ${inUse.node.id} is still the primary`
   return (
     `is a stray: it was promoted (timeline ${epoch}) while the primary ${inUse.node.id} kept running (split brain), and receives no queries. Rebuild it as a standby. ` +
     `If it is to be the primary, run: npx --no tidemark use-primary NAME URL…`

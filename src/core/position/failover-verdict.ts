@@ -8,24 +8,18 @@
  */
 import { cutOffFrom, isLater, parseLineage } from './lineage.js'
 
-/** Whether the cluster's present history contains the write at a position. */
+/** Whether the cluster's current timeline contains the write at a position. */
 export type Verdict =
-  /**
-   * The present history contains this position. Either the position belongs to it, or it belongs to an older
-   * history and lies at or before the point where the present one branched off.
-   */
+  /** The position is on the current timeline, or on an ancestor at or before the switch point. */
   | 'preserved'
   /**
-   * The position belongs to an older history and lies beyond the point where the present one branched off. The
-   * failover may have cut the write off. Or the position lies beyond the end of the primary's log, after a restore.
+   * The position is on an earlier timeline after the switch point, so the failover may have lost the write. This also
+   * applies to a position beyond the end of the primary's log after a restore.
    */
   | 'possibly-lost'
-  /** The position belongs to another database system, or to a history that the present one does not descend from. */
+  /** The position belongs to another database system, or to a timeline that is not an ancestor of the current one. */
   | 'foreign'
-  /**
-   * Tidemark could not read where the present history branched off, and has not observed enough to tell. This counts
-   * as possibly lost.
-   */
+  /** Tidemark could neither read nor observe the switch point. This is treated as possibly lost. */
   | 'unknown'
 
 /** An older history that the present history descends from. */

@@ -10,7 +10,7 @@ import type { Rung } from './ladder.js'
 import { isReadable } from './pick-replica.js'
 
 export interface StaleOptions {
-  /** A replica may serve only if it is at most this far behind the primary. Milliseconds. */
+  /** The maximum replication lag of a replica that may serve the read, in milliseconds. */
   readonly maxLagMs: number
 }
 
@@ -40,7 +40,7 @@ export function stale(options: StaleOptions): Rung {
   }
 }
 
-/** No rung of the ladder can serve the read now, but a later attempt may succeed, because replicas are catching up. */
+/** No rung of the ladder can serve the read now, but a retry may succeed once the replicas catch up. */
 export class NotReadyError extends TidemarkError {
   declare readonly code: 'TIDEMARK_NOT_READY'
   /** How long to wait before the next attempt. Milliseconds; the HTTP header `Retry-After` needs seconds. */

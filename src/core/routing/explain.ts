@@ -59,7 +59,7 @@ function describeStep(step: Step): string {
   if (step === undefined) return 'passes to the next rung'
   if (step.kind === 'node') return `serves from ${step.id}, ${step.role === 'primary' ? 'the primary' : describePosition(step)}`
   if (step.kind === 'wait') return `waits up to ${Math.round(step.budgetMs)} ms for a replica to catch up`
-  if (step.kind === 'turn') return `waits up to ${step.budgetMs} ms for a place on the primary, which is full`
+  if (step.kind === 'turn') return `waits up to ${step.budgetMs} ms for a slot on the primary, which is full`
   if (step.kind === 'vain') return 'passes at once, because no replica is expected to catch up in time'
   if (step.kind === 'gather')
     return `asks ${step.size} of these nodes for their positions: ${step.candidates.map(node => node.id).join(', ')}`
@@ -84,9 +84,9 @@ function describePosition(node: Node): string {
 }
 
 function describeFence(fence: Fence): string {
-  if (fence.kind === 'none') return 'Any healthy node may serve it.'
-  if (fence.kind === 'at') return `It needs a node that has applied ${Position.of(entriesOf(fence))}.`
+  if (fence.kind === 'none') return 'Any healthy server may serve it.'
+  if (fence.kind === 'at') return `It needs a server that has applied ${Position.of(entriesOf(fence))}.`
   if (fence.kind === 'primary')
-    return 'Its author may have written something whose position is not known. So the primary must serve it or report its position. Then any node that has reached this position may serve.'
-  return `Its author has a write at ${fence.position} that may be lost in a failover (${fence.verdict}). The primary would serve the read, and the outcome would report the possible loss.`
+    return 'The user may have a write with an unknown position, so the read needs the primary, or a server that has reached the current position of the primary.'
+  return `The user has a write at ${fence.position} that may be lost in a failover (${fence.verdict}). The primary would serve the read, and the outcome would report the possible loss.`
 }

@@ -43,8 +43,8 @@ export const LATEST_WAIT_MS = 10
 export type FastestOptions = PrimaryOptions & ReplicaOptions
 
 /**
- * Serves from the node that should answer first: a replica that has the session's writes, one that will have
- * them soon, or the primary.
+ * Serves from the server that is expected to respond first: a replica that has the session's writes, one that will have them
+ * soon, or the primary.
  */
 export function fastest(options: FastestOptions = {}): Rung {
   checkOptions('fastest()', options, { ...PRIMARY_OPTIONS, ...REPLICA_OPTIONS })

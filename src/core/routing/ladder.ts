@@ -149,7 +149,7 @@ export interface Refusal {
 /** What a rung decides. A `Node`: this node serves the read. `undefined`: the next rung decides. */
 export type Step = Node | Wait | Turn | Vain | Gather | Cached | Refusal | undefined
 
-/** One way to serve a read. */
+/** One step of a routing strategy. */
 export interface Rung {
   /** The name in outcomes and metrics. */
   readonly name: string
@@ -174,5 +174,5 @@ export interface Rung {
   step(situation: Situation): Step
 }
 
-/** The rungs that a read tries, in this order. */
+/** A routing strategy: the rungs that a read tries, in order. */
 export type Ladder = readonly Rung[]

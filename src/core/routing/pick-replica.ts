@@ -10,8 +10,8 @@ export interface Choice {
   /** Choose only replicas of this region. Default: any region. */
   readonly region?: string
   /**
-   * A replica that is further behind than this serves only when all other replicas are, too. Milliseconds.
-   * Default: no limit.
+   * A replica with more replication lag than this, in milliseconds, serves only if all other replicas have too. Default: no
+   * limit.
    */
   readonly maxLagMs?: number
 }

@@ -12,7 +12,7 @@ import { sticky } from './sticky.js'
 import { wait } from './wait.js'
 import { appliedOn, type WritePolicy } from './write-policy.js'
 
-/** A ladder for reads, and how long to hold back the acknowledgement of writes. */
+/** A ladder for reads, together with a policy for acknowledging writes. */
 export interface Preset {
   readonly ladder: Ladder
   readonly writePolicy?: WritePolicy

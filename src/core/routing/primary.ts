@@ -28,15 +28,14 @@ import type { Rung, Situation, Step } from './ladder.js'
 
 export interface PrimaryOptions {
   /**
-   * The greatest number of reads of this router on the primary at the same time. Further reads wait for a
-   * slot. Default 64.
+   * The maximum number of this database's concurrent reads on the primary. Further reads wait for a slot. Default 64.
    *
-   * Apart from this limit, reads leave one connection to writes, if the pool has two or more.
+   * Regardless of this limit, reads leave one connection for writes if the pool has at least two.
    */
   readonly maxInFlight?: number
   /**
-   * How long a read waits for a slot. After that, the next rung is tried. Milliseconds, default 10 000. If no rung is
-   * left, and neither this option nor `maxInFlight` is set, the read waits for a connection as a write does.
+   * How long a read waits for a slot before it tries the next rung, in milliseconds. If there is no next rung, and neither
+   * this option nor `maxInFlight` is set, the read waits for a connection as a write does. Default 10 000.
    */
   readonly turnMs?: number
 }
@@ -44,9 +43,8 @@ export interface PrimaryOptions {
 export const PRIMARY_OPTIONS: Kinds<PrimaryOptions> = { maxInFlight: number({ min: 1 }), turnMs: number({ min: 0 }) }
 
 /**
- * Serves from the primary, which has every write. It has slots for `maxInFlight` reads at the same time; further
- * reads wait for a slot. No caller gets more than half of the slots. A caller is a user, or a client's address
- * when no user is known.
+ * Serves from the primary, which has every write. Up to `maxInFlight` reads run concurrently, and the rest wait for a slot.
+ * No single user, or client address if the user is unknown, gets more than half of the slots.
  */
 export function primary(options: PrimaryOptions = {}): Rung {
   checkOptions('primary()', options, PRIMARY_OPTIONS)

@@ -9,10 +9,9 @@ import { pickReplica } from './pick-replica.js'
 
 export interface ReplicaOptions {
   /**
-   * A replica is too old when it lacks a write that was made longer ago than this. It serves only when all
-   * other replicas are too old as well, and the ladder has no free slot on the primary. Then the freshest one serves, and
-   * the outcome has `tooOld: true`. Milliseconds. By default a replica is too old after 10 000, and the primary helps out
-   * after 30 000.
+   * The replication lag, in milliseconds, above which a replica counts as too stale. Such a replica serves only if all
+   * others are too stale as well and the primary has no free slot. The freshest one then serves, and the outcome has
+   * `tooOld: true`. Default: too stale after 10 000, and the primary takes over reads after 30 000.
    */
   readonly maxLagMs?: number
 }

@@ -79,16 +79,14 @@ function isPreserved(position: Position, cluster: Cluster): boolean {
 /** Identifies the author of cached values: a user's id, or an object for an anonymous session. */
 export type Author = string | object
 
-/** How much the cache may hold. */
+/** The size limits of the session cache. */
 export interface SessionCacheLimits {
   /**
-   * The number of users (or anonymous sessions) with cached values. The least recently used one is dropped first.
+   * The maximum number of users (or anonymous sessions) with cached values. The least recently used is evicted first.
    * Default 1 000.
    */
   readonly maxSessions?: number
-  /**
-   * The number of values per user (or anonymous session). The least recently used value is dropped first. Default 100.
-   */
+  /** The maximum number of values per user (or anonymous session). The least recently used is evicted first. Default 100. */
   readonly maxEntries?: number
 }
 

@@ -13,11 +13,11 @@ export interface StickyOptions {
    */
   readonly to?: 'node' | 'region'
   /**
-   * The greatest share of this router's reads that `sticky` sends to the primary. Beyond it, the next rung is
-   * tried. Default 0.5.
+   * The largest fraction of this database's reads that `sticky` sends to the primary. Further reads try the next rung.
+   * Default 0.5.
    */
   readonly maxShare?: number
-  /** While this router has this many reads on the primary, `sticky` sends no more there: the next rung is tried. Default 64. */
+  /** While this many of the database's reads are in flight on the primary, further reads try the next rung. Default 64. */
   readonly maxInFlight?: number
 }
 

@@ -14,9 +14,8 @@ export interface WaitOptions extends PlaceOptions {
 }
 
 /**
- * Waits for the first replica that satisfies the fence. If no replica is expected to do so within the budget, the
- * read goes to the next rung at once. The expectation comes from how far each replica is behind, and how fast it
- * catches up.
+ * Waits for the first replica to reach the position that the read needs. The read moves to the next rung immediately if no
+ * replica is expected to get there within the budget, based on each replica's lag and how fast it catches up.
  */
 export function wait(options: WaitOptions = {}): Rung {
   checkOptions('wait()', options, { budgetMs: number({ min: 0 }), region: PLACE })

@@ -18,9 +18,9 @@ export interface WritePolicy {
   readonly name: string
   /** Which nodes must have applied the write. */
   readonly target: Target
-  /** How long the acknowledgement is held back at most. Milliseconds. */
+  /** The longest that the acknowledgement is delayed, in milliseconds. */
   readonly timeoutMs: number
-  /** What happens when the time is up: see {@link AcknowledgeOptions}. */
+  /** What happens on timeout: see {@link AcknowledgeOptions}. */
   readonly onTimeout: 'error' | 'return'
   /** The minimum number of nodes, including the primary, that have applied a write when this policy acknowledges it. */
   acknowledgedBy(nodeCount: number): number
@@ -31,19 +31,18 @@ export interface WritePolicy {
 }
 
 export interface AcknowledgeOptions {
-  /** How long the acknowledgement is held back at most. Milliseconds, default 1 000. */
+  /** The longest that the acknowledgement is delayed, in milliseconds. Default 1 000. */
   readonly timeoutMs?: number
   /**
-   * What happens when the time is up. In both cases the write *is* committed. Default `error`.
+   * What happens on timeout. In both cases the write *is* committed. Default `error`.
    *
    * - `error`: the write rejects with {@link NotAppliedError}.
-   * - `return`: the write returns as if there were no policy, and `session.lastWrite` tells that too few nodes had
-   *   applied it.
+   * - `return`: the write resolves normally, and `session.lastWrite` reports that too few servers had applied it.
    */
   readonly onTimeout?: 'error' | 'return'
 }
 
-/** The write is committed, but not enough nodes applied it in time for the write policy. Do not repeat the write. */
+/** The write is committed, but too few servers applied it within the write policy's timeout. Do not retry the write. */
 export class NotAppliedError extends TidemarkError {
   declare readonly code: 'TIDEMARK_NOT_APPLIED'
   readonly committed = true
@@ -53,7 +52,7 @@ export class NotAppliedError extends TidemarkError {
   constructor(policy: string, position: string, waitedMs: number) {
     super(
       'TIDEMARK_NOT_APPLIED',
-      `the write is committed, at ${position}, but ${policy} was not reached within ${Math.round(waitedMs)} ms. Do not repeat it; ` +
+      `the write is committed, at ${position}, but ${policy} was not reached within ${Math.round(waitedMs)} ms. Do not retry it; ` +
         'the session sees it all the same. Raise timeoutMs, or choose onTimeout: "return".',
     )
     this.policy = policy
@@ -71,7 +70,7 @@ export const ACKNOWLEDGE_OPTIONS: Kinds<AcknowledgeOptions> = {
 }
 
 /**
- * Acknowledges a write when other nodes have applied it.
+ * Acknowledges a write once other servers have applied it.
  *
  * ```ts
  * import { appliedOn } from 'tidemark'
@@ -83,13 +82,13 @@ export const ACKNOWLEDGE_OPTIONS: Kinds<AcknowledgeOptions> = {
  *
  * `where` is one of:
  *
- * - the name of a node
- * - the name of a region, for all of its nodes
+ * - the name of a server
+ * - the name of a region, for all of its servers
  * - `any`, for any one replica
  * - `all`, for all replicas
  *
- * A node that cannot be reached has not applied the write. So with `all`, every write waits until the time-out
- * while a node is down.
+ * An unreachable server counts as not having applied the write. With `all`, every write therefore waits until the timeout
+ * while a server is down.
  */
 export function appliedOn(where: string, options: AcknowledgeOptions = {}): WritePolicy {
   if (typeof where !== 'string' || where === '') {

@@ -6,7 +6,7 @@ import type { SessionOptions } from './session-options.js'
 
 const OTHER_SECRET =
   "db.session() ignored a token that was signed with another secret, so its reads may miss that token's writes. Give all " +
-  "processes of this database the same secret. Or the token is another database's, or forged. This is logged once"
+  'processes of this database the same secret. Otherwise the token belongs to another database, or is forged. This is logged once'
 
 /** A client may cause either line. So each is logged once, and shows no token and no content of an object. */
 export class IgnoredTokens {
@@ -23,7 +23,7 @@ export class IgnoredTokens {
     if (typeof token !== 'string' && token != null && !this.#hasToldOfType) {
       this.#hasToldOfType = true
       this.#warn(
-        `db.session() got ${describeValue(token)} in the place of a token, and ignored it. It expects the text from ` +
+        `db.session() got ${describeValue(token)} instead of a token, and ignored it. It expects the string from ` +
           'session.token(), or a list of them. Options are the second argument: db.session(undefined, options). This is logged once',
       )
     }

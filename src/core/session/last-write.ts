@@ -1,13 +1,10 @@
-/** How the last write of a session ended. */
+/** The result of a session's last write. */
 export interface LastWrite {
-  /**
-   * The position of the write. `undefined` when the server's answer was lost. The session is uncertain then, and its
-   * next read asks the primary.
-   */
+  /** The write's position, or `undefined` if the server's response was lost. The session's next read then queries the primary. */
   readonly position: string | undefined
   /** The name of the write policy, which decides when to acknowledge a write. `undefined` when there was none. */
   readonly policy: string | undefined
-  /** Whether enough nodes applied the write in time for the write policy. Without a policy: whether the commit is certain. */
+  /** Whether enough servers applied the write in time for the write policy. Without a policy, whether the commit is certain. */
   readonly acknowledged: boolean
   /** How long the write policy delayed the acknowledgement. Milliseconds. */
   readonly waitedMs: number

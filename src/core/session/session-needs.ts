@@ -6,7 +6,7 @@ import type { SessionOptions } from './session-options.js'
 import type { SharedBySessions } from './shared-by-sessions.js'
 
 const NO_COMMIT_WAIT =
-  "session(): the guarantee 'commit-wait' holds only if writes wait. Give the database the option commitWaitMs, in every process"
+  "session(): the guarantee 'commit-wait' holds only if writes wait. Set the commitWaitMs option of tidemark() in every process"
 
 type Context = Pick<SharedBySessions<never>, 'guarantee' | 'hasCommitWait' | 'hasRegions' | 'missSecret'>
 

@@ -103,7 +103,7 @@ export function needsMark(store: TokenStore): boolean {
 export const DEFAULT_RETAIN_MS = 30 * 86_400_000
 
 export interface MemoryTokenStoreOptions {
-  /** The greatest number of users. When there are more, the store forgets the least recently used one. Default 100 000. */
+  /** The maximum number of users, beyond which the least recently used one is evicted. Default 100 000. */
   readonly maxUsers?: number
   /**
    * How long the store keeps a position that every replica has applied. Milliseconds since the position was last stored
@@ -120,14 +120,14 @@ interface Kept {
 }
 
 /**
- * A token store in the memory of this process. Use it only if the application runs as a single process. Otherwise
- * another process may take a user's last write, and this store still answers with an older position.
+ * A token store in this process's memory. Use it only if the application runs as a single process, because it would return
+ * an outdated position after another process handled the user's write.
  *
- * With several processes use a shared store: `postgresTokenStore` of `tidemark/postgres`, or `redisTokenStore` of
- * `tidemark/redis-stores`. Or use no store. Then Tidemark first asks the primary for its position when a known user has
- * no token.
+ * With several processes, use `postgresTokenStore` from `tidemark/postgres` or `redisTokenStore` from
+ * `tidemark/redis-stores`. You can also omit the store, in which case Tidemark queries the primary's position whenever a
+ * known user has no token.
  *
- * Throws `ConfigurationError` when an option is out of range. Its methods never reject.
+ * Throws `ConfigurationError` if an option is out of range. Its methods never reject.
  */
 export function memoryTokenStore(options: MemoryTokenStoreOptions = {}): TokenStore {
   checkOptions('memoryTokenStore()', options, {

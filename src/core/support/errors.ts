@@ -27,7 +27,7 @@ function nameOf(code: string): string {
   return `${words.map(word => word.charAt(0).toUpperCase() + word.slice(1)).join('')}Error`
 }
 
-/** An option or argument that cannot work. The message says what was wrong, what was expected and what to do. */
+/** An option or argument is invalid. The message says what was wrong, what was expected and what to do. */
 export class ConfigurationError extends TidemarkError {
   declare readonly code: 'TIDEMARK_CONFIGURATION'
   constructor(message: string, options?: ErrorOptions) {

@@ -17,10 +17,7 @@ import {
 } from './layout.js'
 import { Signer } from './signer.js'
 
-/**
- * A signed text of at most 256 characters that carries the positions of a session's writes and reads. It fits in URLs
- * and cookies unchanged.
- */
+/** A signed string of at most 256 characters that carries a session's positions. It needs no escaping in URLs or cookies. */
 export type ConsistencyToken = string
 
 export interface TokenCodecOptions {
@@ -35,7 +32,7 @@ export interface TokenCodecOptions {
    * 3. Deploy `[new]` when tokens signed with `old` no longer matter.
    */
   readonly secret: string | readonly string[]
-  /** The source of time and timers; tests give a virtual one. Default: the system's. */
+  /** The source of time and timers, which tests can replace with a virtual one. Default: the system clock. */
   readonly clock?: Clock
   /**
    * How far the clocks of the hosts that share the secret may differ. A token is refused as "from the future" when

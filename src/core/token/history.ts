@@ -16,10 +16,7 @@ import { boundMarks, joinMarks, sameMarks } from './scope.js'
 export type Guarantee =
   /** The session sees everything that it has written. */
   | 'read-your-writes'
-  /**
-   * Read-your-writes, and also: a read never shows an older state than an earlier read of the session, whatever
-   * node serves it.
-   */
+  /** Read-your-writes, and in addition a read never sees an older state than an earlier read of the same session. */
   | 'monotonic-reads'
   /**
    * A read sees every commit that the primary acknowledged before the read began, whoever wrote it. It needs no token.
@@ -27,8 +24,8 @@ export type Guarantee =
    */
   | 'latest'
   /**
-   * A read sees every write that was acknowledged with commit wait before the read began, in any process, and all other
-   * commits after `commitWaitMs`. It needs no token, and the read asks no server. Writes wait for the replicas instead.
+   * A read sees every write that any process acknowledged with commit wait before the read began, and all other commits
+   * after `commitWaitMs`. It needs neither a token nor a position query, because writes wait for the replicas instead.
    */
   | 'commit-wait'
 

@@ -70,7 +70,7 @@ const SECTION_MARKS = 3
 const SECTION_LATE = 4
 const MARK_BYTES = 13
 
-/** Why a token was refused. */
+/** Why a token was rejected. */
 export type TokenRejection =
   | 'malformed'
   | 'oversized'
@@ -81,8 +81,8 @@ export type TokenRejection =
   | 'from-the-future'
 
 /**
- * A token was refused. The request then continues as if it had brought no token, and `tidemark:token-rejected`
- * is published. Only `TokenCodec` and {@link readLayout} throw this error.
+ * A token was rejected. Only `TokenCodec` and {@link readLayout} throw this error. A request instead continues as if it had
+ * no token, and publishes `tidemark:token-rejected`.
  */
 export class TokenRejectedError extends TidemarkError {
   declare readonly code: 'TIDEMARK_TOKEN_REJECTED'

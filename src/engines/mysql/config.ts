@@ -30,9 +30,9 @@ export type NodeAddress = string | NodeOptions
 
 export interface TidemarkConfig extends Omit<SqlConfig<NodeAddress>, 'scopes' | 'latestByTable'> {
   /**
-   * The system that chooses the primary in your installation. Tidemark then follows it and never chooses by itself.
-   * Either an address that always leads to the primary, as a URL or as mysql2's options. Or a function that resolves to
-   * the name of the node. Default: Tidemark chooses by the servers' answers.
+   * The external system that decides which server is the primary. Tidemark follows it instead of detecting the primary
+   * itself. Pass an address that always leads to the primary, as a URL or as mysql2 options, or a function that resolves to
+   * the server's name. Default: Tidemark detects the primary.
    */
   readonly authority?: string | PoolOptions | AuthorityFunction
   /**
@@ -41,12 +41,12 @@ export interface TidemarkConfig extends Omit<SqlConfig<NodeAddress>, 'scopes' | 
    */
   readonly monitor?: MonitorOptions
   /**
-   * The token store: it remembers the position of each user, so that the user sees the same writes on all devices.
-   * Without a store, a session with a `user` but without a token first asks the primary for its position. To add a
-   * store to a running application, follow docs/operation/deployments.md#add-a-token-store. Default: none.
+   * The token store, which remembers each user's position so that users see their writes on all devices. Without one, a
+   * session that has a `user` but no token first queries the primary's position. To add a store to a running application,
+   * follow docs/operation/deployments.md#add-a-token-store. Default: none.
    */
   readonly store?: TokenStore | MysqlTokenStoreFactory
-  /** Options of mysql2's `createPool()` for all nodes, such as `connectionLimit` or `ssl`. Default: mysql2's own. */
+  /** The options of mysql2's `createPool()` for all servers, such as `connectionLimit` or `ssl`. Default: mysql2's own. */
   readonly pool?: PoolOptions
   /**
    * How long to wait for a connection, in milliseconds. Default: 5 000 for a replica. The primary has only the limit of
@@ -103,7 +103,7 @@ function checkSameResults(one: MysqlNodeSpec, other: MysqlNodeSpec): void {
   const name = OF_RESULTS.find(each => !isDeepStrictEqual(one.options[each], other.options[each]))
   if (name === undefined) return
   throw new ConfigurationError(
-    `${other.id} and ${one.id} differ in mysql2's option "${name}", so their results would differ. Give it for all nodes, as pool: { ${name}: … }`,
+    `${other.id} and ${one.id} differ in mysql2's option "${name}", so their results would differ. Set it for all servers, as pool: { ${name}: … }`,
   )
 }
 

@@ -31,12 +31,12 @@ export interface MysqlSessionTypes extends MysqlTypes {
 /** A deadlock, and MariaDB's conflict with a snapshot. The server rolls back the whole transaction. */
 const ROLLS_BACK = new Set([1213, 1020])
 
-/** A session on MySQL or MariaDB. Its reads see everything that it wrote, on whichever node they run. */
+/** A session on MySQL or MariaDB. Its reads see all of its writes, whichever server they run on. */
 export class MysqlSession extends SqlSession<MysqlSessionTypes> {
   /**
-   * Runs one statement, and resolves to `[rows, fields]` as mysql2 does. A read goes down the session's ladder.
-   * Everything else runs once, on the primary. Rejects with the driver's error, with the signal's reason, or with
-   * `NotServedError` or `NotReadyError` when the ladder cannot serve the read.
+   * Runs one statement, and resolves to `[rows, fields]` as mysql2 does. Reads are routed by the session's ladder, and every
+   * other statement runs once, on the primary. Rejects with the driver's error, the signal's reason, or `NotServedError` or
+   * `NotReadyError` if no server can serve the read.
    */
   query<R extends QueryResult = QueryResult>(
     input: string | DriverOptions,

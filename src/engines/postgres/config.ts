@@ -21,8 +21,8 @@ export interface NodeOptions extends SqlNodeOptions<pg.PoolConfig, pg.Pool> {
 export type NodeAddress = string | pg.Pool | NodeOptions
 
 /**
- * A list of nodes, or one string with their URLs, separated by commas, spaces or line breaks. An empty string and
- * `undefined` stand for no node, so an environment variable can be passed as it is.
+ * An array of servers, or one string of URLs separated by commas, spaces or line breaks. Empty strings and `undefined` are
+ * ignored, so you can pass an environment variable directly.
  */
 export type NodeAddresses = readonly (NodeAddress | undefined)[] | string | undefined
 
@@ -35,7 +35,7 @@ export interface RegionOptions {
   readonly primary?: NodeAddress
   /** The servers that follow the region's primary. Default none. */
   readonly replicas?: NodeAddresses
-  /** Nodes of unknown role. */
+  /** The addresses of servers whose roles you do not know. Tidemark detects which is the primary. */
   readonly nodes?: NodeAddresses
   /** The system that chooses the primary of this region: see {@link TidemarkConfig.authority}. Default: Tidemark chooses. */
   readonly authority?: AuthorityOption
@@ -43,22 +43,22 @@ export interface RegionOptions {
   readonly monitor?: MonitorOptions
 }
 
+/** The options of `tidemark()`. Most applications need only the essential ones and `failoverWaitMs`. */
 export interface TidemarkConfig extends SqlConfig<NodeAddress> {
   /**
-   * For several regions that all take writes: the servers of each region, by the name of the region. Takes the place
-   * of `primary`, `replicas` and `nodes`. The option `region` says in which region this process is. Default: one
-   * region.
+   * The servers of each region, by region name, when several regions accept writes. It replaces `primary`, `replicas` and
+   * `nodes`. Set `region` to the one that this process runs in. Default: one region.
    */
   readonly regions?: Readonly<Record<string, RegionOptions>>
   /**
-   * The system that chooses the primary in your installation. Tidemark then follows it and never chooses by itself.
-   * One of:
+   * The external system that decides which server is the primary. Tidemark follows it instead of detecting the primary
+   * itself. Pass one of:
    *
-   * - a `postgres://` URL, or the driver's configuration, of an address that always leads to the primary;
-   * - the `http://` URLs of Patroni's REST API. Tidemark learns the APIs of further members from these;
-   * - a function that resolves to the name of the node, or to `undefined` when there is no answer.
+   * - an address that always leads to the primary, as a `postgres://` URL or as the driver's configuration;
+   * - the `http://` URLs of Patroni's REST API, from which Tidemark discovers the other members;
+   * - a function that resolves to the server's name, or to `undefined` while that is unknown.
    *
-   * With `regions`, give each region its own `authority` there. Default: Tidemark chooses by the servers' answers.
+   * With `regions`, set each region's own `authority` instead. Default: Tidemark detects the primary.
    */
   readonly authority?: AuthorityOption
   /**
@@ -69,25 +69,25 @@ export interface TidemarkConfig extends SqlConfig<NodeAddress> {
    */
   readonly monitor?: MonitorOptions
   /**
-   * Tidemark looks up a table or a function when a statement first names it, and the primary serves meanwhile. With
-   * this option the statement waits, so even its first run can use a replica. For tests that assert where a read runs.
-   * Default false.
+   * Makes a statement's first run wait while Tidemark looks up its tables and functions, so that a replica can serve it.
+   * Otherwise the primary serves it until the lookup is done. Use this in tests that assert where a read runs. Default
+   * false.
    */
   readonly waitForCatalog?: boolean
   /**
-   * Lets a plain READ COMMITTED transaction read from a replica, with the guarantee of a single read. It moves to the
-   * primary when a statement needs that, which may change `now()`. In a request whose method may write, it applies only
-   * with commit wait. With sessions, a transaction that writes what it has read may save a stale row: the log names its
-   * route. Default false.
+   * Lets a plain READ COMMITTED transaction start on a replica, with the guarantee of a single read. It moves to the primary
+   * when a statement requires that, which can change `now()`. In a request that may write, such as a POST, this applies only
+   * with commit wait. With sessions, a transaction that writes back what it has read may save stale data, so Tidemark logs
+   * its route. Default false.
    */
   readonly deferBegin?: boolean
   /**
-   * The token store: it remembers the position of each user, so that the user sees the same writes on all devices.
-   * Without a store, a session with a `user` but without a token first asks the primary for its position. To add a
-   * store to a running application, follow docs/operation/deployments.md#add-a-token-store. Default: none.
+   * The token store, which remembers each user's position so that users see their writes on all devices. Without one, a
+   * session that has a `user` but no token first queries the primary's position. To add a store to a running application,
+   * follow docs/operation/deployments.md#add-a-token-store. Default: none.
    */
   readonly store?: TokenStore | PostgresTokenStoreFactory
-  /** Options of `new pg.Pool()` for all pools that Tidemark makes. */
+  /** The options of `new pg.Pool()` for all pools that Tidemark creates. */
   readonly pool?: pg.PoolConfig
 }
 

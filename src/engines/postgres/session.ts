@@ -21,14 +21,14 @@ export interface PostgresSessionTypes extends PostgresTypes {
   readonly transaction: Transaction
 }
 
-/** A session on PostgreSQL. Its reads see everything that it wrote, on whichever node they run. */
+/** A session on PostgreSQL. Its reads see all of its writes, whichever server they run on. */
 export class PostgresSession extends SqlSession<PostgresSessionTypes> {
   /**
-   * Runs one statement. A read goes down the session's ladder. Everything else runs once, on the primary, and the
-   * session remembers its position.
+   * Runs one statement. Reads are routed by the session's ladder. Every other statement runs once, on the primary, and the
+   * session records its position.
    *
-   * Rejects with the driver's error, with the signal's reason, or with `NotServedError` or `NotReadyError` when no
-   * rung serves the read.
+   * Rejects with the driver's error, the signal's reason, or `NotServedError` or `NotReadyError` if no server can serve the
+   * read.
    */
   query<R extends pg.QueryResultRow = pg.QueryResultRow>(
     input: QueryInput,

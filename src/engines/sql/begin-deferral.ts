@@ -48,7 +48,7 @@ export class BeginDeferral {
     if (this.#told.has(route ?? statement) || lines >= MAX_ROUTES_OF_STATEMENT) return
     this.#told.set(route ?? statement, statement)
     this.#context.warn(
-      `${route ?? 'work outside a request'} writes in a transaction that deferBegin lets read from a replica first: ${JSON.stringify(statement)}. If it saves what it has read, it may save stale data. Then give it guarantee: 'latest', or read with FOR UPDATE`,
+      `${route ?? 'work outside a request'} writes in a transaction that deferBegin lets read from a replica first: ${JSON.stringify(statement)}. If it writes back what it has read, it may save stale data. In that case use guarantee: 'latest', or read with FOR UPDATE`,
     )
   }
 }

@@ -8,74 +8,74 @@ import type { WritesWithoutSession } from './writes-without-session.js'
 /** One server, or one address that leads to several. */
 export interface SqlNodeOptions<PoolConfig, Pool> {
   /**
-   * A connection string, as the driver takes it. Give exactly one of `url`, `config` and `pool`. Several URLs in one string,
-   * or several hosts in one URL (`host1,host2`), give one node each.
+   * A connection string for the driver. Set exactly one of `url`, `config` and `pool`. Several URLs in one string, or
+   * several hosts in one URL (`host1,host2`), count as separate servers.
    */
   readonly url?: string | undefined
-  /** The options of the driver's pool. Tidemark makes the pool and closes it. */
+  /** The options for the driver's pool, which Tidemark creates and closes. */
   readonly config?: PoolConfig
-  /**
-   * A pool of the application. Tidemark uses it and never closes it. It must have enough connections for the
-   * application and for Tidemark.
-   */
+  /** Your own pool, which Tidemark uses but never closes. It needs enough connections for both the application and Tidemark. */
   readonly pool?: Pool
-  /** The node's unique name in outcomes, events and messages. Default: `host:port`. */
+  /** The server's unique name in outcomes, events and messages. Default: `host:port`. */
   readonly name?: string
-  /** Where the server is. Processes of the same `region` prefer it. Default none. */
+  /** The region that the server is in. Processes with the same `region` prefer it. Default none. */
   readonly region?: string
-  /** How many reads the node gets, compared with equal nodes: with 2 about twice as many as with 1. Default 1. */
+  /** The server's share of reads relative to otherwise equal replicas: a weight of 2 gets about twice as many as 1. Default 1. */
   readonly weight?: number
   /**
-   * Whether the address leads to several servers, such as a load balancer or a reader endpoint. Each read then checks
-   * which server it has reached. A pooler in front of one server does not need this option. Default false.
+   * Set this if the address leads to several servers, as a load balancer or a reader endpoint does. Each read then checks
+   * which server it has reached. A pooler in front of a single server does not need it. Default false.
    */
   readonly balanced?: boolean
 }
 
-/** The database user that asks the servers for their positions: the option `monitor`. */
+/** The `monitor` option: the database user for position queries. */
 export interface MonitorOptions {
   /** The name of the database user. */
   readonly user: string
-  /** A function is called for each new connection. Default: none; on PostgreSQL, `PGPASSWORD` or `.pgpass`. */
+  /**
+   * The password, or a function that is called for each new connection. Default: none; on PostgreSQL, `PGPASSWORD` or
+   * `.pgpass`.
+   */
   readonly password?: string | (() => string | Promise<string>) | undefined
 }
 
 /**
- * A function of the application that tells Tidemark which node is the primary. Resolves to the name of the node, or
- * to `undefined` while the primary is not known. `signal` aborts after five times `pollTimeoutMs` at the latest.
- * A call that takes longer than `pollTimeoutMs` is repeated while it still runs, and the first answer counts.
+ * Resolves to the name of the server that is the primary, or to `undefined` while that is unknown. `signal` aborts after at
+ * most five times `pollTimeoutMs`. If a call takes longer than `pollTimeoutMs`, Tidemark starts another one and uses the
+ * first result.
  */
 export type AuthorityFunction = (signal: AbortSignal) => Promise<string | undefined>
 
 /** `NodeAddress`: a URL, a pool, or {@link SqlNodeOptions}. */
 export interface SqlConfig<NodeAddress> extends DatabaseConfig {
   /**
-   * The primary's address, if you know it. It says which cluster this is: servers of other clusters are not used.
-   * Tidemark finds out each server's role in any case, and follows failovers.
+   * The primary's address, if you know it. It identifies the cluster, so servers of other clusters are not used. Tidemark
+   * still detects each server's role, and follows failovers.
    */
   readonly primary?: NodeAddress
-  /** The servers that follow the primary. Default none. */
+  /** The replicas' addresses. Default none. */
   readonly replicas?: readonly (NodeAddress | undefined)[] | string | undefined
-  /** Nodes of unknown role. */
+  /** The addresses of servers whose roles you do not know. Tidemark detects which is the primary. */
   readonly nodes?: readonly (NodeAddress | undefined)[] | string | undefined
   /**
-   * `tables`: after a write, only reads of the tables that it may have changed need a server with that write.
-   * Tidemark finds these tables by the statement and the catalog. In doubt, all reads of the session need such a
-   * server. Default: all reads need it, unless the write is sent with the option `scope`.
+   * With `tables`, a write holds back only reads of the tables that it may have changed, which Tidemark determines from the
+   * statement and the catalog. If it cannot be sure, all of the session's reads need the write. Default: every read needs
+   * every write, unless the write has a `scope`.
    */
   readonly scopes?: 'tables'
   /**
-   * What happens when `db.pool` gets a write outside of any session. No token covers such a write. `db.background` says
-   * that this is meant. With the guarantee `latest` or `commit-wait`, nothing happens. Default `warn`.
+   * What happens when `db.pool` receives a write outside of a session, which no token covers. Use `db.background` for writes
+   * where that is intended. The option has no effect with `latest` or `commit-wait`. Default `warn`.
    *
-   * - `warn`: once the process has opened a session, one line in the log for each place in the code.
-   * - `error`: the write rejects with `NoSessionError`, and is not sent. For tests.
-   * - `allow`: nothing.
+   * - `warn`: log one warning per call site, once the process has opened a session.
+   * - `error`: reject with `NoSessionError` without sending the write. Use this in tests.
+   * - `allow`: send the write silently.
    */
   readonly writesWithoutSession?: WritesWithoutSession
   /**
-   * How long to wait for a connection, in milliseconds. Default: no limit for the primary, as in the driver's pool, and
-   * 5 000 for any other server. A read waits beyond that default while a replica's queue moves.
+   * How long to wait for a connection, in milliseconds. Unless you set it, a read keeps waiting while the replica's queue is
+   * advancing. Default: no limit for the primary, as in the driver's pool, and 5 000 for other servers.
    */
   readonly connectTimeoutMs?: number
 }
@@ -113,7 +113,7 @@ export function connectLimitOf({ connectTimeoutMs }: { readonly connectTimeoutMs
   return { timeoutMs: connectTimeoutMs ?? DEFAULTS.connectTimeoutMs, isStrict: connectTimeoutMs !== undefined }
 }
 
-export const UNDEFINED_PRIMARY = 'the option primary is undefined; check that the variable which should hold its URL is set'
+export const UNDEFINED_PRIMARY = 'the option primary is undefined; check that the environment variable for its URL is set'
 
 /** Whether `primary` is given without a value, as by an environment variable that is not set. */
 export function hasUndefinedPrimary(config: SqlConfig<unknown>): boolean {

@@ -3,7 +3,7 @@ import { TidemarkError } from '../../core/support/errors.js'
 import type { SqlClassified } from './classified.js'
 
 /**
- * A statement needs the primary, but its read-only transaction has a snapshot or a cursor on a replica, and so cannot
+ * A statement needs the primary, but its read-only transaction already has a snapshot or a cursor on a replica and cannot
  * move. The statement was not sent.
  */
 export class NeedsPrimaryError extends TidemarkError {

@@ -59,7 +59,7 @@ export function serversOf<C, P>(config: SqlConfig<Address<C, P>>, addressing: Ad
   if (hasUndefinedPrimary(config)) throw new ConfigurationError(`no node is configured: ${UNDEFINED_PRIMARY}`)
   const url = `'${addressing.scheme}://…'`
   throw new ConfigurationError(
-    `no node is configured; give { primary: ${url}, replicas: [${url}] }, or { nodes: […] } and Tidemark finds out the roles`,
+    `no node is configured; pass { primary: ${url}, replicas: [${url}] }, or { nodes: […] } to let Tidemark detect the roles`,
   )
 }
 

@@ -6,15 +6,15 @@ import type { Bookmark } from '../../core/session/bookmark.js'
 /** Options for one statement. */
 export interface QueryOptions {
   /**
-   * Where the statement runs. `replica`: it counts as a read, and the ladder decides. `primary`: on the primary. This
-   * option counts more than a hint in the text. Default: Tidemark decides by the text.
+   * Where the statement runs, overriding any hint in the SQL. `primary` sends it to the primary, and `replica` treats it as
+   * a read that the ladder routes. Default: Tidemark decides by parsing the SQL.
    */
   readonly on?: 'primary' | 'replica' | undefined
-  /** `latest`: a read sees every commit that was acknowledged before it began. Default: the session's guarantee. */
+  /** With `latest`, the read sees every commit that was acknowledged before it began. Default: the session's guarantee. */
   readonly guarantee?: 'latest' | undefined
-  /** The ladder for the read or the read-only transaction, in place of the session's. */
+  /** The routing strategy for this read or read-only transaction. Default: the session's. */
   readonly ladder?: Ladder | undefined
-  /** Stops waiting when it aborts, and asks the server to cancel a running statement. */
+  /** Aborting the signal stops any wait, and cancels the statement on the server if it is running. */
   readonly signal?: AbortSignal | undefined
   /**
    * A name for the data that the statement touches, such as `profile:42`. The statement must touch nothing else.
@@ -26,12 +26,12 @@ export interface QueryOptions {
    */
   readonly scope?: string | readonly string[] | undefined
   /**
-   * A key in the session cache, which keeps a user's own rows in memory. A write keeps the rows that it returns under
-   * this key. A read with the same key may get them from the ladder's `sessionCache()` until a replica has applied
-   * the write. For sessions only.
+   * A key in the session cache, which keeps a user's own rows in memory. A write stores the rows that it returns under this
+   * key, and a ladder with `sessionCache()` serves them to reads with the same key until a replica has the write. Requires a
+   * session.
    */
   readonly cache?: string | undefined
-  /** The write policy for this write, in place of the database's. `COMMITTED` also skips commit wait. */
+  /** When this write is acknowledged. `COMMITTED` also skips commit wait. Default: the session's `writePolicy`. */
   readonly writePolicy?: WritePolicy | undefined
 }
 

@@ -4,7 +4,7 @@ import { checkOptions, type Kinds } from '../../core/support/options.js'
 import type { QueryOptions as StatementOptions } from './query-options.js'
 
 export interface QueryOptions extends StatementOptions {
-  /** Ends the call after this many milliseconds. Combines with `signal`. Default: no limit. */
+  /** The timeout of the call, in milliseconds. It can be combined with `signal`. Default: no limit. */
   readonly timeoutMs?: number | undefined
 }
 

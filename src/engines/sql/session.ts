@@ -32,7 +32,7 @@ export interface SqlTransaction<T extends SqlTypes> {
 /** A value in the session cache: the row or rows that a read with its key would return. */
 export type CachedValue = Record<string, unknown> | readonly Record<string, unknown>[]
 
-/** The server answered COMMIT with ROLLBACK, because an earlier statement had failed. Nothing was committed. */
+/** The server responded to COMMIT with ROLLBACK, because an earlier statement had failed. Nothing was committed. */
 export class RolledBackError extends TidemarkError {
   declare readonly code: 'TIDEMARK_ROLLED_BACK'
   constructor() {
@@ -79,19 +79,18 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
     return this.#context.statements.run(this, input, values, statementOptions(options))
   }
 
-  /** A pool like the driver's, whose statements belong to this session, wherever in the code they are sent. */
+  /** A drop-in pool whose statements always belong to this session, regardless of the async context. */
   get pool(): T['pool'] {
     this.#pool ??= this.#context.createPool(this)
     return this.#pool
   }
 
   /**
-   * Keeps a value in the session cache: a memory for the user's own data. Reads of the same user with
-   * `{ cache: key }` may get it from the ladder's `sessionCache()`, until a replica has applied all that this session has
-   * written so far.
+   * Stores a value in the session cache. A ladder with `sessionCache()` serves it to this user's reads with
+   * `{ cache: key }`, until a replica has all of the session's writes so far.
    *
-   * While a transaction of this session is open, the value is kept only if that transaction commits. No other user
-   * can read it. The cache is bounded.
+   * Inside a transaction, the value is kept only if the transaction commits. Other users cannot read it, and the cache's
+   * size is limited.
    */
   put(key: string, value: CachedValue): void {
     const transaction = this.#transactions.at(-1)
@@ -100,11 +99,10 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
   }
 
   /**
-   * Runs `work` in a transaction. Commits when `work` resolves, and rolls back when it rejects. `work` never runs
-   * twice.
+   * Runs `work` in a transaction, which commits if `work` resolves and rolls back if it rejects. `work` is never retried.
    *
-   * If the answer to COMMIT is lost, this rejects with the driver's error. The transaction may have committed then.
-   * So the next read of the session goes to the primary.
+   * If the response to COMMIT is lost, this rejects with the driver's error although the transaction may have committed. The
+   * session's next read then goes to the primary.
    */
   async transaction<R>(work: (transaction: T['transaction']) => Promise<R>, options: TransactionOptions = {}): Promise<R> {
     checkOptions('transaction()', options, TRANSACTION_OPTIONS)
@@ -141,18 +139,18 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
   }
 
   /**
-   * Runs `work` with this as the current session. Statements that `work` sends by `db.pool` then belong to this
-   * session, and so do those of all functions that `work` awaits.
+   * Runs `work` with this as the current session. All statements that it sends through `db.pool`, directly or in functions
+   * that it awaits, belong to this session.
    *
-   * If `work` returns an ORM's query without awaiting it, the query is started here, and its promise is returned.
+   * If `work` returns an ORM's lazy query without awaiting it, `run` starts the query and returns its promise.
    */
   run<R>(work: () => R): R {
     return this.#context.runInScope(this, () => started(work()))
   }
 
   /**
-   * Opens a new session whose reads also see everything that this one has written. For parallel work: `merge` joins
-   * the two sessions again.
+   * Opens a new session that also sees everything this one has written. Use it for parallel work, and `merge` it back
+   * afterwards.
    */
   fork(): this {
     const { guarantee, ladder, writePolicy, quiet } = this

@@ -28,13 +28,13 @@ export type PrimaryQuery = (
 ) => Promise<{ readonly rows: readonly Record<string, unknown>[] }>
 
 export interface TableTokenStoreOptions {
-  /** `name` or `schema.name`. Case is kept. Each database needs a table of its own. Default `tidemark_positions`. */
+  /** The table, as `name` or `schema.name` (case-sensitive). Each database needs its own. Default `tidemark_positions`. */
   readonly table?: string
-  /** How many users to remember. Beyond that, the store forgets those whose positions are the oldest. Default 1 000 000. */
+  /** The maximum number of users, beyond which those with the oldest positions are evicted. Default 1 000 000. */
   readonly maxUsers?: number
   /**
-   * How long to keep positions that every replica has applied, in milliseconds since the user's last write. Exact to
-   * the hour, or to a hundredth of `retainMs`. Default 30 days.
+   * How long after a user's last write to keep a position that every replica has applied, in milliseconds. It is accurate to
+   * an hour, or to a hundredth of its value. Default 30 days.
    */
   readonly retainMs?: number
 }

@@ -10,7 +10,7 @@ import type { SqlStatement } from './classified.js'
 /** What happens to a write that belongs to no session. */
 export type WritesWithoutSession = 'warn' | 'error' | 'allow'
 
-/** A write belonged to no session, with `writesWithoutSession: 'error'`. It was not sent. */
+/** A write was made outside of a session while `writesWithoutSession` is `'error'`. It was not sent. */
 export class NoSessionError extends TidemarkError {
   declare readonly code: 'TIDEMARK_NO_SESSION'
   /** The file and line of the application that sent the write. `undefined` when the stack shows only libraries. */

@@ -52,11 +52,10 @@ export interface Services {
 }
 
 /**
- * Carries tokens to the named services and back. Each service reads them by its own middleware.
+ * Carries tokens to the listed services and back. Each service reads them with its own middleware.
  *
- * If the answer to a request that may have written is lost, the session's next read asks the primary for its
- * position. Throws `ConfigurationError` when the options cannot work. A call returns the client's own
- * answer or error.
+ * If the response to a request that may have written is lost, the session's next read queries the primary's position. Throws
+ * `ConfigurationError` for invalid options. Calls return the HTTP client's own response or error.
  */
 export function betweenServices(db: { readonly currentSession: Session | undefined }, options: ServicesOptions): Services {
   checkDatabase('betweenServices()', db, 'currentSession')

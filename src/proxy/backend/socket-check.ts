@@ -83,7 +83,7 @@ export class SocketCheck {
   #noteStart({ node }: ProxyNode, startedAt: number): void {
     if (this.#starts.note(node, startedAt))
       this.#database.warn(
-        `${node.id} leads to several servers, so the primary serves many of its reads. Give it as --balanced URL`,
+        `${node.id} leads to several servers, so the primary serves many of its reads. Pass it as --balanced URL`,
       )
   }
 

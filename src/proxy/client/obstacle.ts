@@ -47,8 +47,9 @@ export function obstacleTo(request: Request, client: Client): Obstacle | string[
 }
 
 function connectionObstacle({ context, servers }: Client): Obstacle | undefined {
-  if (context.connector.isUnchecked(servers.primary!)) return because('connection-state', 'its user may not check a connection')
-  if (servers.primary!.isPooled) return because('connection-state', 'a pooler stands before it')
+  if (context.connector.isUnchecked(servers.primary!))
+    return because('connection-state', 'its database user lacks permission to check a connection')
+  if (servers.primary!.isPooled) return because('connection-state', 'it is behind a pooler')
   return undefined
 }
 

@@ -7,7 +7,7 @@ import { unprefixedClient } from './ioredis-prefix.js'
 import { CLIENT_OPTIONS, DEFAULT_TIMEOUT_MS, type RedisClientOptions, script, scriptRunner } from './redis-client.js'
 
 export interface RedisCacheStoreOptions extends RedisClientOptions {
-  /** The beginning of all keys in Redis. Default `tidemark:cache:`. */
+  /** The prefix of all Redis keys. Default `tidemark:cache:`. */
   readonly prefix?: string
 }
 

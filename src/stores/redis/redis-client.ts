@@ -40,9 +40,8 @@ export interface RedisClientOptions {
   /** A connected client of `redis` or `ioredis`. */
   readonly client: RedisClient
   /**
-   * How long to wait for an answer. After that, the command counts as failed. Milliseconds, default 1000.
-   *
-   * Clients queue commands while they are not connected, so without a limit a caller could wait for ever.
+   * The timeout of a command, in milliseconds. Redis clients queue commands while disconnected, so a caller could otherwise
+   * wait forever. Default 1 000.
    */
   readonly timeoutMs?: number
 }

@@ -18,10 +18,7 @@ export interface RedisTokenStoreOptions extends RedisClientOptions {
    * several of them.
    */
   readonly prefix?: string
-  /**
-   * The greatest number of users whose positions are kept. `expire` removes users beyond it, beginning with the user
-   * whose position was stored longest ago. Default 1 000 000.
-   */
+  /** The maximum number of users. Beyond it, `expire` evicts those whose positions were stored longest ago. Default 1 000 000. */
   readonly maxUsers?: number
   /**
    * How long after a user's last write the position is kept. This is also the TTL of the keys, but that is at least an

@@ -46,11 +46,11 @@ export class NodeSettings {
   async forReads(ask: Ask, own: LoginSettings | undefined): Promise<{ source: LoginSettings; values: Row } | undefined> {
     const source = this.#wanted
     if (source === undefined) return undefined
-    const values = own === undefined ? 'it does not tell its settings' : await adopt(ask, own, source, isServerError)
+    const values = own === undefined ? 'it does not report its settings' : await adopt(ask, own, source, isServerError)
     if (typeof values !== 'string') return { source, values }
     this.#misfit = { reason: values, key: source.key, until: this.#clock.now() + MISFIT_MS }
     this.#onMisfit()
-    throw new Error(`the replica would not answer as the primary does: ${values}`)
+    throw new Error(`the replica could return different results than the primary: ${values}`)
   }
 
   get #wanted(): LoginSettings | undefined {

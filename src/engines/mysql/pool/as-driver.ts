@@ -17,12 +17,12 @@ export const FOUND_ROWS = 2
 const MULTI_STATEMENTS = 0x1_0000
 
 /**
- * Returns a stand-in for the module `mysql2`, whose pools and connections send their statements by `pool`. For TypeORM's
- * option `driver`, and Sequelize's `dialectModule`.
+ * Returns a replacement for the `mysql2` module whose pools and connections send their statements through `pool`. Pass it as
+ * TypeORM's `driver` option or Sequelize's `dialectModule`.
  *
- * The library's options for values and rows count, such as `typeCast` and `timezone`. Its address, login and
- * `charset` do not. If it asks for `ssl`, `multipleStatements` or `-FOUND_ROWS`, and the option `pool` of
- * `tidemark()` does not, its first connection fails with {@link ConfigurationError}.
+ * The library's options for values and rows, such as `typeCast` and `timezone`, still apply, but its address, login and
+ * `charset` are ignored. If it requests `ssl`, `multipleStatements` or `-FOUND_ROWS` and the `pool` option of `tidemark()`
+ * does not, its first connection fails with {@link ConfigurationError}.
  */
 export function asDriver(pool: Pool): PoolAsDriver {
   const routed: unknown = pool

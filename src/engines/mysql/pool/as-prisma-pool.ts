@@ -33,7 +33,7 @@ const TYPES: Readonly<Record<number, string>> = Object.fromEntries([
 ])
 
 /**
- * Returns a pool for Prisma's `PrismaMariaDb`, which serves MySQL, too. Its statements go by `pool`.
+ * Returns a pool for Prisma's `PrismaMariaDb` adapter, which also supports MySQL. It sends its statements through `pool`.
  *
  * ```ts
  * import { asPrismaPool, tidemark } from 'tidemark/mysql'
@@ -44,8 +44,8 @@ const TYPES: Readonly<Record<number, string>> = Object.fromEntries([
  * const prisma = new PrismaClient({ adapter }).$extends(readYourWrites(db))
  * ```
  *
- * It has only what that adapter uses. Ending it leaves the database open. Throws {@link ConfigurationError} for another
- * pool than Tidemark's, and for the flag `-FOUND_ROWS`, with which Prisma would miscount updated rows.
+ * It implements only what that adapter uses, and ending it leaves the database open. Throws {@link ConfigurationError} if
+ * `pool` is not Tidemark's, or has the flag `-FOUND_ROWS`, with which Prisma would miscount updated rows.
  */
 export function asPrismaPool<MariadbPool = never>(pool: Pool): MariadbPool {
   const routed: unknown = pool

@@ -25,13 +25,13 @@ export function incarnationOf({ own, life }: Row): string {
 
 /** Why the server's numbers cannot serve as positions, and what to set. `undefined`: they can. */
 export function refusalOf(row: Row, { isPrimary, group }: Surroundings): string | undefined {
-  if (row.own === undefined) return 'it tells no GTIDs. Tidemark needs MySQL 8.0 or MariaDB 10.5, or a later version'
+  if (row.own === undefined) return 'it reports no GTIDs. Tidemark needs MySQL 8.0 or MariaDB 10.5, or a later version'
   if (isOn(row.shares_storage)) return 'it shares the storage of another server (innodb_read_only), so its GTIDs prove nothing'
   if (isOn(group.wsrep_on)) return 'it is a member of a Galera cluster, whose members do not share their GTIDs'
   if (!isMariadb(row) && row.mode !== 'ON') return 'GTIDs are off. Set gtid_mode = ON and enforce_gtid_consistency = ON'
   if (isPrimary && !isOn(row.log_bin)) return 'it has no binary log, and so no GTIDs. Set log_bin'
   if (group.group_replication_group_name && group.group_replication_gtid_assignment_block_size !== '1') {
-    return 'Group Replication gives out GTIDs in blocks. Set group_replication_gtid_assignment_block_size = 1'
+    return 'Group Replication assigns GTIDs in blocks. Set group_replication_gtid_assignment_block_size = 1'
   }
   return undefined
 }

@@ -41,9 +41,9 @@ const NOW = 'UTC_TIMESTAMP(6)'
 const IS_ABANDONED = `reported < ${NOW} - INTERVAL 1 MINUTE`
 
 /**
- * A token store in a table of the database itself, for all processes of the application. It creates its table at first
- * use, which takes the privilege CREATE. A row has a hash of the user id, one of the user's positions, and a time. Each change
- * is a commit that the replicas apply, too.
+ * A token store that keeps its data in a table of your database, shared by all processes. It creates the table on first use,
+ * which requires the CREATE privilege. Each row holds a hash of the user's ID, one position and a timestamp. Every change is
+ * a commit that the replicas also apply.
  *
  * ```ts
  * import { mysqlTokenStore, tidemark } from 'tidemark/mysql'
@@ -51,8 +51,8 @@ const IS_ABANDONED = `reported < ${NOW} - INTERVAL 1 MINUTE`
  * const db = await tidemark({ primary, replicas, secret, store: mysqlTokenStore() })
  * ```
  *
- * Throws `ConfigurationError` when an option cannot work. The methods reject with `ConfigurationError` and the SQL to
- * run when the user may not create or use the table.
+ * Throws `ConfigurationError` for an invalid option. If the database user cannot create or use the table, the methods reject
+ * with a `ConfigurationError` that contains the SQL to run.
  */
 export function mysqlTokenStore(options: MysqlTokenStoreOptions = {}): MysqlTokenStoreFactory {
   const { table, maxUsers, retainMs } = tableStoreOptions('mysqlTokenStore()', options)

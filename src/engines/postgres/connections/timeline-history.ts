@@ -90,7 +90,7 @@ export function parseTimelineHistory(text: string): readonly Ancestor[] {
   for (const line of text.split('\n')) {
     if (/^\s*(#|$)/.test(line)) continue
     const match = LINE.exec(line)
-    if (match === null) throw new SyntaxError(`not a line of a timeline history: ${JSON.stringify(line)}`)
+    if (match === null) throw new SyntaxError(`invalid line in a timeline history file: ${JSON.stringify(line)}`)
     const timeline = Number(match[1])
     const includedUpTo = parseLsn(match[2]!)
     if (!isTimeline(timeline) || timeline <= (ancestors.at(-1)?.timeline ?? 0) || includedUpTo === 0n) {

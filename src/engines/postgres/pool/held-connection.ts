@@ -33,7 +33,7 @@ const COMMITS = /\b(commit|end|prepare)\b/i
 const ISOLATION = { text: 'SHOW transaction_isolation', types: OWN_TYPES }
 const FAIL = "SELECT 'Tidemark: an earlier statement of this transaction has failed'::pg_catalog.int4"
 const ABORTED =
-  "the transaction was rolled back: Tidemark's position query in it has failed, perhaps by a time-out or a cancel request"
+  "the transaction was rolled back: Tidemark's position query in it failed, possibly because of a timeout or a cancel request"
 
 export const TRANSACTION_LINK: TransactionLink<Lease, KeptLease> = {
   keep: lease => new KeptLease(lease),

@@ -38,12 +38,12 @@ export async function checkRegions(database: Database<Lease, PostgresNodeSpec, P
   const grant = `GRANT SELECT, INSERT, DELETE ON tidemark_regions TO ${rights.user};`
   if (!rights.mayRead) {
     throw new ConfigurationError(
-      `the table tidemark_regions is missing, or this user may not read it. Run this on the primary of every region, and have the other regions subscribe to the publication:\n${CREATE_REGION_TABLE}\n${grant}`,
+      `the table tidemark_regions is missing, or the database user lacks permission to read it. Run this on the primary of every region, and have the other regions subscribe to the publication:\n${CREATE_REGION_TABLE}\n${grant}`,
     )
   }
   if (!rights.mayWrite) {
     database.warn(
-      `this user may not write to tidemark_regions, so other regions cannot be told where this one is. Users who travel from here wait there. On the primary of every region, run: ${grant}`,
+      `the database user lacks permission to write to tidemark_regions, so users who write here have to wait in other regions. On the primary of every region, run: ${grant}`,
     )
   }
   for (const { name } of (await ask<Subscription>(SUBSCRIPTIONS)).filter(lacksPositions)) {

@@ -28,6 +28,6 @@ export async function compareQuorums(database: Database<Lease, PostgresNodeSpec,
         `Set it to 'ANY ${needed - 1} (…)' on every server.`,
     )
   } catch (cause) {
-    database.warn('the primary could not be asked for synchronous_standby_names', cause)
+    database.warn('could not read synchronous_standby_names from the primary', cause)
   }
 }

@@ -61,7 +61,7 @@ async function get(url: string, signal: AbortSignal): Promise<{ status: number; 
 function primaryOf(status: number, body: Body): MemberStatus['primary'] {
   if (status !== 200) return `is not (status ${status})`
   if (![undefined, 'primary', 'master'].includes(body.role)) return `is not (role ${JSON.stringify(body.role)})`
-  return serverOf(body) ?? 'does not tell which server it runs: it is not Patroni, or too old, or PostgreSQL is not running yet'
+  return serverOf(body) ?? 'does not report which server it runs: it is not Patroni, or too old, or PostgreSQL is not running yet'
 }
 
 const TIME = /^(?<seconds>\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d)(?<fraction>\.\d+)?(?<zone>[+-]\d\d:\d\d)$/

@@ -2,12 +2,12 @@
 import type { NodeStatus as CoreStatus } from '../../../core/database/node-status.js'
 import { formatLsn } from './lsn.js'
 
-/** What Tidemark knows of one node. */
+/** The last known state of one server. */
 export interface NodeStatus extends Omit<CoreStatus, 'epoch' | 'applied' | 'behind'> {
   readonly timeline: number | undefined
   /** The applied position, such as `16/B374D848`. */
   readonly applied: string | undefined
-  /** How many bytes of log this node is behind the primary's newest known position. */
+  /** How many bytes of WAL this server is behind the primary's latest known position. */
   readonly behindBytes: number | undefined
   /** Set while the server's `directUrl` cannot be used, with the reason. Tidemark then uses the pooler instead. */
   readonly directUrlProblem?: string

@@ -39,9 +39,9 @@ export const CREATED_BY_ANOTHER = new Set([
 ])
 
 /**
- * A token store in a table of the database itself, for all processes of the application. A row has a hash of the user
- * id, the user's positions, and a time. A second table lists the processes that could not store a position. The store
- * creates both at first use, and again if they are gone, which takes the privilege to create tables.
+ * A token store that keeps its data in a table of your database, shared by all processes. Each row holds a hash of the
+ * user's ID, the user's positions and a timestamp. A second table lists the processes that failed to store a position. The
+ * store creates both tables whenever they are missing, which requires the privilege to do so.
  *
  * ```ts
  * import { postgresTokenStore, tidemark } from 'tidemark/postgres'
@@ -49,8 +49,8 @@ export const CREATED_BY_ANOTHER = new Set([
  * const db = await tidemark({ primary, replicas, secret, store: postgresTokenStore() })
  * ```
  *
- * Throws `ConfigurationError` when an option cannot work. The methods reject with `ConfigurationError` and the SQL to
- * run when the role may not create or use the table. Otherwise they reject with the error of `query`.
+ * Throws `ConfigurationError` for an invalid option. If the role cannot create or use the table, the methods reject with a
+ * `ConfigurationError` that contains the SQL to run. Otherwise they reject with the query's error.
  */
 export function postgresTokenStore(options: PostgresTokenStoreOptions = {}): PostgresTokenStoreFactory {
   const { table, maxUsers, retainMs } = tableStoreOptions('postgresTokenStore()', options)
