@@ -27,30 +27,36 @@ const PARSE_AND_CRASH = `
   const { failure } = parse('select ' + "','+".repeat(15_000) + '1')
   await parserReplacement()
   parseMany()
+  for await (const _ of process.getBuiltinModule('v8').getHeapSnapshot());
+  parseMany()
   const status = process.getBuiltinModule('fs').readFileSync('/proc/self/status', 'utf8')
   console.log(JSON.stringify({ failure, peakMb: /VmHWM:\\s*(\\d+)/.exec(status)[1] / 1024 }))`
 
+/** The tag includes a hash of all flags. */
+const FLAG_HASHES = `
+  import { cachedDataVersionTag } from 'node:v8'
+  const before = cachedDataVersionTag()
+  await loadParser()
+  console.log(JSON.stringify({ before, after: cachedDataVersionTag() }))`
+
 describe.skipIf(isMissing || process.platform !== 'linux')('the parser on Node 24', () => {
-  test('needs little memory, also after it was replaced', async () => {
+  test('needs little memory, also after it was replaced and after a heap snapshot', async () => {
     const { failure, peakMb } = await runWithParser(PARSE_AND_CRASH)
 
     expect(failure).toContain('crashed')
     expect(peakMb).toBeLessThan(250)
   })
 
-  test.each([[[]], [['--liftoff-only']], [['--no-wasm_dynamic_tiering']]])(
-    'leaves the V8 flags as they were: %j',
-    async flags => {
-      // The tag includes a hash of all flags.
-      const { before, after } = await runWithParser(
-        `import { cachedDataVersionTag } from 'node:v8'
-      const before = cachedDataVersionTag()
-      await loadParser()
-      console.log(JSON.stringify({ before, after: cachedDataVersionTag() }))`,
-        flags,
-      )
+  test('restores the tiering flags', async () => {
+    const { after } = await runWithParser(FLAG_HASHES)
+    const { before: expected } = await runWithParser(FLAG_HASHES, ['--no-flush-liftoff-code'])
 
-      expect(after).toBe(before)
-    },
-  )
+    expect(after).toBe(expected)
+  })
+
+  test.each(['--liftoff-only', '--no-wasm_dynamic_tiering'])('changes no V8 flag if Node was started with %s', async flag => {
+    const { before, after } = await runWithParser(FLAG_HASHES, [flag])
+
+    expect(after).toBe(before)
+  })
 })

@@ -7,6 +7,9 @@
  *
  * V8 compiles each function at its first call, and only code that is compiled with tiering enabled ever asks for
  * optimization. So the process-wide flags are needed only during one synchronous parse.
+ *
+ * A heap snapshot or memory pressure would discard that code, and V8 would compile it again with tiering. One flag therefore
+ * stays set, which keeps the unoptimized code of all WebAssembly modules in memory.
  */
 
 const AFFECTED_NODE = /^2[45]\./
@@ -20,7 +23,7 @@ export function withoutOptimizer(firstUse: () => void): void {
   }
 
   const { setFlagsFromString } = process.getBuiltinModule('node:v8')
-  setFlagsFromString('--no-wasm-dynamic-tiering --no-wasm-tier-up')
+  setFlagsFromString('--no-wasm-dynamic-tiering --no-wasm-tier-up --no-flush-liftoff-code')
   try {
     firstUse()
   } finally {
