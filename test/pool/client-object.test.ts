@@ -9,6 +9,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test,
 import type { TidemarkConfig } from '../../src/engines/postgres/config.js'
 import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
 import { until } from '../support/database.js'
+import { pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.js'
 import { createNotes, type Setup, setUp, withClient } from './setup.js'
 
 // What libraries do with a client object: they mark it, read its fields, cancel by it, and listen to it.
@@ -124,6 +125,81 @@ describe('what a library knows of a client stays true', () => {
       expect(await setup.nodeOf(client)).toBe('primary')
     }),
   )
+
+  describe('a search_path at each checkout', () => {
+    const PATH = '"My Shop", public'
+    const OPTIONS = String.raw`-c search_path="My\ Shop",public`
+
+    beforeAll(async () => {
+      const shelves = `create table "My Shop".shelf as select 'shop' as name; create table public.shelf as select 'public' as name`
+      await setup.cluster.query('primary', `create schema "My Shop"; ${shelves}`)
+      await setup.cluster.caughtUp()
+    })
+
+    /** Resolves to the schema whose table a client reads after `set`, and to the kind of server. */
+    async function readAfter(own: Tidemark, set: string, values?: string[]) {
+      const session = own.session()
+      const { rows } = await withClient(session.pool, async client => {
+        await client.query(set, values)
+        return client.query('select name from shelf')
+      })
+      return { name: rows[0].name, rung: session.lastOutcome?.rung, hasWritten: session.changed }
+    }
+
+    test('neither pins nor writes if connections start with it, in any spelling', async () => {
+      const own = await open({ pool: { options: OPTIONS }, logger: { warn() {} } })
+      const unchanged = { name: 'shop', rung: 'replica', hasWritten: false }
+      for (const set of [
+        'SET search_path TO "My Shop",public',
+        'SET search_path TO "My Shop",public',
+        "set session SEARCH_PATH = 'My Shop', PUBLIC; set statement_timeout = 300000",
+      ])
+        expect(await readAfter(own, set)).toEqual(unchanged)
+      expect(await readAfter(own, "select set_config('search_path', $1, false)", [PATH])).toEqual(unchanged)
+
+      await withClient(own.session().pool, async client => {
+        await client.query(`set search_path = ${PATH}`)
+        for (const begin of ['begin read only', 'begin']) {
+          await client.query(begin)
+          expect(await show(client, 'search_path')).toBe(PATH)
+          await client.query('commit')
+        }
+      })
+
+      for (const other of ['public, "My Shop"', `'My Shop, public', public`, '"my shop", public'])
+        expect(await readAfter(own, `set search_path = ${other}`)).toMatchObject({ name: 'public', rung: 'primary' })
+    })
+
+    test.skipIf(pgBouncerMissing)("does not pin behind PgBouncer, with the role's path", async () => {
+      const { cluster } = setup
+      await cluster.query(
+        'primary',
+        `create role shopper login superuser password 'x'; alter role shopper set search_path = ${PATH}`,
+      )
+      await cluster.caughtUp()
+      const pooledUrl = async (node: string) => {
+        const pooler = await startPgBouncer(
+          Object.assign(new URL(cluster.url(node)), { username: 'shopper', password: 'x' }).href,
+        )
+        onTestFinished(() => pooler.close())
+        return pooler.url
+      }
+      const own = await open({ primary: await pooledUrl('primary'), replicas: [await pooledUrl('replica-1')] })
+
+      for (let round = 0; round < 2; round++)
+        expect(await readAfter(own, `set search_path = ${PATH}`)).toEqual({ name: 'shop', rung: 'replica', hasWritten: false })
+    })
+
+    test('pins otherwise, and the log names the option that would match', async () => {
+      const lines: string[] = []
+      const own = await open({ logger: { warn: line => lines.push(line) } })
+      for (let round = 0; round < 2; round++)
+        expect(await readAfter(own, `set search_path = ${PATH}`)).toMatchObject({ name: 'shop', rung: 'primary' })
+
+      const advice = `pool: { options: ${JSON.stringify(OPTIONS)} }`
+      expect(lines.filter(line => line.includes('search_path'))).toEqual([expect.stringContaining(advice)])
+    })
+  })
 
   test.each([
     ['db.pool', () => db.pool],

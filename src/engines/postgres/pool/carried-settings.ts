@@ -7,11 +7,13 @@
  * These settings change neither which object a name means nor which privileges a statement has. So routing holds with
  * any value. They are made for one transaction, in the request of the client's statement (`send/plan.ts`). That takes no
  * round trip and no reset, and the next user of the connection cannot get them, even through a pooler.
+ *
+ * `search_path` is the exception: it may travel only with the value that connections start with (`starting-path.ts`).
  */
 import type { ClientStatement } from '../../sql/held-connection.js'
 import type { PostgresTypes } from '../postgres-types.js'
 import type { Operand } from '../statement/constant-settings.js'
-import { literal } from '../statement/index.js'
+import { literal, parseSearchPath } from '../statement/index.js'
 import { settingName } from '../statement/session-use.js'
 import { valuesOf } from './local-settings.js'
 
@@ -23,6 +25,8 @@ const TRAVELS = new RegExp(
     'work_mem|effective_cache_size|plan_cache_mode|max_parallel_workers_per_gather',
   ].join('|')})$`,
 )
+
+const SEARCH_PATH = 'search_path'
 
 /** The value `null` is the connection's default. */
 type Setting = readonly [name: string, value: string | null]
@@ -42,7 +46,12 @@ export class CarriedSettings {
     this.forStatement = `SELECT ${calls.join(', ')}`
   }
 
-  /** The settings after `sent`. `undefined`: it does more than make settings that can travel. */
+  /** `undefined`: the client has not set it. */
+  get searchPath(): string | undefined {
+    return this.#settings.find(([name]) => name === SEARCH_PATH)?.[1] ?? undefined
+  }
+
+  /** The settings after `sent`. `undefined`: it does more than make settings that can travel. Check {@link searchPath}, too. */
   after(sent: ClientStatement<PostgresTypes>): CarriedSettings | undefined {
     const { constantSettings, hint } = sent.classified.statement
     if (constantSettings === undefined || hint === 'primary') return undefined
@@ -50,7 +59,9 @@ export class CarriedSettings {
     for (const [named, given] of constantSettings) {
       const name = settingName(textOf(named, sent) ?? '')
       const value = given === null ? null : textOf(given, sent)
-      if (!TRAVELS.test(name) || value === undefined) return undefined
+      // RESET would drop a path that the application sets on each new connection.
+      const mayTravel = name === SEARCH_PATH ? parseSearchPath(value ?? '').length > 0 : TRAVELS.test(name)
+      if (!mayTravel || value === undefined) return undefined
       // A value of DateStyle may name only one of its two parts.
       const kept = settings.filter(([other, earlier]) => other !== name || (name === 'datestyle' && earlier !== value))
       settings = [...kept, [name, value]]
@@ -60,15 +71,22 @@ export class CarriedSettings {
 
   /** One SET for each setting. Unlike `set_config`, a SET takes no snapshot. */
   commands(lifetime: 'LOCAL' | 'SESSION'): string[] {
-    return this.#settings.map(([name, value]) => `SET ${lifetime} "${name}" TO ${value === null ? 'DEFAULT' : literal(value)}`)
+    return this.#settings.map(([name, value]) => `SET ${lifetime} "${name}" TO ${valueInSet(name, value)}`)
   }
+}
+
+/** SET would take a whole path in one string for the name of a single schema. */
+function valueInSet(name: string, value: string | null): string {
+  if (value === null) return 'DEFAULT'
+  return name === SEARCH_PATH ? parseSearchPath(value).map(literal).join(', ') : literal(value)
 }
 
 /** The session setting to blame if `sent` pins its client. `undefined`: it makes none with a known name. */
 export function pinningSettingOf(sent: ClientStatement<PostgresTypes>): string | undefined {
   const lasting = sent.classified.statement.sets.filter(({ isLocal }) => !isLocal)
   const names = lasting.flatMap(({ name, parameter }) => textOf(name ?? parameter, sent) ?? []).map(settingName)
-  return names.find(name => !TRAVELS.test(name)) ?? names[0]
+  const pinning = names.filter(name => !TRAVELS.test(name))
+  return pinning.find(name => name !== SEARCH_PATH) ?? pinning[0] ?? names[0]
 }
 
 function textOf(operand: Operand | undefined, sent: ClientStatement<PostgresTypes>): string | undefined {

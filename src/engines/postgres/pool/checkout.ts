@@ -30,6 +30,7 @@ import type { PostgresTypes } from '../postgres-types.js'
 import type { Classified } from '../statement/classified.js'
 import { CarriedSettings, pinningSettingOf } from './carried-settings.js'
 import type { CheckoutOptions } from './checkout-options.js'
+import type { Pin } from './client-set-ups.js'
 import { HeldConnection, TRANSACTION_LINK } from './held-connection.js'
 import { RoutedReads } from './routed-reads.js'
 import { dropStandIn, newStandIn } from './stand-in-id.js'
@@ -42,7 +43,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   #routedReads: RoutedReads | undefined
   #standIn: number | undefined
   /** The setting that has pinned the client. */
-  #pinnedBy: string | undefined
+  #pinnedBy: Pin | undefined
   /** Whether the open transaction is Tidemark's own, around a cursor. */
   #isEnclosing = false
 
@@ -203,8 +204,9 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
     if (runsAnywhere(statement.classified))
       return super.runWithoutConnection({ ...statement, options: this.#routedReads.mark(statement.options) })
     const settings = (this.#routedReads.settings ?? CarriedSettings.NONE).after(statement)
-    if (settings !== undefined) return this.#carry(settings, statement)
-    this.#pinnedBy = pinningSettingOf(statement)
+    if (settings !== undefined && this.#options.statements.setUps.keepsPath(settings) !== false)
+      return this.#carry(settings, statement)
+    this.#pinnedBy = { name: pinningSettingOf(statement), path: settings?.searchPath }
     return undefined
   }
 
@@ -224,9 +226,14 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   async #carry(settings: CarriedSettings, statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
     const { statements, driver } = this.#options
     const earlier = this.#routedReads!.settings
-    let result = statements.setUps.answerTo(statement, earlier, driver)
+    let result = statements.setUps.keepsPath(settings) ? statements.setUps.answerTo(statement, earlier, driver) : undefined
     if (result === undefined) {
       const heldConnection = await this.holdConnection(statement.scope)
+      if (!statements.setUps.keepsPath(settings)) {
+        this.#pinnedBy = { name: 'search_path', path: settings.searchPath }
+        return (await heldConnection.query(statement)).result
+      }
+
       const error = await statements.setUps.tryOn(heldConnection.lease, statement, earlier)
       result = statements.setUps.answerTo(statement, earlier, driver)
       // A very short time-out may have ended one of our statements behind the SET.

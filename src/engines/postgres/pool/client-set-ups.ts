@@ -5,6 +5,7 @@
  * and undoes it. Later clients get a copy of that answer.
  */
 import type pg from 'pg'
+import type { Cluster } from '../../../core/cluster/cluster.js'
 import { RecentMap } from '../../../core/support/recent-map.js'
 import type { ClientStatement } from '../../sql/held-connection.js'
 import type { Lease } from '../connections/lease.js'
@@ -15,8 +16,15 @@ import type { PostgresTypes } from '../postgres-types.js'
 import { sendStatement } from '../send/send.js'
 import type { CarriedSettings } from './carried-settings.js'
 import { valuesOf } from './local-settings.js'
+import { adviceForPath, isSamePath, startingPath } from './starting-path.js'
 
 type Sent = ClientStatement<PostgresTypes>
+
+/** The setting that has pinned a client. `path`: its `search_path`, if only that could not travel. */
+export interface Pin {
+  readonly name: string | undefined
+  readonly path?: string | undefined
+}
 
 /** Enough for a time zone for each user. */
 const MAX_ANSWERS = 1_000
@@ -26,9 +34,18 @@ export class ClientSetUps {
   readonly #answers = new RecentMap<string, pg.QueryResult>(MAX_ANSWERS)
   readonly #told = new Set<string>()
   readonly #warn: (message: string) => void
+  readonly #cluster: () => Cluster
 
-  constructor(warn: (message: string) => void) {
+  constructor(warn: (message: string) => void, cluster: () => Cluster) {
     this.#warn = warn
+    this.#cluster = cluster
+  }
+
+  /** Whether the settings leave the `search_path` as connections start with it. `undefined`: a first connection will tell. */
+  keepsPath({ searchPath }: CarriedSettings): boolean | undefined {
+    if (searchPath === undefined) return true
+    const starting = startingPath(this.#cluster())
+    return starting === undefined ? undefined : isSamePath(searchPath, starting)
   }
 
   /** The primary's answer to a client that had the settings `earlier`. `undefined`: it has not accepted this set-up yet. */
@@ -51,11 +68,17 @@ export class ClientSetUps {
   }
 
   /** Logs, once for each setting, that it has kept a read on the primary. */
-  tellOfPin(name: string): void {
-    if (this.#told.has(name) || this.#told.size >= MAX_TOLD) return
+  tellOfPin({ name, path }: Pin): void {
+    if (name === undefined || this.#told.has(name) || this.#told.size >= MAX_TOLD) return
     this.#told.add(name)
+
+    const starting = startingPath(this.#cluster())
+    const advice =
+      path !== undefined && starting !== undefined
+        ? adviceForPath(path, starting)
+        : 'Set it for all connections in the option pool, or by SET LOCAL in a read-only transaction'
     this.#warn(
-      `reads run on the primary (connection-state), because their client has changed the setting ${JSON.stringify(name)}. Set it for all connections in the option pool, or by SET LOCAL in a read-only transaction`,
+      `reads run on the primary (connection-state), because their client has changed the setting ${JSON.stringify(name)}. ${advice}`,
     )
   }
 }

@@ -55,7 +55,10 @@ export class Statements extends SqlStatements<PostgresTypes> {
   readonly classifier: CatalogClassifier
   readonly preparedTransactions = new PreparedTransactions(message => this.executor.warn(message))
   /** @internal */
-  readonly setUps = new ClientSetUps(message => this.executor.warn(message))
+  readonly setUps = new ClientSetUps(
+    message => this.executor.warn(message),
+    () => this.executor.cluster,
+  )
   readonly textOf = statementText
   protected override readonly intercept = cancelByStandIn
   protected readonly ownRows = ownRows

@@ -47,6 +47,11 @@ export class ConnectionView implements NodeView {
     this.#settings = settings
   }
 
+  /** The `search_path` as the server shows it. */
+  get pathSetting(): string {
+    return this.#row.path_setting
+  }
+
   withSettings(settings: SettingsSample): ConnectionView {
     return new ConnectionView(this.#row, settings)
   }

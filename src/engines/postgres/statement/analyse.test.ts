@@ -389,6 +389,7 @@ test.each([
 
 test.each([
   ['set datestyle to iso, dmy', ['datestyle', 'iso, dmy']],
+  [`set search_path to Shop, "$user", 'a, "B" c'`, ['search_path', '"shop", "$user", "a, ""B"" c"']],
   ['set a = 0; set b = -1; set c = 1.5; reset d', ['a', '0', 'b', '-1', 'c', '1.5', 'd', null]],
   ["set time zone interval '+02:30' hour to minute", ['timezone', "INTERVAL '+02:30'"]],
   ["select set_config($1, $2::text, false), set_config('a', '', false)", [1, 2, 'a', '']],

@@ -23,12 +23,15 @@ export function constantSettings(statements: readonly Fields[]): readonly Consta
   return settings.length > 0 && settings.every(each => each !== undefined) ? settings : undefined
 }
 
-/** The values of a list are joined without quotes. That is right for `DateStyle`, but not for `search_path`. */
+/** The values of a list are joined without quotes, as for `DateStyle`. In `search_path`, each value is one schema's name. */
 function ofSet({ kind, name, args, is_local }: Fields): ConstantSetting | undefined {
   if (is_local === true) return undefined
   if (kind === 'VAR_RESET' || kind === 'VAR_SET_DEFAULT') return [text(name), null]
   const values = list(args).map(each => literalOf(each) ?? offsetOf(each))
-  return kind === 'VAR_SET_VALUE' && !values.includes(undefined) ? [text(name), values.join(', ')] : undefined
+  if (kind !== 'VAR_SET_VALUE' || !values.every(value => value !== undefined)) return undefined
+
+  const items = /^search_path$/i.test(text(name)) ? values.map(schema => `"${schema.replaceAll('"', '""')}"`) : values
+  return [text(name), items.join(', ')]
 }
 
 function ofCall(node: unknown): ConstantSetting | undefined {

@@ -24,9 +24,12 @@ export const READING_SETTINGS: ReadonlySet<string> = new Set([
 const CATALOG = 'pg_catalog'
 const SCHEMA = /"((?:[^"]|"")*)"|[^\s,"]+/g
 
+/** In UTF-8, the server folds only ASCII letters. */
+const inLowerCase = (name: string) => name.replace(/[A-Z]+/g, part => part.toLowerCase())
+
 /** The names in a search path, as the catalog spells them. `$user` is not replaced. */
 export function parseSearchPath(path: string): string[] {
-  return [...path.matchAll(SCHEMA)].map(([text, quoted]) => quoted?.replaceAll('""', '"') ?? text.toLowerCase())
+  return [...path.matchAll(SCHEMA)].map(([text, quoted]) => quoted?.replaceAll('""', '"') ?? inLowerCase(text))
 }
 
 /** The schemas of a search path. PostgreSQL skips those that do not exist, or that the user may not use. */
