@@ -7,10 +7,12 @@ import { median, round } from './measure.mjs'
 import { ANSWER_BYTES, PAGES_PER_SECOND, pagesOf, SCHEMA } from './outage/load.mjs'
 import { switchover } from './outage/switchover.mjs'
 import { tables } from './outage/tables.mjs'
-import { PLAIN, REMOTE_APPLY, settingsFor, WAYS } from './relief/ways.mjs'
+import { library, PLAIN, REMOTE_APPLY, settingsFor, WAYS } from './relief/ways.mjs'
 import { unsaturatedMs, watchBusy } from './saturation.mjs'
 
 const OURS = ['sessions', 'commit wait', 'proxy, commit wait']
+/** These pages are not HTTP requests, and commit wait needs no session. */
+const WITHOUT_HTTP = { 'commit wait': urls => library(urls, { guarantee: 'commit-wait' }) }
 const FAULTY = 'replica-2'
 /** A phase is judged by this many steps at its end. A step is a second, unless the run is quick. */
 const JUDGED_STEPS = 3
@@ -58,7 +60,7 @@ async function compare({ replicas, faulty, phases, options, isSick }, { only, ra
     const rows = []
     for (const option of options.filter(name => only?.some(text => name.includes(text)) ?? true)) {
       await cluster.caughtUp()
-      const way = await WAYS[option](urls)
+      const way = await (WITHOUT_HTTP[option] ?? WAYS[option])(urls)
       const context = { cluster, phases, isSick, rate, stepMs, progress: phase => progress(`${option}: ${phase}`) }
       rows.push({ option, ...summary(await play(way, context).finally(way.close), phases, faultyPort) })
       if (isSick) await cluster.resumeReceiver(faulty)

@@ -5,8 +5,12 @@ import { text } from 'node:stream/consumers'
 
 export const userOf = req => Number(req.url.slice(1))
 
+/** Of every five users, two are visitors, two are signed in with a browser, and one has an API key. */
+const MIXED_CLIENTS = ['visitor', 'browser', 'visitor', 'browser', 'API key']
+export const mixedClient = user => MIXED_CLIENTS[user % MIXED_CLIENTS.length]
+
 /** `render(user, writes, access)` makes a page. `visit(user, writes)` fetches it, by POST if it writes. */
-export async function startSite({ serve, middleware = handler => handler, dropsTokens = false }, render) {
+export async function startSite({ serve, middleware = handler => handler, clientOf = () => 'browser' }, render) {
   const server = createServer(
     middleware(async (req, res) => {
       const [user, writes] = [userOf(req), req.method === 'POST']
@@ -25,7 +29,8 @@ export async function startSite({ serve, middleware = handler => handler, dropsT
     async visit(user, writes) {
       const jar = cookies.get(user) ?? new Map()
       cookies.set(user, jar)
-      const headers = dropsTokens ? { authorization: `Bearer ${user}` } : { cookie: [...jar.values()].join('; ') }
+      const headers =
+        clientOf(user) === 'API key' ? { authorization: `Bearer ${user}` } : { cookie: [...jar.values()].join('; ') }
       const sent = request({ ...target, method: writes ? 'POST' : 'GET', path: `/${user}`, headers })
       const [response] = await once(sent.end(), 'response')
       const body = await text(response)

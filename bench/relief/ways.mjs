@@ -1,6 +1,6 @@
 // The ways to use a replica. `serve(user, page, writes)` calls `page` with `read(text, values)` and `write(work)`.
 // An ORM gets `pool` instead, and `replicaPools` if the way has them. `pid` is the proxy's.
-// `middleware` wraps the HTTP handler. With `dropsTokens`, clients send credentials, and never return a token.
+// `middleware` wraps the HTTP handler. `clientOf(user)` names the user's client: an API key never returns a token.
 import { randomBytes } from 'node:crypto'
 import pg from 'pg'
 import { postgresTokenStore, tidemark } from '../../dist/engines/postgres/index.js'
@@ -8,7 +8,7 @@ import { readYourWrites } from '../../dist/http/node.js'
 import { redisTokenStore } from '../../dist/stores/redis/index.js'
 import { startProxyProcess } from '../proxy/proxy-process.mjs'
 import { startRedis } from './redis.mjs'
-import { userOf } from './site.mjs'
+import { mixedClient, userOf } from './site.mjs'
 
 export const PLAIN = 'always the primary'
 export const TIMER = "Rails' rule"
@@ -35,7 +35,7 @@ export const WAYS = {
   'sessions, API key': urls => withoutTokens(urls),
   [REDIS]: withRedis,
   'sessions, API key, PostgreSQL store': urls => withoutTokens(urls, { store: postgresTokenStore() }),
-  'commit wait': urls => library(urls, { guarantee: 'commit-wait' }),
+  'commit wait': commitWait,
   latest: urls => library(urls, { guarantee: 'latest' }),
   'proxy, commit wait': urls => proxy(urls, ['--guarantee', 'commit-wait']),
   'proxy, tokens': proxyWithTokens,
@@ -97,7 +97,14 @@ export async function sessions(urls, options) {
 }
 
 export async function withoutTokens(urls, options) {
-  return { ...(await sessions(urls, options)), dropsTokens: true }
+  return { ...(await sessions(urls, options)), clientOf: () => 'API key' }
+}
+
+/** As the guide sets it up: no secret, and the middleware names each user who is signed in. */
+async function commitWait(urls) {
+  const way = await library(urls, { guarantee: 'commit-wait' })
+  const user = req => (mixedClient(userOf(req)) === 'visitor' ? undefined : userOf(req))
+  return { ...way, middleware: readYourWrites(way.db, { user }), clientOf: mixedClient }
 }
 
 async function withRedis(urls) {
