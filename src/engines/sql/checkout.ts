@@ -23,11 +23,13 @@
  * 4. Release the connection if the client does not need it any more.
  *
  * A read-only transaction moves to the primary when its replica cannot go on: see `movable-transaction.ts`.
- * `plain-transaction.ts` says when a transaction without READ ONLY counts as one.
+ * `plain-transaction.ts` says when a transaction without READ ONLY counts as one. With `failoverWaitMs`, a connection
+ * that has no state yet is replaced after a failover: see `client-retry.ts`.
  */
 import { publish } from '../../core/events/events.js'
 import type { PrimaryReason } from '../../core/events/primary-reason.js'
 import type { Scope } from '../../core/execution/execution-context.js'
+import { FailoverRetry } from '../../core/execution/failover-retry.js'
 import { noteError } from '../../core/execution/node-errors.js'
 import { PrimaryRetry } from '../../core/execution/replica-errors.js'
 import { NotReadyError } from '../../core/routing/degrade.js'
@@ -36,8 +38,10 @@ import { Reroute } from '../../core/routing/reroute.js'
 import { Bookmark } from '../../core/session/bookmark.js'
 import type { Session } from '../../core/session/session.js'
 import { copyWith } from '../../core/support/copy-with.js'
+import { untilAborted } from '../../core/support/until-aborted.js'
 import { takesSnapshot } from '../../core/transaction/transaction-steps.js'
 import type { SqlClassified } from './classified.js'
+import { ClientRetry, primaryNeedOf } from './client-retry.js'
 import { type ClientStatement, type Effect, type SqlHeldConnection, type StatementResult, sessionOf } from './held-connection.js'
 import { MovableTransaction } from './movable-transaction.js'
 import { NeedsPrimaryError } from './needs-primary-error.js'
@@ -91,10 +95,12 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   #released = false
   /** The client was released with an error: its running statements may fail. */
   #discarded = false
+  /** A statement is running on a connection that was untouched before it. */
+  #mayRetry = false
 
   constructor(options: SqlCheckoutOptions<T>) {
     this.#options = options
-    this.queue = new StatementQueue(() => this.isClosed && !this.canMove, options.onDrain)
+    this.queue = new StatementQueue(() => this.isClosed && !this.outlivesConnection, options.onDrain)
   }
 
   /** Takes a connection by `Executor.begin`, and wraps it. */
@@ -109,6 +115,9 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   /** Called when the client begins to keep a connection, and with `undefined` before it gives the connection back. */
   protected abstract onHold(heldConnection: C | undefined): Promise<void> | undefined
 
+  /** Emits the events of a lost connection, which were held back while the client could outlive it. */
+  protected abstract reportLoss(error: unknown): void
+
   get isOnPrimary(): boolean {
     return this.heldConnection?.onPrimary === true
   }
@@ -118,7 +127,25 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     if (!this.isOnPrimary) return false
     this.#plain?.stay()
     this.#connection.pin()
+    this.keepConnection()
     return true
+  }
+
+  /** From now on, a failover does not replace the client's connection. `error`: what has closed it, if that is known. */
+  keepConnection(error?: unknown): void {
+    const wasHidden = this.#mayReconnect
+    this.#mayRetry = false
+    if (this.heldConnection !== undefined) this.heldConnection.isUntouched = false
+    if (wasHidden && this.isClosed) this.reportLoss(error ?? new Error('Connection terminated unexpectedly'))
+  }
+
+  /** Whether the client would go on after the loss of its connection. Libraries must not hear of that loss. */
+  get outlivesConnection(): boolean {
+    return this.canMove || this.#mayReconnect
+  }
+
+  get #mayReconnect(): boolean {
+    return !this.#discarded && (this.#mayRetry || this.heldConnection?.isUntouched === true)
   }
 
   /** Whether a read-only transaction is open on a replica, and would survive the loss of that replica. */
@@ -155,7 +182,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   async run(input: Input<T>, values?: Values<T>, options: QueryOptions = {}): Promise<T['result']> {
     let done: StatementResult<T['result']>
     try {
-      done = await this.enqueue(() => this.runNow(input, values, options))
+      done = await this.enqueue(() => this.#runCancellable(input, values, options))
     } catch (error) {
       throw this.failed(error)
     }
@@ -205,6 +232,17 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     return this.#released ? Promise.reject(new Error('Client was released and is not queryable')) : this.queue.run(job)
   }
 
+  /** Runs the statement at the head of the queue, and leaves the client as the server would if it was cancelled unsent. */
+  #runCancellable(input: Input<T>, values: Values<T>, options: QueryOptions): Promise<StatementResult<T['result']>> {
+    return this.runNow(input, values, options).catch(async error => {
+      if (!this.queue.isCancelled) throw error
+
+      if (this.inTransaction && !this.#connection.transaction.hasFailed) await this.#connection.abort()
+      if (this.heldConnection?.isNeeded === false) this.releaseConnection()
+      throw error
+    })
+  }
+
   protected readyFor(scope: Scope, text: string | undefined, options?: QueryOptions): Promise<void> | undefined {
     return this.#options.statements.readyFor(
       this.isOnPrimary ? 'primary' : scope,
@@ -236,9 +274,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     const scope = this.#options.scope(text)
 
     // 1. Wait, and classify.
-    if (this.heldConnection?.transaction.held !== undefined) await this.heldConnection.transaction.held
-    const opening = this.readyFor(scope, text, options)
-    if (opening !== undefined) await opening
+    const ready = this.#whenReady(scope, text, options)
+    if (ready !== undefined) await ready
     this.queue.throwIfAborted()
     const classified = statements.classify(text, options, this.heldConnection?.transaction.kept)
     let statement: ClientStatement<T> = { input, values, classified, scope, options: this.#asCaller(scope, options) }
@@ -255,6 +292,9 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
         this.#options.onConnectFailed?.()
         throw error
       }
+    } else if (this.heldConnection.isUntouched) {
+      const replacing = this.#replaceIfLost(classified, scope, options)
+      if (replacing !== undefined) await replacing
     } else {
       const restarting = this.#restartIfReadOnly(statement)
       if (restarting !== undefined) await restarting
@@ -263,18 +303,115 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     }
     this.queue.throwIfAborted()
 
-    // 3. Send. A single read goes like any other read on the primary, so it settles the session and has an outcome.
+    // 3. and 4. Send, and release.
+    const mayRetry = this.#connection.isUntouched && !classified.statement.looksBack
+    return await (mayRetry
+      ? this.#sendAcrossFailover(statement, wasOnPrimary)
+      : this.#sendAndRelease(statement, wasOnPrimary, isRetry))
+  }
+
+  /** Waits for the acknowledgement of the previous commit, and for the database. `undefined`: there is nothing to wait for. */
+  #whenReady(scope: Scope, text: string | undefined, options: QueryOptions = {}): Promise<void> | undefined {
+    const held = this.heldConnection?.transaction.held
+    const ready = held === undefined ? this.readyFor(scope, text, options) : held.then(() => this.readyFor(scope, text, options))
+    return ready && this.#wait(options, signal => untilAborted(ready, signal))
+  }
+
+  /** Runs a wait that the statement's own signal ends. Without one, a cancel request or a discarding release ends it. */
+  #wait<R>(options: QueryOptions, work: (signal: AbortSignal) => Promise<R>): Promise<R> {
+    return this.queue.waitFor(wait => work(options.signal ?? wait))
+  }
+
+  /** Before a statement on an untouched connection: returns a promise if the connection has closed, or its server is down. */
+  #replaceIfLost(classified: SqlClassified, scope: Scope, options: QueryOptions): Promise<void> | undefined {
+    if (classified.statement.looksBack) return void this.keepConnection()
+
+    const reconnect = () => this.#reconnect(() => this.holdConnection(scope, { signal: options.signal }))
+    if (this.isClosed) return reconnect()
+
+    const { failover } = this.#options.statements.executor
+    const need = primaryNeedOf(classified)
+    if (!failover.holds(need)) return undefined
+
+    const waiting = this.#wait(options, signal => new FailoverRetry(failover).waitForPrimary(need, signal))
+    return waiting.then(hasPrimary => (hasPrimary || this.isClosed ? reconnect() : undefined))
+  }
+
+  /** Sends a statement on an untouched connection, and again on the next primary if it has failed and changed nothing. */
+  async #sendAcrossFailover(statement: ClientStatement<T>, wasOnPrimary: boolean): Promise<StatementResult<T['result']>> {
+    const { statements } = this.#options
+    const { scope, options } = statement
+    const retry = new ClientRetry(statements, statement)
+    const connect = () =>
+      wasOnPrimary
+        ? this.holdConnection(scope, { signal: options.signal })
+        : this.#holdConnectionFor(statement, PlainTransaction.of(statement, statements.deferral))
+
+    for (;;) {
+      this.#mayRetry = this.isOnPrimary
+      try {
+        this.queue.throwIfAborted()
+        const answer = await this.#sendAndRelease(statement, wasOnPrimary, this.#mayRetry)
+        if (this.#mayRetry && retry.leavesNoState && this.isOnPrimary && !this.inTransaction) this.#connection.isUntouched = true
+        else this.keepConnection()
+        this.#mayRetry = false
+        return answer
+      } catch (error) {
+        await this.#waitToRetry(retry, error, options)
+      }
+      await this.#reconnect(connect)
+    }
+  }
+
+  /** Resolves when the statement may be retried. Otherwise it rejects, and the client keeps its connection, broken or not. */
+  async #waitToRetry(retry: ClientRetry<T>, error: unknown, options: QueryOptions): Promise<void> {
+    try {
+      const mayAsk = this.#mayReconnect && !this.queue.isCancelled
+      if (!mayAsk || !(await this.#wait(options, signal => retry.afterError(error, signal)))) throw error
+    } catch (final) {
+      this.keepConnection(error)
+      throw final
+    }
+  }
+
+  /**
+   * Closes the client's connection, and takes another. If that fails, the client is like one with a broken connection.
+   * Otherwise the statements behind a failed BEGIN would run outside a transaction.
+   */
+  async #reconnect(connect: () => Promise<unknown>): Promise<void> {
+    this.#mayRetry = false
+    if (this.heldConnection !== undefined) this.heldConnection.transaction.kept.isSpoiled = true
+    this.releaseConnection()
+
+    try {
+      this.queue.throwIfAborted()
+      await connect()
+    } catch (error) {
+      this.queue.abort()
+      this.reportLoss(error)
+      this.#options.onConnectFailed?.()
+      throw error
+    }
+  }
+
+  /** A single read goes like any other read on the primary, so it settles the session and has an outcome. */
+  async #sendAndRelease(
+    statement: ClientStatement<T>,
+    wasOnPrimary: boolean,
+    isRetry: boolean,
+  ): Promise<StatementResult<T['result']>> {
+    const { input, values, classified, scope, options } = statement
     const heldConnection = this.#connection
     if (isSingleReadOnPrimary(classified, heldConnection)) return { result: await this.readPinned(statement) }
 
     const arriving = wasOnPrimary
       ? heldConnection.transaction.waitForOtherRegions(classified, sessionOf(scope), options.signal)
       : undefined
-    if (arriving !== undefined) await arriving
+    if (arriving !== undefined) await this.#wait(options, signal => untilAborted(arriving, signal))
 
     try {
       const answer = await this.#send(heldConnection, statement)
-      this.#plain?.ran(statement, text, this.heldConnection?.transaction.reads.outcome)
+      this.#plain?.ran(statement, this.#options.statements.textOf(input), this.heldConnection?.transaction.reads.outcome)
       return answer
     } catch (error) {
       this.#plain?.stay()
@@ -284,7 +421,6 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
       this.releaseConnection()
       return await this.runNow(input, values, options, true)
     } finally {
-      // 4. Release.
       this.#releaseIfDone(classified)
     }
   }
@@ -316,12 +452,14 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
    */
   protected async hold(text: string | undefined, work: StreamWork<T, C>): Promise<unknown> {
     const scope = this.#options.scope(text)
-    if (this.heldConnection?.transaction.held !== undefined) await this.heldConnection.transaction.held
-    const opening = this.readyFor(scope, text)
-    if (opening !== undefined) await opening
+    const ready = this.#whenReady(scope, text)
+    if (ready !== undefined) await ready
 
     const classify = this.#classifierOf(text)
     const statement = () => ({ input: text ?? '', values: undefined, classified: classify(), scope, options: {} })
+
+    const replacing = this.heldConnection?.isUntouched ? this.#replaceIfLost(classify(), scope, {}) : undefined
+    if (replacing !== undefined) await replacing
 
     this.#plain?.stay()
     // A cursor cannot be retried once it has delivered rows. So a deferred transaction opens it on the primary.
@@ -340,6 +478,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
       await this.#movable?.ran(statement(), effect)
     }
 
+    this.keepConnection()
     this.#plain?.ran(statement(), text, this.#connection.transaction.reads.outcome)
     return this.#runStream(work, statement, canMove)
   }
@@ -367,7 +506,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
     let reroute: Reroute | undefined
     const willRetry = (error: unknown) => {
-      reroute = mayRetry && !heldConnection.isEnded ? this.#rerouteFor(first, heldConnection, error) : undefined
+      const isWanted = !heldConnection.isEnded && !this.queue.isCancelled
+      reroute = mayRetry && isWanted ? this.#rerouteFor(first, heldConnection, error) : undefined
       return reroute !== undefined
     }
 
@@ -405,6 +545,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     const heldConnection = await this.queue.waitFor(wait =>
       this.connectFor(scope, this.#asCaller(scope, copyWith(options, { signal: options.signal ?? wait }))),
     )
+    heldConnection.isUntouched = heldConnection.onPrimary && this.#options.statements.executor.failover.limitMs > 0
     const telling = this.#keep(heldConnection)
     if (telling !== undefined) await telling
     return heldConnection

@@ -6,6 +6,8 @@ export class StatementQueue {
   #tail: Promise<unknown> = Promise.resolve()
   #length = 0
   #isAborted = false
+  /** The error for the statement at the head of the queue, if that one was cancelled. */
+  #cancellation: Error | undefined
   #wait: AbortController | undefined
   #rejectRead: ((error: Error) => void) | undefined
   readonly #isClosed: () => boolean
@@ -30,6 +32,7 @@ export class StatementQueue {
     // Most clients send one statement at a time, which needs no chain of promises.
     const result = this.#length++ === 0 ? statement() : this.#tail.then(this.#unlessClosed(statement))
     const settled = () => {
+      this.#cancellation = undefined
       if (--this.#length === 0) this.#onDrain?.()
     }
     this.#tail = result.then(settled, settled)
@@ -43,6 +46,34 @@ export class StatementQueue {
     this.#wait?.abort(terminated())
   }
 
+  /**
+   * Ends the waits of the statement at the head of the queue with `error`, and keeps it from being sent or retried. Later
+   * statements are not affected, as on a server. Returns whether the statement was in {@link waitFor}.
+   */
+  cancel(error: Error): boolean {
+    if (this.isEmpty) return false
+
+    const wait = this.#wait
+    this.#cancellation = error
+    wait?.abort(error)
+    return wait !== undefined
+  }
+
+  get isCancelled(): boolean {
+    return this.#cancellation !== undefined
+  }
+
+  /** Runs `work`, which cleans up after the current statement, even if that statement was cancelled. */
+  async cleanUp<T>(work: () => Promise<T>): Promise<T> {
+    const cancellation = this.#cancellation
+    this.#cancellation = undefined
+    try {
+      return await work()
+    } finally {
+      this.#cancellation ??= cancellation
+    }
+  }
+
   /** Runs `work`, which may wait for a connection. The signal aborts when this queue fails the statement. */
   waitFor<T>(work: (wait: AbortSignal) => Promise<T>): Promise<T> {
     const wait = takeController()
@@ -51,6 +82,7 @@ export class StatementQueue {
       returnController(wait)
     }
     this.#wait = wait
+    if (this.#cancellation !== undefined) wait.abort(this.#cancellation)
     const working = work(wait.signal)
     working.then(end, end)
     return working
@@ -63,6 +95,7 @@ export class StatementQueue {
 
   throwIfAborted(): void {
     if (this.#isAborted) throw terminated()
+    if (this.#cancellation !== undefined) throw this.#cancellation
   }
 
   /** Waits for a read that has no connection of its own. Its connection cannot be cut, since other reads may share it. */

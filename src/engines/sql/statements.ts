@@ -156,6 +156,12 @@ export abstract class SqlStatements<T extends SqlTypes> {
     if (reason === 'not-understood') tellOfLongRead(this.executor)
   }
 
+  /** Whether the statement is a read that reaches no code which could write, so that it may run twice. Never rejects. */
+  abstract isPlainRead(classified: T['classified']): boolean | Promise<boolean>
+
+  /** Whether the error proves that no part of the statement has run: see `Sent.isRefused`. */
+  abstract isRefusal(error: unknown, classified: T['classified'], input: Input<T>): boolean
+
   /** The primary's default isolation level, in lower case. `undefined`: not known. */
   protected get defaultIsolation(): string | undefined {
     return undefined

@@ -258,9 +258,9 @@ export class ClientSession implements Client, Receiver {
     }
   }
 
-  async reconnect(): Promise<void> {
+  async reconnect(cancelled: AbortSignal): Promise<void> {
     await this.#verdict
-    if (this.#isEnded) return
+    if (this.#isEnded || cancelled.aborted) return
     this.#reconnecting = new AbortController()
     const restore = async (primary: ServerConnection) => {
       if (!(await this.state.restore(primary))) return false
@@ -269,11 +269,12 @@ export class ClientSession implements Client, Receiver {
     }
     try {
       const { signal } = this.#reconnecting
-      const primary = await this.servers.openPrimary(signal)
+      const primary = await this.servers.openPrimary(cancelled)
       const restoring = this.context.connector.within(signal, limited => untilAborted(restore(primary), limited))
       if (!(await restoring.catch(() => false))) throw LOST_WITH_STATE
       this.#adopt(primary)
     } catch (error) {
+      if (cancelled.aborted && this.servers.primary === undefined) return
       this.end(error instanceof Refusal ? error : LOST_IN_USE)
     }
   }

@@ -34,8 +34,8 @@ export interface Client {
   readonly onPrimary: PrimaryStatements
   /** The status of the transaction, as the client knows it. */
   readonly status: number
-  /** Opens another connection to the primary, or ends the session. Never rejects. */
-  reconnect(): Promise<void>
+  /** Opens another connection to the primary, or ends the session. Does neither if `cancelled` aborts first. Never rejects. */
+  reconnect(cancelled: AbortSignal): Promise<void>
   /** Goes on after a request that was {@link UNDER_WAY}. */
   resume(left: Routed): void
   /** Ends the session for an error. The log gets any error but a {@link Refusal}. */

@@ -76,7 +76,7 @@ export class Router {
   route(request: Request): Routed {
     const client = this.#client
     const { primary } = client.servers
-    if (primary === undefined) return client.reconnect().then(() => request)
+    if (primary === undefined) return this.#flow === 'discarding' ? this.#discard(request) : this.#reconnect(request)
 
     const isQuiet = primary.isQuiet && client.output.held === undefined
     const { isOpen } = primary.expected
@@ -85,13 +85,28 @@ export class Router {
     if (waitsForAnswers) return request
 
     const last = request.at(-1)!
-    if (this.#flow === 'discarding') return last.type === FRONT.sync ? this.#finish([]) : undefined
+    if (this.#flow === 'discarding') return this.#discard(request)
 
     client.statements.resolve(request, primary, client.state.dialect)
     if (isOpen || last.isCopy) return this.#toPrimary(request, OPEN_REQUEST)
 
     const flushesNothing = isQuiet && request.length === 1 && last.type === FRONT.flush
     return flushesNothing ? undefined : this.#answerLocally(request, primary, isQuiet)
+  }
+
+  /** After an error, a server skips everything up to the next Sync. */
+  #discard(request: Request): undefined {
+    return request.at(-1)!.type === FRONT.sync ? this.#finish([]) : undefined
+  }
+
+  /** Waits for the next primary. A cancel request ends that wait, and the client's next request begins another. */
+  async #reconnect(request: Request): Promise<Left> {
+    this.#current = 'waiting'
+    const { signal } = this.#wait
+    await this.#client.reconnect(signal)
+
+    this.#current = 'none'
+    return signal.aborted ? this.#refuse(request, CANCELLED) : request
   }
 
   #answerLocally(request: Request, primary: ServerConnection, isQuiet: boolean): Routed {

@@ -53,11 +53,15 @@ export class Checkout extends SqlCheckout<MysqlTypes, HeldConnection> {
     await this.holdConnection(this.#options.scope())
   }
 
-  /** Asks the server to end the running statement. `terminate`: and the kept connection. */
+  /** Ends the current statement, whether it runs or still waits. `terminate`: and the kept connection. */
   async cancel(terminate: boolean): Promise<void> {
     const interrupted = { code: 'ER_QUERY_INTERRUPTED', errno: 1317, sqlState: '70100' }
-    if (this.heldConnection !== undefined) await this.heldConnection.cancel(terminate)
-    else this.#reading?.abort(Object.assign(new Error('Query execution was interrupted'), interrupted))
+    const error = Object.assign(new Error('Query execution was interrupted'), interrupted)
+    const wasWaiting = this.queue.cancel(error)
+
+    if (terminate) this.keepConnection()
+    if (this.heldConnection === undefined) this.#reading?.abort(error)
+    else if (terminate || !wasWaiting) await this.heldConnection.cancel(terminate)
   }
 
   override giveBack(discard = false): void {
@@ -123,8 +127,9 @@ export class Checkout extends SqlCheckout<MysqlTypes, HeldConnection> {
     this.#stopListening = undefined
     if (heldConnection?.onPrimary && onLoss !== undefined) {
       const { connection } = heldConnection.lease
-      connection.on('error', onLoss)
-      this.#stopListening = () => connection.off('error', onLoss)
+      const onError = (error: unknown) => this.outlivesConnection || onLoss(error)
+      connection.on('error', onError)
+      this.#stopListening = () => connection.off('error', onError)
     }
     if (heldConnection !== undefined) heldConnection.transaction.keepsSnapshot = this.#keepsSnapshot
     if (!heldConnection?.transaction.needsLatest || this.#keepsSnapshot !== undefined) return undefined
@@ -136,6 +141,10 @@ export class Checkout extends SqlCheckout<MysqlTypes, HeldConnection> {
       },
       () => {},
     )
+  }
+
+  protected reportLoss(error: unknown): void {
+    this.#options.onLoss?.(error)
   }
 
   protected get isClosed(): boolean {
@@ -152,7 +161,7 @@ export class Checkout extends SqlCheckout<MysqlTypes, HeldConnection> {
 
   protected override failed(error: unknown): unknown {
     if (isReadOnlyServer(error)) void this.#options.statements.executor.failover.confirmReadOnly()
-    if (this.isOnPrimary && this.isClosed) this.#options.onLoss?.(error)
+    if (this.isOnPrimary && this.isClosed && !this.outlivesConnection) this.#options.onLoss?.(error)
     return error
   }
 

@@ -77,7 +77,8 @@ export class RoutedConnection extends EventEmitter {
 
   /** Libraries look at `destroyed` before they use a connection. */
   get stream(): { readonly destroyed: boolean } {
-    return (this.checkout.connection as { stream?: { destroyed: boolean } } | undefined)?.stream ?? { destroyed: this.#isClosed }
+    const stream = (this.checkout.connection as { stream?: { destroyed: boolean } } | undefined)?.stream
+    return stream === undefined || (stream.destroyed && this.checkout.outlivesConnection) ? { destroyed: this.#isClosed } : stream
   }
 
   get state(): string {

@@ -24,11 +24,16 @@ export function dropStandIn(id: number): void {
   standIns.delete(id)
 }
 
-/** Returns a request that does the work of a KILL for a stand-in. Returns any other request as it is. */
+/**
+ * Carries out a KILL for a stand-in, and returns a request that answers it. Returns any other request as it is. The KILL must
+ * not wait for a connection, because the statement that it ends may be ahead of it in the same queue.
+ */
 export function forStandIns(request: Request & { readonly values: unknown }): Request {
   const [, kind, id] = (standIns.size > 0 && KILL.exec(request.sql)) || []
   const cancel = id && standIns.get(Number(id === '?' ? [request.values].flat()[0] : id))
   if (!cancel) return request
-  const terminate = !/^query/i.test(kind ?? '')
-  return { sql: request.sql, send: (connection, done) => cancel(terminate).then(() => void connection.query('DO 0', done), done) }
+
+  const cancelling = cancel(!/^query/i.test(kind ?? ''))
+  cancelling.catch(() => {})
+  return { sql: request.sql, send: (connection, done) => cancelling.then(() => void connection.query('DO 0', done), done) }
 }

@@ -129,6 +129,16 @@ export class Statements extends SqlStatements<MysqlTypes> {
         )
   }
 
+  isPlainRead({ statement, onlyReads }: Classified): boolean | Promise<boolean> {
+    if (statement.kind !== 'read' || onlyReads !== true) return false
+    const reachesCode = this.#code.reachesCode(statement)
+    return typeof reachesCode === 'boolean' ? !reachesCode : reachesCode.then(reaches => !reaches)
+  }
+
+  isRefusal(error: unknown, { statement }: Classified, input: Input<MysqlTypes>): boolean {
+    return isReadOnlyServer(error) && isSingleRowChange(statement, this.textOf(input) ?? '')
+  }
+
   protected ownRows(key: string): OwnValue<Result> {
     return {
       key,
@@ -149,7 +159,9 @@ export class Statements extends SqlStatements<MysqlTypes> {
     const { classified, on } = statement
     // A view may call a function that writes. The server refuses that on a read-only connection. A kept one stays as it is.
     const tracksWrites = typeof scope === 'object' || this.executor.commitWait !== undefined
-    const mayHideWrite = classified.onlyReads && tracksWrites && this.#code.reachesCode(classified.statement) !== false
+    const mayRetry = on === undefined && this.executor.failover.limitMs > 0
+    const mayHideWrite =
+      classified.onlyReads && (tracksWrites || mayRetry) && this.#code.reachesCode(classified.statement) !== false
     const guards = mayHideWrite && on === undefined
     const send = (lease: Lease, node: Node, plan: WritePlan) => this.#sendWrite(scope, statement, lease, node, plan, guards)
     if (!guards) return { send, options: mayHideWrite ? { ...options, mayWrite: true, isPending: true } : options }
@@ -215,7 +227,7 @@ export class Statements extends SqlStatements<MysqlTypes> {
     return {
       result: [answer.rows, answer.fields] as Result,
       error,
-      isRefused: isReadOnlyServer(error) && isSingleRowChange(statement, request.sql),
+      isRefused: this.isRefusal(error, classified, request),
       captured: position instanceof Promise ? await position : position,
       release: () => finish(lease, target, interrupt, error),
     }

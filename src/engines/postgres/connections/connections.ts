@@ -25,8 +25,10 @@ import type { Node } from '../../../core/node/node.js'
 import { lineageOf, type Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
+import { settleWithin } from '../../../core/support/settle-within.js'
 import { EarlyConnection } from '../../sql/early-connection.js'
 import type { PostgresNodeSpec } from '../config.js'
+import { clientsOf } from '../driver/client-fields.js'
 import { type Connection, type Driver, destroy } from '../driver/driver.js'
 import { connectTimedOut } from '../driver/driver-errors.js'
 import { LOGIN_TIMEOUT_MS, limitLogins } from '../driver/limit-logins.js'
@@ -343,7 +345,23 @@ export class Connections {
     })
   }
 
+  /**
+   * Resolves within {@link CLOSE_GRACE_MS}. The pool's own `end()` has no limit: it waits for logins to a silent host, and for
+   * clients that are never released.
+   */
   async close(): Promise<void> {
+    const clients = this.#owned ? [...clientsOf(this.pool)] : []
+    const cut = () => {
+      for (const client of [...clients, ...clientsOf(this.pool)]) destroy(client)
+    }
+    // Even after `end()`, the socket of an idle client waits for its server's goodbye, and would keep the process alive.
+    if (this.#owned) this.#clock.setTimer(cut, CLOSE_GRACE_MS)
+
+    const ended = await settleWithin(this.#clock, CLOSE_GRACE_MS, () => this.#end())
+    if ('cause' in ended && this.#owned) cut()
+  }
+
+  async #end(): Promise<void> {
     // A caller who waits only because of a reset gets his connection. A plain pool would have given it to him already.
     this.#resets.endWait()
     if (this.#resets.size > 0 && this.pool.waitingCount > 0) await this.#resets.ended()
@@ -351,16 +369,7 @@ export class Connections {
     this.deadlines.close()
     this.#staggered.stop()
     this.#recent.clear()
-    if (!this.#owned) return
-    const cut = this.#clock.setTimer(
-      () => {
-        for (const { connection } of this.#leased) destroy(connection)
-      },
-      CLOSE_GRACE_MS,
-      { keepAlive: true },
-    )
-    await this.pool.end()
-    cut.cancel()
+    if (this.#owned) await this.pool.end()
   }
 
   #lease(connection: Connection, tag: Tag): PooledLease {

@@ -8,6 +8,8 @@
  * - One connection has the same object for as long as it keeps its state, as in the driver's pool.
  * - A reset (`reset-connection.ts`) ends that object. All properties and listeners of the application are on the
  *   object, not on the driver's client. So the next object has none of them, and the library sets it up again.
+ * - If a failover replaces a connection that has no state (`sql/client-retry.ts`), the object follows its checkout to the new
+ *   connection. The old one is closed, so nobody else gets that object.
  */
 import { EventEmitter } from 'node:events'
 import type pg from 'pg'
@@ -20,6 +22,17 @@ type Method = (...args: never[]) => unknown
 /** The methods that a checked-out client has in place of those of the driver. */
 type Methods = Readonly<Record<Key, Method>> & { readonly release: (error?: Error | boolean) => void }
 
+/** The checkout that uses a client object. */
+export interface Borrower {
+  readonly notified: Notified
+  readonly outlivesConnection: boolean
+  /** Called when the application learns the connection's id. */
+  keepConnection(): void
+}
+
+/** A client object during one checkout. */
+export type Loan = Pick<LentClient, 'client' | 'follow' | 'emitLoss'>
+
 const FORWARDED = ['notification', 'notice', 'end', 'error', 'drain']
 
 const lent = new WeakMap<object, LentClient>()
@@ -29,9 +42,9 @@ export function lentClient(connection: pg.ClientBase): pg.PoolClient {
   return entryOf(connection).client
 }
 
-/** Returns the client object of a connection for its next caller. `methods` take the place of the driver's methods. */
-export function lendClient(connection: Connection, methods: Methods, onNotification: Notified): pg.PoolClient {
-  return entryOf(connection).lend(methods, onNotification)
+/** Lends the client object of a connection to its next caller. `methods` take the place of the driver's methods. */
+export function lendClient(connection: Connection, methods: Methods, borrower: Borrower): Loan {
+  return entryOf(connection).lend(methods, borrower)
 }
 
 /**
@@ -64,7 +77,7 @@ class LentClient {
   readonly client: pg.PoolClient
   /** How many `connect` listeners are still working with the client. They may go on after its first user has released it. */
   settingUp = 0
-  readonly #connection: pg.ClientBase
+  #connection: pg.ClientBase
   /** The object behind `client`. It holds the application's properties and listeners. */
   readonly #own: Record<Key, unknown>
   readonly #events: ClientEvents
@@ -72,7 +85,9 @@ class LentClient {
   readonly #replaced = new Set<Key>()
   readonly #ofDriver = new Map<Method, Method>()
   #methods: Methods | undefined
+  #borrower: Borrower | undefined
   #isReleased = false
+  #hasMoved = false
 
   constructor(connection: pg.ClientBase) {
     this.#connection = connection
@@ -85,7 +100,7 @@ class LentClient {
       ownKeys: own => [...new Set([...Reflect.ownKeys(connection), ...Reflect.ownKeys(own)])],
       getOwnPropertyDescriptor: (own, key) => Reflect.getOwnPropertyDescriptor(own, key) ?? fieldOf(connection, key),
     }) as unknown as pg.PoolClient
-    this.#events = new ClientEvents(this.client, FORWARDED)
+    this.#events = new ClientEvents(this.client, FORWARDED, () => this.#borrower?.outlivesConnection === true)
     this.#events.listenTo(connection)
     for (const name of ['on', 'addListener', 'prependListener'] as const) {
       this.#define(name, (event: Key, listener: () => void) => {
@@ -95,24 +110,40 @@ class LentClient {
     }
   }
 
-  lend(methods: Methods, onNotification: Notified): pg.PoolClient {
+  lend(methods: Methods, borrower: Borrower): Loan {
     const { release, ...others } = methods
     // A library may keep one of these methods, and call it in later checkouts. So each stays the same function.
     if (this.#methods === undefined) {
       for (const name of Object.keys(others)) this.#define(name, (...args: never[]) => this.#call(name, args))
     }
     this.#methods = methods
+    this.#borrower = borrower
     this.#isReleased = false
     // As in the driver's pool, each checkout has a `release` of its own.
     this.#define('release', (error?: Error | boolean) => {
       if (this.#methods === methods) {
         this.#isReleased = true
+        this.#borrower = undefined
         this.#events.released()
+        if (this.#hasMoved) this.#events.listenTo(undefined)
       }
       release(error)
     })
-    this.#events.checkedOut(onNotification)
-    return this.client
+    this.#events.checkedOut(borrower.notified)
+    return this
+  }
+
+  /** Makes the object stand for the connection that has replaced its own, until its release. `undefined`: none has yet. */
+  follow(connection: pg.ClientBase | undefined): void {
+    if (this.#isReleased) return
+
+    this.#connection = connection ?? this.#connection
+    this.#hasMoved = true
+    this.#events.listenTo(connection)
+  }
+
+  emitLoss(error: unknown): void {
+    if (!this.#isReleased) this.#events.emitLoss(error)
   }
 
   retire(): void {
@@ -135,6 +166,7 @@ class LentClient {
 
   #get(key: Key): unknown {
     if (this.#isOwn(key)) return Reflect.get(this.#own, key, this.client)
+    if (key === 'processID') this.#borrower?.keepConnection()
     const value: unknown = Reflect.get(this.#connection, key)
     if (typeof value !== 'function') return value
     return this.#ofDriver.get(value as Method) ?? this.#onDriver(value as Method)

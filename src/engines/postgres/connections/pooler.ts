@@ -90,6 +90,15 @@ export class Pooler {
   }
 }
 
+/**
+ * Whether PgBouncer has turned a request away because it cannot log in to its server. It sends this error instead of giving
+ * the client a server connection, so the request has not run. Its other errors have the same code, and prove nothing.
+ */
+export function isTurnedAway(error: unknown): boolean {
+  const { severity, code, message } = (error ?? {}) as { severity?: unknown; code?: unknown; message?: unknown }
+  return severity === 'FATAL' && code === '08P01' && String(message).startsWith('server login has been failing')
+}
+
 /** A server's answer through a pooler: which server it is, and its position if the internal query asked for that. */
 export type PooledRow = PositionRow & Answerer
 

@@ -331,10 +331,11 @@ export class PostgresNode implements EngineNode<Lease> {
 
   /**
    * Asks the server to cancel the running statement. The caller must not give the connection back before this promise
-   * settles. The request names a connection, so it could cancel the next user's statement.
+   * settles. The request names a connection, so it could cancel the next user's statement. If this rejects, the request may still
+   * arrive, so the connection must be closed.
    */
-  async cancel(lease: Lease): Promise<void> {
-    if (this.#needsProtocolCancel(lease)) await requestCancel(this.#driver, lease.connection, this.pool.options)
+  async cancel(lease: Lease, confirmMs?: number): Promise<void> {
+    if (this.#needsProtocolCancel(lease)) await requestCancel(this.#driver, lease.connection, this.pool.options, confirmMs)
     else await this.#runWithProcessId(lease, 'SELECT pg_cancel_backend($1)')
   }
 

@@ -31,8 +31,12 @@ export class ClientEvents {
   /** Resolves when the last held notification has been emitted. */
   #held: Promise<unknown> | undefined
 
-  /** `forwarded`: the events that the client passes on from its connection, unless `hides` says no. */
-  constructor(client: EventEmitter, forwarded: readonly string[], hides = (_event: string) => false) {
+  /**
+   * `forwarded`: the events that the client passes on from its connection. While it `outlivesConnection`, that excludes `error`
+   * and `end`, because libraries would discard the client.
+   */
+  constructor(client: EventEmitter, forwarded: readonly string[], outlivesConnection: () => boolean) {
+    const hides = (event: string) => (event === 'error' || event === 'end') && outlivesConnection()
     this.#client = client
     this.#forwarders = forwarded.map(event => [event, (...args) => hides(event) || this.#forward(event, args)])
   }
@@ -54,6 +58,13 @@ export class ClientEvents {
       connection?.on(event, listener)
     }
     this.#heard = connection
+  }
+
+  /** Emits the events of a broken connection, in place of the connection's own. */
+  emitLoss(error: unknown): void {
+    this.listenTo(undefined)
+    this.emit('error', [error])
+    this.emit('end')
   }
 
   /** Does the work of the client's `on` and `prependListener`. The client's `once` calls `on`. */

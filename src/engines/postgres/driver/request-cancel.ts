@@ -3,36 +3,56 @@ import type pg from 'pg'
 import { clearTimeout, setTimeout } from '../../../core/support/timers.js'
 import type { Connection, Driver } from './driver.js'
 
-/** The time limit of a cancel request. */
-const CANCEL_TIMEOUT_MS = 1_000
+/** How long a caller waits for the server to take a cancel request. */
+const CONFIRM_MS = 1_000
+/** A slow request goes on for this long, because the statement would otherwise keep running. */
+const CANCEL_TIMEOUT_MS = 10_000
 
 /**
  * Sends the protocol's own cancel request for a connection. A pooler passes it on to the session that runs the
- * statement now. Resolves when the request has been handled, or after the time limit. Rejects when it could not be
- * sent.
+ * statement now. Resolves when the request has been handled. Rejects if that is not confirmed within `confirmMs`. The
+ * request may still arrive then, so nobody else may get the connection.
  *
  * The request takes the same way as the connection: over TLS if that has TLS, and by the pool's own `stream` if there is
  * one. Its key lets anybody cancel the connection's statements, and a proxy may find the server only by the name in TLS.
  */
-export function requestCancel(driver: Driver, connection: Connection, { stream }: pg.PoolOptions): Promise<void> {
+export function requestCancel(
+  driver: Driver,
+  connection: Connection,
+  { stream }: pg.PoolOptions,
+  confirmMs = CONFIRM_MS,
+): Promise<void> {
   const { host, port, processID, secretKey, ssl, sslNegotiation } = connection as unknown as Cancellable
   const Request = (driver as unknown as { readonly Connection: new (config: object) => CancelRequest }).Connection
   const request = new Request({ ssl, sslNegotiation, stream: typeof stream === 'function' ? stream : undefined })
-  const timer = setTimeout(() => request.stream.destroy(), CANCEL_TIMEOUT_MS)
+  let timer: NodeJS.Timeout
   return new Promise<void>((resolve, reject) => {
+    const close = () => {
+      clearTimeout(timer)
+      request.stream.destroy()
+    }
+    timer = setTimeout(() => {
+      reject(new Error(`the server has not confirmed the cancel request within ${confirmMs} ms, so the statement may still run`))
+      request.stream.unref?.()
+      timer = setTimeout(close, CANCEL_TIMEOUT_MS).unref()
+    }, confirmMs)
+
     if (ssl && sslNegotiation !== 'direct') request.on('connect', () => request.requestSsl())
     request.on(ssl ? 'sslconnect' : 'connect', () => {
       // The server answers by closing the connection, and may do so abruptly.
       request._ending = true
       request.cancel(processID, secretKey)
     })
-    request.on('error', reject)
-    request.on('end', () => resolve())
+    request.on('error', error => {
+      reject(error)
+      close()
+    })
+    request.on('end', () => {
+      resolve()
+      close()
+    })
     if (host.startsWith('/')) request.connect(`${host}/.s.PGSQL.${port}`)
     else request.connect(port, host)
-  }).finally(() => {
-    clearTimeout(timer)
-    request.stream.destroy()
   })
 }
 

@@ -10,6 +10,8 @@ export interface CheckoutOptions extends SqlCheckoutOptions<PostgresTypes> {
   readonly onRelease?: (error: Error | boolean | undefined, settled: Promise<unknown>) => void
   /** Called when the client begins to keep a connection, and with `undefined` when it gives the connection back. */
   readonly onHold?: (connection: Connection | undefined) => void
+  /** Called if the client has lost its connection for good, and that connection's own events were hidden. */
+  readonly onBroken?: (error: unknown) => void
   /** Called after a release without an error, if the server had already ended the connection. */
   readonly onLoss?: () => unknown
 }

@@ -33,7 +33,7 @@ import type { CheckoutOptions } from './checkout-options.js'
 import type { Pin } from './client-set-ups.js'
 import { HeldConnection, TRANSACTION_LINK } from './held-connection.js'
 import { RoutedReads } from './routed-reads.js'
-import { dropStandIn, newStandIn } from './stand-in-id.js'
+import { cancelByStandIn, dropStandIn, newStandIn } from './stand-in-id.js'
 
 export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   readonly #options: CheckoutOptions
@@ -46,6 +46,8 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   #pinnedBy: Pin | undefined
   /** Whether the open transaction is Tidemark's own, around a cursor. */
   #isEnclosing = false
+  /** Set if the application gets the driver's own client: see {@link connect}. */
+  #lendsWith: { readonly isPipelined: boolean } | undefined
 
   constructor(options: CheckoutOptions) {
     super(options)
@@ -119,8 +121,8 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
 
   /** Takes a connection to the primary at once, and gives it to the application. Rejects when it cannot get one. */
   async connect(pipeline: boolean): Promise<Connection> {
+    this.#lendsWith = { isPipelined: pipeline }
     const { lease } = await this.holdConnection(this.#options.scope())
-    lease.lend(pipeline)
     return lease.connection
   }
 
@@ -153,8 +155,13 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   }
 
   protected onHold(heldConnection: HeldConnection | undefined): Promise<void> | undefined {
+    if (this.#lendsWith !== undefined) heldConnection?.lease.lend(this.#lendsWith.isPipelined)
     this.#options.onHold?.(heldConnection?.lease.connection)
     return undefined
+  }
+
+  protected reportLoss(error: unknown): void {
+    this.#options.onBroken?.(error)
   }
 
   protected override releaseConnection(): void {
@@ -200,6 +207,12 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   }
 
   protected override runWithoutConnection(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> | undefined {
+    // A cancel request must not wait for a connection: the statement that it cancels may be ahead of it in the same queue.
+    const { input, values, scope, options } = statement
+    const cancelling = cancelByStandIn(input, values)
+    if (cancelling !== undefined)
+      return cancelling.then(answer => this.#options.statements.run(scope, answer, undefined, options))
+
     this.#routedReads ??= new RoutedReads()
     if (runsAnywhere(statement.classified))
       return super.runWithoutConnection({ ...statement, options: this.#routedReads.mark(statement.options) })
@@ -247,14 +260,19 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
     return result
   }
 
-  /** Asks the server to end the running statement. `terminate`: and the connection that the client keeps. */
+  /** Ends the current statement, whether it runs or still waits. `terminate`: and the connection that the client keeps. */
   async cancel(terminate: boolean): Promise<void> {
-    if (this.heldConnection !== undefined) return this.heldConnection.cancel(terminate)
-    const { rejectRead } = this.queue
-    await this.#routedReads?.cancel()
-    // The read may wait for a replica, or share its connection with others. Then only the wait for it can end.
     const error = new this.#options.driver.DatabaseError('canceling statement due to user request', 0, 'error')
-    rejectRead?.(Object.assign(error, { severity: 'ERROR', code: QUERY_CANCELED }))
+    Object.assign(error, { severity: 'ERROR', code: QUERY_CANCELED })
+    const { rejectRead } = this.queue
+    const wasWaiting = this.queue.cancel(error)
+
+    if (terminate) this.keepConnection()
+    if (this.heldConnection !== undefined) return wasWaiting && !terminate ? undefined : this.heldConnection.cancel(terminate)
+
+    await this.#routedReads?.cancel()
+    // The read may share its connection with others. Then only the wait for it can end.
+    rejectRead?.(error)
   }
 
   /** The stand-in works until the client's last statement has ended. */
@@ -285,7 +303,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
           this.#options.statements.classifier.rememberPrimary(text)
         return error
       } finally {
-        if (isEnclosed) await this.runNow('COMMIT', undefined, {}).catch(() => {})
+        if (isEnclosed) await this.queue.cleanUp(() => this.runNow('COMMIT', undefined, {})).catch(() => {})
         this.#isEnclosing = false
       }
     })

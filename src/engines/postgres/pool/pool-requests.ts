@@ -6,7 +6,7 @@ import type { Timer } from '../../../core/support/clock.js'
 import { type Callback, callBack } from '../../sql/callback.js'
 import { inThisContext } from '../../sql/callers-context.js'
 import type { PoolParts } from '../../sql/dialect.js'
-import { lendClient } from '../connections/lent-client.js'
+import { type Loan, lendClient } from '../connections/lent-client.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
 import { type Driver, type QueryInput, setPipelined, statementText } from '../driver/driver.js'
 import { connectTimedOut } from '../driver/driver-errors.js'
@@ -244,16 +244,24 @@ export class PoolRequests {
 
   /** Makes a client with a connection to the primary. */
   async #lendPrimary(leave: Leave | undefined): Promise<pg.PoolClient> {
-    const checkout = new Checkout(this.#checkoutOptions(() => client, leave))
+    let loan: Loan | undefined
+    const checkout = new Checkout({
+      ...this.#checkoutOptions(() => client, leave),
+      onHold: held => loan?.follow(held),
+      onBroken: error => loan?.emitLoss(error),
+    })
     const pipeline = this.primary.spec.clientConfig.pipeline === true
     const connection = await checkout.connect(pipeline)
     const end = (callback: () => void) => {
+      checkout.keepConnection()
+      const current = checkout.connection ?? connection
       // Tidemark pipelines its position query behind a write. Then the driver would wait for the write, and not fail it.
-      if (!pipeline) setPipelined(connection, false)
-      return (connection as unknown as pg.Client).end(inThisContext(callback))
+      if (!pipeline) setPipelined(current, false)
+      return (current as unknown as pg.Client).end(inThisContext(callback))
     }
     const { query, release, setTypeParser, getTypeParser } = checkout
-    const client = lendClient(connection, { query, release, end, setTypeParser, getTypeParser }, checkout.notified)
+    loan = lendClient(connection, { query, release, end, setTypeParser, getTypeParser }, checkout)
+    const { client } = loan
     lentCheckouts.set(client, checkout)
     this.#pool.emit('acquire', client)
     return client

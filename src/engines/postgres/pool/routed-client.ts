@@ -13,8 +13,7 @@ const FORWARDED = ['notification', 'notice', 'end', 'error']
 /** A checked-out client. It gets a connection of its own only when a statement needs that: see {@link Checkout}. */
 export class RoutedClient extends EventEmitter {
   readonly #checkout: Checkout
-  /** A transaction that can move outlives its replica's connection. Libraries would discard the client at these events. */
-  readonly #events = new ClientEvents(this, FORWARDED, event => (event === 'error' || event === 'end') && this.#checkout.canMove)
+  readonly #events = new ClientEvents(this, FORWARDED, () => this.#checkout.outlivesConnection)
   readonly #driver: Driver
   readonly #primary: pg.Pool
   /** What `connection` shows while the client keeps none. */
@@ -43,7 +42,8 @@ export class RoutedClient extends EventEmitter {
     this.#driver = options.driver
     this.#primary = primary
     const onHold = (connection: Connection | undefined) => this.#events.listenTo(this.#isEnded ? undefined : connection)
-    this.#checkout = new Checkout(copyWith(options, { onHold, onDrain: () => this.#events.emit('drain') }))
+    const onBroken = (error: unknown) => this.#isEnded || this.#events.emitLoss(error)
+    this.#checkout = new Checkout(copyWith(options, { onHold, onBroken, onDrain: () => this.#events.emit('drain') }))
     this.#events.checkedOut(this.#checkout.notified)
     const { query, release, setTypeParser, getTypeParser } = this.#checkout
     this.query = query

@@ -8,6 +8,7 @@ import { emitConnect, ownListener } from '../connections/set-up.js'
 import { clientsOf } from '../driver/client-fields.js'
 import type { QueryInput } from '../driver/driver.js'
 import { isSubmittable, type Submittable } from '../driver/submittable.js'
+import { controlClientClass } from './control-client.js'
 import { emitPoolError } from './pool-errors.js'
 import { PoolRequests, type Release, type RoutedPoolOptions } from './pool-requests.js'
 import { RoutedClient } from './routed-client.js'
@@ -34,8 +35,8 @@ type ConnectCallback = (error: Error | undefined, client: unknown, release: Rele
  * - In a session with replicas, `connect()` opens no connection. Until the client keeps one, it gets
  *   no notices, notifications or `error` events.
  * - Until a client keeps a connection to the primary, its `processID` is a virtual PID. Send
- *   `SELECT pg_cancel_backend($1)` with it through Tidemark, in the same process. Other connections and
- *   `pg_stat_activity` do not know it.
+ *   `SELECT pg_cancel_backend($1)` with it through Tidemark or a `new pool.Client()`, in the same process. Other
+ *   connections and `pg_stat_activity` do not know it.
  * - `max` counts for each server. With `max: 1`, the callers of one pool object go one after the
  *   other, so a read that waits for a replica holds up everybody.
  * - Tidemark opens connections of its own beside the pools. A patch of
@@ -120,7 +121,7 @@ export function createRoutedPool(options: RoutedPoolOptions): RoutedPool {
     }
 
     static create(): RoutedPool {
-      const pool = new TidemarkPool()
+      const pool = Object.assign(new TidemarkPool(), { Client: controlClientClass(driver.Client) })
       const fields = combinedFields(nodes, pool.#requests)
       return Object.defineProperties(pool, fields)
     }

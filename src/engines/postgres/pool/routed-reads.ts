@@ -18,6 +18,9 @@ const READS = Symbol('the reads of a client')
 /** A replica may refuse a value that the primary has accepted, such as a new time zone. */
 const INVALID_VALUE = '22023'
 
+/** The application's own cancel request waits this long for a slow network. */
+const SLOW_CANCEL_MS = 10_000
+
 type Options = QueryOptions & { readonly [READS]?: RoutedReads }
 type Send<A, R> = (lease: Lease, node: Node, how: A) => Promise<R>
 
@@ -74,5 +77,5 @@ export function forClient<A, R>(
 export async function cancelOn(lease: Lease, target: PostgresNode, terminate: boolean): Promise<void> {
   if (!(lease instanceof PooledLease)) return
   lease.isSpoiled = true
-  await (terminate ? target.terminate(lease) : target.cancel(lease))
+  await (terminate ? target.terminate(lease) : target.cancel(lease, SLOW_CANCEL_MS))
 }

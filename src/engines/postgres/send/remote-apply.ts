@@ -10,7 +10,7 @@
  * pipelined behind a SET that fails, it would commit without the standbys.
  */
 import type { Clock, Timer } from '../../../core/support/clock.js'
-import type { Lease } from '../connections/lease.js'
+import { type Lease, PooledLease } from '../connections/lease.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
 import { destroy, type QueryInput, sendAndWait } from '../driver/driver.js'
 import { timeoutOf } from '../driver/query-timeout.js'
@@ -64,7 +64,10 @@ export function endLongCommit(lease: Lease, target: PostgresNode, timeoutMs: num
       // If the server cannot be asked, the statement ends by its own deadline, or because the connection breaks.
       asking = target
         .endSyncWait(lease)
-        .catch(() => {})
+        .catch(() => {
+          // Through a pooler, an unconfirmed cancel request may still arrive.
+          if (lease instanceof PooledLease && lease.pooler !== undefined) lease.isSpoiled = true
+        })
         .then(() => {
           if (!over) watch(RETRY_MS)
         })

@@ -16,6 +16,7 @@ import {
   type SqlStatementsOptions,
 } from '../../sql/statements.js'
 import type { Lease } from '../connections/lease.js'
+import { isTurnedAway } from '../connections/pooler.js'
 import { inputForRetry, type QueryInput, statementText } from '../driver/driver.js'
 import {
   codeOf,
@@ -102,6 +103,14 @@ export class Statements extends SqlStatements<PostgresTypes> {
     const text = this.textOf(input)
     const statement = { input, values, text, classified: this.classify(text), options: { signal }, on, firstSentAt: undefined }
     return this.write('primary', statement, { on, signal, writePolicy: COMMITTED })
+  }
+
+  isPlainRead({ statement, onlyReads, reachesCode }: Classified): boolean {
+    return statement.kind === 'read' && onlyReads === true && reachesCode !== true
+  }
+
+  isRefusal(error: unknown): boolean {
+    return isTurnedAway(error)
   }
 
   /** Without a connection, the search path is that of the connection by which Tidemark has read the catalog. */
@@ -198,6 +207,7 @@ export class Statements extends SqlStatements<PostgresTypes> {
       return {
         result: error === undefined ? result : undefined,
         error,
+        isRefused: this.isRefusal(error),
         captured: commitIn(position, lease),
         release: () => {
           if (on === undefined) this.#warnOfState(lease, classified)
