@@ -1,10 +1,12 @@
+import { once } from 'node:events'
 import { Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import type pg from 'pg'
+import pg from 'pg'
 import Cursor from 'pg-cursor'
 import QueryStream from 'pg-query-stream'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { NeedsPrimaryError, type Tidemark } from '../../src/engines/postgres/index.js'
+import { appliedOn } from '../../src/index.js'
 import { openDatabase, warm } from '../support/database.js'
 import { type Setup, setUp, withClient } from './setup.js'
 
@@ -350,4 +352,31 @@ test("the transaction that gives a cursor the client's settings does not show in
     expect(client.getTransactionStatus()).toBe('T')
     await client.query('commit')
   })
+})
+
+describe('a submittable whose write misses its write policy', () => {
+  const ADD = 'insert into numbers select max(n) + 1 from numbers returning n'
+  const writePolicy = appliedOn('all', { timeoutMs: 50 })
+
+  test.each<[string, (client: pg.PoolClient) => Promise<unknown>]>([
+    ['a query stream', client => client.query(new QueryStream(ADD)).toArray()],
+    ['a Query object', client => once(client.query(new pg.Query(ADD)), 'end')],
+    ['a cursor that is closed early', client => readOneAndClose(client.query(new Cursor(ADD)))],
+  ])('fails, and leaves its client usable: %s', async (_, write) => {
+    const session = db.session(undefined, { writePolicy })
+
+    await whileReplicasStandStill(() =>
+      withClient(session.pool, async client => {
+        await expect(write(client)).rejects.toMatchObject({ code: 'TIDEMARK_NOT_APPLIED' })
+
+        expect((await client.query('select n from numbers where n > 1000')).rowCount).toBe(1)
+      }),
+    )
+    await db.pool.query('delete from numbers where n > 1000')
+  })
+
+  async function readOneAndClose(cursor: Cursor): Promise<void> {
+    await cursor.read(1)
+    await cursor.close()
+  }
 })

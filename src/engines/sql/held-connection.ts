@@ -193,7 +193,10 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     throw timeout
   }
 
-  /** Runs a cursor or a stream to its end: see `Transaction.stream`. Resolves to the error that it got, if any. */
+  /**
+   * Runs a cursor or a stream to its end (see `Transaction.stream`), and waits for the write policy if it has committed.
+   * Resolves to the error that the application must get, if any.
+   */
   protected async stream(
     statement: ClientStatement<T>,
     send: (onEnd: () => void) => Promise<StepAnswer<unknown>>,
@@ -202,7 +205,9 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     this.ended(statement.classified, outcome)
     if (outcome.served !== undefined)
       this.#statements.noteServed(statement.scope, this.#statements.textOf(statement.input), outcome.served)
-    return outcome.error
+    if (outcome.error !== undefined) return outcome.error
+
+    return outcome.acknowledge?.(statement.options.signal)?.catch((notApplied: unknown) => notApplied)
   }
 
   /** Gives the connection back. The engine's lease clears its state before the next user gets it. */

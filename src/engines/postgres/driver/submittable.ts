@@ -33,10 +33,10 @@ export interface Ending {
   /** The error that the submittable got, if any. */
   readonly error?: unknown
   /**
-   * Tells the submittable, and so the application, that the server has finished. To be called once. Does nothing
-   * after an error.
+   * Reports the end to the submittable, and so to the application: as a success, or with `failure`. To be called once.
+   * Does nothing if the submittable already has an error.
    */
-  tell(): void
+  finish(failure: unknown): void
 }
 
 /**
@@ -55,13 +55,14 @@ export async function sendSubmittable(
   const ending = new Promise<Ending>(resolve => {
     submittable.handleReadyForQuery = (...args) => {
       onReady()
-      resolve({ tell: () => handleReadyForQuery.apply(submittable, args) })
+      const succeed = () => handleReadyForQuery.apply(submittable, args)
+      resolve({ finish: failure => (failure === undefined ? succeed() : handleError.call(submittable, failure, undefined)) })
     }
     submittable.handleError = (...args) => {
       const tell = () => handleError.apply(submittable, args)
       // Outside the promise chain, an exception of the application is an uncaught one, as with the driver.
       const told = holdError()?.then(() => new Promise(done => process.nextTick(() => done(tell()))))
-      const end = () => resolve({ error: args[0], tell: () => {} })
+      const end = () => resolve({ error: args[0], finish: () => {} })
       whenSettled(connection, args[0], told === undefined ? end : () => void told.then(end))
       if (told === undefined) tell()
     }

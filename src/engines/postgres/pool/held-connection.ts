@@ -9,7 +9,7 @@ import { settleOnFailure } from '../driver/cursor-failure.js'
 import { hasAllAnswers, isDestroyed, isPipelined, type QueryInput, send, sendAndWait } from '../driver/driver.js'
 import { breaksConnection, isDriverTimeout, isServerError, rerouteReasonOf } from '../driver/driver-errors.js'
 import type { Reply } from '../driver/steps.js'
-import { holdRows, type Submittable, sendSubmittable, whenSettled } from '../driver/submittable.js'
+import { type Ending, holdRows, type Submittable, sendSubmittable, whenSettled } from '../driver/submittable.js'
 import { withSettings } from '../driver/with-settings.js'
 import type { PostgresTypes } from '../postgres-types.js'
 import { finish, Interrupt } from '../send/interrupt.js'
@@ -143,7 +143,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
   /** Runs a cursor or a stream to its end. Resolves to the error that the cursor or stream got, if any. */
   async submit(submittable: Submittable, statement: ClientStatement<PostgresTypes>): Promise<unknown> {
     const { classified } = statement
-    let tell = () => {}
+    let finishSubmittable: Ending['finish'] = () => {}
     const failure = await this.stream(statement, async onEnd => {
       this.#note(statement)
       const commitsAtEnd = this.inTransaction ? classified.statement.commits : !classified.standby
@@ -156,14 +156,14 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
         throw problem
       })
       const { error } = sent
-      tell = sent.tell
+      finishSubmittable = sent.finish
       // The cursor may still be open on the server, and later statements would wait behind it. So the server ends the
       // connection.
       if (isDriverTimeout(error)) await this.target.terminate(this.lease)
       if (error !== undefined && breaksConnection(error)) this.cut()
       return this.#answerOf(undefined, error)
     })
-    tell()
+    finishSubmittable(failure)
     return failure
   }
 
