@@ -90,8 +90,11 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   #regions: Regions | undefined
   #closed: Promise<void> | undefined
 
-  /** Opens no connection: `start` does. Throws {@link ConfigurationError} when the configuration cannot work. */
-  constructor(engine: Engine<S, N>, specs: readonly S[], config: DatabaseConfig, isRemoteRegion = false) {
+  /**
+   * Opens no connection: `start` does. Throws {@link ConfigurationError} when the configuration cannot work. `codec`: that
+   * of a closed database which this one continues.
+   */
+  constructor(engine: Engine<S, N>, specs: readonly S[], config: DatabaseConfig, isRemoteRegion = false, codec?: TokenCodec) {
     const clock = config.clock ?? systemClock
     const { ladder, writePolicy } = strategyOf(config)
     this.#engine = engine
@@ -102,7 +105,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.clock = clock
     this.#log = new OperatorLog(config.name, loggerOf(config))
     const { secret, missSecret } = secretOf(config, message => this.warn(message))
-    this.#codec = new TokenCodec({ secret, clock })
+    this.#codec = codec ?? new TokenCodec({ secret, clock })
     this.#missSecret = missSecret
     this.cluster = new Cluster(specs, { region: config.region, name: config.name })
     this.cluster.lagLimits = lagLimitsOf(ladder)

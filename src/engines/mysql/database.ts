@@ -93,6 +93,11 @@ export class Tidemark extends SqlDatabase<Types> {
   constructor(config: TidemarkConfig, driver: Driver) {
     super(config, dialectOf(config, driver))
   }
+
+  /** @internal For adapters: see `reassemble`. */
+  reopen(config: TidemarkConfig, driver: Driver): void {
+    this.reassemble(config, dialectOf(config, driver))
+  }
 }
 
 function dialectOf(config: TidemarkConfig, driver: Driver): SqlDialect<Types> {
@@ -107,7 +112,7 @@ function dialectOf(config: TidemarkConfig, driver: Driver): SqlDialect<Types> {
     store: ({ executor }, _statements, ready) =>
       typeof store === 'function' ? store(storeQuery(executor, driver, ready)) : store,
     markTable: ({ executor }, _statements, ready) => markTable(storeQuery(executor, driver, ready)),
-    createPool: parts => createRoutedPool({ ...parts, driver }),
+    createPool: parts => createRoutedPool(Object.assign(parts, { driver })),
     checkOut: options => new Checkout(options),
     Session: MysqlSession,
     joiningSpec: address => joiningSpec(address, config, driver),

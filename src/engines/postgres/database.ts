@@ -126,21 +126,26 @@ export class Tidemark extends SqlDatabase<Types> {
 
   /** OpenTelemetry's name for PostgreSQL. */
   readonly system = 'postgresql'
-  readonly #config: TidemarkConfig
+  #config: TidemarkConfig
   /** The other regions that take writes. */
-  readonly #others: readonly Tidemark[] = []
+  #others: readonly Tidemark[] = []
 
   /** @internal Use {@link tidemark}. `isRemoteRegion`: the servers are in another region than this process. */
   constructor(config: TidemarkConfig, driver: Driver, isRemoteRegion = false) {
-    const specs = nodeSpecs(config, driver)
-    const own = config.regions === undefined ? config : configOfRegion(config, config.region, driver)
-    super(own, {
-      specs,
-      isRemoteRegion,
-      hasRegions: config.regions !== undefined && !isRemoteRegion,
-      ...dialectOf(config, own, driver, isRemoteRegion),
-    })
+    super(...partsOf(config, driver, isRemoteRegion))
     this.#config = config
+    this.#joinRegions(config, driver, isRemoteRegion)
+  }
+
+  /** @internal For adapters: see `reassemble`. */
+  reopen(config: TidemarkConfig, driver: Driver): void {
+    this.reassemble(...partsOf(config, driver, false))
+    this.#config = config
+    this.#others = []
+    this.#joinRegions(config, driver, false)
+  }
+
+  #joinRegions(config: TidemarkConfig, driver: Driver, isRemoteRegion: boolean): void {
     if (config.regions === undefined) return
     // In another region this process only reads, and needs no further regions for that.
     const names = isRemoteRegion ? [] : Object.keys(config.regions).filter(other => other !== config.region)
@@ -166,10 +171,9 @@ export class Tidemark extends SqlDatabase<Types> {
     if (core.writePolicy?.remoteApply) await compareQuorums(core)
   }
 
-  protected override async shutDown(): Promise<void> {
-    await Promise.all(this.#others.map(other => other.close()))
+  protected override async beforeShutDown(): Promise<void> {
     this.statements.classifier.stop()
-    await super.shutDown()
+    await Promise.all(this.#others.map(other => other.close()))
   }
 
   /**
@@ -184,6 +188,13 @@ export class Tidemark extends SqlDatabase<Types> {
 function withDirectUrlProblem(status: NodeStatus, nodes: readonly PostgresNode[]): NodeStatus {
   const directUrlProblem = nodes.find(({ spec }) => spec.id === status.node)?.direct?.problem
   return directUrlProblem === undefined ? status : { ...status, directUrlProblem }
+}
+
+function partsOf(config: TidemarkConfig, driver: Driver, isRemoteRegion: boolean): [TidemarkConfig, SqlDialect<Types>] {
+  const specs = nodeSpecs(config, driver)
+  const own = config.regions === undefined ? config : configOfRegion(config, config.region, driver)
+  const hasRegions = config.regions !== undefined && !isRemoteRegion
+  return [own, { specs, isRemoteRegion, hasRegions, ...dialectOf(config, own, driver, isRemoteRegion) }]
 }
 
 /** `own`: the configuration of the servers' region. */
@@ -243,7 +254,7 @@ function dialectOf(
       return typeof config.store === 'function' ? config.store(storeQuery(core, statements, ready)) : config.store
     },
     markTable: (core, statements, ready) => markTable(storeQuery(core, statements, ready)),
-    createPool: parts => createRoutedPool({ ...parts, driver }),
+    createPool: parts => createRoutedPool(Object.assign(parts, { driver })),
     checkOut: options => new Checkout({ ...options, driver }),
     Session: PostgresSession,
     joiningSpec: address => joiningSpec(address, config, driver),

@@ -98,7 +98,6 @@ export interface CanaryHost {
    */
   replicas(): readonly string[]
   warn(message: string, cause?: unknown): void
-  ended(canary: RunningCanary): void
 }
 
 const STOP_MS = 1_000
@@ -268,7 +267,6 @@ export class RunningCanary implements Canary {
         .query(this.#table.remove, [this.#id], { signal })
         .catch(() => {})
     }
-    this.#host.ended(this)
   }
 }
 

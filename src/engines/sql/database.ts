@@ -13,11 +13,13 @@ import { systemClock } from '../../core/support/clock.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { inBackground } from '../../core/support/in-background.js'
 import { keepAliveFor } from '../../core/support/keep-alive.js'
+import type { TokenCodec } from '../../core/token/codec.js'
 import { isTokenless } from '../../core/token/history.js'
 import { BluebirdWatch } from './bluebird-watch.js'
-import { type Canary, type CanaryOptions, RunningCanary } from './canary.js'
+import { Canaries } from './canaries.js'
+import type { Canary, CanaryHost, CanaryOptions } from './canary.js'
 import { hasUndefinedPrimary, type SqlConfig, UNDEFINED_PRIMARY } from './config.js'
-import type { Core, DatabaseTypes, SqlDialect, StatementsOf } from './dialect.js'
+import type { Core, DatabaseTypes, PoolParts, SqlDialect, StatementsOf } from './dialect.js'
 import { idleAfterMsFor } from './idle-after.js'
 import { markRow } from './mark-row.js'
 import { Opening } from './opening.js'
@@ -47,6 +49,21 @@ export async function whenStarted<D extends { start(): Promise<void>; close(): P
     throw error
   }
 }
+
+/** @internal */
+export interface AdapterParts<T extends DatabaseTypes> {
+  readonly core: Core<T>
+  readonly bluebird: BluebirdWatch
+  /** Makes another pool like `db.pool`. Its `end()` leaves the database open, and it emits no events of connections. */
+  createPool(): T['pool']
+  /** From now on, requests in flight keep their sessions across `close()`, because the ORM may reconnect for them. */
+  expectReopening(): void
+}
+
+type OwnPoolParts = Pick<PoolParts<never, never>, 'scope'> & Partial<Pick<PoolParts<never, never>, 'announce' | 'onEnd'>>
+
+/** Disables the scope of a database that could have been reopened, once nothing refers to that database. */
+const unusedScopes = new FinalizationRegistry<AsyncLocalStorage<unknown>>(scope => scope.disable())
 
 export abstract class SqlDatabase<T extends DatabaseTypes> {
   /**
@@ -80,65 +97,95 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
    * ```
    */
   readonly background: SqlBackground<T['pool']>
-  readonly #config: SqlConfig<unknown>
-  readonly #dialect: SqlDialect<T>
-  readonly #database: Core<T>
-  readonly #statements: StatementsOf<T>
-  readonly #opening: Opening
-  readonly #context: SqlSessionContext<T>
   readonly #scope = new AsyncLocalStorage<T['session'] | 'background'>()
-  readonly #writeGuard: WriteGuard
   readonly #bluebird = new BluebirdWatch(message => this.#database.warn(message))
-  readonly #canaries = new Set<Canary>()
+  readonly #canaries = new Canaries()
+  readonly #nodes = () => this.#database.nodes
+  /** The prototype of each pool's parts. */
+  readonly #currentParts = Object.defineProperty({}, 'statements', { get: () => this.#statements })
+  /** Sessions keep this object, so `reopen` changes it in place. */
+  readonly #context = {} as SqlSessionContext<T>
+  /** What `addNode` and `removeNode` have changed, by the node's name. */
+  readonly #changedNodes = new Map<string, T['spec'] | 'removed'>()
+  // `#assemble` sets these, and sets them again for each `reopen`.
+  #config!: SqlConfig<unknown>
+  #dialect!: SqlDialect<T>
+  #database!: Core<T>
+  #statements!: StatementsOf<T>
+  #opening!: Opening
+  #writeGuard!: WriteGuard
   #closed: Promise<void> | undefined
+  #mayReopen = false
 
   /** @internal Opens no connection. `config` has been checked. */
   constructor(config: SqlConfig<unknown>, dialect: SqlDialect<T>) {
+    this.#assemble(config, dialect)
+    this.name = this.#database.cluster.name
+
+    this.pool = this.#createSessionsPool(() => this.close())
+    this.background = {
+      pool: this.#createPool({ scope: () => this.#withoutSession }),
+      run: work => this.#scope.run('background', () => started(work())),
+    }
+    this.eventual = {
+      pool: this.#createPool({ scope: () => 'eventual' }),
+      query: (input: Input<T>, values?: Values<T>, options?: QueryOptions) =>
+        this.#statements.run('eventual', input, values, statementOptions(options)),
+    }
+  }
+
+  /** Makes the parts that `close()` ends. If it throws, nothing has changed. `codec`: that of an earlier opening. */
+  #assemble(config: SqlConfig<unknown>, dialect: SqlDialect<T>, codec?: TokenCodec): void {
+    const engine = dialect.engine([() => this.pool, () => (this.eventual as { readonly pool: T['pool'] }).pool])
+    const added = [...this.#changedNodes.values()].filter(change => change !== 'removed')
+    const specs = [...dialect.specs.filter(({ id }) => !this.#changedNodes.has(id)), ...added]
+    const { idleAfterMs = idleAfterMsFor(Math.max(...specs.map(dialect.poolIdleMs))) } = config
+    const database: Core<T> = new Database(engine, specs, { ...config, idleAfterMs }, dialect.isRemoteRegion, codec)
+
+    const opening = new Opening(database.clock, database.cluster, () => database.nodes)
+    const tableScopes = config.scopes === 'tables'
+    const statements = dialect.statements({ executor: database.executor, opening, tableScopes }, database)
+
     this.#config = config
     this.#dialect = dialect
-    const engine = dialect.engine([() => this.pool, () => eventual.pool])
-    const { idleAfterMs = idleAfterMsFor(Math.max(...dialect.specs.map(dialect.poolIdleMs))) } = config
-    const database: Core<T> = new Database(engine, dialect.specs, { ...config, idleAfterMs }, dialect.isRemoteRegion)
     this.#database = database
-    this.name = database.cluster.name
-    const nodes = () => database.nodes
-    const opening = new Opening(database.clock, database.cluster, nodes)
     this.#opening = opening
-    const statements = dialect.statements(
-      { executor: database.executor, opening, tableScopes: config.scopes === 'tables' },
-      database,
-    )
     this.#statements = statements
     this.#connectStore()
-    const createPool = (scope: Scope) => dialect.createPool({ statements, nodes, scope: () => scope, onEnd: async () => {} })
-    this.#context = {
+
+    Object.assign<SqlSessionContext<T>, SqlSessionContext<T>>(this.#context, {
       ...database.sessions,
       hasRegions: dialect.hasRegions === true,
       statements,
       checkOut: scope => dialect.checkOut({ statements, scope: () => scope }),
-      createPool,
+      createPool: scope => this.#createPool({ scope: () => scope }),
       runInScope: (session, work) => this.#scope.run(session as T['session'], work),
-    }
-    const withoutSession = isTokenless(config.guarantee) ? config.guarantee : 'primary'
-    const mode = withoutSession === 'primary' ? config.writesWithoutSession : 'allow'
+    })
     this.#writeGuard = new WriteGuard(
-      mode,
+      this.#withoutSession === 'primary' ? config.writesWithoutSession : 'allow',
       text => statements.classify(text).statement,
       message => database.warn(message),
     )
+  }
+
+  get #withoutSession(): Scope {
+    const { guarantee } = this.#config
+    return isTokenless(guarantee) ? guarantee : 'primary'
+  }
+
+  /** A pool whose statements belong to the current session. */
+  #createSessionsPool(onEnd: () => Promise<void>): T['pool'] {
     const scope = (text?: string, isAhead = false) => {
       const session = this.currentSession
       if (session === undefined && this.#scope.getStore() !== 'background') this.#writeGuard.check(text, isAhead)
-      return session ?? withoutSession
+      return session ?? this.#withoutSession
     }
-    this.pool = dialect.createPool({ statements, nodes, scope, announce: text => scope(text, true), onEnd: () => this.close() })
-    this.background = { pool: createPool(withoutSession), run: work => this.#scope.run('background', () => started(work())) }
-    const eventual = {
-      pool: createPool('eventual'),
-      query: (input: Input<T>, values?: Values<T>, options?: QueryOptions) =>
-        statements.run('eventual', input, values, statementOptions(options)),
-    }
-    this.eventual = eventual
+    return this.#createPool({ scope, announce: text => scope(text, true), onEnd })
+  }
+
+  #createPool({ scope, announce, onEnd = async () => {} }: OwnPoolParts): T['pool'] {
+    const parts = { nodes: this.#nodes, scope, announce, onEnd }
+    return this.#dialect.createPool(Object.assign(Object.create(this.#currentParts), parts))
   }
 
   #connectStore(): void {
@@ -201,6 +248,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     const spec = this.#dialect.joiningSpec(address)
     await this.ready
     await this.#database.addNode(spec)
+    this.#changedNodes.set(spec.id, spec)
   }
 
   /**
@@ -213,6 +261,8 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   async removeNode(name: string): Promise<void> {
     await this.ready
     await this.#database.removeNode(name)
+    if (this.#dialect.specs.some(({ id }) => id === name)) this.#changedNodes.set(name, 'removed')
+    else this.#changedNodes.delete(name)
   }
 
   /**
@@ -245,24 +295,20 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
    */
   canary(options: CanaryOptions = {}): Canary {
     if (this.#closed !== undefined) throw new ConfigurationError('the database is closed; no canary can be started on it')
+    return this.#canaries.start(this.#canaryHost(), options)
+  }
+
+  #canaryHost(): CanaryHost {
     const database = this.#database
-    const canary = new RunningCanary(
-      {
-        name: this.name,
-        table: this.#dialect.canaryTable,
-        clock: database.clock,
-        session: () => this.session(undefined, { quiet: true }),
-        replicas: () =>
-          database.executor.context.useReplicas === false
-            ? []
-            : database.cluster.nodes.filter(isSingleReplica).map(({ id }) => id),
-        warn: (message, cause) => database.warn(message, cause),
-        ended: ended => this.#canaries.delete(ended),
-      },
-      options,
-    )
-    this.#canaries.add(canary)
-    return canary
+    return {
+      name: this.name,
+      table: this.#dialect.canaryTable,
+      clock: database.clock,
+      session: () => this.session(undefined, { quiet: true }),
+      replicas: () =>
+        database.executor.context.useReplicas === false ? [] : database.cluster.nodes.filter(isSingleReplica).map(({ id }) => id),
+      warn: (message, cause) => database.warn(message, cause),
+    }
   }
 
   /**
@@ -336,7 +382,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
    * ```
    */
   close(): Promise<void> {
-    this.#closed ??= this.shutDown()
+    this.#closed ??= this.#shutDown()
     return this.#closed
   }
 
@@ -346,18 +392,27 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
 
   /** @internal */
   start(patient = false): Promise<void> {
+    const database = this.#database
     return inBackground(async () => {
-      await Promise.all([this.#database.start(patient), this.load()])
+      await Promise.all([database.start(patient), this.load()])
       // The application may have closed this database meanwhile.
-      if (this.#closed !== undefined) return
+      if (this.#closed !== undefined || this.#database !== database) return
       if (this.core.cluster.primary === undefined && hasUndefinedPrimary(this.#config)) this.core.warn(UNDEFINED_PRIMARY)
       await this.afterStart()
     })
   }
 
   /** @internal What the adapters in `src/orm` need beyond the public members. */
-  partsForAdapter(): { readonly core: Core<T>; readonly bluebird: BluebirdWatch } {
-    return { core: this.#database, bluebird: this.#bluebird }
+  partsForAdapter(): AdapterParts<T> {
+    return {
+      core: this.#database,
+      bluebird: this.#bluebird,
+      createPool: () => this.#createSessionsPool(async () => {}),
+      expectReopening: () => {
+        this.#mayReopen = true
+        unusedScopes.register(this, this.#scope)
+      },
+    }
   }
 
   protected get core(): Core<T> {
@@ -383,13 +438,36 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   /** Called when every node has been asked once. If it rejects, the start has failed. */
   protected async afterStart(): Promise<void> {}
 
-  protected async shutDown(): Promise<void> {
+  /** Called first by `close()`, to end what the engine has added. */
+  protected async beforeShutDown(): Promise<void> {}
+
+  /**
+   * Starts again with new connections, for an ORM that has reconnected. The application's pools and sessions stay valid,
+   * because they look up the current parts for each statement. To the servers, this is a new process.
+   *
+   * It does not wait for the old parts to close: they may hang on a dead server, which is why the ORM reconnects.
+   */
+  protected reassemble(config: SqlConfig<unknown>, dialect: SqlDialect<T>): void {
+    // Without a configured secret, a new codec would have another random one, and reject every earlier token.
+    const codec = config.secret === this.#config.secret ? this.#context.codec : undefined
+    this.close().catch(() => {})
+
+    this.#assemble(config, dialect, codec)
+    Object.assign(this, { name: this.#database.cluster.name })
+    this.#closed = undefined
+    this.openNow(false)
+    this.#canaries.reopen(this.#canaryHost())
+  }
+
+  async #shutDown(): Promise<void> {
+    // `reassemble` may replace these while they close.
+    const [database, opening, { isRemoteRegion }] = [this.#database, this.#opening, this.#dialect]
+
     // Queries may wait for the start. As with a plain pool, they are answered first.
-    if (!this.#dialect.isRemoteRegion) await this.#opening.close()
-    await Promise.all([...this.#canaries].map(canary => canary.stop()))
-    await this.#database.close()
+    await Promise.all([this.beforeShutDown(), this.#canaries.close(), isRemoteRegion || opening.close()])
+    await database.close()
     // On Node 20 an AsyncLocalStorage that is not disabled slows down every promise of the process.
-    this.#scope.disable()
+    if (!this.#mayReopen) this.#scope.disable()
   }
 }
 

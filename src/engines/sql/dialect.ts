@@ -28,13 +28,14 @@ export type StatementsOf<T extends DatabaseTypes> = T['statements'] & SqlStateme
 
 /** What a pool for the application is made of. */
 export interface PoolParts<S, N> {
+  /** An inherited getter, which a spread would lose. Its value changes when an adapter reopens the database. */
   readonly statements: S
   /** Returns the present nodes. They change when a server is added or removed. */
   readonly nodes: () => readonly N[]
   /** See `SqlCheckoutOptions.scope`. */
   readonly scope: (text?: string) => Scope
   /** Told of a statement that the driver will send from a callback, when its caller has left the stack. Must not throw. */
-  readonly announce?: (text: string) => void
+  readonly announce?: ((text: string) => void) | undefined
   /** What `end()` does. For `db.pool`, it closes the whole database. For other pools, it does nothing. */
   readonly onEnd: () => Promise<void>
 }

@@ -22,7 +22,7 @@ export interface RoutedPoolOptions extends PoolParts<Statements, MysqlNode> {
   readonly driver: Driver
 }
 
-const templates = new WeakMap<Statements, Template>()
+const templates = new WeakMap<RoutedPoolOptions['nodes'], Template>()
 
 export function createRoutedPool(options: RoutedPoolOptions): Pool {
   const Pool = poolClassOf(options.driver)
@@ -70,10 +70,10 @@ export class RoutedPool extends EventEmitter {
 
   constructor(options: RoutedPoolOptions) {
     super()
-    const { statements, driver, nodes } = options
+    const { driver, nodes } = options
     this.#options = options
-    this.template = templates.get(statements) ?? new Template(driver, nodes()[0]!.options)
-    templates.set(statements, this.template)
+    this.template = templates.get(nodes) ?? new Template(driver, nodes()[0]!.options)
+    templates.set(nodes, this.template)
     const { config } = this.template
     this.config = Object.assign(copyOf(config), { connectionConfig: copyOf(config.connectionConfig) })
   }
@@ -108,7 +108,7 @@ export class RoutedPool extends EventEmitter {
 
   /** Another pool with the same sessions. Its `end` leaves the database open. */
   fork(): RoutedPool {
-    return new RoutedPool({ ...this.#options, onEnd: async () => {} })
+    return new RoutedPool(Object.assign(Object.create(this.#options), { onEnd: async () => {} }))
   }
 
   /** Returns a connection that takes one of a server only when a statement needs it. */
