@@ -15,7 +15,7 @@ export const PAGES = {
     title: 'HTTP middleware',
     subpaths: ['express', 'fastify', 'hono', 'koa', 'next', 'node', 'fetch', 'websocket', 'http'],
   },
-  adapters: { title: 'ORM adapters', subpaths: ['knex', 'sequelize'], first: ['attach'] },
+  adapters: { title: 'ORM adapters', subpaths: ['knex', 'sequelize', 'typeorm'], first: ['attach'] },
   proxy: { title: 'The proxy within a Node process', subpaths: ['proxy'], first: ['startProxy'] },
   strategies: { title: 'Sessions, statistics, strategies, caches and errors', subpaths: ['.'], first: ['Session'] },
   'redis-stores': { title: 'Redis stores', subpaths: ['redis-stores'] },

@@ -197,13 +197,18 @@ describeEachEngine('tidemark/knex', servers => {
       expect(await orm('here')).toEqual(ON_PRIMARY)
     })
 
-    test('each login gets the current password of a connection function', async () => {
+    test('a cached result of a connection function is renewed, also if Knex has used it before', async () => {
       let password = servers.login().password
+      let cached: { password: string } | undefined
       const connection = async () => {
         const given = password
-        return { ...servers.login(), password: given, expirationChecker: () => given !== password }
+        if (cached?.password !== given)
+          cached = Object.assign(servers.login(), { password, expirationChecker: () => given !== password })
+        return cached
       }
-      const { orm } = await attached({ connection, pool: { min: 0, max: 8 } })
+      const orm = create({ connection, pool: { min: 0, max: 8 } })
+      await orm('here')
+      await attach(orm, servers.options())
       expect(await orm('notes').columnInfo()).toHaveProperty('id')
 
       password = 'rotated'
@@ -234,7 +239,7 @@ describeEachEngine('tidemark/knex', servers => {
       expect(await orm(table).columnInfo('data')).toMatchObject({ type: isPostgres ? 'jsonb' : 'json' })
     })
 
-    test('destroy() lets a transaction end, and closes the database', async () => {
+    test('destroy() lets a transaction end, and closes the database until initialize()', async () => {
       const warn = vi.fn()
       const { orm, db } = await attached({}, { logger: { warn } })
       const close = vi.spyOn(db, 'close')
@@ -247,9 +252,14 @@ describeEachEngine('tidemark/knex', servers => {
       await destroyed
       expect(close).toHaveBeenCalled()
 
-      orm.initialize()
-      expect(warn).toHaveBeenCalledWith(expect.stringContaining('Call attach() after initialize()'))
-      await expectOnReplica(await attach(orm, servers.options()), () => orm('here'))
+      orm.initialize({ pool: { min: 0, max: 7 } })
+      await expectOnReplica(db, () => orm('here'))
+      expect(db.partsForAdapter().core.cluster.primary?.connectionsFor?.()).toBe(7)
+
+      await orm.destroy()
+      orm.initialize({ pool: { validate: () => true } })
+      expect(warn).toHaveBeenCalledWith(expect.stringContaining('cannot carry over pool.validate'))
+      expect(await orm('here')).toEqual(ON_PRIMARY)
     })
 
     test('a refusal leaves Knex working', async () => {

@@ -33,12 +33,15 @@ export interface Servers {
   options(more?: AttachOptions): AttachOptions
 }
 
-export function describeEachEngine(name: string, body: (servers: Servers) => void): void {
-  describe(`${name}, on PostgreSQL`, () => body(useServers('postgres')))
-  describeFlavor('mysql', name, () => body(useServers('mysql')))
+/** Returns statements that run before the replica is paused. */
+type Prepare = (engine: Servers['engine']) => readonly string[]
+
+export function describeEachEngine(name: string, body: (servers: Servers) => void, prepare?: Prepare): void {
+  describe(`${name}, on PostgreSQL`, () => body(useServers('postgres', prepare)))
+  describeFlavor('mysql', name, () => body(useServers('mysql', prepare)))
 }
 
-export function useServers(engine: Servers['engine']): Servers {
+export function useServers(engine: Servers['engine'], prepare?: Prepare): Servers {
   let cluster: Cluster
 
   beforeAll(async () => {
@@ -46,6 +49,7 @@ export function useServers(engine: Servers['engine']): Servers {
     await cluster.query('primary', 'CREATE TABLE notes (id int PRIMARY KEY)')
     await cluster.query('primary', 'CREATE TABLE here (node varchar(9) PRIMARY KEY)')
     await cluster.query('primary', "INSERT INTO here VALUES ('replica')")
+    for (const text of prepare?.(engine) ?? []) await cluster.query('primary', text)
     await cluster.caughtUp()
     await cluster.pause(REPLICA)
     await cluster.query('primary', "UPDATE here SET node = 'primary'")

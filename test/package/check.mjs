@@ -189,11 +189,11 @@ async function checkMainJob(projects) {
 async function checkAdapters(path) {
   const cluster = await startCluster({ replicas: 1 })
   try {
-    await check('installs beside Knex and Sequelize', () => npm(path, 'install', ...QUIETLY, ...installed('knex', 'sequelize')))
+    await check('installs beside the ORMs', () => npm(path, 'install', ...QUIETLY, ...installed('knex', 'sequelize', 'typeorm')))
     await cluster.query('primary', 'create table photos (caption text)')
     await cluster.caughtUp()
     await cluster.pause('replica-1')
-    await check('CommonJS attaches both, with one driver', () => node(path, 'adapters.cjs', ...cluster.urls))
+    await check('CommonJS attaches each, with one driver', () => node(path, 'adapters.cjs', ...cluster.urls))
   } finally {
     await cluster.close()
   }

@@ -1,9 +1,9 @@
 /** A database that stands in for an ORM's pool: it opens, lends connections, counts them, and closes as that pool would. */
 import { markConnectError } from '../../core/execution/connect-errors.js'
-import { isObject } from '../../core/support/describe-value.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { whenStarted } from '../../engines/sql/database.js'
 import { type ConnectFailure, connectFailureOf } from './connect-failure.js'
+import { Lifecycle, type ReadSettings } from './lifecycle.js'
 import type { AttachedDatabase, AttachOptions } from './options.js'
 import type { Connection, OrmEngine, OrmSettings } from './orm-engine.js'
 
@@ -11,35 +11,42 @@ export interface Opening {
   readonly engine: OrmEngine
   readonly settings: OrmSettings
   readonly options: AttachOptions
+}
+
+export interface Connecting extends Opening {
   /** Loads what the ORM learns from its first connection, such as the server's version. */
-  onFirstConnection(connection: Connection): Promise<void>
+  onFirstConnection?(connection: Connection): Promise<void>
   isOrmClosed(): boolean
 }
 
 export class Attachment {
   readonly db: AttachedDatabase
+  /** Whether the database has ever been open. */
+  hasOpened = false
+  /** Whether the ORM has been closed since the last `attach()`. */
+  mayAttachAgain = false
   readonly #engine: OrmEngine
+  readonly #lifecycle: Lifecycle
   /** Each object that the ORM holds, with the pool's connection behind it. */
   readonly #lent = new Map<Connection, Connection>()
   readonly #lentBefore = new WeakSet<Connection>()
+  readonly #onDrained: (() => void)[] = []
   #acquiring = 0
-  #drained: Promise<void> | undefined
-  #onDrained = () => {}
+  #isDraining = false
+  #reopenings = 0
 
   /** Rejects, and leaves nothing open, unless a connection with the ORM's settings and hooks works. */
-  static async open({ engine, settings, options, onFirstConnection, isOrmClosed }: Opening): Promise<Attachment> {
-    if (!isObject(options as unknown) || !isObject((options.pool ?? {}) as unknown)) {
-      throw new ConfigurationError('attach() takes an object of options, such as { replicas, secret, pool: { … } }')
-    }
-    const db = await whenStarted(engine.create(settings, options))
+  static async open(connecting: Connecting): Promise<Attachment> {
+    const { engine, onFirstConnection, isOrmClosed } = connecting
+    const attachment = new Attachment(connecting)
+    const db = await whenStarted(attachment.db)
 
     try {
       // Like `tidemark()`, this must work while only replicas answer.
       const hasPrimary = db.status().some(({ role, usable }) => role === 'primary' && usable)
-      const { pool } = hasPrimary ? db.background : (db.eventual as { readonly pool: unknown })
-      const connection = await engine.checkOut(pool)
+      const connection = await engine.checkOut(hasPrimary ? db.background.pool : db.eventual.pool)
       await query(connection, hasPrimary ? '/* tidemark: primary */ SELECT 1' : 'SELECT 1')
-        .then(() => onFirstConnection(connection))
+        .then(() => onFirstConnection?.(connection))
         .finally(() => engine.release(connection, false))
 
       if (isOrmClosed()) throw new ConfigurationError('the ORM was closed before attach() had finished')
@@ -47,16 +54,27 @@ export class Attachment {
       await db.close()
       throw error
     }
-    return new Attachment(db, engine)
+    attachment.hasOpened = true
+    db.partsForAdapter().expectReopening()
+    return attachment
   }
 
-  private constructor(db: AttachedDatabase, engine: OrmEngine) {
-    this.db = db
+  /** For an ORM that has not connected yet. Checks the configuration, and leaves the database closed until {@link reopen}. */
+  static async closed(opening: Opening): Promise<Attachment> {
+    const attachment = new Attachment(opening)
+    attachment.db.partsForAdapter().expectReopening()
+    await attachment.#lifecycle.close()
+    return attachment
+  }
+
+  private constructor({ engine, settings, options }: Opening) {
+    this.#lifecycle = new Lifecycle(engine, settings, options)
     this.#engine = engine
+    this.db = this.#lifecycle.db
   }
 
   get isDraining(): boolean {
-    return this.#drained !== undefined
+    return this.#isDraining
   }
 
   /** The counts of all servers together. */
@@ -75,6 +93,9 @@ export class Attachment {
 
     this.#acquiring++
     try {
+      const reopening = this.#lifecycle.whenCurrent()
+      if (reopening !== undefined) await reopening
+
       const connection = await this.#engine.checkOut(this.db.pool)
       const lent = this.#lentBefore.has(connection) ? new Proxy(connection, {}) : connection
       this.#lentBefore.add(connection)
@@ -115,17 +136,47 @@ export class Attachment {
     this.db.partsForAdapter().core.warn(message)
   }
 
-  /** Refuses new callers, and resolves when all connections are back. Both ORMs let open transactions end before they close. */
+  /** Refuses new callers, and resolves when all connections are back. ORMs let open transactions end before they close. */
   drain(): Promise<void> {
-    this.#drained ??= new Promise(resolve => {
-      this.#onDrained = resolve
+    this.#isDraining = true
+    return new Promise(resolve => {
+      this.#onDrained.push(resolve)
+      this.#checkDrained()
     })
-    this.#checkDrained()
-    return this.#drained
+  }
+
+  close(): Promise<void> {
+    this.mayAttachAgain = true
+    return this.#lifecycle.close()
+  }
+
+  /** Closes the database when the ORM has ended its own part, unless the ORM has reconnected without waiting for that. */
+  async closeAfter(ending: Promise<unknown>): Promise<void> {
+    const reopenings = this.#reopenings
+    try {
+      await ending
+    } finally {
+      if (this.#reopenings === reopenings) await this.close()
+    }
+  }
+
+  /** See `Lifecycle.reopen`. A caller that cannot wait may ignore a rejection, because {@link acquire} retries. */
+  async reopen(read: ReadSettings, { isChanged }: { readonly isChanged: boolean }): Promise<void> {
+    this.#reopenings++
+    this.#isDraining = false
+    this.hasOpened = true
+    this.#lifecycle.reopen(read, isChanged)
+    await this.#lifecycle.whenCurrent()
+  }
+
+  async attachAgain(options: AttachOptions): Promise<void> {
+    await this.#lifecycle.changeOptions(options)
+    this.mayAttachAgain = false
   }
 
   #checkDrained(): void {
-    if (this.#lent.size + this.#acquiring === 0) this.#onDrained()
+    if (this.#lent.size + this.#acquiring > 0 || this.#onDrained.length === 0) return
+    for (const resolve of this.#onDrained.splice(0)) resolve()
   }
 }
 

@@ -19,7 +19,7 @@ export function mergedConfig(settings: OrmSettings, limits: DriverOptions, optio
 
   return {
     ...(!listsAllServers && servers),
-    connectTimeoutMs: settings.limits.acquireMs,
+    ...(settings.limits && { connectTimeoutMs: settings.limits.acquireMs }),
     ...pick(options),
     ...(!listsAllServers && withOrmAddresses(options, servers)),
     pool: { ...shared, ...overrides },

@@ -1,4 +1,4 @@
-import type { ConnectionConfig, Pool } from 'mysql2'
+import type { Connection, ConnectionConfig, Pool } from 'mysql2'
 import type { TidemarkConfig } from '../../engines/mysql/config.js'
 import { pendingSetups } from '../../engines/mysql/connections/pending-setups.js'
 import { Tidemark } from '../../engines/mysql/database.js'
@@ -6,12 +6,20 @@ import { checkedDriver, type Driver } from '../../engines/mysql/driver/driver.js
 import { PoolError } from '../../engines/mysql/driver/driver-errors.js'
 import type { RoutedConnection } from '../../engines/mysql/pool/routed-connection.js'
 import { mergedConfig } from './merged-config.js'
-import type { AttachedDatabase } from './options.js'
-import type { DriverOptions, OrmEngine, PoolLimits } from './orm-engine.js'
+import type { AttachedDatabase, AttachOptions } from './options.js'
+import type { DriverOptions, OrmEngine, OrmSettings, PoolLimits } from './orm-engine.js'
 import { cannotCarryOver } from './refusal.js'
 
 export function ormEngine(driver: Driver): OrmEngine {
   checkedDriver(driver)
+
+  let onConnection = (_connection: Connection) => {}
+  const setUpWith = (db: Tidemark, { setUp }: OrmSettings) => {
+    db.pool.off('connection', onConnection)
+    if (setUp === undefined) return
+    onConnection = connection => void pendingSetups.set(connection, setUp(connection))
+    db.pool.prependListener('connection', onConnection)
+  }
 
   return {
     // Knex hides the password from an ordinary copy.
@@ -23,10 +31,14 @@ export function ormEngine(driver: Driver): OrmEngine {
       return options
     },
     create(settings, options) {
-      const { limits, setUp } = settings
-      const db = new Tidemark(mergedConfig(settings, poolOptionsOf(limits, options.pool), options) as TidemarkConfig, driver)
-      if (setUp !== undefined) db.pool.on('connection', connection => pendingSetups.set(connection, setUp(connection)))
+      const db = new Tidemark(configOf(settings, options), driver)
+      setUpWith(db, settings)
       return db as unknown as AttachedDatabase
+    },
+    reopen(attached, settings, options) {
+      const db = attached as unknown as Tidemark
+      db.reopen(configOf(settings, options), driver)
+      setUpWith(db, settings)
     },
     checkOut: pool =>
       new Promise((resolve, reject) => {
@@ -36,6 +48,11 @@ export function ormEngine(driver: Driver): OrmEngine {
     cancel: connection => (connection as RoutedConnection).checkout.cancel(false),
     isTimeout: error => error instanceof PoolError && error.code === 'POOL_TIMEOUT',
   }
+}
+
+function configOf(settings: OrmSettings, options: AttachOptions): TidemarkConfig {
+  const ofPool = settings.limits ? poolOptionsOf(settings.limits, options.pool) : {}
+  return mergedConfig(settings, ofPool, options) as TidemarkConfig
 }
 
 function poolOptionsOf(limits: PoolLimits, given: { readonly connectionLimit?: number } | undefined): DriverOptions {

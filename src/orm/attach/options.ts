@@ -1,4 +1,4 @@
-/** The public types of both adapters. They name no driver, because an application has the types of only one. */
+/** The public types of the adapters. They name no driver, because an application has the types of only one. */
 import type { NodeStatus } from '../../core/database/node-status.js'
 import type { TokenStore } from '../../core/session/token-store.js'
 import type { CanarySession } from '../../engines/sql/canary.js'
@@ -6,6 +6,7 @@ import type { AuthorityFunction, MonitorOptions, SqlConfig, SqlNodeOptions } fro
 import type { SqlDatabase } from '../../engines/sql/database.js'
 import type { DatabaseTypes } from '../../engines/sql/dialect.js'
 import type { SessionTypes, SqlSession } from '../../engines/sql/session.js'
+import type { QueryOptions } from '../../engines/sql/session-options.js'
 
 /** On PostgreSQL, a `pg.Pool` is an address too. */
 type Address = string | NodeOptions | { readonly totalCount: number }
@@ -42,6 +43,10 @@ export interface AttachOptions extends SqlConfig<Address> {
 interface AnyEngine extends DatabaseTypes {
   readonly session: SqlSession<SessionTypes> & CanarySession
   readonly address: Address
+  readonly eventual: {
+    readonly pool: unknown
+    query(text: string, values?: readonly unknown[], options?: QueryOptions): Promise<unknown>
+  }
   readonly status: Omit<NodeStatus, 'epoch' | 'applied' | 'behind'>
 }
 

@@ -23,7 +23,8 @@ export interface PoolLimits {
 export interface OrmSettings {
   readonly primary: DriverOptions
   readonly replicas: readonly DriverOptions[]
-  readonly limits: PoolLimits
+  /** `undefined`: the ORM uses the driver's own pool, so the limits are among the driver's options. */
+  readonly limits: PoolLimits | undefined
   /** Does what the ORM does with each new connection. Also called after each reset. `undefined`: it does nothing. */
   readonly setUp: ((connection: Connection) => Promise<void>) | undefined
 }
@@ -33,6 +34,8 @@ export interface OrmEngine {
   withoutUrl(options: DriverOptions): DriverOptions
   /** Makes a database that has not started yet. Throws `ConfigurationError`. */
   create(settings: OrmSettings, options: AttachOptions): AttachedDatabase
+  /** Starts a database from `create` again. Throws `ConfigurationError`. */
+  reopen(db: AttachedDatabase, settings: OrmSettings, options: AttachOptions): void
   checkOut(pool: unknown): Promise<Connection>
   release(connection: Connection, discard: boolean): void
   /** Cancels the running statement, on whichever server it runs. Needs no connection of the pool. */

@@ -8,10 +8,12 @@ import { LOGIN_TIMEOUT_MS } from '../../engines/postgres/driver/limit-logins.js'
 import { checkoutOf } from '../../engines/postgres/pool/client-checkouts.js'
 import { mergedConfig } from './merged-config.js'
 import type { AttachedDatabase, AttachOptions } from './options.js'
-import type { OrmEngine, OrmSettings } from './orm-engine.js'
+import type { DriverOptions, OrmEngine, OrmSettings } from './orm-engine.js'
+import { withLoginProviders } from './postgres-logins.js'
 
 export function ormEngine(driver: Driver): OrmEngine {
   checkDriver(driver.Client, 'the ORM')
+  const withLogins = withLoginProviders(driver)
 
   return {
     withoutUrl(options) {
@@ -22,7 +24,8 @@ export function ormEngine(driver: Driver): OrmEngine {
       const { stream: _, ...others } = config
       return { ...withUser(new driver.Client(others), config, driver) }
     },
-    create: (settings, options) => new Tidemark(configOf(settings, options), driver) as unknown as AttachedDatabase,
+    create: (settings, options) => new Tidemark(configOf(settings, options), withLogins) as unknown as AttachedDatabase,
+    reopen: (db, settings, options) => (db as unknown as Tidemark).reopen(configOf(settings, options), withLogins),
     checkOut: pool => (pool as pg.Pool).connect(),
     release: (client, discard) => (client as pg.PoolClient).release(discard),
     cancel: async client => checkoutOf(client)?.cancel(false),
@@ -30,19 +33,24 @@ export function ormEngine(driver: Driver): OrmEngine {
   }
 }
 
-function configOf(settings: OrmSettings, options: AttachOptions): TidemarkConfig {
-  const { limits, primary, setUp } = settings
-  const ofPool = {
+function poolOptionsOf({ limits, primary }: OrmSettings, { connectTimeoutMs }: AttachOptions): DriverOptions {
+  if (limits === undefined) return connectTimeoutMs === undefined ? {} : { connectionTimeoutMillis: connectTimeoutMs }
+
+  return {
     max: limits.max,
     min: limits.min,
     idleTimeoutMillis: limits.idleMs,
     maxUses: limits.maxUses,
     maxLifetimeSeconds: (limits.lifetimeMs ?? 0) / 1_000,
     // To an ORM's client, this option limits only the login. To a pool, it also limits the wait for a free connection.
-    connectionTimeoutMillis: options.connectTimeoutMs ?? limits.acquireMs,
+    connectionTimeoutMillis: connectTimeoutMs ?? limits.acquireMs,
     [LOGIN_TIMEOUT_MS]: Number(primary.connectionTimeoutMillis) || limits.loginMs,
   }
-  const config = mergedConfig(settings, ofPool, options) as TidemarkConfig
+}
+
+function configOf(settings: OrmSettings, options: AttachOptions): TidemarkConfig {
+  const { setUp } = settings
+  const config = mergedConfig(settings, poolOptionsOf(settings, options), options) as TidemarkConfig
   if (setUp === undefined) return config
 
   const onConnect = async (client: pg.ClientBase) => {

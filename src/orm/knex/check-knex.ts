@@ -1,7 +1,7 @@
 import { ConfigurationError } from '../../core/support/errors.js'
 import { loadedModules } from '../../core/support/loaded-modules.js'
 import { cannotCarryOver, checkMembers } from '../attach/refusal.js'
-import { type KnexClient, ownersOf, type TarnPool } from './internals.js'
+import { type KnexClient, type KnexConfig, ownersOf, type TarnPool } from './internals.js'
 
 const SUPPORTED = 'Knex 2.4 to 3.x'
 const SUPPORTED_VERSION = /^(2\.[45]|3)\./
@@ -22,9 +22,9 @@ export function checkKnex(orm: unknown): { readonly client: KnexClient; readonly
   }
 
   const { config, pool } = client
-  if (config.connectionPool) throw cannotCarryOver('connectionPool', "Give Knex the primary's address as connection instead.")
-  if (config.pool?.validate) throw cannotCarryOver('pool.validate', 'Remove it: Tidemark replaces broken connections itself.')
-  if (ownersOf(client, 'acquireRawConnection').length > 1) {
+  checkPoolConfig(config)
+  // Lucid replaces the method only to connect with `getRuntimeConnectionSettings`.
+  if (client.getRuntimeConnectionSettings === undefined && ownersOf(client, 'acquireRawConnection').length > 1) {
     throw cannotCarryOver('a custom acquireRawConnection', 'Use pool.afterCreate, or a function as connection.')
   }
   if (pool === undefined) {
@@ -36,6 +36,11 @@ export function checkKnex(orm: unknown): { readonly client: KnexClient; readonly
   checkMembers(client, ['runner', 'query', 'stream', 'transaction', 'cancelQuery', 'acquireConnection'], SUPPORTED)
   checkMembers(pool, ['min', 'max', 'acquireTimeoutMillis', 'idleTimeoutMillis', 'pendingAcquires'], SUPPORTED)
   return { client, pool }
+}
+
+export function checkPoolConfig(config: KnexConfig): void {
+  if (config.connectionPool) throw cannotCarryOver('connectionPool', "Give Knex the primary's address as connection instead.")
+  if (config.pool?.validate) throw cannotCarryOver('pool.validate', 'Remove it: Tidemark replaces broken connections itself.')
 }
 
 /** Knex exports no version, and a process may have several copies. `undefined`: this one is bundled. */

@@ -1,12 +1,17 @@
 import type { Readable, Transform } from 'node:stream'
 import type { Attachment } from '../attach/attachment.js'
-import type { KnexClient, KnexConnection, TransactionBody } from './internals.js'
+import type { KnexClient, KnexConfig, KnexConnection, TarnPool, TransactionBody } from './internals.js'
 
 /**
  * Teaches a client that its connections are lazy, and may lead to any server. It gets a subclass of its own, because Knex
  * makes the client of each transaction from the class and ignores the instance's methods.
  */
-export function extendClient(client: KnexClient, attachment: Attachment, toKnexError: (error: unknown) => unknown): void {
+export function extendClient(
+  client: KnexClient,
+  attachment: Attachment,
+  toKnexError: (error: unknown) => unknown,
+  onNewPool: (pool: TarnPool, config: KnexConfig) => void,
+): void {
   const Dialect = client.constructor as new () => KnexClient
   const rethrow = (error: unknown) => Promise.reject(toKnexError(error))
 
@@ -48,12 +53,17 @@ export function extendClient(client: KnexClient, attachment: Attachment, toKnexE
       return cancelling
     }
 
-    override initializePool(config?: unknown) {
-      if (this.pool === undefined) {
-        Object.setPrototypeOf(this, Dialect.prototype)
-        attachment.warn(REOPENED)
-      }
+    override initializePool(config = this.config) {
+      const wasDestroyed = this.pool === undefined
       super.initializePool(config)
+      if (!wasDestroyed || this.pool === undefined) return
+
+      try {
+        onNewPool(this.pool, config)
+      } catch (error) {
+        Object.setPrototypeOf(this, Dialect.prototype)
+        attachment.warn(`Knex uses its own pool and no replica after initialize(): ${(error as Error).message}`)
+      }
     }
   }
 
@@ -61,6 +71,3 @@ export function extendClient(client: KnexClient, attachment: Attachment, toKnexE
   Object.defineProperty(AttachedClient, 'name', { value: Dialect.name })
   Object.setPrototypeOf(client, AttachedClient.prototype)
 }
-
-const REOPENED =
-  'Knex was destroyed and initialized again, so it uses its own pool and no replica. Call attach() after initialize()'

@@ -4,11 +4,12 @@ import { Attachment } from '../attach/attachment.js'
 import { loadEngine } from '../attach/load-engine.js'
 import type { AttachedDatabase, AttachOptions } from '../attach/options.js'
 import type { Connection } from '../attach/orm-engine.js'
+import { attachClient, type Takeover } from './attach-client.js'
 import { bindBluebird } from './bind-bluebird.js'
 import { checkKnex } from './check-knex.js'
-import { extendClient } from './extend-client.js'
+import type { KnexClient } from './internals.js'
 import { knexSettings } from './knex-settings.js'
-import { redirectPool } from './redirect-pool.js'
+import { followLucid, isLucid, knexOf } from './lucid.js'
 import { sampleTimeout } from './sample-timeout.js'
 
 export type { AttachedDatabase, AttachOptions }
@@ -26,20 +27,21 @@ export type { AttachedDatabase, AttachOptions }
  * ```
  *
  * The primary, the driver's options, the pool's limits, `searchPath` and `afterCreate` come from Knex's configuration.
- * `orm.destroy()` closes the database. If Bluebird is loaded, the first session turns on its `asyncHooks`.
+ * `orm.destroy()` closes the database, and `orm.initialize()` reopens it. In AdonisJS, pass Lucid's `db` service as `orm`.
+ * If Bluebird is loaded, the first session turns on its `asyncHooks`.
  *
  * Rejects with `ConfigurationError` for an unsupported version or setting, and wherever `tidemark()` does. Knex uses its
  * own pool until the promise resolves, and keeps it if the promise rejects.
  */
 export async function attach<Database extends AsyncDisposable = AttachedDatabase>(
-  orm: { readonly client: unknown },
+  orm: { readonly client: unknown } | { readonly manager: unknown },
   options: AttachOptions,
 ): Promise<Database> {
-  const { client, pool } = checkKnex(orm)
+  const { client, pool } = checkKnex(isLucid(orm) ? knexOf(orm) : orm)
 
-  return attachOnce(pool, async () => {
+  return attachOnce(pool, options, async () => {
     const engine = await loadEngine(client.driverName === 'pg' ? 'postgres' : 'mysql', client.driver)
-    const settings = await knexSettings(client, pool, engine)
+    const settings = await knexSettings(client, client.config, pool, engine)
     const timeout = await sampleTimeout(client, pool)
 
     const onFirstConnection = async (connection: Connection) => {
@@ -50,13 +52,20 @@ export async function attach<Database extends AsyncDisposable = AttachedDatabase
     const isOrmClosed = () => pool.destroyed
     const attachment = await Attachment.open({ engine, settings, options, onFirstConnection, isOrmClosed })
 
-    const toKnexError = (cause: unknown) => {
-      if (!attachment.connectFailureOf(cause)?.isTimeout) return cause
-      return Object.assign(Reflect.construct(timeout.constructor, [timeout.message]), { cause })
-    }
-    redirectPool(pool, attachment, toKnexError)
-    extendClient(client, attachment, toKnexError)
+    const takeover = { attachment, engine, timeout }
+    attachClient(client, pool, takeover)
+    if (isLucid(orm)) followLucid(orm, knex => attachSuccessor(knex, client, takeover))
     attachment.db.partsForAdapter().bluebird.bind = bindBluebird
-    return attachment.db as AsyncDisposable as Database
+    return attachment
   })
+}
+
+/** For a Knex that replaces the `first` one. Its settings may differ, because Lucid's `patch()` replaces them. */
+function attachSuccessor(knex: unknown, first: KnexClient, takeover: Takeover): void {
+  const { attachment, engine } = takeover
+  const { client, pool } = checkKnex(knex)
+  client.version ??= first.version
+
+  attachClient(client, pool, takeover)
+  attachment.reopen(() => knexSettings(client, client.config, pool, engine), { isChanged: true }).catch(() => {})
 }

@@ -15,6 +15,7 @@ export interface TarnPool {
   readonly createTimeoutMillis: number
   readonly idleTimeoutMillis: number
   destroyed: boolean
+  free: unknown[]
   readonly pendingAcquires: readonly { readonly promise: Promise<unknown> }[]
   acquire(): { readonly promise: Promise<KnexConnection> }
   release(connection: KnexConnection): boolean
@@ -23,26 +24,33 @@ export interface TarnPool {
 
 export type TransactionBody = (transaction: { isCompleted(): boolean }) => unknown
 
+export interface KnexConfig {
+  readonly connection?: DriverOptions
+  readonly connectionPool?: unknown
+  readonly pool?: {
+    readonly afterCreate?: (connection: Connection, done: (error: unknown) => void) => void
+    readonly validate?: unknown
+    readonly maxConnectionLifetimeMillis?: number
+  }
+}
+
 export interface KnexClient {
   readonly driverName: string
   readonly driver: unknown
   readonly pool: TarnPool | undefined
   readonly transacting?: boolean
   readonly searchPath?: unknown
-  readonly config: {
-    readonly connectionPool?: unknown
-    readonly pool?: {
-      readonly afterCreate?: (connection: Connection, done: (error: unknown) => void) => void
-      readonly validate?: unknown
-      readonly maxConnectionLifetimeMillis?: number
-    }
-  }
+  readonly config: KnexConfig
   readonly connectionConfigProvider?: () => Promise<DriverOptions & { expirationChecker?: () => boolean }>
+  /** Says whether the provider must be called again. */
+  connectionConfigExpirationChecker?: (() => boolean) | null
   connectionSettings: DriverOptions
+  /** Lucid adds this, and connects with its result. */
+  getRuntimeConnectionSettings?(): DriverOptions | Promise<DriverOptions>
   version?: string | null | undefined
   checkVersion?(connection: Connection): Promise<string | null>
   setSchemaSearchPath?(connection: Connection): Promise<unknown>
-  initializePool(config?: unknown): void
+  initializePool(config?: KnexConfig): void
   acquireConnection(): Promise<KnexConnection>
   cancelQuery(connection: KnexConnection): Promise<unknown>
   query(connection: KnexConnection, query: string | object): Promise<unknown>

@@ -1,12 +1,18 @@
 import { promisify } from 'node:util'
-import { withFreshPassword } from '../attach/fresh-password.js'
+import { withCurrentLogin } from '../attach/current-login.js'
 import type { Connection, DriverOptions, OrmEngine, OrmSettings } from '../attach/orm-engine.js'
 import { timerMs } from '../attach/timer-ms.js'
-import type { KnexClient, TarnPool } from './internals.js'
+import type { KnexClient, KnexConfig, TarnPool } from './internals.js'
+import { lucidsOptions } from './lucid.js'
 
 /** The limits come from the pool and not from the configuration, so they include Knex's defaults. */
-export async function knexSettings(client: KnexClient, pool: TarnPool, engine: OrmEngine): Promise<OrmSettings> {
-  const { afterCreate, maxConnectionLifetimeMillis = 0 } = client.config.pool ?? {}
+export async function knexSettings(
+  client: KnexClient,
+  config: KnexConfig,
+  pool: TarnPool,
+  engine: OrmEngine,
+): Promise<OrmSettings> {
+  const { afterCreate, maxConnectionLifetimeMillis = 0 } = config.pool ?? {}
   const hasLifetime = Number.isFinite(maxConnectionLifetimeMillis) && maxConnectionLifetimeMillis > 0
 
   const setUp = async (connection: Connection) => {
@@ -15,7 +21,7 @@ export async function knexSettings(client: KnexClient, pool: TarnPool, engine: O
   }
 
   return {
-    primary: await primaryOf(client, engine),
+    primary: await withCurrentLogin('the connection function', () => currentOptions(client, engine)),
     replicas: [],
     limits: {
       max: pool.max,
@@ -29,22 +35,17 @@ export async function knexSettings(client: KnexClient, pool: TarnPool, engine: O
   }
 }
 
-/** As in Knex, a `connection` function is called again only when its `expirationChecker` says so. */
-async function primaryOf(client: KnexClient, engine: OrmEngine): Promise<DriverOptions> {
-  const provide = client.connectionConfigProvider?.bind(client)
-  if (provide === undefined) return engine.withoutUrl(client.connectionSettings)
-
-  let provided = await provide()
-  const current = () => {
-    const { expirationChecker: _, ...options } = engine.withoutUrl(provided)
-    return options
+/**
+ * What Knex would give its driver for a new connection. It calls a `connection` function again only when the last result's
+ * `expirationChecker` says so, and keeps both on the client. So this continues from Knex's own state.
+ */
+async function currentOptions(client: KnexClient, engine: OrmEngine): Promise<DriverOptions> {
+  if (client.connectionConfigProvider && client.connectionConfigExpirationChecker?.()) {
+    const provided = await client.connectionConfigProvider()
+    const { expirationChecker = null, ...others } = provided
+    client.connectionConfigExpirationChecker = expirationChecker
+    // The password may be hidden from an ordinary copy.
+    client.connectionSettings = { ...others, password: provided.password }
   }
-  // Knex reads the database's name from there.
-  client.connectionSettings ??= current()
-  if (provided.expirationChecker === undefined) return current()
-
-  return withFreshPassword('the connection function', async () => {
-    if (provided.expirationChecker?.()) provided = await provide()
-    return current()
-  })
+  return engine.withoutUrl((await lucidsOptions(client)) ?? client.connectionSettings)
 }

@@ -1,3 +1,4 @@
+import { EventEmitter } from 'node:events'
 import type { Attachment } from '../attach/attachment.js'
 import type { KnexConnection, TarnPool } from './internals.js'
 
@@ -10,11 +11,7 @@ let checkouts = 0
 export function redirectPool(pool: TarnPool, attachment: Attachment, toKnexError: (error: unknown) => unknown): void {
   const releaseOwn = pool.release.bind(pool)
   const destroyOwn = pool.destroy.bind(pool)
-  const ownClosed = Promise.allSettled(pool.pendingAcquires.map(({ promise }) => promise)).then(async () => {
-    await destroyOwn()
-    // Health checks read this flag.
-    pool.destroyed = false
-  })
+  const ownClosed = Promise.allSettled(pool.pendingAcquires.map(({ promise }) => promise)).then(() => closeConnections(pool))
 
   async function acquire(): Promise<KnexConnection> {
     try {
@@ -31,12 +28,21 @@ export function redirectPool(pool: TarnPool, attachment: Attachment, toKnexError
     release: (connection: KnexConnection) =>
       attachment.release(connection, Boolean(connection.__knex__disposed)) || releaseOwn(connection),
     async destroy() {
-      await Promise.all([ownClosed, attachment.drain()])
-      pool.destroyed = true
-      await attachment.db.close()
+      await attachment.closeAfter(Promise.all([ownClosed, attachment.drain()]))
+      return destroyOwn()
     },
     numUsed: () => attachment.counts.used,
     numFree: () => attachment.counts.idle,
     numPendingAcquires: () => attachment.counts.waiting,
   })
+}
+
+/**
+ * Destroys a view of the pool, so that the pool itself neither emits `poolDestroySuccess`, at which Lucid drops its Knex, nor
+ * sets `destroyed`, which health checks read.
+ */
+async function closeConnections(pool: TarnPool): Promise<void> {
+  const view: TarnPool = Object.create(pool, { emitter: { value: new EventEmitter() } })
+  await Object.getPrototypeOf(pool).destroy.call(view)
+  pool.free = []
 }

@@ -1,7 +1,7 @@
 import type { EventEmitter } from 'node:events'
 import type { Attachment } from '../attach/attachment.js'
+import { hintPrimary } from '../attach/hint-primary.js'
 import { connectionError } from './connection-error.js'
-import { hintPrimary } from './hint-primary.js'
 import { type Pool, primaryPoolOf, type Sequelize, type SequelizeConnection } from './internals.js'
 
 /** Takes the place of Sequelize's pool. That one closes when the queries that have already asked it for a connection are done. */
@@ -16,16 +16,14 @@ export class AttachedPool implements Pool {
   readonly #own: Pool
   readonly #ownClosed: Promise<unknown>
   readonly #cleanups = new WeakMap<SequelizeConnection, () => void>()
-  readonly #onClose: () => void
 
-  constructor(sequelize: Sequelize, attachment: Attachment, onClose: () => void) {
+  constructor(sequelize: Sequelize, attachment: Attachment) {
     const manager = sequelize.connectionManager
     const { maxSize, minSize } = primaryPoolOf(manager)
     this.maxSize = maxSize
     this.minSize = minSize
     this.#sequelize = sequelize
     this.#attachment = attachment
-    this.#onClose = onClose
     if (manager.config.replication) Object.defineProperties(this, { read: { value: this }, write: { value: this } })
 
     this.#own = manager.pool
@@ -82,9 +80,7 @@ export class AttachedPool implements Pool {
 
   /** `sequelize.close()` drains first. Without that, the pool must remain usable. */
   async destroyAllNow(): Promise<void> {
-    if (!this.#attachment.isDraining) return
-    this.#onClose()
-    await this.#attachment.db.close()
+    if (this.#attachment.isDraining) await this.#attachment.close()
   }
 
   /** Sequelize's pool takes a broken connection back by itself, so its holder may never release it. */

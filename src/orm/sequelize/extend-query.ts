@@ -1,6 +1,6 @@
 import type { Attachment } from '../attach/attachment.js'
+import { hintPrimary } from '../attach/hint-primary.js'
 import { connectionError } from './connection-error.js'
-import { hintPrimary } from './hint-primary.js'
 import type { Sequelize, SequelizeConnection } from './internals.js'
 
 const BEGIN = 'START TRANSACTION;'
@@ -8,17 +8,17 @@ const WRITE = /^(?:insert|update|delete|replace|merge)\b/i
 const WRITES_IN_READ_ONLY =
   'a Sequelize transaction with readOnly: true writes. That will fail once useReplicas is on, so remove its readOnly'
 
-/** Gives the instance a query class that knows of lazy connections and replicas. Returns a function that undoes this. */
-export function extendQuery(sequelize: Sequelize, attachment: Attachment, isDryRun: boolean): () => void {
+/** Gives the instance a query class that knows of lazy connections and replicas. */
+export function extendQuery(sequelize: Sequelize, attachment: Attachment, isDryRun: () => boolean): void {
   const { dialect, connectionManager } = sequelize
   const { Query } = dialect
   const neverBegun = new WeakSet<SequelizeConnection>()
   // Without `replication`, Sequelize lets a `readOnly` transaction write, and a dry run must not fail it.
-  const declaresReadOnly = !isDryRun || Boolean(connectionManager.config.replication)
+  const declaresReadOnly = () => !isDryRun() || Boolean(connectionManager.config.replication)
   let hasWarned = false
 
   function forReadOnlyTransaction(sql: string): string {
-    if (declaresReadOnly) return sql === BEGIN ? 'START TRANSACTION READ ONLY;' : sql
+    if (declaresReadOnly()) return sql === BEGIN ? 'START TRANSACTION READ ONLY;' : sql
 
     if (!hasWarned && WRITE.test(sql)) {
       hasWarned = true
@@ -54,9 +54,5 @@ export function extendQuery(sequelize: Sequelize, attachment: Attachment, isDryR
       removeHint()
       return result
     }
-  }
-
-  return () => {
-    dialect.Query = Query
   }
 }

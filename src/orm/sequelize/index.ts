@@ -3,7 +3,7 @@ import { attachOnce, claim } from '../attach/attach-once.js'
 import { Attachment, query } from '../attach/attachment.js'
 import { loadEngine } from '../attach/load-engine.js'
 import type { AttachedDatabase, AttachOptions } from '../attach/options.js'
-import type { Connection } from '../attach/orm-engine.js'
+import type { Connection, OrmEngine } from '../attach/orm-engine.js'
 import { AttachedPool } from './attached-pool.js'
 import { checkSequelize } from './check-sequelize.js'
 import { extendQuery } from './extend-query.js'
@@ -26,7 +26,7 @@ export type { AttachedDatabase, AttachOptions }
  *
  * The primary, the servers of `replication`, `dialectOptions`, the pool's limits, the time zone, the type parsers and the
  * connect hooks come from Sequelize's configuration. `useMaster` reads from the primary, and a `readOnly` transaction may
- * use a replica. `sequelize.close()` closes the database.
+ * use a replica. `sequelize.close()` closes the database, and `connectionManager.initPools()` reopens it.
  *
  * Rejects with `ConfigurationError` for an unsupported version or setting, and wherever `tidemark()` does. Sequelize uses
  * its own pool until the promise resolves, and keeps it if the promise rejects.
@@ -39,21 +39,38 @@ export async function attach<Database extends AsyncDisposable = AttachedDatabase
   const manager = sequelize.connectionManager
   const ownPool = primaryPoolOf(manager)
 
-  return attachOnce(manager.pool, async () => {
+  return attachOnce(manager.pool, options, async () => {
     const engine = await loadEngine(sequelize.options.dialect === 'postgres' ? 'postgres' : 'mysql', manager.lib)
     const attachment = await Attachment.open({
       engine,
-      settings: await sequelizeSettings(sequelize, engine),
+      settings: await sequelizeSettings(sequelize, ownPool, engine),
       options,
       onFirstConnection: connection => loadVersionAndTypes(sequelize, connection),
       isOrmClosed: () => ownPool._draining,
     })
 
-    const restoreQuery = extendQuery(sequelize, attachment, options.useReplicas === false)
-    manager.pool = new AttachedPool(sequelize, attachment, restoreQuery)
-    claim(manager.pool)
-    return attachment.db as AsyncDisposable as Database
+    extendQuery(sequelize, attachment, () => attachment.db.partsForAdapter().core.executor.context.useReplicas === false)
+    replacePools(sequelize, attachment, engine)
+    return attachment
   })
+}
+
+/** Replaces the pool now, and after each `initPools()`, which is how Sequelize's manual reopens an instance on AWS Lambda. */
+function replacePools(sequelize: Sequelize, attachment: Attachment, engine: OrmEngine): void {
+  const manager = sequelize.connectionManager
+  const initPools = manager.initPools.bind(manager)
+  const replace = () => {
+    manager.pool = new AttachedPool(sequelize, attachment)
+    claim(manager.pool, attachment)
+  }
+
+  replace()
+  manager.initPools = () => {
+    initPools()
+    const ownPool = primaryPoolOf(manager)
+    attachment.reopen(() => sequelizeSettings(sequelize, ownPool, engine), { isChanged: false }).catch(() => {})
+    replace()
+  }
 }
 
 /** Sequelize would open a connection of its own for this, to an address that may no longer be the primary's. */

@@ -32,6 +32,7 @@ export interface ConnectionManager {
     readonly replication: false | { readonly write: ServerConfig; readonly read: readonly ServerConfig[] }
   }
   pool: Pool & { readonly write?: Pool }
+  initPools(): void
   connect(config: ServerConfig): Promise<unknown>
   /** PostgreSQL only: loads the ids of enums, ranges and the types of extensions. */
   _refreshDynamicOIDs?(connection: Connection): Promise<void>

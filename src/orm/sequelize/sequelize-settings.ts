@@ -1,16 +1,15 @@
 import { query } from '../attach/attachment.js'
-import { type OtherServer, withFreshPassword } from '../attach/fresh-password.js'
+import { type OtherServer, withCurrentLogin } from '../attach/current-login.js'
 import type { Connection, DriverOptions, OrmEngine, OrmSettings } from '../attach/orm-engine.js'
 import { cannotCarryOver, checkMembers } from '../attach/refusal.js'
 import { timerMs } from '../attach/timer-ms.js'
-import { primaryPoolOf, type Sequelize, type ServerConfig } from './internals.js'
+import type { Sequelize, ServerConfig, ServerPool } from './internals.js'
 import { recordConnect } from './record-connect.js'
 
 /** The limits come from the pool and not from the configuration, so they include Sequelize's defaults. */
-export async function sequelizeSettings(sequelize: Sequelize, engine: OrmEngine): Promise<OrmSettings> {
+export async function sequelizeSettings(sequelize: Sequelize, pool: ServerPool, engine: OrmEngine): Promise<OrmSettings> {
   const manager = sequelize.connectionManager
   const { write, read } = manager.config.replication || { write: manager.config, read: [] }
-  const pool = primaryPoolOf(manager)
   checkMembers(pool, ['maxSize', 'minSize', 'acquireTimeoutMillis', 'idleTimeoutMillis'], 'Sequelize 6')
 
   const setUp = async (connection: Connection) => {
@@ -45,7 +44,7 @@ function driverOptionsOf(sequelize: Sequelize, own: ServerConfig, engine: OrmEng
     if (!('host' in options)) throw cannotCarryOver('a custom connectionManager.connect', 'Use the hook beforeConnect.')
     return engine.withoutUrl(options)
   }
-  return sequelize.hasHook('beforeConnect') ? withFreshPassword('the hook beforeConnect', compute) : compute()
+  return withCurrentLogin('the hook beforeConnect', compute)
 }
 
 /** A server that Sequelize does not know gets the primary's configuration with its own address. */

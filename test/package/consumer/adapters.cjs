@@ -1,9 +1,10 @@
-// Both adapters from CommonJS, where mysql2 is not installed. The process must end once the ORMs are closed.
+// The adapters from CommonJS, where mysql2 is not installed. The process must end once the ORMs are closed.
 // Arguments: the URLs of a primary, and of a replica that has the empty table `photos` and replays nothing.
 const assert = require('node:assert/strict')
 const { fastest } = require('tidemark')
 const forKnex = require('tidemark/knex')
 const forSequelize = require('tidemark/sequelize')
+const forTypeorm = require('tidemark/typeorm')
 
 assert.throws(() => require.resolve('mysql2'), { code: 'MODULE_NOT_FOUND' })
 assert.equal(require.cache[require.resolve('pg')], undefined, 'the entry points load no driver')
@@ -30,6 +31,11 @@ async function main() {
   const sequelize = new Sequelize(primary, { logging: false })
   await checkRouting(await forSequelize.attach(sequelize, options), text => sequelize.query(text).then(([rows]) => rows))
   await sequelize.close()
+
+  const { DataSource } = require('typeorm')
+  const source = await new DataSource({ type: 'postgres', url: primary }).initialize()
+  await checkRouting(await forTypeorm.attach(source, options), text => source.query(text))
+  await source.destroy()
 }
 
 void main()

@@ -1,10 +1,12 @@
 /** The applications behind the table's paths. Each has its own Tidemark, as a process would. */
 import knex from 'knex'
 import { Sequelize } from 'sequelize'
+import { DataSource } from 'typeorm'
 import { tidemark as onMysql } from '../../../src/engines/mysql/index.js'
 import { tidemark as onPostgres, type Tidemark } from '../../../src/engines/postgres/index.js'
 import { attach as attachKnex } from '../../../src/orm/knex/index.js'
 import { attach as attachSequelize } from '../../../src/orm/sequelize/index.js'
+import { attach as attachTypeorm } from '../../../src/orm/typeorm/index.js'
 import { openProxy } from '../../../src/proxy/open-proxy.js'
 import { startPgBouncer } from '../../support/pgbouncer.js'
 import type { Servers } from './servers.js'
@@ -51,6 +53,13 @@ export const APPLICATIONS = {
     const orm = new Sequelize(urlOf('primary', setup), { logging: false, ...setup.ormOptions })
     const db = await attachSequelize<Tidemark>(orm, configOf(setup))
     return { db, orm, close: () => orm.close() }
+  },
+
+  async TypeORM(setup: Setup): Promise<Application> {
+    const orm = new DataSource({ type: setup.servers.engine, url: urlOf('primary', setup), ...setup.ormOptions })
+    const db = await attachTypeorm<Tidemark>(orm, configOf(setup))
+    await orm.initialize()
+    return { db, orm, close: () => orm.destroy() }
   },
 
   /** As the manual says, PgBouncer goes in front of the proxy, which connects directly to each server. */

@@ -2,6 +2,7 @@
 import type { Knex } from 'knex'
 import pg from 'pg'
 import { QueryTypes, type Sequelize } from 'sequelize'
+import type { DataSource } from 'typeorm'
 import type { Application, ApplicationKind } from './applications.js'
 import type { Client, Driver, Row } from './drivers.js'
 import type { ModeName } from './modes.js'
@@ -89,6 +90,14 @@ export const PATHS = {
         write: sql => sequelize.query(sql),
         raw: sequelize,
       }
+    },
+  },
+
+  TypeORM: {
+    application: 'TypeORM',
+    open({ application }) {
+      const source = application.orm as DataSource
+      return { ...sendingBy(sql => source.query(sql)), raw: source }
     },
   },
 

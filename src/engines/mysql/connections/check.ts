@@ -5,6 +5,7 @@ import { writesOf } from '../../../core/position/executed.js'
 import type { Observation } from '../../../core/position/lineage.js'
 import type { Position } from '../../../core/position/position.js'
 import type { Clock } from '../../../core/support/clock.js'
+import { withoutStacking } from '../../sql/without-stacking.js'
 import { isServerError } from '../driver/driver-errors.js'
 import type { Wire } from '../driver/wire.js'
 import { CHECK, isOn, LOCATE, PLAIN_CHECK, READ_ONLY, type Row } from '../server/internal-queries.js'
@@ -97,8 +98,10 @@ async function forApplication(wire: Wire, own: Omit<SetUp, 'reset'>, context: Ch
     await new Promise<void>((resolve, reject) => wire.connection.reset(error => (error ? reject(error) : resolve())))
     // The server forgets the mode that the driver has asked for, and MySQL also the character set.
     if (values !== undefined) await ask(assignment(values))
-    context.onConnection!(wire.connection)
-    await pendingSetups.get(wire.connection)
+    await withoutStacking(wire.connection, async () => {
+      context.onConnection!(wire.connection)
+      await pendingSetups.get(wire.connection)
+    })
     if (isSetUp || own.isReadOnly) await ask(isSetUp ? setUpText : READ_ONLY)
   }
   return {

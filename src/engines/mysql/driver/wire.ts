@@ -6,6 +6,7 @@ import type { Clock } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { settleWithin } from '../../../core/support/settle-within.js'
 import { setImmediate } from '../../../core/support/timers.js'
+import { loginProviders } from '../../sql/login-providers.js'
 import type { Row } from '../server/internal-queries.js'
 import type { Driver } from './driver.js'
 
@@ -37,7 +38,7 @@ export class Wire {
     // Statements get the error by their callbacks. Without a listener, an idle connection's error would end the process.
     this.connection.on('error', () => this.#drop()).on('end', () => this.#drop())
     this.closed = new Promise(resolve => this.#socket.once('close', () => resolve(this.#drop())))
-    if (typeof options.password === 'function') void this.#awaitPassword(options.password)
+    if (typeof options.password === 'function') void this.#awaitLogin(options.password)
   }
 
   /** Resolves after the login. Rejects with the driver's error. */
@@ -70,12 +71,14 @@ export class Wire {
     setImmediate(() => this.cut())
   }
 
-  /** For an ORM whose password expires. mysql2 takes no function, but reads the password only when it answers the greeting. */
-  async #awaitPassword(passwordFor: (server: ConnectionOptions) => Promise<string>): Promise<void> {
+  /** For credentials that expire. mysql2 takes no function, but reads them only when it answers the greeting. */
+  async #awaitLogin(given: object): Promise<void> {
     const { connection } = this
     connection.pause()
     try {
-      connection.config.password = await passwordFor(connection.config)
+      const { password, ...others } = (await loginProviders.get(given)?.(connection.config as never)) ?? { password: given }
+      const current = typeof password === 'function' ? await password(connection.config) : password
+      Object.assign(connection.config, others, { password: current || undefined })
       if (!this.isBroken) connection.resume()
     } catch (error) {
       this.cut(error instanceof Error ? error : new Error(String(error)))

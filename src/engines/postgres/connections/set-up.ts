@@ -7,6 +7,7 @@
  * answer, or for a secret, before it sends more. And nothing tells when it has finished.
  */
 import type pg from 'pg'
+import { withoutStacking } from '../../sql/without-stacking.js'
 import { type Connection, send } from '../driver/driver.js'
 
 interface Hooks {
@@ -72,11 +73,12 @@ export class SetUps {
     for (const [event, listener] of this.#added.get(client) ?? []) client.off(event as 'end', listener as () => void)
     this.#begin(client)
     const { onConnect, verify } = this.#pool.options as Hooks
-    await onConnect?.(client)
-    await emitConnect(this.#pool, client)
-    if (verify !== undefined) {
+    await withoutStacking(client, async () => {
+      await onConnect?.(client)
+      await emitConnect(this.#pool, client)
+      if (verify === undefined) return
       await new Promise<void>((resolve, reject) => verify(client, error => (error ? reject(error) : resolve())))
-    }
+    })
     this.hooksCalled(client)
     // An empty statement. Its answer comes after those to all statements that the listeners sent without waiting.
     await new Promise<void>((resolve, reject) => send(client, '', undefined, error => (error ? reject(error) : resolve())))

@@ -1,0 +1,99 @@
+/**
+ * Opens and closes an attached database together with its ORM. The database object stays the same, because the middleware
+ * holds it. Each reopening reads the ORM's settings again, since applications reconnect in order to change them.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { isObject } from '../../core/support/describe-value.js'
+import { ConfigurationError } from '../../core/support/errors.js'
+import { DESTINATION } from './current-login.js'
+import type { AttachedDatabase, AttachOptions } from './options.js'
+import type { OrmEngine, OrmSettings } from './orm-engine.js'
+
+export type ReadSettings = () => Promise<OrmSettings>
+
+export class Lifecycle {
+  readonly db: AttachedDatabase
+  readonly #engine: OrmEngine
+  #settings: OrmSettings
+  #options: AttachOptions
+  #isClosed = false
+  /** A reopening whose settings have not been applied yet. A later one, or `close()`, replaces it. */
+  #pending: { readonly read: ReadSettings; readonly isChanged: boolean; applying?: Promise<void> | undefined } | undefined
+
+  /** Opens no connection. Throws `ConfigurationError`. */
+  constructor(engine: OrmEngine, settings: OrmSettings, options: AttachOptions) {
+    this.db = engine.create(settings, checked(options))
+    this.#engine = engine
+    this.#settings = settings
+    this.#options = options
+  }
+
+  close(): Promise<void> {
+    this.#isClosed = true
+    this.#pending = undefined
+    return this.db.close()
+  }
+
+  /**
+   * Some ORMs reopen synchronously, and `db` must work from then on, but reading their settings can take time. So the database
+   * starts at once with the earlier settings, and starts over if the servers or limits have changed. The ORM's own queries wait
+   * for that. With `isChanged`, the earlier settings are not used.
+   */
+  reopen(read: ReadSettings, isChanged: boolean): void {
+    if (this.#isClosed && !isChanged) this.#restart(this.#settings, this.#options)
+    this.#pending = { read, isChanged }
+    this.whenCurrent()?.catch(() => {})
+  }
+
+  /** Resolves when the database has the ORM's current settings. After a failure, the next call tries again. */
+  whenCurrent(): Promise<void> | undefined {
+    const pending = this.#pending
+    if (pending === undefined) return undefined
+
+    const apply = async () => {
+      const settings = await pending.read()
+      if (this.#pending !== pending) return this.whenCurrent()
+
+      if (pending.isChanged || !isDeepStrictEqual(summaryOf(settings), summaryOf(this.#settings))) {
+        this.#restart(settings, this.#options)
+      }
+      this.#pending = undefined
+    }
+    pending.applying ??= apply().finally(() => {
+      pending.applying = undefined
+    })
+    return pending.applying
+  }
+
+  /** If it rejects, the earlier options still apply. */
+  async changeOptions(options: AttachOptions): Promise<void> {
+    await this.whenCurrent()
+    const earlier = this.#options
+    if (isDeepStrictEqual(options, earlier)) return
+
+    const wasClosed = this.#isClosed
+    this.#restart(this.#settings, checked(options))
+    if (wasClosed) return this.close()
+
+    await this.db.ready.catch(error => {
+      if (!this.#isClosed) this.#restart(this.#settings, earlier)
+      throw error
+    })
+  }
+
+  #restart(settings: OrmSettings, options: AttachOptions): void {
+    this.#engine.reopen(this.db, settings, options)
+    this.#settings = settings
+    this.#options = options
+    this.#isClosed = false
+  }
+}
+
+function checked(options: AttachOptions): AttachOptions {
+  if (isObject(options as unknown) && isObject((options.pool ?? {}) as unknown)) return options
+  throw new ConfigurationError('attach() takes an object of options, such as { replicas, secret, pool: { … } }')
+}
+
+function summaryOf({ primary, replicas, limits }: OrmSettings): unknown {
+  return [limits, [primary, ...replicas].map(server => DESTINATION.map(name => server[name]))]
+}

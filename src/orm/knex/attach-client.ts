@@ -1,0 +1,40 @@
+import { claim } from '../attach/attach-once.js'
+import type { Attachment } from '../attach/attachment.js'
+import type { OrmEngine } from '../attach/orm-engine.js'
+import { checkPoolConfig } from './check-knex.js'
+import { extendClient } from './extend-client.js'
+import type { KnexClient, KnexConfig, TarnPool } from './internals.js'
+import { knexSettings } from './knex-settings.js'
+import { redirectPool } from './redirect-pool.js'
+
+export interface Takeover {
+  readonly attachment: Attachment
+  readonly engine: OrmEngine
+  /** A `KnexTimeoutError` of the application's copy of Knex. */
+  readonly timeout: Error
+}
+
+/** Redirects the client's pool, and each pool that `initialize()` makes later. */
+export function attachClient(client: KnexClient, pool: TarnPool, { attachment, engine, timeout }: Takeover): void {
+  const toKnexError = (cause: unknown) => {
+    if (!attachment.connectFailureOf(cause)?.isTimeout) return cause
+    return Object.assign(Reflect.construct(timeout.constructor, [timeout.message]), { cause })
+  }
+  const redirect = (each: TarnPool) => {
+    redirectPool(each, attachment, toKnexError)
+    claim(each, attachment)
+  }
+
+  let lastConfig: KnexConfig = client.config
+  const onNewPool = (newPool: TarnPool, config: KnexConfig) => {
+    checkPoolConfig(config)
+    const isChanged = config.pool !== lastConfig.pool
+    lastConfig = config
+
+    attachment.reopen(() => knexSettings(client, config, newPool, engine), { isChanged }).catch(() => {})
+    redirect(newPool)
+  }
+
+  redirect(pool)
+  extendClient(client, attachment, toKnexError, onNewPool)
+}

@@ -1,0 +1,28 @@
+import { ConfigurationError } from '../../core/support/errors.js'
+import { checkMembers } from '../attach/refusal.js'
+import type { DataSource, DriverAccess } from './internals.js'
+
+export const SUPPORTED = 'TypeORM 0.3 or 1'
+
+/** Throws {@link ConfigurationError} if the adapter cannot take the data source over. */
+export function checkDataSource(orm: unknown): DataSource {
+  const source = orm as DataSource | undefined
+  if (typeof source?.createQueryRunner !== 'function' || source.driver?.options === undefined) {
+    throw new ConfigurationError('attach() of tidemark/typeorm needs the result of new DataSource(…) as its first argument')
+  }
+
+  const { type } = source.driver.options
+  if (!['postgres', 'mysql', 'mariadb'].includes(type)) {
+    throw new ConfigurationError(`attach() needs the type 'postgres', 'mysql' or 'mariadb', not '${type}'`)
+  }
+  checkMembers(source, ['initialize', 'destroy', 'query'], SUPPORTED)
+  checkMembers(source.driver, ['connect', 'disconnect', 'createPool'], SUPPORTED)
+  return source
+}
+
+/** Loads the code of one engine only. */
+export async function loadDriverAccess(source: DataSource): Promise<DriverAccess> {
+  const isPostgres = source.driver.options.type === 'postgres'
+  const { driverAccess } = await (isPostgres ? import('./postgres-driver.js') : import('./mysql-driver.js'))
+  return driverAccess(source)
+}

@@ -1,0 +1,64 @@
+/** The entry point `tidemark/typeorm`. */
+import { attachOnce } from '../attach/attach-once.js'
+import { Attachment } from '../attach/attachment.js'
+import { loadEngine } from '../attach/load-engine.js'
+import type { AttachedDatabase, AttachOptions } from '../attach/options.js'
+import { checkDataSource, loadDriverAccess } from './check-data-source.js'
+import { hintQueryRunners } from './hint-query-runners.js'
+import { takeOverDriver } from './take-over-driver.js'
+import { typeormSettings } from './typeorm-settings.js'
+
+export type { AttachedDatabase, AttachOptions }
+
+const ALL_ON_PRIMARY =
+  "TypeORM has replication.defaultMode: 'master', which keeps all reads on the primary. Remove it to let Tidemark route them"
+const BYPASSED =
+  'attach() was called while initialize() was running, so TypeORM uses its own pool and no replica. Await one before you call the other'
+
+/**
+ * Routes the queries of a TypeORM data source through Tidemark, and resolves to the database for the middleware. For TypeORM
+ * 0.3 and 1 and their forks, with the type `postgres`, `mysql` or `mariadb`.
+ *
+ * ```ts
+ * import { attach } from 'tidemark/typeorm'
+ * import { DataSource } from 'typeorm'
+ *
+ * const dataSource = new DataSource({ type: 'postgres', url: 'postgres://app@db-1/app' })
+ * const db = await attach(dataSource, { replicas: ['postgres://app@db-2/app'], secret: process.env.TIDEMARK_SECRET })
+ * await dataSource.initialize()
+ * ```
+ *
+ * The primary, the servers of `replication`, TLS, the pool's size, timeouts, the time zone and `extra` come from the data
+ * source. `createQueryRunner('master')` reads from the primary. `initialize()` opens the database and `destroy()` closes it, any
+ * number of times.
+ *
+ * Rejects with `ConfigurationError` for an unsupported version or setting, and TypeORM then keeps its own pool. If the data
+ * source is initialized already, it also connects, and rejects wherever `tidemark()` does.
+ */
+export async function attach<Database extends AsyncDisposable = AttachedDatabase>(
+  dataSource: { readonly driver: unknown },
+  options: AttachOptions,
+): Promise<Database> {
+  const source = checkDataSource(dataSource)
+  const { driver } = source
+
+  return attachOnce(source, options, async () => {
+    const access = await loadDriverAccess(source)
+    const engine = await loadEngine(access.engine, access.module)
+    const read = () => typeormSettings(driver, access, engine)
+    const opening = { engine, settings: await read(), options }
+
+    const isOrmClosed = () => access.pools().length === 0
+    const attachment = await (isOrmClosed() ? Attachment.closed(opening) : Attachment.open({ ...opening, isOrmClosed }))
+    await takeOverDriver(driver, access, attachment, read)
+
+    let hasWarned = false
+    hintQueryRunners(source, () => {
+      if (hasWarned || attachment.hasOpened || isOrmClosed()) return
+      hasWarned = true
+      attachment.warn(BYPASSED)
+    })
+    if (driver.options.replication?.defaultMode === 'master') attachment.warn(ALL_ON_PRIMARY)
+    return attachment
+  })
+}

@@ -1,0 +1,60 @@
+/** The members of TypeORM that the adapter uses. TypeORM documents few of them, and is never imported, so that forks work. */
+import type { AttachedDatabase } from '../attach/options.js'
+import type { Connection, DriverOptions, OrmSettings } from '../attach/orm-engine.js'
+
+/** One server of `replication`, or the data source's options themselves. */
+export type Credentials = object
+
+export interface DataSourceOptions {
+  readonly type: string
+  readonly logNotifications?: boolean
+  readonly replication?: {
+    readonly master: Credentials
+    readonly slaves: readonly Credentials[]
+    readonly defaultMode?: string
+  }
+}
+
+export interface Driver {
+  readonly options: DataSourceOptions
+  connect(): Promise<void>
+  disconnect(): Promise<void>
+}
+
+export interface QueryRunner {
+  readonly isReleased: boolean
+  readonly isTransactionActive: boolean
+  connect(): Promise<Connection>
+  release(): Promise<void>
+}
+
+export interface DataSource {
+  readonly driver: Driver
+  readonly logger: { log(level: 'info', message: string): unknown }
+  createQueryRunner(mode?: string): QueryRunner
+  query(...args: unknown[]): Promise<unknown>
+}
+
+/** A pool that TypeORM made before `attach()`. */
+export interface OwnPool {
+  /** Whether `end()` would fail no caller. */
+  mayEnd(): boolean
+  onRelease(listener: () => void): void
+  end(): Promise<void>
+}
+
+/** What differs between TypeORM's drivers for PostgreSQL and MySQL. */
+export interface DriverAccess {
+  readonly engine: 'postgres' | 'mysql'
+  /** TypeORM's copy of `pg` or `mysql2`. */
+  readonly module: unknown
+  /** The driver's fields that hold its pools. */
+  readonly poolFields: readonly string[]
+  /** Empty while the driver is not connected. */
+  pools(): OwnPool[]
+  /** The options that TypeORM would give its pool for one server. */
+  optionsFor(credentials: Credentials): Promise<DriverOptions>
+  setUp(): OrmSettings['setUp']
+  /** Makes the driver's `connect()` create Tidemark's pools. Returns a function that undoes this. */
+  redirect(db: AttachedDatabase): () => void
+}

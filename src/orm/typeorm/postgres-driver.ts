@@ -1,0 +1,111 @@
+import { EventEmitter } from 'node:events'
+import type pg from 'pg'
+import { emitConnect, ownListener } from '../../engines/postgres/connections/set-up.js'
+import type { AttachedDatabase } from '../attach/options.js'
+import type { Connection, DriverOptions } from '../attach/orm-engine.js'
+import { cannotCarryOver } from '../attach/refusal.js'
+import type { Credentials, DataSource, DataSourceOptions, Driver, DriverAccess, OwnPool } from './internals.js'
+
+interface PostgresDriver extends Driver {
+  readonly postgres: { readonly Pool?: { readonly prototype?: object } }
+  readonly master?: pg.Pool
+  readonly slaves: readonly pg.Pool[]
+  createPool(options: DataSourceOptions, credentials: Credentials): Promise<pg.Pool>
+}
+
+export function driverAccess(source: DataSource): DriverAccess {
+  const driver = source.driver as PostgresDriver
+  const { postgres, createPool } = driver
+  if (!('connect' in (postgres.Pool?.prototype ?? {}))) {
+    throw cannotCarryOver('a driver with a Pool of its own', 'Remove the option driver, and give TypeORM the address.')
+  }
+
+  /** Runs TypeORM's own code, which also applies `parseInt8` and `poolErrorHandler`, with another `Pool` constructor. */
+  function createWith(make: (options: DriverOptions) => unknown, credentials: Credentials): Promise<pg.Pool> {
+    function Pool(options: DriverOptions) {
+      return make(options)
+    }
+    const view = Object.create(driver, { postgres: { value: Object.create(postgres, { Pool: { value: Pool } }) } })
+    return createPool.call(view, { ...driver.options, logNotifications: false }, credentials)
+  }
+
+  return {
+    engine: 'postgres',
+    module: postgres,
+    poolFields: ['master', 'slaves'],
+    pools: () => (driver.master ? [driver.master, ...driver.slaves].map(ownPool) : []),
+    async optionsFor(credentials) {
+      const recorder = await createWith(options => new RecordingPool(options), credentials)
+      return (recorder as unknown as RecordingPool).options
+    },
+    setUp: () => (driver.options.logNotifications ? notificationLogger(source) : undefined),
+    redirect(db) {
+      const createPrimaryPool = primaryPools(db)
+      driver.createPool = (options, credentials) => {
+        const isPrimary = credentials === (options.replication?.master ?? options)
+        return createWith(isPrimary ? createPrimaryPool : db.partsForAdapter().createPool, credentials)
+      }
+      return () => {
+        driver.createPool = createPool
+      }
+    },
+  }
+}
+
+/** Opens no socket. */
+class RecordingPool extends EventEmitter {
+  readonly options: DriverOptions
+
+  constructor(options: DriverOptions) {
+    super()
+    this.options = options
+  }
+
+  connect(done?: (error: undefined, client: object, release: () => void) => void): Promise<object> {
+    const client = Object.assign(new EventEmitter(), { release() {}, async query() {} })
+    done?.(undefined, client, client.release)
+    return Promise.resolve(client)
+  }
+}
+
+/** Returns a maker of the pools that become `driver.master`. The latest one emits the events of `db.pool`. */
+function primaryPools(db: AttachedDatabase): () => pg.Pool {
+  const shared = db.pool as pg.Pool
+  let latest: pg.Pool | undefined
+
+  const onConnect = (client: pg.PoolClient) => latest && emitConnect(latest, client)
+  shared.on(
+    'connect',
+    ownListener(onConnect, () => latest as pg.Pool),
+  )
+  shared.on('remove', client => latest?.emit('remove', client))
+  shared.on('error', (error, client) => latest?.listenerCount('error') && latest.emit('error', error, client))
+
+  return () => {
+    latest = db.partsForAdapter().createPool() as pg.Pool
+    return latest
+  }
+}
+
+/** TypeORM would listen only to the first client that it checks out, which may have no connection yet. */
+function notificationLogger(source: DataSource): (connection: Connection) => Promise<void> {
+  const log = (message: string) => source.logger.log('info', message)
+  const onNotice = ({ message = '' }: { readonly message?: string | undefined }) => log(message)
+  const onNotification = ({ channel, payload }: pg.Notification) => log(`Received NOTIFY on channel ${channel}: ${payload}.`)
+
+  // The setup runs again after each reset.
+  return async connection => {
+    const client = connection as unknown as pg.Client
+    client.off('notice', onNotice).on('notice', onNotice)
+    client.off('notification', onNotification).on('notification', onNotification)
+  }
+}
+
+function ownPool(pool: pg.Pool): OwnPool {
+  return {
+    // `end()` waits for checked-out clients, but would never serve a waiting caller.
+    mayEnd: () => pool.waitingCount === 0,
+    onRelease: listener => pool.on('release', listener),
+    end: () => pool.end(),
+  }
+}

@@ -1,0 +1,191 @@
+/** What all three adapters do alike: closing, reopening, credentials and setup hooks. */
+import mysql from 'mysql2'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { type Clock, systemClock, type Timer } from '../../src/core/support/clock.js'
+import type { AttachOptions } from '../../src/orm/attach/options.js'
+import { tcpProxy } from '../support/tcp-proxy.js'
+import { ADAPTERS, type Login, type OrmConfig } from './adapters.js'
+import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, type Servers, WHERE } from './servers.js'
+
+const USERS = ['ada', 'bob']
+const ON_PRIMARY = [{ node: 'primary' }]
+
+const createUsers = (engine: Servers['engine']) =>
+  USERS.flatMap(user =>
+    engine === 'postgres'
+      ? [`CREATE USER ${user} SUPERUSER PASSWORD 'token of ${user}'`]
+      : [`CREATE USER ${user} IDENTIFIED WITH sha256_password BY 'token of ${user}'`, `GRANT ALL ON *.* TO ${user}`],
+  )
+
+function watchedClock(): Clock & { readonly timers: Set<Timer> } {
+  const timers = new Set<Timer>()
+  const setTimer: Clock['setTimer'] = (callback, ...others) => {
+    const timer = systemClock.setTimer(() => timers.delete(timer) && callback(), ...others)
+    timers.add(timer)
+    return { cancel: () => timers.delete(timer) && timer.cancel() }
+  }
+  return { ...systemClock, setTimer, timers }
+}
+
+describeEachEngine('the lifecycle of an adapter', testAdapters, createUsers)
+
+function testAdapters(servers: Servers): void {
+  const { engine, sql } = servers
+  const isPostgres = engine === 'postgres'
+  const WHO = `SELECT node, ${isPostgres ? 'session_user' : "substring_index(user(), '@', 1)"} AS who FROM here`
+
+  /** On MySQL, only the plugin knows the password, as with an IAM token. */
+  function loginOf(user: string): Login {
+    const login = { ...servers.login(), user, password: `token of ${user}` }
+    if (isPostgres) return login
+
+    const connection = { config: { ...login, allowPublicKeyRetrieval: true } }
+    const sha256_password = () => mysql.authPlugins.sha256_password({})({ connection } as never)
+    return { ...login, password: 'unused', authPlugins: { sha256_password } }
+  }
+
+  async function connectionsOf(user: string): Promise<{ readonly node: string; readonly id: unknown }[]> {
+    const text = isPostgres
+      ? `SELECT pid AS id FROM pg_stat_activity WHERE usename = '${user}'`
+      : `SELECT id FROM information_schema.processlist WHERE user = '${user}'`
+    const on = async (node: string) => (await servers.cluster.query(node, text)).map(({ id }) => ({ node, id }))
+    return [...(await on('primary')), ...(await on(REPLICA))]
+  }
+
+  describe.each(Object.entries(ADAPTERS))('%s', (name, create) => {
+    async function attached(config: Partial<OrmConfig> = {}, more: AttachOptions = {}) {
+      const { host, port } = servers.login(REPLICA)
+      const login = servers.login()
+      const orm = await create({ engine, login: () => login, ...config })
+      onTestFinished(async () => void (await orm.close()))
+
+      const options = servers.options({ replicas: [{ config: { host, port } }], ...more })
+      const db = await orm.attach(options)
+      await expectOnReplica(db, () => orm.query(WHERE))
+      return { orm, db, options }
+    }
+
+    test('a closed ORM holds no connection or timer, and is attached again when it reopens', async () => {
+      const clock = watchedClock()
+      const login = loginOf('ada')
+      const { orm, db } = await attached({ login: () => login }, { clock })
+      const { pool } = db.eventual as { readonly pool: { query(text: string, done: (error: unknown) => void): void } }
+      const errorOfPool = () => new Promise(resolve => pool.query(WHERE, resolve))
+
+      for (const _ of [1, 2]) {
+        await orm.close()
+        await expect.poll(() => connectionsOf('ada')).toEqual([])
+        expect(clock.timers.size).toBe(0)
+        expect(await errorOfPool()).toBeInstanceOf(Error)
+
+        const reopening = orm.reopen()
+        if (reopening !== undefined) await reopening
+        expect(await errorOfPool()).toBeFalsy()
+        await expectOnReplica(db, () => orm.query(WHERE))
+        expect(clock.timers.size).toBeGreaterThan(0)
+      }
+    })
+
+    test('a request in flight keeps its session across a reconnect, and earlier tokens stay valid', async () => {
+      const { orm, db } = await attached({}, { secret: undefined })
+      const [before, after] = [newId(), newId()]
+      const find = (id: number) => orm.query(`SELECT id FROM notes WHERE id = ${id}`)
+      const author = db.session()
+
+      const earlierToken = await author.run(async () => {
+        await orm.query(`INSERT INTO notes VALUES (${before})`)
+        const token = author.token()
+        await orm.close()
+        await orm.reopen()
+        await expectOnReplica(db, () => orm.query(WHERE))
+
+        expect(db.currentSession).toBe(author)
+        expect(await find(before)).toEqual([{ id: before }])
+        await orm.query(`INSERT INTO notes VALUES (${after})`)
+        return token
+      })
+
+      expect(author.token()).not.toBe(earlierToken)
+      await expect.poll(() => inSession(db, () => find(before))).toEqual([])
+      expect(await db.session(earlierToken).run(() => find(before))).toEqual([{ id: before }])
+      expect(await db.session(author.token()).run(() => find(after))).toEqual([{ id: after }])
+    })
+
+    test('it recovers from a reopening during an outage, also at a new address', async () => {
+      const address = await tcpProxy(servers.login().port)
+      let login = { ...servers.login(), port: address.port }
+      const { orm, db } = await attached({ login: () => login })
+
+      await address.close()
+      await orm.close()
+      const reopenAndRead = async () => {
+        await orm.reopen()
+        return orm.query(WHERE)
+      }
+      await expect(reopenAndRead()).rejects.toThrow()
+
+      await orm.close()
+      login = servers.login()
+      expect(await reopenAndRead()).toEqual(ON_PRIMARY)
+      await expectOnReplica(db, () => orm.query(WHERE))
+    })
+
+    test('removed nodes and canaries outlast a reconnect, and attach() may be repeated after one', async () => {
+      const { orm, db, options } = await attached()
+      const [, replica] = db.status()
+      const canary = db.canary({ everyMs: 100 })
+      await db.removeNode(replica!.node)
+
+      await orm.close()
+      await orm.reopen()
+      expect(await orm.attach({ ...options, pollTimeoutMs: 19_000 })).toBe(db)
+
+      expect(db.status()).toHaveLength(1)
+      await expect.poll(() => db.stats().canary.primary?.reads).toBeGreaterThan(0)
+      await canary.stop()
+      await expect(orm.attach(options)).rejects.toThrow('already called')
+    })
+
+    test("each login uses the ORM's current user and secret, on each server", async () => {
+      let login = loginOf('ada')
+      const { orm, db } = await attached({ login: () => login })
+      await expectOnReplica(db, () => orm.query(WHO), { who: 'ada' })
+
+      login = loginOf('bob')
+      if (name === 'TypeORM') await orm.close().then(orm.reopen)
+      for (const { node, id } of await connectionsOf('ada')) {
+        await servers.cluster.query(node, isPostgres ? `SELECT pg_terminate_backend(${id})` : `KILL ${id}`).catch(() => {})
+      }
+
+      await expectOnReplica(db, () => orm.query(WHO), { who: 'bob' })
+      await expect.poll(() => orm.query(WHO)).toEqual([{ node: 'primary', who: 'bob' }])
+      expect(await connectionsOf('ada')).toEqual([])
+    })
+
+    test.for(['always', 'once'])('a hook that wraps query %s has one wrapper after resets', async how => {
+      const wrapped = new WeakSet<object>()
+      const calls = vi.fn()
+      const onConnection: OrmConfig['onConnection'] = connection => {
+        if (how === 'once' && wrapped.has(connection)) return
+        wrapped.add(connection)
+
+        const { query } = connection
+        connection.query = function (this: unknown, ...args) {
+          calls()
+          return query.apply(this, args)
+        }
+      }
+      const hook = vi.fn(onConnection)
+      const { orm } = await attached({ onConnection: hook }, { pool: isPostgres ? { max: 1 } : { connectionLimit: 1 } })
+
+      const mostSetups = () => Math.max(...hook.mock.calls.map(([a]) => hook.mock.calls.filter(([b]) => a === b).length))
+      await expect.poll(() => orm.query(sql.leaveState).then(mostSetups)).toBeGreaterThanOrEqual(3)
+      const end = await orm.begin()
+
+      calls.mockClear()
+      hook.mock.lastCall?.[0].query('SELECT 1', () => {})
+      expect(calls).toHaveBeenCalledTimes(1)
+      await end()
+    })
+  })
+}

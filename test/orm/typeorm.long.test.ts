@@ -1,0 +1,193 @@
+/** `lifecycle.long.test.ts` has what TypeORM shares with the other adapters, and `test/stacks` runs TypeORM 0.3 and NestJS. */
+import pg from 'pg'
+import { DataSource, type DataSourceOptions, EntitySchema, type QueryRunner } from 'typeorm'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { type AttachOptions, attach } from '../../src/orm/typeorm/index.js'
+import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, WHERE } from './servers.js'
+
+const ON_PRIMARY = [{ node: 'primary' }]
+const Here = new EntitySchema<{ node: string }>({ name: 'here', columns: { node: { type: 'varchar', primary: true } } })
+const Note = new EntitySchema<{ id: number }>({ name: 'notes', columns: { id: { type: 'int', primary: true } } })
+
+async function onRunner<T>(runner: QueryRunner, work: (runner: QueryRunner) => Promise<T>): Promise<T> {
+  return work(runner).finally(() => runner.release())
+}
+
+describeEachEngine('tidemark/typeorm', servers => {
+  const { engine, sql } = servers
+  const isPostgres = engine === 'postgres'
+
+  function create(config: object = {}): DataSource {
+    const url = servers.cluster.url('primary')
+    const source = new DataSource({ type: engine, url, entities: [Here, Note], ...config } as DataSourceOptions)
+    onTestFinished(async () => void (source.isInitialized && (await source.destroy())))
+    return source
+  }
+
+  async function attached(config?: object, options?: AttachOptions) {
+    const source = create(config)
+    const db = await attach(source, servers.options(options))
+    await source.initialize()
+    await expectOnReplica(db, () => source.manager.find(Here))
+    return { source, db }
+  }
+
+  const replication = (more = {}) => ({
+    url: undefined,
+    replication: { master: { url: servers.cluster.url('primary') }, slaves: [{ url: servers.cluster.url(REPLICA) }], ...more },
+  })
+
+  test('only the author sees a write that the replica lacks', async () => {
+    const { source, db } = await attached()
+    const author = db.session()
+    const id = newId()
+
+    await author.run(() => source.transaction(manager => manager.insert(Note, { id })))
+
+    expect(await author.run(() => source.manager.findBy(Note, { id }))).toEqual([{ id }])
+    await expect.poll(() => inSession(db, () => source.manager.findBy(Note, { id }))).toEqual([])
+  })
+
+  test('raw queries, streams and read-only transactions use the replica', async () => {
+    const { source, db } = await attached()
+    const stream = () => source.createQueryBuilder(Here, 'here').select('here.node', 'node').stream()
+    const readOnly = async (runner: QueryRunner) => {
+      await runner.startTransaction()
+      await runner.query('SET TRANSACTION READ ONLY')
+      return runner.manager.find(Here).finally(() => runner.commitTransaction())
+    }
+
+    await expectOnReplica(db, () => source.query(WHERE))
+    await expectOnReplica(db, async () => (await stream()).toArray())
+    if (isPostgres) await expectOnReplica(db, () => onRunner(source.createQueryRunner(), readOnly))
+  })
+
+  test("the mode 'master' reads from the primary, and so does save()", async () => {
+    const { source, db } = await attached({ poolSize: 1 })
+    await expectOnReplica(db, () => source.query(WHERE))
+
+    for (const mode of ['master', undefined] as const) {
+      const read = (work: (runner: QueryRunner) => Promise<unknown>) =>
+        inSession(db, () => onRunner(source.createQueryRunner(mode), work))
+      expect(await read(runner => runner.query(WHERE))).toEqual(ON_PRIMARY)
+      expect(await read(runner => runner.manager.find(Here))).toEqual(ON_PRIMARY)
+      expect(await read(async runner => (await runner.stream(WHERE)).toArray())).toEqual(ON_PRIMARY)
+    }
+
+    // After a read on the replica, `save()` would insert the row again.
+    const id = newId()
+    for (const _ of [1, 2, 3]) await inSession(db, () => source.manager.save(Note, { id }))
+    await expectOnReplica(db, () => source.query(WHERE))
+  })
+
+  test('replication supplies the servers, and keeps raw queries on the primary', async () => {
+    const { source, db } = await attached(replication(), { replicas: undefined })
+
+    expect(await inSession(db, () => source.query(WHERE))).toEqual(ON_PRIMARY)
+    await expectOnReplica(db, () => onRunner(source.createQueryRunner('slave'), runner => runner.query(WHERE)))
+
+    const warn = vi.fn()
+    await attach(create(replication({ defaultMode: 'master' })), servers.options({ logger: { warn } }))
+    expect(warn).toHaveBeenCalledWith(expect.stringContaining("defaultMode: 'master'"))
+  })
+
+  test('the time zone, extra and the pool size apply to each server', async () => {
+    const config = isPostgres ? { extra: { options: '-c timezone=PRC' } } : { timezone: '+08:00' }
+    const { source, db } = await attached({ ...config, poolSize: 3 })
+
+    const noon = new Date('1970-01-01T12:00Z')
+    const read = () =>
+      isPostgres ? source.query(sql.noon) : source.query("SELECT node, date_format(?, '%H') AS noon FROM here", [noon])
+    await expectOnReplica(db, read, { noon: '20' })
+    expect(db.pool).toHaveProperty(isPostgres ? 'options.max' : 'config.connectionLimit', 3)
+  })
+
+  test('migrations run at startup, and a failed one leaves the data source attached', async () => {
+    const table = `migrated_${newId()}`
+    const up = vi.fn((runner: QueryRunner) => runner.query(`CREATE TABLE ${table} (id int)`))
+    up.mockRejectedValueOnce(new Error('not today'))
+    class Migration1700000000000 {
+      readonly up = up
+      async down() {}
+    }
+    const config = { migrations: [Migration1700000000000], migrationsRun: true, migrationsTableName: `${table}_log` }
+    const source = create({ ...config, logger: { logQuery() {}, logMigration() {}, logSchemaBuild() {}, log() {} } })
+    const db = await attach(source, servers.options())
+
+    await expect(source.initialize()).rejects.toThrow('not today')
+    await source.initialize()
+    await source.destroy()
+    await inSession(db, () => source.initialize())
+
+    expect(up).toHaveBeenCalledTimes(2)
+    await expectOnReplica(db, () => source.manager.find(Here))
+  })
+
+  test.for(['alone', 'replicated'])("an earlier transaction ends on TypeORM's own pool, which then closes (%s)", async kind => {
+    const source = await create(kind === 'alone' ? {} : replication()).initialize()
+    const runner = source.createQueryRunner()
+    await runner.startTransaction()
+    const [{ id }] = await runner.query(`SELECT ${isPostgres ? 'pg_backend_pid' : 'connection_id'}() AS id`)
+
+    const db = await attach(source, servers.options())
+    await expectOnReplica(db, () => source.manager.find(Here))
+    expect(await runner.query(WHERE)).toEqual(ON_PRIMARY)
+    await onRunner(runner, () => runner.commitTransaction())
+
+    const open = isPostgres ? 'pg_stat_activity WHERE pid' : 'information_schema.processlist WHERE id'
+    await expect.poll(() => servers.cluster.query('primary', `SELECT 1 FROM ${open} = ${id}`)).toEqual([])
+  })
+
+  test('a refusal leaves TypeORM working', async () => {
+    const source = create()
+    await expect(attach(DataSource as never, {})).rejects.toThrow('needs the result of new DataSource')
+    await expect(attach(source, { replica: [] } as never)).rejects.toThrow('did you mean replicas?')
+    await source.initialize()
+    await expect(attach(source, { primary: `${engine}://nobody@127.0.0.1:${servers.login().port}/missing` })).rejects.toThrow()
+    expect(await source.query(WHERE)).toEqual(ON_PRIMARY)
+
+    const cockroach = create({ type: 'cockroachdb', timeTravelQueries: false })
+    await expect(attach(cockroach, {})).rejects.toThrow("'mariadb', not 'cockroachdb'")
+    const driver = isPostgres ? { ...pg, Pool: function Pool() {} } : { createPool() {} }
+    await expect(attach(create({ driver }), {})).rejects.toThrow('cannot carry over a driver')
+  })
+
+  test('the TLS settings bind the primary and the replica', async () => {
+    const source = create({ ssl: { rejectUnauthorized: true } })
+    const db = await attach(source, servers.options())
+
+    await expect(source.initialize()).rejects.toThrow(/SSL|secure|certificate/)
+    expect(db.status().filter(({ usable }) => usable)).toEqual([])
+  })
+
+  if (!isPostgres) return
+
+  test("poolErrorHandler gets the primary's errors, and not the replica's", async () => {
+    const poolErrorHandler = vi.fn()
+    const { source } = await attached(
+      { poolErrorHandler, applicationName: 'doomed' },
+      { replicas: [servers.cluster.url(REPLICA)] },
+    )
+    const removed = vi.fn()
+    Reflect.get(source.driver, 'master').on('remove', removed)
+    const terminate = (node: string) =>
+      servers.cluster.query(node, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'doomed'")
+
+    await terminate(REPLICA)
+    await expect.poll(() => removed).toHaveBeenCalled()
+    expect(poolErrorHandler).not.toHaveBeenCalled()
+
+    await source.query(WHERE)
+    await terminate('primary')
+    await expect.poll(() => poolErrorHandler).toHaveBeenCalled()
+  })
+
+  test('logNotifications logs each notice once', async () => {
+    const log = vi.fn()
+    const { source } = await attached({ logNotifications: true, poolSize: 1, logger: { logQuery() {}, log } })
+
+    for (const _ of [1, 2]) await source.query("DO $$ BEGIN RAISE NOTICE 'low tide'; END $$")
+
+    expect(log.mock.calls.filter(([, message]) => message === 'low tide')).toHaveLength(2)
+  })
+})
