@@ -6,15 +6,16 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { Browser, UnavailableError } from '../../src/cli/demo/browser.js'
 import { judge } from '../../src/cli/demo/once.js'
 import type { DemoState } from '../../src/cli/demo/pages.js'
 import { photoRoutes } from '../../src/cli/demo/photo-app.js'
 import type { Store } from '../../src/cli/demo/policies.js'
 import { PRESET_NAMES } from '../../src/cli/demo/presets.js'
-import { type PolicyName, type Score, Scoreboard } from '../../src/cli/demo/scoreboard.js'
+import { POLICY_NAMES, type PolicyName, type Score, Scoreboard } from '../../src/cli/demo/scoreboard.js'
 import { allProcesses, commandLine } from '../../src/testing/process-info.js'
+import { until } from '../support/database.js'
 import { CompiledCli } from './compiled-cli.js'
 import { openDemo } from './open-demo.js'
 
@@ -22,8 +23,8 @@ import { openDemo } from './open-demo.js'
 const LAG_MS = 1_500
 /** Far longer than any of it takes. */
 const POLL = { timeout: 15_000 }
-/** Each of three policies may take nine seconds on a busy machine, and servers have to start and stop. */
-const ONCE_TIMEOUT_MS = 60_000
+/** Each of four policies may take nine seconds on a busy machine, and servers have to start and stop. */
+const ONCE_TIMEOUT_MS = 90_000
 const NO_SIGNAL = new AbortController().signal
 
 let cli: CompiledCli
@@ -102,6 +103,27 @@ describe('the page', () => {
     await expect.poll(() => author.get('/me'), POLL).toMatch(/Your photo is here.*<b>db-[23]<\/b>/)
     const { ownReads, violations, readsByNode } = await scoreOf('tidemark')
     expect([violations, ownReads > 1, readsByNode['db-1']! > 0]).toEqual([0, true, true])
+  })
+
+  test('with commit wait a follower sees the photo at once: from the primary with much lag, and from a replica without', async () => {
+    await settings({ policy: 'commit wait', reset: '1' })
+    const [author, follower] = [new Browser(url, NO_SIGNAL), new Browser(url, NO_SIGNAL)]
+    let posts = 0
+    const postAndLook = async () => {
+      const caption = `Shared light ${++posts}.`
+      await author.post('/photos', { caption })
+      const feed = await follower.get('/feed')
+      expect(feed).toContain(caption)
+      return /served by <b>(db-\d)/.exec(feed)?.[1]
+    }
+
+    expect(await postAndLook()).toBe('db-1')
+    expect((await scoreOf('commit wait')).writeP50Ms).toBeGreaterThan(0)
+
+    await settings({ lagMs: '0' })
+    onTestFinished(async () => void (await settings({ lagMs: String(LAG_MS) })))
+    await until(async () => (await postAndLook()) !== 'db-1', 'a replica serves', POLL.timeout)
+    expect(await scoreOf('commit wait')).toMatchObject({ writes: posts, violations: 0 })
   })
 
   test('a photo posted under one policy is not held against another', async () => {
@@ -249,7 +271,7 @@ describe('a failover', () => {
     expect((await promote()).status).toBe(200)
     const { failover, down } = await state()
     expect(failover.promotions).toBe(2)
-    for (const policy of ['any replica', 'primary', 'tidemark']) {
+    for (const policy of POLICY_NAMES) {
       await settings({ policy })
       const author = new Browser(url, NO_SIGNAL)
       const posted = () => author.post('/photos', { caption: 'After all that' }).catch(String)
@@ -360,15 +382,15 @@ describe('--once', { timeout: ONCE_TIMEOUT_MS }, () => {
     expect([code, stderr]).toEqual([0, ''])
     const { policies, ...rest } = JSON.parse(stdout)
     expect(rest).toEqual({ replicas: 2, lagMs: 1500, preset: 'fastest' })
-    const [any, primary, tidemark] = policies
-    expect([any.name, primary.name, tidemark.name]).toEqual(['any replica', 'primary', 'tidemark'])
-    expect([any.violations > 0, primary.violations, tidemark.violations]).toEqual([true, 0, 0])
+    const [any, primary, tidemark, commitWait] = policies
+    expect(policies.map(({ name }: Score) => name)).toEqual(['any replica', 'primary', 'tidemark', 'commit wait'])
+    expect([any.violations > 0, primary.violations, tidemark.violations, commitWait.violations]).toEqual([true, 0, 0, 0])
     expect([any.primaryReads, primary.replicaReads]).toEqual([0, 0])
     expect([tidemark.primaryReads > 0, tidemark.replicaReads > 0]).toEqual([true, true])
     for (const { writes, reads, primaryReads, replicaReads, cacheReads, p50Ms, p99Ms, ...others } of policies) {
       expect([writes, primaryReads + replicaReads, cacheReads]).toEqual([16, reads, 0])
       expect(others).toMatchObject({ lostWritesReported: 0, failedRequests: 0 })
-      expect([p50Ms > 0, p99Ms >= p50Ms]).toEqual([true, true])
+      expect([p50Ms > 0, p99Ms >= p50Ms, others.writeP50Ms > 0]).toEqual([true, true, true])
     }
     expect([leftProcesses(), leftFiles()]).toEqual([[], []])
   })
@@ -379,7 +401,7 @@ describe('--once', { timeout: ONCE_TIMEOUT_MS }, () => {
     expect([code, stderr]).toEqual([0, ''])
     const { preset, policies } = JSON.parse(stdout)
     expect(preset).toBe('write-through-cache')
-    expect(policies.map(({ cacheReads }: { cacheReads: number }) => cacheReads > 0)).toEqual([false, false, true])
+    expect(policies.map(({ cacheReads }: { cacheReads: number }) => cacheReads > 0)).toEqual([false, false, true, false])
     expect(policies[2].violations).toBe(0)
   })
 
@@ -395,11 +417,13 @@ describe('--once', { timeout: ONCE_TIMEOUT_MS }, () => {
       ...failures,
       p50Ms: 1,
       p99Ms: 2,
+      writeP50Ms: 3,
     }
     const followerReadsByNode = { primary: followersOnPrimary, 'replica-1': 50 - followersOnPrimary }
     return { name, violations, ...counts, readsByNode: { primary: 20, 'replica-1': 80 }, followerReadsByNode }
   }
-  const verdict = (any: Score, tidemark: Score) => judge([any, score('primary', 0), tidemark], 'primary').kind
+  const verdict = (any: Score, tidemark: Score, commitWait = score('commit wait', 0, 9)) =>
+    judge([any, score('primary', 0), tidemark, commitWait], 'primary').kind
 
   test('proves nothing when nothing was missed, and fails when Tidemark missed something or the primary served followers', () => {
     expect(verdict(score('any replica', 7), score('tidemark', 0))).toBe('proved')
@@ -407,8 +431,9 @@ describe('--once', { timeout: ONCE_TIMEOUT_MS }, () => {
     expect(verdict(score('any replica', 7), score('tidemark', 1))).toBe('failed')
     expect(verdict(score('any replica', 0), score('tidemark', 1))).toBe('failed')
     expect(verdict(score('any replica', 7), score('tidemark', 0, 1))).toBe('failed')
+    expect(verdict(score('any replica', 7), score('tidemark', 0), score('commit wait', 1))).toBe('failed')
     // A quorum reads from the freshest server, which may be the primary.
-    const scores = [score('any replica', 7), score('primary', 0), score('tidemark', 0, 1)]
+    const scores = [score('any replica', 7), score('primary', 0), score('tidemark', 0, 1), score('commit wait', 0)]
     expect(judge(scores, 'primary', 'quorum').kind).toBe('proved')
   })
 })

@@ -132,10 +132,12 @@ describeFlavor('mariadb', 'the demo', flavor => {
     // The replica is later than the run is long, so each of its reads misses.
     const options = ['--engine', flavor, '--replicas', '1', '--lag', '60000', '--rounds', '2']
     const { stdout, stderr } = await cli.run(['demo', '--once', '--json', ...options])
-    const [anyReplica, , tidemark] = JSON.parse(stdout || stderr).policies
+    const [anyReplica, , tidemark, commitWait] = JSON.parse(stdout || stderr).policies
     expect(anyReplica.violations).toBeGreaterThan(0)
-    expect(tidemark.writes).toBeGreaterThan(0)
-    expect(tidemark).toMatchObject({ violations: 0, failedRequests: 0 })
+    for (const policy of [tidemark, commitWait]) {
+      expect(policy.writes).toBeGreaterThan(0)
+      expect(policy).toMatchObject({ violations: 0, failedRequests: 0 })
+    }
   })
 })
 

@@ -1,7 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import type { PresetName } from '../../core/routing/presets.js'
 import type { Cluster } from '../../testing/index.js'
-import type { ToolEngine } from '../../verify/engines/tool-engine.js'
+import type { ToolDatabase, ToolEngine } from '../../verify/engines/tool-engine.js'
+import { COMMIT_WAIT_CONFIG, commitWaitPolicy, isAboutMixedModes } from './commit-wait-policy.js'
 import { type DemoEngine, demoEngine } from './demo-engine.js'
 import { Failover, type FailoverState } from './failover.js'
 import { anyReplica, type NamedPool, onlyPrimary, type Policy, type Roles } from './policies.js'
@@ -20,8 +21,8 @@ export interface BackendOptions {
 }
 
 /**
- * The demo's cluster: a primary with lagging replicas, and a table of photos. It also has the three policies that the
- * demo compares. A policy chooses the server for a read: any replica, the primary, or the one that Tidemark chooses.
+ * The demo's cluster: a primary with lagging replicas, and a table of photos. It also has the policies that the demo
+ * compares. A policy chooses the server for a read: any replica, the primary, or Tidemark's choice with sessions or commit wait.
  */
 export class Backend {
   readonly policies: readonly Policy<PolicyName>[]
@@ -29,6 +30,7 @@ export class Backend {
   readonly nodes: readonly string[]
   readonly #cluster: Cluster
   readonly #tidemark: TidemarkPolicy
+  readonly #withCommitWait: ToolDatabase
   readonly #failover: Failover
   readonly #pools: readonly NamedPool[]
   #lagMs: number
@@ -45,32 +47,32 @@ export class Backend {
       const address = (node: string) => ({ url: cluster.url(node), name: serverName(cluster, node) })
       // All presets share one secret, so authors' tokens stay valid when the preset changes.
       const secret = randomBytes(32).toString('base64url')
-      const policy = await TidemarkPolicy.start(preset, each =>
-        engine.open({
-          waitForCatalog: true,
-          preset: each,
-          nodes: cluster.nodes.map(address),
-          pool: { max: 10 },
-          secret,
-          logger: { warn: onWarning },
-        }),
-      )
-      return new Backend(cluster, policy, ofDemo, lagMs)
+      const shared = { waitForCatalog: true, nodes: cluster.nodes.map(address), pool: { max: 10 } }
+      const logger = { warn: (message: string) => void (isAboutMixedModes(message) || onWarning(message)) }
+      const policy = await TidemarkPolicy.start(preset, each => engine.open({ ...shared, preset: each, secret, logger }))
+      const withCommitWait = await engine.open({ ...shared, ...COMMIT_WAIT_CONFIG }).catch(async error => {
+        await policy.close()
+        throw error
+      })
+      return new Backend(cluster, policy, withCommitWait, ofDemo, lagMs)
     } catch (error) {
       await cluster.close()
       throw error
     }
   }
 
-  private constructor(cluster: Cluster, policy: TidemarkPolicy, engine: DemoEngine, lagMs: number) {
+  private constructor(cluster: Cluster, policy: TidemarkPolicy, withCommitWait: ToolDatabase, engine: DemoEngine, lagMs: number) {
     this.#cluster = cluster
     this.#tidemark = policy
+    this.#withCommitWait = withCommitWait
     this.#failover = new Failover(cluster, node => cluster.lag(node, this.#lagMs))
     this.#lagMs = lagMs
     this.nodes = cluster.nodes.map(node => serverName(cluster, node))
     this.#pools = cluster.nodes.map(node => ({ node: serverName(cluster, node), pool: engine.openPool(cluster.url(node)) }))
     const roles = () => this.#roles()
-    this.policies = [anyReplica(roles), onlyPrimary(roles), policy].map(each => engine.translating(each))
+    this.policies = [anyReplica(roles), onlyPrimary(roles), policy, commitWaitPolicy(withCommitWait)].map(each =>
+      engine.translating(each),
+    )
   }
 
   /** The name of the current primary. While there is none, the name of the last primary. */
@@ -122,7 +124,7 @@ export class Backend {
   async close(): Promise<void> {
     await this.#applyingLag?.catch(() => {})
     await this.#failover.ended
-    await this.#tidemark.close()
+    await Promise.all([this.#tidemark.close(), this.#withCommitWait.close()])
     await Promise.all(this.#pools.map(({ pool }) => pool.end()))
     await this.#cluster.close()
   }

@@ -93,17 +93,17 @@ export class DemoServer {
       return sendText(
         res,
         400,
-        `Expected policy (one of the three), preset (${PRESET_NAMES.join(', ')}) or lagMs (0 to ${MAX_LAG_MS}).`,
+        `Expected policy (${POLICY_NAMES.join(', ')}), preset (${PRESET_NAMES.join(', ')}) or lagMs (0 to ${MAX_LAG_MS}).`,
       )
     }
     if (policy !== undefined) this.#policy = policy
-    if (form.has('reset')) this.scoreboard.reset()
     if (preset !== undefined && preset !== this.#backend.preset) {
       await this.#backend.usePreset(preset)
       // The old numbers belong to the old preset.
       this.scoreboard.reset('tidemark')
     }
     if (lag !== null) await this.#backend.setLag(lagMs)
+    if (form.has('reset')) this.scoreboard.reset()
     this.#web.sendState(res)
   }
 

@@ -23,8 +23,8 @@ const POLICY_MS = 9_000
 const MAX_BACK_OFF_MS = 1_000
 
 /**
- * Simulates authors and followers: first with reads from any replica, then from the primary, then through Tidemark.
- * Rejects when `options.signal` aborts.
+ * Simulates authors and followers: first with reads from any replica, then from the primary, then through Tidemark with
+ * sessions and with commit wait. Rejects when `options.signal` aborts.
  */
 export async function runScenario(server: DemoServer, options: OnceOptions): Promise<void> {
   for (const policy of POLICY_NAMES) {
@@ -83,12 +83,10 @@ export async function persistently(request: () => Promise<string>, deadline: num
 
 /** Judges a run by its counts. `proved`: authors missed own writes with any replica, and missed none with Tidemark. */
 export function judge(scores: readonly Score[], primary: string, preset: PresetName = DEFAULT_PRESET): Verdict {
-  const [anyReplica, , tidemark] = scores as [Score, Score, Score]
-  if (tidemark.violations > 0) {
-    return {
-      kind: 'failed',
-      text: `Tidemark: ${tidemark.violations} reads missed the author’s own write. That must never happen.`,
-    }
+  const [anyReplica, , tidemark, commitWait] = scores as [Score, Score, Score, Score]
+  for (const [title, { violations }] of Object.entries({ Tidemark: tidemark, 'Commit wait': commitWait })) {
+    if (violations === 0) continue
+    return { kind: 'failed', text: `${title}: ${violations} reads missed the author’s own write. That must never happen.` }
   }
   // With the preset `quorum`, the freshest node that answers serves a read, and that may be the primary.
   for (const { name, followerReadsByNode } of preset === 'quorum' ? [anyReplica] : [anyReplica, tidemark]) {

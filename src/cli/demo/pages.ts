@@ -42,27 +42,35 @@ const ABOUT: Readonly<Record<PolicyName, { readonly title: string; readonly text
     text: 'Each read goes to a random replica. Authors miss the photo they have just posted.',
   },
   primary: { title: 'Primary', text: 'All reads go to the primary. Authors miss nothing, and the replicas do no work.' },
-  tidemark: { title: 'Tidemark', text: '' },
+  tidemark: { title: 'Tidemark: sessions', text: '' },
+  'commit wait': {
+    title: 'Tidemark: commit wait',
+    text: 'A post waits for the replicas, for about 100 ms at most. With more lag, reads move to the primary.',
+  },
 }
+
+/** The slider's values. Commit wait behaves differently below and above 100 ms, so the steps are finer there. */
+const LAG_STOPS = [0, 10, 20, 30, 50, 75, 100, 150, 200, 300, 500, 800, 1_000, 1_500, 2_000, 3_000]
 
 /**
  * The demo's main page. A script in the browser fills its two panels: the author's profile, and the feed that a follower sees.
  */
 export function demoPage({ policy, lagMs, preset, nodes, primary, down, failover, scores }: DemoState): Html {
+  const stops = [...new Set([...LAG_STOPS, lagMs])].sort((a, b) => a - b)
   return page(
     'Tidemark demo',
     html`
 <header class="top">
   <h1>Tidemark</h1>
   <p>One primary and <output id="replicas">${replicas(nodes.filter(node => node !== primary && !down.includes(node)).length)}</output>:
-  every write <strong>shows <output id="lag-text">${seconds(lagMs)}</output> late on a replica</strong>. Choose where reads go, and see what the author misses.</p>
+  every write <strong>shows <output id="lag-text">${lagText(lagMs)}</output> late on a replica</strong>. Change the lag, and see what each policy costs.</p>
 </header>
 <form id="controls" class="controls">
-  <label class="lag">Replicas lag by <input type="range" name="lagMs" min="0" max="${Math.max(3_000, lagMs)}" step="100" value="${lagMs}">
-    <output id="lag-value">${seconds(lagMs)}</output></label>
+  <label class="lag">Replicas lag by <input type="range" name="lag" autocomplete="off" min="0" max="${stops.length - 1}" value="${stops.indexOf(lagMs)}" data-stops="${stops.join()}">
+    <output id="lag-value">${lagText(lagMs)}</output></label>
   <label><input type="checkbox" id="auto-post" checked> Auto-post</label>
   <label><input type="checkbox" id="take-turns" checked> Policies take turns</label>
-  <label>Tidemark’s preset <select name="preset" autocomplete="off">${[...new Set([...PRESET_NAMES, preset])].map(
+  <label>Sessions’ preset <select name="preset" autocomplete="off">${[...new Set([...PRESET_NAMES, preset])].map(
     name => html`<option data-about="${ABOUT_PRESET[name]}"${name === preset ? html` selected` : ''}>${name}</option>`,
   )}</select></label>
   <button type="button" id="reset">Start over</button>
@@ -71,7 +79,7 @@ export function demoPage({ policy, lagMs, preset, nodes, primary, down, failover
   <button aria-describedby="blocked"${failover.blocked === null ? '' : html` disabled`}>Promote a replica</button>
   <p><output id="story">${failover.story ?? STORY_TO_COME}</output> <output id="blocked">${failover.blocked ?? ''}</output></p>
 </form>
-<fieldset class="policies" id="policies"><legend>Where reads go</legend>
+<fieldset class="policies four" id="policies"><legend>Where reads go</legend>
   ${scores.map(({ name }) => policyCard(name, name === policy, nodes, preset))}
 </fieldset>
 <p class="legend">Reads by node: ${nodes.map((node, index) => html`<span data-legend="${node}"><i class="node-${index}"></i>${node}<small>${roleOf(node, { primary, down })}</small></span> `)}
@@ -103,8 +111,10 @@ function policyCard(name: PolicyName, checked: boolean, nodes: readonly string[]
   <span class="score" data-verdict="none"><b data-value="violations">0</b>
     <span>of <span data-value="ownReads">0</span> reads missed the author’s own photo</span></span>
   <span class="bar" aria-hidden="true">${nodes.map((node, index) => html`<i class="node-${index}" data-node="${node}"></i>`)}<i class="node-cache" data-node="${SESSION_CACHE}"></i></span>
-  <span class="facts"><span data-value="share">no reads yet</span><span data-value="p50"></span></span>
-  <span class="facts"><span><span data-value="failedRequests">0</span> failed requests</span>
+  <span class="costs"><span><b data-value="share">–</b> of reads on the primary</span>
+    <span><b data-value="writeP50">–</b> per write (median)</span></span>
+  <span class="facts"><span data-value="reads">no reads yet</span><span data-value="p50"></span></span>
+  <span class="facts"><span><span data-value="failedRequests">0</span> failed</span>
     <span><span data-value="lostWritesReported">0</span> lost writes reported</span></span>
 </label>`
 }
@@ -185,8 +195,9 @@ function replicas(count: number): string {
   return `${count === 0 ? 'no' : count} ${count < 2 ? 'replica' : 'replicas'}`
 }
 
-function seconds(ms: number): string {
-  return `${(ms / 1_000).toFixed(1)} s`
+/** The page's script has to build the same text. */
+function lagText(ms: number): string {
+  return ms < 1_000 ? `${ms} ms` : `${(ms / 1_000).toFixed(1)} s`
 }
 
 export interface DemoState {

@@ -51,9 +51,10 @@ async function postPhoto(req: IncomingMessage, res: ServerResponse, store: Store
   if (caption === undefined) return
   const author = authorOf(req, res)
   const sql = `insert into ${context.table ?? 'photos'} (author, caption) values ($1, $2) returning id`
+  const startedAt = performance.now()
   const written = await answered(() => store.write<{ id: number }>(sql, [author, caption]), 'Your post failed', res, context)
   if (written === undefined) return
-  scoreboard.wrote(policy)
+  scoreboard.wrote(policy, performance.now() - startedAt)
   rememberPost(res, { policy, id: written[0]!.id, caption, reportedLost: false })
   redirect(res, context.profile ?? 'me')
 }

@@ -1,7 +1,7 @@
 /**
  * A policy decides which server answers a read. All policies have one interface, so the photo application's code is
- * the same under each. This file has two policies: any replica, and always the primary. `tidemark-policy.ts` has the
- * third.
+ * the same under each. This file has two policies: any replica, and always the primary. `tidemark-policy.ts` and
+ * `commit-wait-policy.ts` have the others.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import type { PolicyName } from './scoreboard.js'

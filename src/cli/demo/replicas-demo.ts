@@ -65,20 +65,20 @@ export class ReplicasDemo implements Demo {
 }
 
 function report(score: Score) {
-  const { name, writes, reads, violations, lostWritesReported, failedRequests, primaryReads, p50Ms, p99Ms } = score
+  const { name, writes, reads, violations, lostWritesReported, failedRequests, primaryReads, p50Ms, p99Ms, writeP50Ms } = score
   const cacheReads = score.readsByNode[SESSION_CACHE] ?? 0
   const replicaReads = reads - primaryReads - cacheReads
   const byNode = { replicaReads, primaryReads, cacheReads }
-  return { name, writes, reads, violations, lostWritesReported, failedRequests, ...byNode, p50Ms, p99Ms }
+  return { name, writes, reads, violations, lostWritesReported, failedRequests, ...byNode, p50Ms, p99Ms, writeP50Ms }
 }
 
 function scoreTable(scores: readonly Score[], paint: Paint): string[] {
-  const titles = ['writes', 'reads', 'missed own write', 'by replicas', 'by primary', 'p50', 'p99']
+  const titles = ['writes', 'reads', 'missed own write', 'by replicas', 'by primary', 'p50', 'p99', 'write p50']
   const columns = [{ title: 'policy' }, ...titles.map(title => ({ title, align: 'right' as const }))]
   const rows = scores.map((score): Cell[] => {
     const { name, writes, reads, replicaReads, primaryReads } = report(score)
     const served = [replicaReads, primaryReads].map(String)
-    return [name, String(writes), String(reads), missed(score), ...served, ...times(score)]
+    return [name, String(writes), String(reads), missed(score), ...served, ...times(score), time(score.writeP50Ms)]
   })
   return table(columns, rows, paint)
 }
@@ -90,5 +90,9 @@ export function missed({ violations }: Score): Cell {
 
 /** The table cells with the median and the 99th percentile of the read times. */
 export function times({ p50Ms, p99Ms }: Score): Cell[] {
-  return [p50Ms, p99Ms].map(ms => (ms === null ? '-' : duration(ms)))
+  return [p50Ms, p99Ms].map(time)
+}
+
+function time(ms: number | null): Cell {
+  return ms === null ? '-' : duration(ms)
 }

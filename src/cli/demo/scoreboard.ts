@@ -1,5 +1,5 @@
-/** The policies' names, in JSON and in forms. */
-export const POLICY_NAMES = ['any replica', 'primary', 'tidemark'] as const
+/** The policies' names, in JSON and in forms. Scripts read the JSON by position, so add a new one at the end. */
+export const POLICY_NAMES = ['any replica', 'primary', 'tidemark', 'commit wait'] as const
 export type PolicyName = (typeof POLICY_NAMES)[number]
 
 /** One read, with everything that is counted. */
@@ -37,6 +37,8 @@ export interface Score<Name extends string = string> {
   /** The median time of the newest {@link LATENCIES} reads (`p99Ms`: the 99th percentile). `null` before the first read. */
   readonly p50Ms: number | null
   readonly p99Ms: number | null
+  /** The median time of the newest {@link LATENCIES} writes. `null` before the first write. */
+  readonly writeP50Ms: number | null
   /** Reads that the current primary served. */
   readonly primaryReads: number
   /** How often an author was told that a write of theirs may be lost. */
@@ -63,8 +65,10 @@ export class Scoreboard<Name extends string = string> {
       this.#tallies.set(name, new Tally(this.#nodes))
   }
 
-  wrote(policy: Name): void {
-    this.#tallies.get(policy)!.writes++
+  wrote(policy: Name, elapsedMs: number): void {
+    const tally = this.#tallies.get(policy)!
+    tally.writeLatencies[tally.writes % LATENCIES] = elapsedMs
+    tally.writes++
   }
 
   failed(policy: Name): void {
@@ -89,6 +93,7 @@ export class Scoreboard<Name extends string = string> {
   score(name: Name): Score<Name> {
     const tally = this.#tallies.get(name)!
     const sorted = tally.latencies.toSorted((a, b) => a - b)
+    const sortedWrites = tally.writeLatencies.toSorted((a, b) => a - b)
     return {
       name,
       writes: tally.writes,
@@ -101,6 +106,7 @@ export class Scoreboard<Name extends string = string> {
       localFollowerReads: tally.localFollowerReads,
       p50Ms: percentile(sorted, 50),
       p99Ms: percentile(sorted, 99),
+      writeP50Ms: percentile(sortedWrites, 50),
       primaryReads: tally.primaryReads,
       lostWritesReported: tally.lostWritesReported,
       failedRequests: tally.failedRequests,
@@ -123,6 +129,7 @@ class Tally {
   localReads = 0
   localFollowerReads = 0
   readonly latencies: number[] = []
+  readonly writeLatencies: number[] = []
   readonly byNode: Record<string, number>
   readonly byNodeForFollowers: Record<string, number>
 

@@ -6,12 +6,13 @@ import { CAPTIONS, find, repeat, show, showCounts } from './shared.js'
 const POST_EVERY_MS = 1300
 const LOOK_AGAIN_AFTER_MS = 1000
 const FEED_EVERY_MS = 650
-const TURN_MS = 8000
+const TURN_MS = 5000
 const profile = find('#profile')
 const feed = find('#feed')
 const autoPost = find('#auto-post')
 const takeTurns = find('#take-turns')
-const lag = find('[name=lagMs]')
+const lag = find('[name=lag]')
+const lagStops = lag.dataset.stops.split(',').map(Number)
 const preset = find('[name=preset]')
 const promote = find('#failover button')
 let posted = 0
@@ -36,8 +37,9 @@ find('#policies').addEventListener('change', event => {
   takeTurns.checked = false
   change({ policy: event.target.value })
 })
-lag.addEventListener('input', () => showLag(lag.value))
-lag.addEventListener('change', () => change({ lagMs: lag.value }))
+lag.addEventListener('input', () => showLag(lagStops[lag.value]))
+// The numbers so far belong to the old lag.
+lag.addEventListener('change', () => change({ lagMs: lagStops[lag.value], reset: '1' }))
 find('#reset').addEventListener('click', () => change({ reset: '1' }))
 preset.addEventListener('change', () => {
   takeTurns.checked = false
@@ -51,12 +53,14 @@ find('#failover').addEventListener('submit', event => {
 find('#controls').addEventListener('submit', event => event.preventDefault())
 
 function showLag(ms) {
-  for (const output of [find('#lag-text'), find('#lag-value')]) output.textContent = `${(ms / 1000).toFixed(1)} s`
+  const text = ms < 1000 ? `${ms} ms` : `${(ms / 1000).toFixed(1)} s`
+  for (const output of [find('#lag-text'), find('#lag-value')]) output.textContent = text
+  lag.setAttribute('aria-valuetext', text)
 }
 
 function showState(state) {
-  showLag(state.lagMs)
-  if (document.activeElement !== lag) lag.value = state.lagMs
+  if (!lag.matches(':active')) showLag(state.lagMs)
+  if (document.activeElement !== lag) lag.value = lagStops.findLastIndex(stop => stop <= state.lagMs)
   if (document.activeElement !== preset) preset.value = state.preset
   const { about } = [...preset.options].find(option => option.value === state.preset).dataset
   find('[data-policy=tidemark] [data-value=about]').textContent = about
@@ -85,7 +89,9 @@ function showScore(card, score, current) {
   card.querySelector('input').checked = current
   for (const part of card.querySelectorAll('[data-node]')) part.style.flexGrow = score.readsByNode[part.dataset.node] ?? 0
   const onPrimary = Math.round((100 * score.primaryReads) / score.reads)
-  set('share', score.reads === 0 ? 'no reads yet' : `${score.reads} reads, ${onPrimary}% on the primary`)
+  set('share', score.reads === 0 ? '–' : `${onPrimary}%`)
+  set('writeP50', score.writeP50Ms === null ? '–' : `${Math.round(score.writeP50Ms)} ms`)
+  set('reads', score.reads === 0 ? 'no reads yet' : `${score.reads} reads`)
 }
 
 new EventSource('/events').addEventListener('message', event => showState(JSON.parse(event.data)))

@@ -19,9 +19,10 @@ export async function changeCaption(
   const { lastPost } = visitorOf(req)
   if (lastPost !== undefined) {
     const sql = `update ${context.table} set caption = $1 where id = $2 returning id`
+    const startedAt = performance.now()
     const changed = await answered(() => store.write(sql, [caption, lastPost.id]), 'The caption stays', res, context)
     if (changed === undefined) return
-    context.scoreboard.wrote(context.policy)
+    context.scoreboard.wrote(context.policy, performance.now() - startedAt)
     if (changed.length > 0) rememberPost(res, { ...lastPost, caption })
   }
   redirect(res, context.profile ?? 'me')
