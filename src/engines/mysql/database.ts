@@ -28,10 +28,10 @@ export interface Eventual {
   ): Promise<Result<R>>
 }
 
-/** Work that belongs to no session on purpose. No token covers its writes, and they are not logged. */
+/** Work that intentionally runs outside of a session. No token covers its writes, and they cause no warning. */
 export interface Background extends SqlBackground<MysqlSessionTypes['pool']> {}
 
-/** What Tidemark knows of one node. `applied` and `behind` count transactions. */
+/** The last known state of one server. `applied` and `behind` count transactions. */
 export interface NodeStatus extends Omit<CoreStatus, 'epoch' | 'applied'> {
   readonly applied: string | undefined
 }
@@ -57,8 +57,8 @@ interface Types extends MysqlSessionTypes {
  * })
  * ```
  *
- * Resolves when every node has been asked once. Logs a warning for a node that cannot be used, and takes it in when it
- * answers. Rejects with `ConfigurationError` when the configuration cannot work, or when no node can be used.
+ * Resolves once every server has responded or failed. An unusable server causes a warning, and is used as soon as it
+ * recovers. Rejects with `ConfigurationError` if the configuration is invalid or no server is usable.
  */
 export async function tidemark(config: TidemarkConfig): Promise<Tidemark> {
   return whenStarted(new Tidemark(config, await loadDriver()))
@@ -67,9 +67,9 @@ export async function tidemark(config: TidemarkConfig): Promise<Tidemark> {
 /** A primary and its replicas, used as one database. {@link tidemark} returns it. */
 export class Tidemark extends SqlDatabase<Types> {
   /**
-   * As {@link tidemark}, but returns at once, like mysql2's `createPool()`. Statements wait until every node has been
-   * asked; with a `primary` and no other node they do not. Servers that cannot be reached yet are taken in when they
-   * answer. Throws `ConfigurationError` when the configuration cannot work.
+   * Like {@link tidemark}, but returns immediately, as mysql2's `createPool()` does. Statements wait until every server has
+   * responded or failed, unless `primary` is the only server. Unreachable servers are used as soon as they respond. Throws
+   * `ConfigurationError` if the configuration is invalid.
    *
    * ```ts
    * import { Tidemark } from 'tidemark/mysql'

@@ -25,11 +25,11 @@ import { tableName } from './table-name.js'
 
 export interface CanaryOptions {
   /**
-   * How often the canary tests: milliseconds from the start of one test to the start of the next. Each test writes
-   * once. At least 100. Default 10 000.
+   * The interval between the starts of two tests, in milliseconds and at least 100. Each test makes one write. Default
+   * 10 000.
    */
   readonly everyMs?: number
-  /** The time limit for one test, in milliseconds. A test that takes longer has failed. At least 10. Default 5 000. */
+  /** The timeout of one test, in milliseconds and at least 10. Default 5 000. */
   readonly timeoutMs?: number
   /** `name` or `schema.name`. Default `tidemark_canary`. */
   readonly table?: string
@@ -201,7 +201,7 @@ export class RunningCanary implements Canary {
       const cache = ladder === undefined ? this.#id : undefined
       const result = await session.query(this.#table.read, [this.#id], { ladder, signal, cache })
       const { node, guarantee, possiblyLost } = session.lastOutcome!
-      if (possiblyLost) throw new Error('the write is possibly lost in a failover, and the answer said so')
+      if (possiblyLost) throw new Error('the write is possibly lost in a failover, as the outcome of the read reported')
       if (replica !== undefined && node !== replica) throw new Error(`${node} served it`)
       const misses = this.#table.numberIn(result) < written
       // The application's ladder may allow old data. That is no violation if the outcome says `eventual`.

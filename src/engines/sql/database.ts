@@ -33,9 +33,9 @@ import { WriteGuard } from './writes-without-session.js'
  * primary, unless the option `guarantee` is `latest` or `commit-wait`.
  */
 export interface SqlBackground<Pool> {
-  /** For a library with timers of its own, such as a job queue. It has no session even within a request. */
+  /** A pool for libraries that run their own timers, such as job queues. It never has a session, even within a request. */
   readonly pool: Pool
-  /** Runs `work` so that `db.pool` has no session in it, also within a request. Returns the result of `work`. */
+  /** Runs `work` outside of any session, even within a request, and returns its result. */
   run<T>(work: () => T): T
 }
 
@@ -67,9 +67,8 @@ const unusedScopes = new FinalizationRegistry<AsyncLocalStorage<unknown>>(scope 
 
 export abstract class SqlDatabase<T extends DatabaseTypes> {
   /**
-   * Takes the place of the driver's pool. Its statements belong to the current session, which `session.run` or the HTTP
-   * middleware sets. Without a current session they go to the primary, unless the option `guarantee` is `latest`
-   * or `commit-wait`.
+   * A drop-in replacement for the driver's pool. Its statements belong to the current session, which the HTTP middleware or
+   * `session.run` sets. Outside of a session they run on the primary, unless `guarantee` is `latest` or `commit-wait`.
    *
    * ```ts
    * const result = await db.pool.query('SELECT * FROM photos') // MySQL: db.pool.promise().query(…)
@@ -87,8 +86,8 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
    */
   readonly eventual: T['eventual']
   /**
-   * For jobs, logins and other work that is meant to have no session. `run` takes a function, and `pool` is for a
-   * library. The primary serves its reads, unless the option `guarantee` is `latest` or `commit-wait`.
+   * For jobs, logins and other work that intentionally runs outside of a session. Pass a function to `run`, or give `pool`
+   * to a library. Reads run on the primary, unless `guarantee` is `latest` or `commit-wait`.
    *
    * ```ts
    * // With MySQL, call promise() on each pool.
@@ -200,8 +199,8 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   }
 
   /**
-   * Opens a session that continues from the user's tokens: one token, several, or none. An invalid token counts as no
-   * token, and causes no error.
+   * Opens a session from the user's token, a list of tokens, or none. An invalid token is ignored rather than causing an
+   * error.
    *
    * ```ts
    * const session = db.session(token, { user: userId })
@@ -218,7 +217,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     return session
   }
 
-  /** Resolves when every node has been asked once. Rejects when Tidemark cannot start: see {@link Tidemark.open}. */
+  /** Resolves once every server has responded or failed. Rejects if Tidemark cannot start: see {@link Tidemark.open}. */
   get ready(): Promise<void> {
     return this.#opening.ready
   }
@@ -236,13 +235,13 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   }
 
   /**
-   * Adds a server while the application runs. Takes the same addresses as the configuration, and resolves when the
-   * node has been asked once.
+   * Adds a server at runtime. It takes the same kinds of address as the configuration, and resolves once the server has
+   * responded or failed.
    *
-   * Rejects with {@link ConfigurationError} when the node is listed already, or when read and write quorums would no
-   * longer overlap with one more node. Then nothing has changed.
+   * Rejects with {@link ConfigurationError}, and changes nothing, if the server is already listed or if read and write
+   * quorums would no longer overlap.
    *
-   * Add the node in every process before you add or remove the next one.
+   * Add the server in every process before you add or remove another one.
    */
   async addNode(address: T['address']): Promise<void> {
     const spec = this.#dialect.joiningSpec(address)
@@ -252,11 +251,11 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   }
 
   /**
-   * Removes a server while the application runs. No new statement goes there. Running statements can finish. Then the
-   * pool is closed if Tidemark made it.
+   * Removes a server at runtime. It receives no new statements, and once those in flight have finished, its pool is closed
+   * if Tidemark created it.
    *
-   * Rejects with {@link ConfigurationError} when there is no such node, when it is the primary in use, or when a
-   * quorum could no longer be reached. Then nothing has changed.
+   * Rejects with {@link ConfigurationError}, and changes nothing, if no server has this name, if it is the current primary,
+   * or if a quorum could no longer be reached.
    */
   async removeNode(name: string): Promise<void> {
     await this.ready
@@ -282,16 +281,15 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   }
 
   /**
-   * Starts a canary, which tests the guarantees in production. At an interval it writes a row to a table of its own.
-   * Then it reads the row back through the ladder, from the primary, and from each usable replica. Each result is
-   * published as `tidemark:canary`.
+   * Starts a canary that tests the guarantee in production. It periodically writes a row to its own table, and reads it back
+   * through the ladder, from the primary, and from each usable replica. Each result is published as `tidemark:canary`.
    *
    * ```ts
    * db.canary({ everyMs: 30_000 })
    * ```
    *
-   * The canary never makes a query fail. It ends with `stop()`, or with the database. Throws
-   * {@link ConfigurationError} when an option cannot work.
+   * The canary never causes your queries to fail. It runs until you call `stop()` or close the database. Throws
+   * {@link ConfigurationError} for an invalid option.
    */
   canary(options: CanaryOptions = {}): Canary {
     if (this.#closed !== undefined) throw new ConfigurationError('the database is closed; no canary can be started on it')
@@ -312,8 +310,8 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   }
 
   /**
-   * The last known state of each node. Asks no server. In an idle process the state may be old (`ageMs`): call `await
-   * db.wake()` first.
+   * Returns the last known state of each server, without querying any. In an idle process that state may be outdated (see
+   * `ageMs`), so call `await db.wake()` first.
    *
    * ```ts
    * await db.wake()
@@ -326,21 +324,22 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   }
 
   /**
-   * Makes an idle process ask its servers again, as the next request would. Resolves when `status()` is up to date,
-   * which is at once while requests run. Never rejects.
+   * Makes an idle process query its servers again, as the next request would. Resolves when `status()` is up to date, which
+   * is immediately if requests are running. Never rejects.
    */
   async wake(): Promise<void> {
     await this.ready.catch(() => {})
     await this.#database.wake()
   }
 
-  /** The system that chooses the primary (option `authority`): its name and its last answer. */
+  /** The name and last response of the `authority`, if one is configured. */
   get authority(): AuthorityStatus | undefined {
     return this.#database.authority
   }
 
   /**
-   * This process's counts since the database was opened: see {@link Stats}. Databases of the same `name` count together.
+   * Returns this process's counters since the database was opened: see {@link Stats}. Databases with the same `name` share
+   * them.
    *
    * ```ts
    * const { total, onPrimary } = db.stats().reads
@@ -352,8 +351,8 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   }
 
   /**
-   * The 50 most frequent reads that the primary has served since this database was opened, the most frequent first. Each
-   * has its text without values, its count, and the reason why no replica served it.
+   * Returns the 50 reads that the primary has served most often since the database was opened, most frequent first. Each
+   * entry has the SQL without its values, a count, and the reason why no replica served it.
    *
    * ```ts
    * console.table(db.reasons())
@@ -363,12 +362,12 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     return this.#statements.reasons.top()
   }
 
-  /** How many reads wait for a replica to catch up. */
+  /** The number of reads that are waiting for a replica to catch up. */
   get waiting(): number {
     return this.#database.waiting
   }
 
-  /** Tells which node would serve a read with this token now, and why. Asks no server and changes nothing. */
+  /** Explains which server would serve a read with this token now, and why. It queries no server and has no side effects. */
   explain(token: string | undefined, options: ExplainOptions = {}): Explanation {
     return this.#database.explain(token, options)
   }

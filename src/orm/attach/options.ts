@@ -30,7 +30,7 @@ export interface AttachOptions extends SqlConfig<Address> {
   readonly store?: TokenStore | ((query: never) => TokenStore)
   /** The database user for position queries, as for `tidemark()`. Default: the user of each node. */
   readonly monitor?: MonitorOptions
-  /** The system that chooses the primary, as for `tidemark()`. Default: Tidemark chooses. */
+  /** The system that decides which server is the primary, as for `tidemark()`. Default: Tidemark detects the primary. */
   readonly authority?: string | object | AuthorityFunction
   /** PostgreSQL only: lets a plain transaction begin on a replica. Default false. */
   readonly deferBegin?: boolean

@@ -100,7 +100,7 @@ export class RoutedQuery extends EventEmitter implements Request {
   get then(): (() => never) | undefined {
     if (this.#callback !== undefined || this.eventNames().length > 0) return undefined
     return () => {
-      throw new TypeError('The result of query() is not a promise, as in mysql2. Give a callback, or use db.pool.promise().')
+      throw new TypeError('The result of query() is not a promise, as in mysql2. Pass a callback, or use db.pool.promise().')
     }
   }
 

@@ -236,7 +236,7 @@ export async function identifyServer(
   ask: (internalQuery: InternalQuery) => Promise<CheckRow | undefined>,
 ): Promise<IdentifiedServer> {
   const row = await ask(CHECK_QUERY)
-  if (row?.incarnation === undefined) throw new Error('this server does not answer like PostgreSQL')
+  if (row?.incarnation === undefined) throw new Error('this server does not respond like PostgreSQL')
   const isPooled = processID !== undefined && processID !== row.pid
   const all = isPooled ? INTERNAL_QUERIES.pooled : INTERNAL_QUERIES.direct
   if (row.may_see || !row.function_schema) return { row, internalQueries: all.byRole, isPooled }
