@@ -1,9 +1,13 @@
 /** The recipes of docs/recipes/jobs.md, with pg-boss on connections of its own. Each job runs while the replica lacks its row. */
+import { once } from 'node:events'
+import type { AddressInfo } from 'node:net'
+import express from 'express'
 import pg from 'pg'
 import PgBoss from 'pg-boss'
 import { startProxy } from 'tidemark/proxy'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { tidemark } from '../../src/engines/postgres/index.js'
+import { readYourWrites } from '../../src/http/express.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { SECRET } from '../support/database.js'
 
@@ -98,6 +102,24 @@ test('with commit wait, a job finds its row only with latest', async () => {
 
   await expectOnlyControlMisses(request, job => finds(worker.pool, job), control)
   await expectOnlyControlMisses(request, inWebProcess, control)
+})
+
+test('in a web process, a job finds its row with latest, while requests read with commit wait', async () => {
+  const db = await tidemark({ ...config, guarantee: 'latest', commitWaitMs })
+  const middleware = readYourWrites(db, { guarantee: 'commit-wait' })
+  const app = express().use(middleware)
+  app.post('/', async (_req, res) => res.json(await order(db.pool).then(() => true)))
+  app.get('/:id', async (req, res) => res.json(await finds(db.pool, { id: Number(req.params.id) })))
+  const server = app.listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  onTestFinished(() => new Promise(resolve => server.close(resolve)).then(() => db.close()))
+
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`
+  const request = async () => void (await (await fetch(url, { method: 'POST' })).json())
+  // A page may miss the row until the COMMIT has returned, which shows that it does not read with `latest`.
+  const page: Handler = async job => (await (await fetch(url + job.id)).json()) as boolean
+
+  await expectOnlyControlMisses(request, job => finds(db.pool, job), page)
 })
 
 test('through the proxy, a job finds its row only with latest in its URL', async () => {
