@@ -46,10 +46,10 @@ describe.skipIf(pgBouncerMissing)('directUrl', () => {
 
   async function start(directUrls: Record<string, string | undefined> = {}, config: Partial<TidemarkConfig> = {}) {
     const name = `direct ${++ids}`
-    const seen = { warnings: [] as string[], skipped: 0, node: '', reason: undefined as string | undefined }
+    const seen = { warnings: [] as string[], reached: false, skipped: 0, node: '' }
     const stop = listen(name, {
-      'tidemark:read': ({ node, reason }) => void Object.assign(seen, { node, reason }),
-      'tidemark:acknowledged': ({ skipped }) => void Object.assign(seen, { skipped: skipped?.length }),
+      'tidemark:read': ({ node }) => void Object.assign(seen, { node }),
+      'tidemark:acknowledged': ({ reached, skipped }) => void Object.assign(seen, { reached, skipped: skipped?.length }),
     })
     const nodes = cluster.nodes.map(node => ({
       name: node,
@@ -89,7 +89,7 @@ describe.skipIf(pgBouncerMissing)('directUrl', () => {
     await workUntil(writer, reader, 'the replica serves, and two entries stand', isDone)
     expect([...writer.reports(), ...reader.reports()]).toEqual([])
     expect(writer.db.status().filter(node => 'directUrlProblem' in node)).toEqual([])
-    expect(control.reports()).toEqual([expect.stringMatching(/cannot publish .* Give each server a directUrl/)])
+    expect(control.reports()).toEqual([expect.stringMatching(/cannot publish .* give each server a directUrl/)])
 
     await Promise.all([writer.db.close(), reader.db.close()])
     await expect.poll(entries, LONG).toEqual([])
@@ -162,8 +162,9 @@ describe.skipIf(pgBouncerMissing)('directUrl', () => {
 
   test('a user without privileges can show the entry', async () => {
     const process = await start({ primary: plainUrl('primary').replace(/\/\/.*@/, '//ann:first@') })
-    const isDone = async () => process.seen.node === REPLICA && (await entries()).some(({ usename }) => usename === 'ann')
-    await workUntil(process, process, 'the replica serves, and the entry stands', isDone)
+    const isDone = async () => (await entries()).some(({ usename }) => usename === 'ann') && process.seen.reached
+    await workUntil(process, process, 'the entry stands', async () => (await entries()).length === 1)
+    await workUntil(process, process, 'a write ends its wait early', isDone)
     expect(process.reports()).toEqual([])
   })
 

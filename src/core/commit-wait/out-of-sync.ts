@@ -128,7 +128,7 @@ function unknownReplicaLogger(inSync: InSync, clock: Clock, log: Log): () => voi
 function ownProblem({ failure, isHidden }: InSync): string | undefined {
   const cost = 'So its writes wait for every replica, also for a dead one'
   if (isHidden)
-    return `this process cannot publish its commit wait entry on the primary, for example because of a pooler. ${cost}. Give each server a directUrl, or connect the proxy to the servers directly`
+    return `this process cannot publish its commit wait entry on the primary, for example because of a pooler. ${cost}. Connect it to the servers directly, or with the library on PostgreSQL, give each server a directUrl`
   if (failure?.isLasting !== true) return undefined
   return `this process cannot publish its entry of commit wait on the primary (${describeError(failure.cause)}). ${cost}, and it reads as with latest`
 }
