@@ -10,7 +10,7 @@ import { visitorAddress } from './request/visitor-address.js'
 import { afterBody, isStreamed } from './response/fetch-response.js'
 
 export interface HonoOptions extends ExchangeOptions {
-  /** Returns the authenticated user of a request. Put the middleware after authentication. Default: no user. */
+  /** Returns the ID of the request's authenticated user. Put the middleware after authentication. Default: no user. */
   readonly user?: UserOf<Context> | undefined
   /**
    * Returns the client's address, which Tidemark uses to share the primary fairly among anonymous visitors. Behind a proxy,

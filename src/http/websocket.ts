@@ -21,7 +21,7 @@ import { visitorAddress } from './request/visitor-address.js'
 
 export interface WebSocketOptions extends ExchangeOptions {
   /**
-   * Returns the authenticated user of a handshake, and not a promise. If it throws, the connection is closed, with a
+   * Returns the ID of a handshake's authenticated user, and not a promise. If it throws, the connection is closed, with a
    * line in the log. If the user is known only later, call `db.currentSession.identify(id)` then. Default: no user.
    */
   readonly user?: ((request: IncomingMessage) => UserId) | undefined

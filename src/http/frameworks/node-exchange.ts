@@ -13,8 +13,9 @@ import { findExchange, keepSession, mountAgain, type UserOf } from './request-se
 
 export interface NodeOptions<R> extends ExchangeOptions {
   /**
-   * Returns the authenticated user of a request. Put the middleware after authentication. Default: no user, and
-   * then the session knows only the tokens that the client sent.
+   * Returns the ID of the request's authenticated user, as a string or an integer, and not the user object. Put the
+   * middleware after authentication. Default: no user, and then the session
+   * knows only the tokens that the client sent.
    *
    * If the login itself is stored in the database, see docs/recipes/applications.md#logins.
    */
@@ -61,9 +62,14 @@ export function nodeExchange<S extends HttpSession, R>(
   }
   return (req, res, request, overTls) => {
     const user = options.user?.(request)
-    if (typeof user !== 'object' || user === null) return begin(req, res, request, user, overTls)
-    return user.then(resolved => begin(req, res, request, resolved, overTls))
+    if (!isThenable(user)) return begin(req, res, request, user, overTls)
+    return Promise.resolve(user).then(resolved => begin(req, res, request, resolved, overTls))
   }
+}
+
+/** Any other object, such as `req.user`, goes on to the check that explains the mistake. */
+function isThenable(value: unknown): value is PromiseLike<unknown> {
+  return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function'
 }
 
 /** The client's address. Frameworks know which proxies to trust, so their `ip` comes first. */

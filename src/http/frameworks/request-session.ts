@@ -3,7 +3,7 @@ import { checkDatabase } from '../../core/support/check-database.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import type { Exchange, ExchangeOptions, HttpDatabase, HttpSession, UserId } from '../exchange.js'
 
-/** Returns the user of a request. The request is the framework's own object. */
+/** Returns the ID of a request's user. The request is the framework's own object. */
 export type UserOf<R> = (request: R) => UserId | Promise<UserId>
 
 /**
