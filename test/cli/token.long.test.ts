@@ -33,6 +33,15 @@ describe('tidemark token', () => {
     expect(stdout).not.toContain('\x1b')
   })
 
+  test.each([
+    [`1700000000000-3fa9c2d1.${token}`, '16/B374D848'],
+    [`1700000000000-1s3fa9c2_1700000000001-1p3fa9c2.${token}`, '16/B374D848'],
+    ['unknown-overflow', 'a marker from the Django or Rails middleware'],
+  ])("accepts the cookie's value %s", async (value, text) => {
+    const { code, stdout } = await cli.run(['token', value], { TIDEMARK_SECRET: SECRET })
+    expect([code, stdout]).toEqual([0, expect.stringContaining(text)])
+  })
+
   test('prints one JSON object for machines', async () => {
     const hourAgo = { ...systemClock, wallNow: () => Date.now() - HOUR_MS }
     const reads = writes.join(Position.at(`${SYSTEM}/3`, 0x16_b374d900n))

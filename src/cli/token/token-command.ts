@@ -1,3 +1,4 @@
+import { isUnsignedMarker, withoutStamp } from '../../core/token/cookie-value.js'
 import { TokenRejectedError } from '../../core/token/layout.js'
 import { type Command, EXIT, parse } from '../command.js'
 import { UsageError } from '../errors.js'
@@ -9,6 +10,7 @@ const HELP = `Decodes a token and explains it.
 
 Usage: tidemark token TOKEN [options]
 
+TOKEN can be the value of the Tidemark-Token header or of any tidemark.* cookie.
 A token is signed, not encrypted, so you can read it without the secret. If the secret is set in the environment,
 the signature is verified too.
 
@@ -19,6 +21,9 @@ Options:
       --user USER        The user or tenant that the token should be bound to
       --json             Print one JSON object
   -h, --help             Show this help`
+
+const MARKER =
+  "This is a marker from the Django or Rails middleware. It contains no position. The user's last token is in the cookie tidemark.last-…."
 
 const OPTIONS = {
   'secret-env': { type: 'string' },
@@ -40,7 +45,8 @@ export const tokenCommand: Command = {
     if (values.user !== undefined && secret === undefined) {
       throw new UsageError('--user is verified with the secret: set the environment variable TIDEMARK_SECRET')
     }
-    return run(token, { secret, user: values.user, json: values.json === true }, terminal)
+    if (isUnsignedMarker(token)) return explainMarker(token, values.json === true, terminal)
+    return run(withoutStamp(token), { secret, user: values.user, json: values.json === true }, terminal)
   },
 }
 
@@ -62,6 +68,12 @@ function run(token: string, { secret, user, json }: TokenOptions, terminal: Term
   if (json) terminal.print(JSON.stringify(explained, null, 2))
   else terminal.print(...describe(explained, user, terminal.paint))
   return explained.signature === 'refused' ? EXIT.FAILED : EXIT.OK
+}
+
+function explainMarker(marker: string, json: boolean, terminal: Terminal): number {
+  const explained = { marker, signature: 'not-checked', uncertain: true, writes: [], reads: [] }
+  terminal.print(json ? JSON.stringify(explained, null, 2) : MARKER)
+  return EXIT.OK
 }
 
 function secretFrom(env: NodeJS.ProcessEnv, name: string | undefined): string | undefined {

@@ -13,7 +13,8 @@ import { userOf } from '../session/user-id.js'
 import { LADDER } from '../support/kinds.js'
 import { checkOptions, type Kinds } from '../support/options.js'
 import type { TokenCodec } from '../token/codec.js'
-import { EMPTY_HISTORY, type Guarantee, isTokenless, UNCERTAIN_HISTORY } from '../token/history.js'
+import { isUnsignedMarker, withoutStamp } from '../token/cookie-value.js'
+import { EMPTY_HISTORY, type Guarantee, type History, isTokenless, UNCERTAIN_HISTORY } from '../token/history.js'
 import { TokenRejectedError } from '../token/layout.js'
 
 export interface ExplainOptions {
@@ -44,7 +45,7 @@ export function explainNextRead(token: string | undefined, options: ExplainOptio
   let history = user === undefined ? EMPTY_HISTORY : UNCERTAIN_HISTORY
   let rejected = ''
   try {
-    if (token !== undefined) history = codec.decode(token, { boundTo: user })
+    if (token !== undefined) history = historyOf(token, user, codec)
   } catch (error) {
     if (!(error instanceof TokenRejectedError)) throw error
     rejected = `The token is rejected (${error.reason}) and counts as none. `
@@ -58,4 +59,10 @@ export function explainNextRead(token: string | undefined, options: ExplainOptio
     ? ` The guarantee is ${guarantee}: the read also needs the primary's position, which was not queried here.`
     : ''
   return { ...explained, needs: rejected + explained.needs + latest + unasked + idle }
+}
+
+/** `token` may also be the value of any of Tidemark's cookies. The codec refuses a value that is not a string. */
+function historyOf(token: string, user: string | undefined, codec: TokenCodec): History {
+  if (isUnsignedMarker(token)) return UNCERTAIN_HISTORY
+  return codec.decode(typeof token === 'string' ? withoutStamp(token) : token, { boundTo: user })
 }
