@@ -1,4 +1,5 @@
 # Django middleware that carries tokens to Tidemark's proxy. See docs/recipes/proxy-tokens.md.
+import base64
 import re
 import secrets
 import threading
@@ -16,16 +17,19 @@ NO_LOGIN = re.compile(r"(?i)^(sec|tidemark|x-vercel)-|[cx]srf|captcha|idempoten|
                       r"|pagination|continuation|cursor|sync|start|sort|cache)[-_]?(token|key)")
 FOR_CDN = ["CDN-Cache-Control", "Surrogate-Control"]
 
-# A token's own cookie expires soon, so that a burst cannot lock a browser out. The cookies "last" and "seen" outlast it.
-# Tidemark's src/http/cookies/lasting-cookies.ts explains why no write is lost.
+# A token's own cookie expires soon, so that a burst cannot lock a browser out. The cookie "last" outlasts it.
+# Tidemark's src/http/cookies/expired-cookies.ts explains why no write is lost.
 TOKEN_SECONDS = 60
 LASTING_SECONDS = 400 * 86400
-RECENT_MS = 30_000
+TRANSIT_MS = 30_000
+EXPIRED_MS = 45_000
 MAX_CONCURRENT = 4
 MAX_REMOVALS = 8
 MAX_BROWSERS = 10_000
 LAST_NAME = re.compile(r"tidemark\.last-([\w-]{5})", re.ASCII)
-STAMPED = re.compile(r"((\d{1,15})-\w{8})\.([\w-]{8,256})", re.ASCII)
+LATE_NAME = re.compile(r"tidemark\.late-\d+", re.ASCII)
+STAMPED = re.compile(r"(\d{1,15}-\w{8})\.([\w-]{8,256})", re.ASCII)
+STAMP = re.compile(r"(\d+)-(?:(\d{1,4})([sp]))?")  # The request's time, its duration, and whether its token is partial.
 FALLBACK = "unknown-fallback"  # Makes the middleware of 0.5.0 ask the primary.
 OVERFLOW = "unknown-overflow"  # Stands for the tokens that a burst left out.
 NO_TOKEN = re.compile(r"unknown-|AQ[E-H].{5}A{8}")  # These two, and the fallback of the Node middleware.
@@ -35,6 +39,10 @@ issued_lock = threading.Lock()
 
 def cookie_name(token):
     return "tidemark." + token[-8:]
+
+def late_until(token):
+    """The end of the window for late writes that a Node service has announced. It precedes the token's signature."""
+    return int.from_bytes(base64.urlsafe_b64decode(token + "==")[-22:-16], "big") if len(token) % 4 != 1 else 0
 
 def set_tokens(tokens, latest=False):
     with connection.cursor() as cursor:
@@ -83,37 +91,48 @@ class TokenCookies:
         self.tokens = set(self.short)
         self.is_overflowing = cookie_name(OVERFLOW) in request.COOKIES
         self.keys = []
-        self.unconfirmed = {}
         self.last_time = 0
-        self.has_lapsed = False
+        self.expired_before = 0  # The writes of expired cookies are older than this time.
         for name, value in request.COOKIES.items():
             if (key := LAST_NAME.fullmatch(name)) and (last := STAMPED.fullmatch(value)):
-                self.read_lasting(key[1], last[1], int(last[2]), last[3])
+                self.read_last(key[1], last[1], last[2])
+            elif LATE_NAME.fullmatch(name) and TOKEN.fullmatch(value):
+                self.expired_before = max(self.expired_before, late_until(value))
 
-    def read_lasting(self, key, stamp, began, token):
+    def read_last(self, key, stamp, token):
+        written, seconds, kind = STAMP.match(stamp).groups()
+        began = int(written) + (TRANSIT_MS if kind == "p" else 0)
         self.keys.append(key)
         self.last_time = max(self.last_time, began)
         seen = STAMPED.fullmatch(self.request.COOKIES.get(f"tidemark.seen-{key}", ""))
         if seen and seen[1] == stamp:
-            self.tokens.add(seen[3])
+            self.tokens.add(seen[2])
             return
 
         self.tokens.add(token)
-        self.unconfirmed[key] = stamp
-        self.has_lapsed |= self.is_overflowing or token not in self.short or self.now - began >= RECENT_MS
+        is_held = token in self.short and not self.is_overflowing
+        if is_held and self.now - int(written) < TRANSIT_MS:
+            return
 
-    def confirm(self, token):
-        return [(f"tidemark.seen-{key}", f"{stamp}.{token}", LASTING_SECONDS)
-                for key, stamp in list(self.unconfirmed.items())[:MAX_CONCURRENT] if admit(stamp, self.now, 0)]
+        answered = began + int(seconds or 0) * 1000
+        before = (answered if seconds else self.now) + TRANSIT_MS
+        if is_held or (answered <= self.now - EXPIRED_MS and not self.is_overflowing):
+            before = min(before, self.now - EXPIRED_MS)
+        self.expired_before = max(self.expired_before, before)
+
+    def stamp(self):
+        seconds = max(0, int(time.time() - self.now / 1000)) + 1
+        return f"{self.now}-" + ((f"{seconds}s" if seconds < 10_000 else "") + secrets.token_hex(4))[:8]
 
     def issue(self, token, is_new):
         key = token[3:8]
-        lasting = [(f"tidemark.last-{key}", f"{self.now}-{secrets.token_hex(4)}.{token}", LASTING_SECONDS),
+        lasting = [(f"tidemark.last-{key}", f"{self.stamp()}.{token}", LASTING_SECONDS),
                    (cookie_name(FALLBACK), FALLBACK, LASTING_SECONDS)]
-        if (is_new and self.is_overflowing and self.unconfirmed) or self.is_burst():
+        if (is_new and self.is_overflowing) or self.is_burst():
             return [(cookie_name(OVERFLOW), OVERFLOW, TOKEN_SECONDS), *lasting] if is_new else []
 
-        old = [f"tidemark.{kind}-{other}" for other in self.keys if other != key for kind in ("last", "seen")]
+        old = [f"tidemark.last-{other}" for other in self.keys if other != key]
+        old += [name for other in self.keys if (name := f"tidemark.seen-{other}") in self.request.COOKIES]
         old += map(cookie_name, self.short - {token})
         return [(cookie_name(token), token, TOKEN_SECONDS), *lasting, *((name, "", 0) for name in old[:MAX_REMOVALS])]
 
@@ -133,18 +152,15 @@ class LowPriority(Morsel):
     def OutputString(self, attrs=None):
         return super().OutputString(attrs) + "; Priority=Low"
 
-def begin(held, has_lapsed, unsure, may_write):
+def begin(held, expired_before, unsure, may_write):
     """Gives the request's tokens to the connection, and returns the token that stands for them."""
     tokens = ["unsure" if unsure else "none", *held]
-    set_tokens(tokens, latest=may_write)
-    if has_lapsed and current_token() != "none":
-        set_tokens([])  # Without tokens, SHOW returns the primary's position.
-        set_tokens([current_token(), *tokens], latest=may_write)
-    return current_token() if unsure or has_lapsed or len(held) > 1 else tokens[-1]
+    set_tokens([*tokens, f"uncertain-before-{expired_before}"] if expired_before else tokens, latest=may_write)
+    return current_token() if unsure or expired_before or len(held) > 1 else tokens[-1]
 
 def hand_over(response, token, is_new, cookies, in_header):
-    lines = cookies.issue(token, is_new) if is_new or len(cookies.short) > 1 else cookies.confirm(token)
-    if not (lines or is_new or in_header - {token}):
+    lines = cookies.issue(token, is_new) if is_new or len(cookies.short) > 1 else []
+    if not (lines or is_new or len(in_header) > 1):
         return
 
     response["Tidemark-Token"] = token
@@ -167,7 +183,7 @@ def tidemark_tokens(get_response):
         unsure = has_credentials(request)
         may_write = request.method not in ("GET", "HEAD", "OPTIONS")
         try:
-            before = begin(held, cookies.has_lapsed, unsure, may_write)
+            before = begin(held, cookies.expired_before, unsure, may_write)
             response = get_response(request)
             token = current_token()
         finally:

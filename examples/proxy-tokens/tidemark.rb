@@ -8,16 +8,19 @@ class TidemarkTokens
   FOR_CDN = /\A(cdn-cache|surrogate)-control\z/i
 
   # The cookies of one request. The methods return the response's cookies as [name, value, seconds].
-  # A token's own cookie expires soon, so that a burst cannot lock a browser out. The cookies "last" and "seen" outlast it.
-  # Tidemark's src/http/cookies/lasting-cookies.ts explains why no write is lost.
+  # A token's own cookie expires soon, so that a burst cannot lock a browser out. The cookie "last" outlasts it.
+  # Tidemark's src/http/cookies/expired-cookies.ts explains why no write is lost.
   class Cookies
     TOKEN_SECONDS = 60
     LASTING_SECONDS = 400 * 86_400
-    RECENT_MS = 30_000
+    TRANSIT_MS = 30_000
+    EXPIRED_MS = 45_000
     MAX_CONCURRENT = 4
     MAX_REMOVALS = 8
     MAX_BROWSERS = 10_000
     LAST_NAME = /\Atidemark\.last-([\w-]{5})\z/
+    LATE_NAME = /\Atidemark\.late-\d+\z/
+    STAMP = /(\d+)-(?:(\d{1,4})([sp]))?/ # The request's time, its duration, and whether its token is partial.
     STAMPED = /\A(\d{1,15}-\w{8})\.([\w-]{8,256})\z/
     FALLBACK = 'unknown-fallback' # Makes the middleware of 0.5.0 ask the primary.
     OVERFLOW = 'unknown-overflow' # Stands for the tokens that a burst left out.
@@ -26,6 +29,7 @@ class TidemarkTokens
     LOCK = Mutex.new
 
     attr_reader :request, :short, :tokens
+    attr_reader :expired_before # The writes of expired cookies are older than this time.
 
     def initialize(request)
       @request = request
@@ -34,31 +38,24 @@ class TidemarkTokens
       @short = @all.select { |name, token| token.match?(TOKEN) && name == name_of(token) }.values.grep_v(NO_TOKEN)
       @tokens = @short
       @keys = []
-      @unconfirmed = {}
       @last_time = 0
-      @lapsed = false
+      @expired_before = 0
       @all.each do |name, value|
-        read_lasting(name[LAST_NAME, 1], *value.split('.')) if name.match?(LAST_NAME) && value.match?(STAMPED)
-      end
-    end
-
-    def lapsed? = @lapsed
-
-    def confirm(token)
-      @unconfirmed.first(MAX_CONCURRENT).filter_map do |key, stamp|
-        ["tidemark.seen-#{key}", "#{stamp}.#{token}", LASTING_SECONDS] if admit(stamp, 0)
+        read_last(name[LAST_NAME, 1], *value.split('.')) if name.match?(LAST_NAME) && value.match?(STAMPED)
+        @expired_before = [@expired_before, late_until(value)].max if name.match?(LATE_NAME) && value.match?(TOKEN)
       end
     end
 
     def issue(token, is_new)
       key = token[3, 5]
-      lasting = [["tidemark.last-#{key}", "#{@now}-#{SecureRandom.hex(4)}.#{token}", LASTING_SECONDS],
+      lasting = [["tidemark.last-#{key}", "#{new_stamp}.#{token}", LASTING_SECONDS],
                  [name_of(FALLBACK), FALLBACK, LASTING_SECONDS]]
-      if (is_new && overflowing? && @unconfirmed.any?) || burst?
+      if (is_new && overflowing?) || burst?
         return is_new ? [[name_of(OVERFLOW), OVERFLOW, TOKEN_SECONDS], *lasting] : []
       end
 
-      old = (@keys - [key]).flat_map { |other| ["tidemark.last-#{other}", "tidemark.seen-#{other}"] }
+      old = (@keys - [key]).map { |other| "tidemark.last-#{other}" }
+      old += @keys.map { |other| "tidemark.seen-#{other}" } & @all.keys
       old += (@short - [token]).map { |each| name_of(each) }
       [[name_of(token), token, TOKEN_SECONDS], *lasting, *old.first(MAX_REMOVALS).map { |name| [name, '', 0] }]
     end
@@ -69,15 +66,30 @@ class TidemarkTokens
 
     def overflowing? = @all.key?(name_of(OVERFLOW))
 
-    def read_lasting(key, stamp, token)
+    # The end of the window for late writes that a Node service has announced. It precedes the token's signature.
+    def late_until(token) = token.tr('-_', '+/').unpack1('m')[-22, 6].to_s.unpack1('H*').to_i(16)
+
+    def new_stamp
+      seconds = [0, (Time.now.to_f - @now / 1000.0).to_i].max + 1
+      "#{@now}-" + "#{"#{seconds}s" if seconds < 10_000}#{SecureRandom.hex(4)}"[0, 8]
+    end
+
+    def read_last(key, stamp, token)
+      written, seconds, kind = STAMP.match(stamp).captures
+      began = written.to_i + (kind == 'p' ? TRANSIT_MS : 0)
       @keys << key
-      @last_time = [@last_time, stamp.to_i].max
+      @last_time = [@last_time, began].max
       seen = STAMPED.match(@all["tidemark.seen-#{key}"])
       return @tokens |= [seen[2]] if seen && seen[1] == stamp
 
       @tokens |= [token]
-      @unconfirmed[key] = stamp
-      @lapsed ||= overflowing? || !@short.include?(token) || @now - stamp.to_i >= RECENT_MS
+      held = @short.include?(token) && !overflowing?
+      return if held && @now - written.to_i < TRANSIT_MS
+
+      answered = began + seconds.to_i * 1000
+      before = (seconds ? answered : @now) + TRANSIT_MS
+      before = [before, @now - EXPIRED_MS].min if held || (answered <= @now - EXPIRED_MS && !overflowing?)
+      @expired_before = [@expired_before, before].max
     end
 
     def burst?
@@ -125,10 +137,11 @@ class TidemarkTokens
     held = cookies.tokens | in_header
     unsure = credentials?(request)
     may_write = !(request.get? || request.head? || request.options?)
-    needs = [unsure ? 'unsure' : 'none', *('latest' if may_write)]
+    expired = "uncertain-before-#{cookies.expired_before}" if cookies.expired_before.positive?
+    needs = [unsure ? 'unsure' : 'none', *('latest' if may_write), *expired]
     ActiveRecord::Base.connection_pool.with_connection do |db|
-      set_tokens(db, needs + held, cookies.lapsed?)
-      before = unsure || cookies.lapsed? || held.many? ? self.class.current_token(db) : held.first
+      db.execute("SET tidemark.token = #{db.quote((needs + held).join(','))}")
+      before = unsure || expired || held.many? ? self.class.current_token(db) : held.first
       status, headers, body = @app.call(env)
       token = self.class.current_token(db)
       response = Rack::Response::Raw.new(status, headers)
@@ -142,14 +155,6 @@ class TidemarkTokens
   end
 
   private
-
-  def set_tokens(db, tokens, lapsed)
-    db.execute("SET tidemark.token = #{db.quote(tokens.join(','))}")
-    return unless lapsed && self.class.current_token(db) != 'none'
-
-    db.execute('RESET tidemark.token') # Without tokens, SHOW returns the primary's position.
-    set_tokens(db, [self.class.current_token(db), *tokens], false)
-  end
 
   def credentials?(request)
     names = request.env.filter_map { |name, value| name[5..].tr('_', '-') if name.start_with?('HTTP_') && value != '' }
@@ -174,9 +179,9 @@ class TidemarkTokens
   end
 
   def hand_over(response, token, is_new, cookies, in_header)
-    lines = is_new || cookies.short.many? ? cookies.issue(token, is_new) : cookies.confirm(token)
+    lines = is_new || cookies.short.many? ? cookies.issue(token, is_new) : []
     replaced = in_header - [token]
-    return unless is_new || lines.any? || replaced.any?
+    return unless is_new || lines.any? || in_header.many?
 
     response.set_header('tidemark-token', token)
     response.set_header('tidemark-token-replaces', replaced.map { |old| old[-8..] }.join(','))

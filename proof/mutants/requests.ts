@@ -5,6 +5,7 @@ const rule = (name: string) => ['test/http/request-rules.long.test.ts', name] as
 const through = (adapter: string, name: string) => rule(`with a store: false ${adapter} ${name}`)
 const told = (name: string) => ['test/http/request-problems.test.ts', name] as const
 const bound = (name: string) => ['test/http/cookie-bounds.test.ts', name] as const
+const expired = (name: string) => bound(`an expired cookie ${name}`)
 const ANY_ORDER = bound('no order of requests, responses and expiry loses a write')
 const INNER = rule('an inner request of Fetch has the outer writes, and gives its own back')
 const NO_PRIMARY = rule('without a primary, only a GET that lacks its token reads from a replica')
@@ -36,13 +37,34 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
     ],
     ['inner-request-alone', 'this.session.nestIn(outer)', 'void 0', INNER],
   ]),
-  ...mutantsOf('src/http/cookies/lasting-cookies.ts', [
-    ['any-stamp-confirms', 'stamp === this.stamp', 'true', ANY_ORDER],
+  ...mutantsOf('src/http/cookies/expired-cookies.ts', [
     [
       'always-recent',
-      'now - timeOf(last) < RECENT_MS',
+      'browser.now - last.beganAt < TRANSIT_MS',
       'true',
       bound('a burst keeps a write whose cookie expires before that of an older write'),
+    ],
+    ['floor-is-skipped', 'bounds.length === 0', 'true', ANY_ORDER],
+    ['eviction-unnoticed', 'mayBeEvicted ?', 'false ?', expired('is not forgotten if the browser evicts it early')],
+    [
+      'slow-response-forgotten',
+      '(last.answeredAt ?? Number.POSITIVE_INFINITY)',
+      'last.beganAt',
+      expired('is not forgotten after a response that was slow'),
+    ],
+    [
+      'announcement-expires',
+      '!isIncluded(end)',
+      'false',
+      expired('of a WebSocket leaves its announcement behind, under one name'),
+    ],
+  ]),
+  ...mutantsOf('src/http/cookies/stamps.ts', [
+    [
+      'partial-token-is-recent',
+      'isPartial ? beganAt - TRANSIT_MS : beganAt',
+      'beganAt',
+      expired('is not forgotten by either release after a write that does not include it'),
     ],
   ]),
   ...mutantsOf('src/http/cookies/bursts.ts', [

@@ -5,7 +5,7 @@
  * **Example.** A POST writes at LSN 90. Its response sets a cookie with that LSN, and the next GET brings it back.
  *
  * **Read in this order:** this file, `request-facts.ts`, `carrier.ts`, `response-tokens.ts`, `late-writes.ts`,
- * `lasting-cookies.ts`, then an adapter such as `express.ts`.
+ * `expired-cookies.ts`, then an adapter such as `express.ts`.
  *
  * - **A missing token proves nothing.** One pure function says what a request needs
  *   (`core/session/request-needs.ts`).
@@ -27,7 +27,6 @@ import { EMPTY_HISTORY, sameHistory } from '../core/token/history.js'
 import { type Bursts, burstsOf } from './cookies/bursts.js'
 import { CookieExchange } from './cookies/cookie-exchange.js'
 import { type CookieOptions, cookieParts, type SetCookie, TokenCookies } from './cookies/cookies.js'
-import { fallbackCookie } from './cookies/lasting-cookies.js'
 import { TOKEN_HEADER } from './protocol/carrier.js'
 import type { HeaderReader, HeaderWriter } from './protocol/headers.js'
 import { credentialFinder } from './request/credentials.js'
@@ -91,7 +90,7 @@ const WINDOW = number({ min: 0, max: 400 * 86_400_000 })
 
 /** What the server knows about the client, apart from the request's headers. */
 export interface Client {
-  /** The authenticated user. `undefined`, `null` and `''` mean that there is none. */
+  /** The ID of the authenticated user. `undefined`, `null` and `''` mean that there is none. */
   readonly user?: UserId
   /** Whether the client is connected by TLS. Default false. */
   readonly overTls?: boolean
@@ -282,11 +281,11 @@ class RequestExchange<S extends HttpSession> implements Exchange<S> {
     this.#facts = facts
     this.session = session
 
+    const browser = new CookieExchange({ session, request, received, cookies, bursts, overTls: client.overTls ?? false })
+    browser.allowForExpiredCookies()
+
     const lacksTokens = hasUnreadTokens(session, received)
     if (lacksTokens) session.causal.doubt()
-
-    const browser = new CookieExchange({ session, request, received, cookies, bursts, overTls: client.overTls ?? false })
-    if (browser.hasLapsed) this.#replaceExpiredTokens(browser)
 
     this.#late = new LateWrites(session, client)
     this.#tokens = new ResponseTokens({ session, request, received, lacksTokens, carrier, header, browser, late: this.#late })
@@ -341,19 +340,12 @@ class RequestExchange<S extends HttpSession> implements Exchange<S> {
     // A streamed page reads after its headers.
     if (this.#watched !== undefined && !this.#isCounted) this.#mount.problems.read(this.#watched)
 
-    this.#tokens.finish()
     this.#facts.end()
     this.#late.closed()
   }
 
   draft(response: HeaderWriter, status: number): void {
     this.#tokens.addTo(response, status)
-  }
-
-  /** The fallback token makes the session uncertain. */
-  #replaceExpiredTokens({ remembered }: CookieExchange): void {
-    this.#facts.hasExpiredTokens = remembered === undefined
-    this.session.merge(remembered ?? fallbackCookie(this.session.codec).value)
   }
 
   #joinOuterRequest(outer: Session): void {

@@ -75,6 +75,44 @@ describe('an error from `user` goes where errors go', () => {
   })
 })
 
+describe('a `user` that returns the user object gets an error that asks for the ID', () => {
+  const options = { user: () => ({ id: 7 }) as never }
+  const EXPLANATION = /user must .* the id of the authenticated user/i
+  const bodyOf = async (server: Server) => (await send(await listen(server), 'GET', '/')).body
+
+  test('express, also when mounted twice', async () => {
+    const db = new TestDatabase()
+    const handler: express.ErrorRequestHandler = (error, _req, res, _next) => void res.send(error.message)
+    for (const app of [express(), express().use(onExpress.readYourWrites(db))]) {
+      expect(await bodyOf(createServer(app.use(onExpress.readYourWrites(db, options), handler)))).toMatch(EXPLANATION)
+    }
+  })
+
+  test('fastify', async () => {
+    const app = Fastify()
+    await app.register(onFastify.readYourWrites(new TestDatabase(), options))
+    await app.get('/', async () => 'ok').ready()
+    expect(await bodyOf(app.server)).toMatch(EXPLANATION)
+  })
+
+  test('koa', async () => {
+    const app = new Koa().use((ctx, next) => next().catch(error => Object.assign(ctx, { body: error.message })))
+    app.use(onKoa.readYourWrites(new TestDatabase(), options))
+    expect(await bodyOf(createServer(app.callback()))).toMatch(EXPLANATION)
+  })
+
+  test('hono', async () => {
+    const app = new Hono().use(onHono.readYourWrites(new TestDatabase(), options)).onError((error, c) => c.text(error.message))
+    expect(await (await app.request('/')).text()).toMatch(EXPLANATION)
+  })
+
+  test('node:http', async () => {
+    const listener = onNode.readYourWrites(new TestDatabase(), options)(() => {})
+    const server = createServer((req, res) => void Promise.resolve(listener(req, res)).catch(error => res.end(error.message)))
+    expect(await bodyOf(server)).toMatch(EXPLANATION)
+  })
+})
+
 /** The login is looked up between the two: see examples/express-session.ts. */
 describe('mounted twice, a request has one session, which learns its user from the second', () => {
   const user = () => 'ann'
@@ -197,7 +235,7 @@ test('express: behind a trusted proxy that ends TLS, the cookie is for TLS only'
   })
   const origin = await listen(createServer(app))
   const overTls = await send(origin, 'GET', '/', { 'x-forwarded-proto': 'https' })
-  expect(overTls.tokenCookies[0]).toMatch(/; Secure$/)
+  expect(overTls.tokenCookies[0]).toMatch(/; Secure;/)
   expect((await send(origin, 'GET', '/')).tokenCookies[0]).not.toMatch(/Secure/)
 })
 

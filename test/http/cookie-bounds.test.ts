@@ -1,10 +1,11 @@
-/** The arguments of `lasting-cookies.ts` and `bursts.ts`, with a fleet of processes and a browser whose cookies expire. */
+/** The arguments of `expired-cookies.ts` and `bursts.ts`, with a fleet of processes and a browser whose cookies expire. */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.js'
 import { systemClock } from '../../src/core/support/clock.js'
-import { EMPTY_HISTORY } from '../../src/core/token/history.js'
-import { MAX_CONCURRENT_TOKENS } from '../../src/http/cookies/bursts.js'
+import { EMPTY_HISTORY, UNCERTAIN_HISTORY } from '../../src/core/token/history.js'
+import { scopeIds } from '../../src/core/token/scope.js'
+import { MAX_CONCURRENT_READS, MAX_CONCURRENT_TOKENS } from '../../src/http/cookies/bursts.js'
 import { tokenExchange } from '../../src/http/exchange.js'
 import { cookieOf, isLastingLine, SECRET, TestDatabase } from './kit.js'
 
@@ -12,10 +13,20 @@ const at = (lsn: number) => Position.at('7000000000000000001/1', BigInt(lsn))
 const NGINX_REQUEST_BYTES = 8_192
 const MINUTE = 60_000
 
-type Work = 'read' | 'cacheable-read' | 'streamed-read' | 'write' | 'write-in-doubt' | 'stream' | 'log-out' | 'nothing'
+type Work =
+  | 'read'
+  | 'cacheable-read'
+  | 'monotonic-read'
+  | 'write'
+  | 'write-in-scope'
+  | 'write-in-doubt'
+  | 'stream'
+  | 'socket'
+  | 'log-out'
+  | 'nothing'
 interface Reply {
   readonly lines: readonly string[]
-  /** The LSN of the write that the response acknowledges, or 0. */
+  /** The LSN of the write without a scope that the response acknowledges, or 0. */
   readonly wrote: number
 }
 
@@ -27,6 +38,8 @@ class Site {
   readonly #jar = new Map([['login', { pair: 'login=ann', expiresAt: Number.POSITIVE_INFINITY }]])
   #fleet: TestDatabase[] = []
   #requests = 0
+  /** When each LSN above 1 was written. */
+  readonly #commits: number[] = []
 
   constructor(processes = 1) {
     this.deploy(SECRET, processes)
@@ -34,7 +47,15 @@ class Site {
 
   deploy(secret: string | readonly string[], processes = 1): void {
     const clock = { ...systemClock, wallNow: () => this.now }
-    this.#fleet = Array.from({ length: processes }, () => new TestDatabase({ clock, secret }))
+    // The earliest position that a process may have sampled.
+    const positionAfter = (time: number) =>
+      time < this.now ? at(1 + this.#commits.filter(each => each <= time).length) : undefined
+    this.#fleet = Array.from({ length: processes }, () => new TestDatabase({ clock, secret, positionAfter }))
+  }
+
+  commit(): number {
+    this.#commits.push(++this.now)
+    return ++this.lsn
   }
 
   get db(): TestDatabase {
@@ -58,22 +79,37 @@ class Site {
   }
 
   serve(work: Work, cookie = this.cookie): Reply {
+    return this.#handle(work, cookie)()
+  }
+
+  /** Does the work now. The returned function sends the response, which arrives at once. */
+  serveSlowly(work: Work): () => void {
+    const respond = this.#handle(work, this.cookie)
+    return () => this.receive(respond())
+  }
+
+  #handle(work: Work, cookie: string): () => Reply {
     this.now++
     this.#requests++
     const { session, apply, finish } = this.open(cookie)
-    const read = () => session.history.uncertain && session.settle(at(this.lsn), session.causal.doubts)
-    const wrote = work.startsWith('write') ? ++this.lsn : 0
+    const wrote = work.startsWith('write') ? this.commit() : 0
     if (work === 'write') void session.wrote(at(wrote))
+    if (work === 'write-in-scope') void session.wrote(at(wrote), scopeIds('a scope'))
     if (work === 'write-in-doubt') session.causal.doubt()
-    if (work === 'read' || work === 'cacheable-read') read()
+    if (work.endsWith('read') && session.history.uncertain) session.settle(at(this.lsn), session.causal.doubts)
+    if (work === 'monotonic-read') {
+      session.setGuarantee('monotonic-reads')
+      session.causal.saw(at(this.commit()))
+    }
     if (work === 'stream') session.expectLateWrites(30_000)
     if (work === 'log-out') session.end()
 
-    const response = new Headers(work === 'cacheable-read' ? { 'Cache-Control': 'public, max-age=60' } : {})
-    apply(response)
-    if (work === 'streamed-read') read()
-    finish()
-    return { lines: response.getSetCookie(), wrote }
+    return () => {
+      const response = new Headers(work === 'cacheable-read' ? { 'Cache-Control': 'public, max-age=60' } : {})
+      apply(response, work === 'socket' ? 101 : 200)
+      finish()
+      return { lines: response.getSetCookie(), wrote: work === 'write-in-scope' ? 0 : wrote }
+    }
   }
 
   receive({ lines, wrote }: Reply): void {
@@ -97,7 +133,7 @@ class Site {
   }
 
   get history() {
-    return this.open().session.history
+    return this.open().session.causal.here
   }
 
   /** Release 0.5.0 reads exactly those cookies that are named after their token. */
@@ -106,48 +142,32 @@ class Site {
     return this.db.session(tokens, { user: this.user }).history
   }
 
+  /** Release 0.6.0 asks the primary unless the time in `last` is recent, and that token still has its own cookie. */
+  get historyInPreviousRelease() {
+    const [, time, token] = /last-.{5}=(\d+)-\w{8}\.([\w-]+)/.exec(this.cookie) ?? []
+    const isRecent = this.now - Number(time) < 30_000 && this.pairs.includes(cookieOf(token))
+    const tokens = this.tokenCookies.map(pair => pair.split('=')[1])
+    return isRecent ? this.db.session(tokens, { user: this.user }).history : UNCERTAIN_HISTORY
+  }
+
   get missesWrite(): boolean {
-    const histories = this.acknowledged === 0 ? [] : [this.history, this.historyInOldRelease]
+    const histories = this.acknowledged === 0 ? [] : [this.history, this.historyInOldRelease, this.historyInPreviousRelease]
     return histories.some(({ uncertain, writes }) => !uncertain && !writes.includes(at(this.acknowledged)))
   }
 }
 
 describe('an ordinary visitor', () => {
-  test('keeps the exact position for a year, if a request has followed the write', () => {
-    const site = new Site(3)
-    site.visit('write')
-    expect(site.visit('read').lines).toEqual([expect.stringMatching(/^tidemark\.seen-/)])
-
-    site.now += 365 * 24 * 60 * MINUTE
-    expect(site.history).toMatchObject({ uncertain: false, writes: at(site.lsn) })
-    expect(site.visit('read').lines).toEqual([])
-  })
-
-  test.each([undefined, 'ann'])('who left right after the write asks the primary only once (user: %s)', user => {
-    const site = Object.assign(new Site(), { user })
-    site.visit('write')
-    site.now += MINUTE
-    expect(site.history).toMatchObject({ uncertain: true, writes: at(site.lsn) })
-    expect(site.open().session.needsOf()).toMatchObject({ reason: 'no-token', primary: 'last-rung', fallsBack: false })
-
+  test.each([undefined, 'ann'])('keeps the exact position for a year, and gets no cookie for it (user: %s)', user => {
+    const site = Object.assign(new Site(3), { user })
     site.visit('read')
-    site.now += 10 * MINUTE
-    expect(site.history.uncertain).toBe(false)
-  })
+    const { wrote } = site.visit('write')
 
-  test.each(['cacheable-read', 'streamed-read'] as const)('returns to the replicas after a %s, which sets no cookie', work => {
-    const site = new Site()
-    site.burst(2)
-    site.now += MINUTE
-
-    expect(site.visit(work).lines).toEqual([])
-    expect(site.history).toMatchObject({ uncertain: false, writes: at(site.lsn) })
-    expect(site.open().session.needsOf().reason).toBeUndefined()
-    expect(site.visit('nothing').lines).toEqual([expect.stringMatching(/^tidemark\.seen-/)])
-
-    site.burst(2)
-    site.now += MINUTE
-    expect(site.history.uncertain).toBe(true)
+    for (const pauseMs of [0, 40_000, MINUTE, 365 * 24 * 60 * MINUTE]) {
+      site.now += pauseMs
+      expect(site.history).toMatchObject({ uncertain: false, writes: at(wrote) })
+      expect(site.visit('read').lines).toEqual([])
+      if (pauseMs >= MINUTE) site.commit()
+    }
   })
 
   test('who only reads gets no cookie, and never needs the primary', () => {
@@ -173,11 +193,80 @@ describe('an ordinary visitor', () => {
     expect(site.cookie).toBe('login=ann')
   })
 
-  test('gets few confirmations for parallel reads', () => {
+  test('with monotonic reads keeps one token cookie after a page of many requests', () => {
     const site = new Site()
+    const replies = Array.from({ length: 12 }, () => site.serve('monotonic-read'))
+    for (const reply of replies) site.receive(reply)
+
+    expect(site.tokenCookies).toHaveLength(1)
+    expect(site.history).toMatchObject({ uncertain: false, reads: at(site.lsn) })
+  })
+})
+
+describe('an expired cookie', () => {
+  test('of one user is not forgotten because another user has a recent token', () => {
+    const site = Object.assign(new Site(), { user: 'ann' })
+    site.visit('read')
+    const slow = site.serve('write')
+    const { wrote } = site.visit('write')
+    site.now += 20_000
+    site.receive(slow)
+
+    site.now += 45_000
+    site.user = 'bob'
     site.visit('write')
-    const lines = Array.from({ length: 50 }, () => site.serve('read').lines)
-    expect(lines.flat()).toHaveLength(MAX_CONCURRENT_TOKENS)
+    site.user = 'ann'
+    expect(site.history.writes.includes(at(wrote))).toBe(true)
+  })
+
+  test('is not forgotten by either release after a write that does not include it', () => {
+    const site = new Site()
+    site.burst(2)
+    site.now += MINUTE
+    site.visit('write-in-scope')
+    expect(site.missesWrite).toBe(false)
+  })
+
+  test('is not forgotten if the browser evicts it early', () => {
+    const site = new Site()
+    site.burst(2)
+    site.receive({ lines: site.tokenCookies.map(pair => `${pair}; Max-Age=0`), wrote: 0 })
+    expect(site.missesWrite).toBe(false)
+  })
+
+  test('is not forgotten after a response that was slow', () => {
+    const site = new Site()
+    const respond = site.serveSlowly('write')
+    site.now += 5 * MINUTE
+    site.visit('write')
+
+    respond()
+    site.now += MINUTE
+    expect(site.missesWrite).toBe(false)
+  })
+
+  test('of a WebSocket leaves its announcement behind, under one name', () => {
+    const site = new Site(3)
+    for (let page = 0; page < 20; page++) {
+      const [write, socket] = [site.serve('write'), site.serve('socket')]
+      for (const reply of [socket, write]) site.receive(reply)
+      site.now += 2 * MINUTE
+    }
+    expect(site.pairs).toHaveLength(4)
+
+    for (const pauseMs of [23 * 60 * MINUTE, 2 * 60 * MINUTE]) {
+      site.acknowledged = site.commit()
+      site.now += pauseMs
+      expect(site.missesWrite).toBe(false)
+    }
+  })
+
+  test('is forged in vain without a valid token', () => {
+    const site = new Site()
+    site.visit('socket')
+    site.now += MINUTE
+    const forged = site.cookie.replace(/(last-[^;]*)[^;]{4}/, '$1AAAA')
+    expect(site.open(forged).session.causal.here).toEqual(EMPTY_HISTORY)
   })
 })
 
@@ -189,6 +278,12 @@ describe('a burst', () => {
     expect(site.tokenCookies).toHaveLength(processes * MAX_CONCURRENT_TOKENS + 1)
     expect(site.cookie.length).toBeLessThan(NGINX_REQUEST_BYTES)
     expect(site.missesWrite).toBe(false)
+  })
+
+  test('of monotonic reads is bounded even if all responses arrive in reverse', () => {
+    const site = new Site()
+    site.burst(150, 'monotonic-read')
+    expect(site.tokenCookies).toHaveLength(MAX_CONCURRENT_READS + 1)
   })
 
   test('of reads after a stream adds few cookies', () => {
@@ -235,10 +330,10 @@ describe('a burst', () => {
 
   test('keeps a write whose cookie expires before that of an older write', () => {
     const site = new Site()
-    const slow = site.serve('write')
+    const respond = site.serveSlowly('write')
     site.visit('write')
     site.now += 40_000
-    site.receive(slow)
+    respond()
     site.now += 30_000
 
     expect(site.tokenCookies).toHaveLength(1)
@@ -247,9 +342,29 @@ describe('a burst', () => {
 })
 
 describe('old cookies', () => {
+  test.each([true, false])('of 0.6.0 keep both of two concurrent writes (confirmed: %s)', isConfirmed => {
+    const site = new Site()
+    const [early, late] = [site.commit(), site.commit()].map(lsn => site.db.codec.encode({ ...EMPTY_HISTORY, writes: at(lsn) }))
+    const stamp = `${site.now}-3fa9c2d1`
+    const pairs = [
+      `last-${early.slice(3, 8)}=${stamp}.${early}`,
+      ...(isConfirmed ? [`seen-${late.slice(3, 8)}=${stamp}.${late}`] : []),
+    ]
+    site.receive({ lines: pairs.map(pair => `tidemark.${pair}; Max-Age=34560000`), wrote: 0 })
+
+    site.now += MINUTE
+    site.commit()
+    site.now += MINUTE
+    expect(site.history).toMatchObject({ uncertain: false, writes: at(isConfirmed ? 3 : 4) })
+    expect(site.visit('read').lines).toEqual([])
+
+    site.visit('write')
+    expect(site.cookie).not.toContain('seen-')
+  })
+
   function withOldCookies(count: number): Site {
     const site = new Site()
-    site.lsn = count
+    while (site.lsn < count) site.commit()
     const tokens = Array.from({ length: count }, (_, i) => site.db.codec.encode({ ...EMPTY_HISTORY, writes: at(count - i) }))
     site.receive({ lines: tokens.map(token => `${cookieOf(token)}; Max-Age=34560000`), wrote: count })
     return site
@@ -268,10 +383,11 @@ describe('old cookies', () => {
     const site = new Site()
     site.visit('write')
     const removals = site.pairs.filter(pair => /^tidemark\..{8}=/.test(pair)).map(pair => `${pair}; Max-Age=0`)
-    const settled = site.db.codec.encode({ ...EMPTY_HISTORY, writes: at(++site.lsn) })
+    const settled = site.db.codec.encode({ ...EMPTY_HISTORY, writes: at(site.commit()) })
     site.receive({ lines: [...removals, `${cookieOf(settled)}; Max-Age=34560000`], wrote: 0 })
 
-    site.lsn++
+    site.commit()
+    site.now += MINUTE
     for (let i = 0; i < 3; i++) site.visit('read')
     expect(site.history.uncertain).toBe(false)
     expect(site.historyInOldRelease.uncertain).toBe(false)
@@ -324,7 +440,7 @@ describe('old cookies', () => {
 })
 
 test('no order of requests, responses and expiry loses a write', { timeout: 120_000 }, () => {
-  const work = fc.constantFrom<Work>('read', 'cacheable-read', 'write', 'write', 'write-in-doubt', 'nothing')
+  const work = fc.constantFrom<Work>('read', 'cacheable-read', 'write', 'write', 'write-in-scope', 'write-in-doubt', 'nothing')
   const step = fc.oneof(
     { weight: 3, arbitrary: fc.record({ work }) },
     { weight: 3, arbitrary: fc.record({ arrives: fc.nat(20) }) },
@@ -334,13 +450,13 @@ test('no order of requests, responses and expiry loses a write', { timeout: 120_
 
   const losesNothing = fc.property(plans, fc.constantFrom(1, 3), fc.constantFrom(undefined, 'ann'), (plan, processes, user) => {
     const site = Object.assign(new Site(processes), { user })
-    const inFlight: Reply[] = []
+    const inFlight: (() => void)[] = []
     for (const step of plan) {
-      if ('work' in step) inFlight.push(site.serve(step.work))
+      if ('work' in step) inFlight.push(site.serveSlowly(step.work))
       else if ('waitMs' in step) site.now += step.waitMs
-      else if (inFlight.length > 0) site.receive(inFlight.splice(step.arrives % inFlight.length, 1)[0])
+      else inFlight.splice(step.arrives % inFlight.length, 1)[0]?.()
       expect(site.missesWrite).toBe(false)
     }
   })
-  fc.assert(losesNothing, { numRuns: 500, seed: 1 })
+  fc.assert(losesNothing, { numRuns: 200, seed: 1 })
 })

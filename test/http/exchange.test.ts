@@ -80,7 +80,7 @@ describe('which way the answer goes', () => {
     const issued = exchange.session.token()
     const common = 'Path=/shop; HttpOnly; SameSite=none; Domain=example.com; Partitioned; Secure'
     expect(response.getSetCookie()).toEqual([
-      `orders.${issued.slice(-8)}=${issued}; Max-Age=60; Priority=Low; ${common}`,
+      `orders.${issued.slice(-8)}=${issued}; Max-Age=60; ${common}; Priority=Low`,
       expect.stringMatching(`^orders.last-.*${issued}; Max-Age=600; ${common}$`),
       expect.stringMatching(`^orders.*; Max-Age=600; ${common}$`),
       `orders.${old.slice(-8)}=; Max-Age=0; ${common}`,
@@ -94,7 +94,7 @@ describe('which way the answer goes', () => {
     { partitioned: true },
   ])('browsers would drop the cookie if it were not Secure, so it always is: %j', cookie => {
     const [line] = begin({ cookie }).answer({}, write).getSetCookie()
-    expect(line).toMatch(/; Secure$/)
+    expect(line).toMatch(/; Secure;/)
   })
 
   test.each<readonly [NonNullable<ExchangeOptions['cookie']>, RegExp]>([

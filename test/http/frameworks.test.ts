@@ -40,7 +40,7 @@ describe.each(APPS)('%s', (name, start) => {
     expect(answer.status).toBe(200)
     expect(answer.body).toBe('{"text":"x"}')
     const token = tokenIn(answer)
-    expect(answer.tokenCookies[0]).toBe(`${cookieOf(token)}; Max-Age=60; Priority=Low; Path=/; HttpOnly; SameSite=lax`)
+    expect(answer.tokenCookies[0]).toBe(`${cookieOf(token)}; Max-Age=60; Path=/; HttpOnly; SameSite=lax; Priority=Low`)
     expect(answer.all('tidemark-token')).toEqual([])
 
     const next = await send(origin, 'GET', '/session', { cookie: cookieOf(token) })

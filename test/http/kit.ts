@@ -35,6 +35,12 @@ export function gate(): { readonly opened: Promise<void>; open(): void } {
   return { opened, open: () => open() }
 }
 
+interface TestDatabaseOptions extends Pick<SessionContext, 'positionAfter'> {
+  readonly store?: TokenStore
+  readonly secret?: string | readonly string[]
+  readonly clock?: Clock
+}
+
 /** A database whose log is a number. Handlers of the tested servers find their session as `db.pool` would: by scope. */
 export class TestDatabase implements HttpDatabase<TestSession> {
   readonly codec: TokenCodec
@@ -45,15 +51,13 @@ export class TestDatabase implements HttpDatabase<TestSession> {
   /** Handlers of `/gated` say that they have written, and wait. */
   readonly gates = new Map<string, { readonly written: ReturnType<typeof gate>; readonly release: ReturnType<typeof gate> }>()
 
-  constructor(
-    options: { readonly store?: TokenStore; readonly secret?: string | readonly string[]; readonly clock?: Clock } = {},
-  ) {
+  constructor(options: TestDatabaseOptions = {}) {
     this.codec = new TokenCodec({
       secret: options.secret ?? SECRET,
       clock: options.clock ?? { ...systemClock, wallNow: () => this.#tick() },
     })
     const stored = options.store && new StoredPositions(options.store, systemClock, 100)
-    this.#context = { codec: this.codec, clock: options.clock ?? systemClock, stored }
+    this.#context = { codec: this.codec, clock: options.clock ?? systemClock, stored, positionAfter: options.positionAfter }
   }
 
   /** No two tokens are issued in the same millisecond: answers that cross the network are further apart than calls in a test. */

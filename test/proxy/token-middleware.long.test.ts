@@ -87,6 +87,16 @@ class Browser {
     }
   }
 
+  /** Changes the cookies as if the last write were `ms` older. */
+  pause(ms: number): void {
+    for (const name of this.tokenCookies) this.cookies.delete(name)
+    for (const [name, value] of this.cookies)
+      this.cookies.set(
+        name,
+        value.replace(/^\d+(?=-)/, time => String(Number(time) - ms)),
+      )
+  }
+
   /** Leaves the response's cookies to the caller. */
   async post(app: string, query = ''): Promise<{ id: number; response: Response }> {
     const id = ++lastId
@@ -194,7 +204,7 @@ for (const framework of FRAMEWORKS) {
       expect(browser.tokenCookies.length).toBeLessThanOrEqual(4)
 
       const { session } = tokenExchange(new TestDatabase({ secret: SECRET }))(browser.headers)
-      expect(session.history.uncertain).toBe(true)
+      expect(session.causal.here.uncertain).toBe(true)
       for (const { id } of late) expect(await browser.read(other, id)).toBe('found on the primary')
       expect(browser.tokenCookies).toHaveLength(1)
     })
@@ -212,8 +222,31 @@ for (const framework of FRAMEWORKS) {
       for (let i = 0; i < 2; i++) expect(await browser.read(app, late.id)).toBe('found on the primary')
 
       await cluster.resume(REPLICA)
-      await unreplicatedNote(app)
       await expect.poll(() => browser.read(app, late.id)).toBe('found on the replica')
+    })
+
+    test('after a pause, a lagging replica serves, and the response sets no cookie', async ({ skip }) => {
+      const [app] = await appsOr(skip)
+      const browser = new Browser()
+      const id = await browser.write(app)
+      browser.pause(86_400_000)
+
+      await unreplicatedNote(app)
+      await expect.poll(() => browser.read(app, id)).toBe('found on the replica')
+      expect(tokensOf(await fetch(`${app}/notes/${id}`, { headers: browser.headers }))).toEqual([])
+    })
+
+    test("a Node service's WebSocket is not missed after its token has been overwritten", async ({ skip }) => {
+      const [app] = await appsOr(skip)
+      const browser = new Browser()
+      const { response } = await browser.post(app)
+      const handshake = new Headers()
+      tokenExchange(new TestDatabase({ secret: SECRET }))(browser.headers).apply(handshake, 101)
+      for (const headers of [handshake, response.headers]) browser.keep(headers)
+      browser.pause(120_000)
+
+      await unreplicatedNote(app)
+      expect(await browser.read(app, lastId)).toBe('found on the primary')
     })
 
     test('small responses remove the many cookies that 0.5.0 has left', async ({ skip }) => {

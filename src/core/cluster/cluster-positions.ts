@@ -137,6 +137,19 @@ export class ClusterPositions extends NodeList {
     return this.lineage === undefined || newest === undefined ? Position.zero : Position.at(this.lineage, newest)
   }
 
+  /**
+   * @internal The position in the primary's last answer. It includes every commit that was acknowledged before the primary's
+   * `locatedAt`. `undefined`: there is no usable primary.
+   */
+  get polledPosition(): Position | undefined {
+    const { primary, lineage } = this
+    if (primary?.usable !== true || lineage === undefined || primary.lineage !== lineage) return undefined
+    if (primary.applied === undefined) return undefined
+
+    const snapshot = primary.executed && this.numbering?.term?.last
+    return snapshot ? this.positionOf(snapshot) : Position.at(lineage, primary.applied)
+  }
+
   /** Whether the replica `node` has not yet applied everything up to the newest known position of the primary. */
   isBehind(node: Node): boolean {
     if (this.term !== undefined) return node.role === 'replica' && this.appliedOn(node)?.includes(this.reached) !== true

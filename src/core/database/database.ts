@@ -12,6 +12,7 @@
 import type { AuthorityFollower, AuthorityStatus } from '../cluster/authority.js'
 import { Cluster } from '../cluster/cluster.js'
 import { Monitor } from '../cluster/monitor.js'
+import { PrimarySamples } from '../cluster/primary-samples.js'
 import { WaitingRoom } from '../cluster/waiting-room.js'
 import { outOfSync } from '../commit-wait/out-of-sync.js'
 import { OperatorLog } from '../events/operator-log.js'
@@ -78,6 +79,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   readonly #warnOfRequest: (message: string) => void
   readonly #monitor: Monitor
   readonly #notices: Notices
+  readonly #samples: PrimarySamples
   readonly #waitingRoom: WaitingRoom
   readonly #watch: Watch
   readonly #stats: StatsCollector
@@ -111,6 +113,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.cluster.lagLimits = lagLimitsOf(ladder)
     this.#warnOfRequest = recurringWarnings(this.cluster.name, this.#log, clock)
     this.#notices = new Notices(this.cluster, clock, this.#log, isRemoteRegion)
+    this.#samples = new PrimarySamples(this.cluster, clock)
     this.#stats = new StatsCollector(this.cluster.name)
     this.#waitingRoom = new WaitingRoom(this.cluster, clock, { maxWaiting: config.maxWaiting ?? DATABASE_DEFAULTS.maxWaiting })
     this.#byNode = new Map(specs.map(spec => [this.cluster.node(spec.id), engine.connect(spec, this.cluster)]))
@@ -247,6 +250,8 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       ignoredTokens: this.#ignoredTokens,
       stored: this.#stored,
       latestPosition: () => this.executor.latestPosition(),
+      positionAfter: time => this.#samples.after(time),
+      region: this.cluster.region,
       isCertain: session => this.executor.isCertain(session),
       warn: this.#warnOfRequest,
       keptOf: position => this.executor.keptOf(position),

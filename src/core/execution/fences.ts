@@ -11,9 +11,9 @@ import type { ScopeId } from '../token/scope.js'
 import type { EngineNode, Lease } from './engine.js'
 import { LostWriteError, NotArrivedError } from './errors.js'
 import type { ExecutionContext } from './execution-context.js'
+import { withFloor } from './floors.js'
 import { positionOfWriter } from './position-of-writer.js'
 import type { PrimaryAccess } from './primary-access.js'
-import { withStoreFloor } from './store-floor.js'
 
 export class Fences<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
@@ -47,11 +47,11 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
   /** As {@link of}, for a read that the ladder routes by the session's positions alone. */
   forLadder(session: Session, scopes: readonly ScopeId[] | undefined, signal: AbortSignal | undefined): Fence | Promise<Fence> {
     const fence = this.of(session, scopes, signal)
-    if (!session.isStored) return fence
+    if (!session.isStored && session.causal.expired === undefined) return fence
 
     const { cluster } = this.#context
-    if (fence instanceof Promise) return fence.then(known => withStoreFloor(known, session, cluster, scopes))
-    return withStoreFloor(fence, session, cluster, scopes)
+    if (fence instanceof Promise) return fence.then(known => withFloor(known, session, cluster, scopes))
+    return withFloor(fence, session, cluster, scopes)
   }
 
   /**

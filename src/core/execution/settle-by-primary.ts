@@ -13,7 +13,7 @@
 
 import type { Cluster } from '../cluster/cluster.js'
 import type { Monitor } from '../cluster/monitor.js'
-import { Position } from '../position/position.js'
+import type { Position } from '../position/position.js'
 import type { Session } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
 
@@ -28,8 +28,12 @@ export interface SettlingContext {
  * Ends within the monitor's time-out; never rejects.
  */
 export function settleByPrimary(session: Session, context: SettlingContext): Promise<void> | undefined {
-  const { doubts } = session.causal
-  return askPrimary(context, position => void session.settle(position, doubts))
+  const { doubts, expired, history } = session.causal
+  return askPrimary(context, position => {
+    // If only the floor was unknown, the answer is no write of the user, and must stay out of the token.
+    if (expired !== undefined && !history.uncertain) expired.asked = position
+    else session.settle(position, doubts)
+  })
 }
 
 /** Polls the primary, and calls `use` with its position if it answers. Returns `undefined` when there is no primary to ask. */
@@ -41,10 +45,8 @@ export function askPrimary(
   if (primary?.usable !== true || primary.refusal !== undefined) return undefined
   const since = clock.now()
   return monitor.ask(primary).then(() => {
-    const { lineage } = cluster
-    const isAnswered = primary === cluster.primary && primary.usable && primary.locatedAt >= since
-    if (!isAnswered || lineage === undefined || primary.lineage !== lineage || primary.applied === undefined) return undefined
-    const look = primary.executed && cluster.numbering?.term?.last
-    return use(look ? cluster.positionOf(look)! : Position.at(lineage, primary.applied))
+    const isAnswered = primary === cluster.primary && primary.locatedAt >= since
+    const position = isAnswered ? cluster.polledPosition : undefined
+    return position && use(position)
   })
 }

@@ -94,6 +94,8 @@ export class Node {
   lineage: string | undefined
   /** The LSN up to which the node's readers see all writes. With GTIDs: the transaction number in `lineage`. */
   applied: bigint | undefined
+  /** @internal The LSN in the node's last answer, even if that answer named no timeline. It proves nothing by itself. */
+  reported: bigint | undefined
   /** The node's GTID set, by its last answer. `undefined`: the server has no GTIDs. */
   executed: Executed | undefined
   /** The source UUID (*origin*) in `executed` that each lineage names. `undefined`: the node's GTID set proves nothing now. */
@@ -165,6 +167,7 @@ export class Node {
    * the node has neither restarted nor changed its role since its previous answer.
    */
   notePosition(lineage: string | undefined, applied: bigint | undefined, isSameIncarnation: boolean): void {
+    this.reported = applied
     if (this.balanced) {
       // The next connection may reach another server, so nothing is remembered.
       this.lineage = this.applied = undefined

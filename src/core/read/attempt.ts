@@ -24,7 +24,7 @@ export interface Pass<L extends Lease> extends SentRead, NodeLease<L> {
   readonly kind: 'pass'
   readonly source: Source
   readonly bookmark: Bookmark | undefined
-  /** A position that the read is certain to see (`readFloor`). Unrelated to the token store's floor in `fence.floor`. */
+  /** A position that the read is certain to see (`readFloor`). Unrelated to `fence.floor`. */
   readonly floor: Position | undefined
   readonly staleMs: number | undefined
   /** `undefined`: a transaction registers its connection itself. */

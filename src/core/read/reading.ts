@@ -166,7 +166,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     return error instanceof NotServedError && this.#primaryRetry !== undefined ? this.#primaryRetry.cause : error
   }
 
-  /** @internal Whether the read needed the primary only for the token store's floor, and the primary has failed since. */
+  /** @internal Whether the read needed the primary only for a floor, and the primary has failed since. */
   mayDropFloor(error: unknown): boolean {
     const wasBlocked = this.#walk?.request.fence.floor === 'blocks'
     return wasBlocked && error instanceof NotServedError && !this.#parts.context.cluster.writable

@@ -28,7 +28,7 @@ import type { ScopeId } from '../token/scope.js'
  * `lacksAbroad`: the session also needs data that have not arrived from another region. The read is served without
  * them, and its outcome says so.
  *
- * `floor`: only the token store's floor keeps the read from a replica (`session/store-mark.ts`). If it `blocks`, the primary
+ * `floor`: only a precaution of Tidemark keeps the read from a replica (`execution/floors.ts`). If it `blocks`, the primary
  * serves even if the ladder omits it. Without a primary the floor is `dropped`, and the outcome says `eventual`.
  *
  * `isLatest`: the fence stands for the guarantee `latest`, or for commit wait. If only the primary may serve, `because`

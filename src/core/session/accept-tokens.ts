@@ -1,7 +1,8 @@
 /** Checks the tokens that a session is given, and combines the positions of the accepted ones. */
 import { publish } from '../events/events.js'
+import { MAX_OFFSET } from '../position/position.js'
 import type { ConsistencyToken, TokenCodec, TokenOptions } from '../token/codec.js'
-import { EMPTY_HISTORY, type History, includesHistory, joinHistories } from '../token/history.js'
+import { allWrites, EMPTY_HISTORY, type History, includesHistory, joinHistories } from '../token/history.js'
 import { type TokenContent, TokenRejectedError, type TokenRejection } from '../token/layout.js'
 
 type OnRefused = (token: unknown, reason: TokenRejection) => void
@@ -27,14 +28,14 @@ export interface AcceptedTokens {
 /**
  * Accepts or refuses each token, and combines the positions of the accepted ones. A refused token is ignored, and an
  * event reports it. While the session's user is not known, every token with a valid signature is accepted, whichever
- * user it is bound to.
+ * user it is bound to. The uncertainty of the tokens in `covered` does not count: see `Session.allowForExpiredTokens`.
  */
 export function acceptTokens(
   tokens: unknown,
   user: string | undefined,
   codec: TokenCodec,
   db: string,
-  onRefused?: OnRefused,
+  { onRefused, covered }: { readonly onRefused?: OnRefused; readonly covered?: readonly ConsistencyToken[] | undefined } = {},
 ): AcceptedTokens {
   let history = EMPTY_HISTORY
   let issuedAt: number | undefined
@@ -45,11 +46,21 @@ export function acceptTokens(
     const carried = openToken(token, { boundTo: user, forAnybody: user === undefined }, codec, db, onRefused)
     if (carried === undefined) continue
     if (!includesHistory(history, carried.history)) issuedAt = carried.issuedAt
-    history = accepted.length === 0 ? carried.history : joinHistories(history, carried.history)
+    const own = covered?.includes(token) ? withoutUncertainty(carried.history) : carried.history
+    history = accepted.length === 0 ? own : joinHistories(history, own)
     accepted.push(token)
     isBound ||= carried.binding !== undefined
   }
   return { history, issuedAt, accepted, ofUser: isBound && user !== undefined, ofSomebody: isBound && user === undefined }
+}
+
+/** A placeholder stays uncertain, because only an exact position can replace it without hiding a lost write. */
+function withoutUncertainty(history: History): History {
+  const { entries } = allWrites(history).join(history.reads)
+  if (entries.some(({ offset }) => offset === MAX_OFFSET)) return history
+
+  const { lateUntil: _, ...rest } = history
+  return { ...rest, uncertain: false }
 }
 
 /**

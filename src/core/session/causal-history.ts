@@ -21,6 +21,7 @@ import {
   UNCERTAIN_HISTORY,
 } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
+import type { ExpiredWrites } from './expired-writes.js'
 
 /**
  * A placeholder for writes that the user may have made in other regions, at unknown positions. Tokens carry it until
@@ -62,6 +63,8 @@ export class CausalHistory {
   lacksAbroad = false
   /** The session's last write went ahead although earlier writes may not have arrived from other regions. */
   lacksEarlier = false
+  /** Set if the client may have had tokens that have expired. Reads must see their writes too. */
+  expired: ExpiredWrites | undefined
   /** How many transactions of the session are open on the primary, and may write. */
   openTransactions = 0
   /** A server of this region at the position `here` has the other regions' writes up to their position `remote`. */
@@ -83,15 +86,23 @@ export class CausalHistory {
   /**
    * The positions of the session's writes and reads, expressed for the servers of this region. One position
    * of this region replaces all positions in other regions. It includes the other regions' writes that have arrived
-   * here. With one region, all positions stay unchanged.
+   * here. With one region, all positions stay unchanged. The floor for {@link expired} tokens is included.
    */
   get here(): History {
+    return this.withExpired(this.#regional)
+  }
+
+  withExpired(history: History): History {
+    return this.expired?.addTo(history) ?? history
+  }
+
+  get #regional(): History {
     if (this.#arrived === undefined) return this.history
     if (this.#here?.of !== this.history) this.#here = { of: this.history, history: this.inThisRegion(this.history) }
     return this.#here.history
   }
 
-  /** Expresses `history` as {@link here} does. */
+  /** Expresses `history` for the servers of this region, as {@link here} does. */
   inThisRegion(history: History): History {
     if (this.#arrived === undefined) return history
     const { remote, here } = this.#arrived
@@ -263,6 +274,7 @@ export class CausalHistory {
     const kept = mapHistory(before, old => Position.of(old.entries.filter(entry => !isSettled(entry))))
     this.history = joinHistories({ ...kept, uncertain: before.uncertain && !current }, { ...EMPTY_HISTORY, writes: position })
     if (current) this.isInDoubt = false
+    if (this.expired !== undefined && !position.isZero) this.expired.asked = position
 
     const settled = Position.of(allWrites(before).entries.filter(isSettled))
     // If only the floor was unknown, the primary's position is the floor.

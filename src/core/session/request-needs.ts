@@ -9,8 +9,7 @@
  * - `outlives-request`: a WebSocket, an event stream or a worker keeps the tokens of its first moment. The user's later
  *   writes are in other requests. Its reads are `latest`.
  * - `no-token`: a client with credentials may have written, and may keep no cookies. Its session is uncertain until the
- *   primary has told its position. The response brings that position as a token. The same holds for a browser whose
- *   token cookies may have expired.
+ *   primary has told its position. The response brings that position as a token.
  * - `late-writes`: a stream, a WebSocket or a burst of the same client may still write. Its reads are `latest`.
  *
  * `http/request/request-facts.ts` takes the facts from HTTP.
@@ -25,8 +24,6 @@ export interface RequestFacts {
   readonly mayWrite: boolean
   /** The request has credentials other than cookies. */
   readonly hasCredentials: boolean
-  /** @internal A token cookie of the client may have expired. */
-  readonly hasExpiredTokens?: boolean
   /** The response has ended, or has become a WebSocket or an event stream. */
   readonly isOver: boolean
 }
@@ -73,7 +70,7 @@ export function readNeeds(request: RequestFacts | undefined, session: SessionFac
   const asked = read.guarantee ?? (session.hasLateWrites ? 'latest' : session.guarantee)
   const isByToken = !isTokenless(asked)
   // The application has not asked for a precaution, so its ladder must not fail the read. By `user`, it has asked.
-  const isAskedByUser = reason === 'no-token' && session.hasUser && !request?.hasExpiredTokens
+  const isAskedByUser = reason === 'no-token' && session.hasUser
   const isUnasked = read.guarantee === undefined && reason !== undefined && !isAskedByUser
   const isAsWrite = reason === 'may-write' && read.guarantee === undefined && read.ladder === undefined && read.on !== 'replica'
   return {
@@ -91,6 +88,5 @@ function precautionFor(request: RequestFacts, session: SessionFacts): Precaution
   if (request.isOver && session.chosen !== 'after-request') return 'outlives-request'
   if (request.mayWrite && session.chosen === undefined) return 'may-write'
   if (session.hasLateWrites) return 'late-writes'
-  if (request.hasExpiredTokens) return 'no-token'
   return (request.hasCredentials || session.hasUser) && !session.hasToken && !session.isStored ? 'no-token' : undefined
 }

@@ -33,6 +33,7 @@ import type { ScopeId } from '../token/scope.js'
 import { type AcceptedTokens, acceptTokens, openToken } from './accept-tokens.js'
 import { Bookmark } from './bookmark.js'
 import { CausalHistory, SOMEWHERE } from './causal-history.js'
+import { ExpiredWrites, laterOf } from './expired-writes.js'
 import type { LastWrite } from './last-write.js'
 import { type ReadFacts, type ReadNeeds, readNeeds, type SessionFacts } from './request-needs.js'
 import { ServedReads } from './served-reads.js'
@@ -90,6 +91,8 @@ export class Session {
   /** The caller while the user is not known. A framework may take long to find the address. */
   #visitor: Caller | undefined
   #brought: Pick<AcceptedTokens, 'accepted' | 'ofSomebody' | 'ofUser'>
+  /** See {@link allowForExpiredTokens}. */
+  #coveredTokens: readonly ConsistencyToken[] | undefined
   /** The positions that the session began with. If they have changed since, the client needs a new token. */
   #received: History
   /** Resolves when the token store has answered for this user. Reads wait for it. `undefined`: nothing to wait for. */
@@ -145,9 +148,9 @@ export class Session {
 
   #acceptTokens(tokens: Tokens, options: SessionOptions): AcceptedTokens {
     const { codec, ignoredTokens } = this.#context
-    const brought = acceptTokens(tokens, this.#user, codec, this.db, (token, reason) =>
-      ignoredTokens?.note(token, reason, options, this.guarantee),
-    )
+    const brought = acceptTokens(tokens, this.#user, codec, this.db, {
+      onRefused: (token, reason) => ignoredTokens?.note(token, reason, options, this.guarantee),
+    })
     this.causal.grewAt = brought.issuedAt
     this.causal.isInDoubt = brought.history.uncertain
 
@@ -162,6 +165,8 @@ export class Session {
     this.causal.grewAt = origin.causal.grewAt
     this.causal.isInDoubt = origin.causal.isInDoubt
     this.causal.isUnsureOfRemote = origin.causal.isUnsureOfRemote
+    this.causal.expired = origin.causal.expired
+    this.#coveredTokens = origin.#coveredTokens
 
     this.#shareLookup(origin)
     if (origin.#deferredLookup === undefined) void this.startLookup()
@@ -326,20 +331,49 @@ export class Session {
   }
 
   #setUser(user: string): void {
-    const isAsBegun = !this.#hasNewHistory
     this.#user = user
     this.#author = authorOf(user)
-
-    const left = acceptTokens(this.accepted, user, this.#context.codec, this.db)
-    this.#brought = left
-    this.causal.history = this.#withOtherDevices(isAsBegun ? left.history : this.history, left.ofUser || this.#hasPrimaryPosition)
-    if (isAsBegun) this.#received = this.history
-    this.#noteUnsure(left.history, this.#isOnNewDevice)
+    this.#acceptTokensAgain()
 
     if (this.#outer !== undefined) {
       this.merge(this.#outer)
       this.#shareLookup(this.#outer)
     }
+  }
+
+  /** Returns the history of the tokens that still count. */
+  #acceptTokensAgain(): History {
+    const isAsBegun = !this.#hasNewHistory
+    const left = acceptTokens(this.accepted, this.#user, this.#context.codec, this.db, { covered: this.#coveredTokens })
+    this.#brought = left
+
+    this.causal.history = this.#withOtherDevices(isAsBegun ? left.history : this.history, left.ofUser || this.#hasPrimaryPosition)
+    if (isAsBegun) this.#received = this.history
+    this.#noteUnsure(left.history, this.#isOnNewDevice)
+    return left.history
+  }
+
+  /**
+   * @internal The client may have had tokens that have expired. Their writes were acknowledged before the time `before`, in
+   * milliseconds since 1970: see `expired-writes.ts`. `covered`: tokens whose unknown writes are as old, so that the floor
+   * replaces their uncertainty. Call this before the session is used.
+   */
+  allowForExpiredTokens(before: number, covered: readonly ConsistencyToken[] = []): void {
+    // Otherwise forged cookies could cause position queries.
+    if (this.accepted.length === 0) return
+
+    const { clock, positionAfter, hasRegions } = this.#context
+    this.causal.expired = new ExpiredWrites(Math.min(before, clock.wallNow()), positionAfter)
+
+    // An unknown write may be in another region, about which the floor says nothing.
+    if (covered.length === 0 || !this.history.uncertain || hasRegions) return
+    this.#coveredTokens = covered
+    this.causal.isInDoubt = this.#acceptTokensAgain().uncertain
+  }
+
+  /** @internal The name of this process's region. `undefined` unless other regions take writes too. */
+  get region(): string | undefined {
+    return this.#context.hasRegions ? (this.#context.region ?? '') : undefined
   }
 
   /** @internal This session's request runs inside that of `outer`. It sees the writes of `outer`, and gives its own back. */
@@ -403,7 +437,8 @@ export class Session {
   token(): ConsistencyToken {
     // A job may not know the user, so it cannot make up for a lookup that this request has deferred.
     const lacksStored = this.#deferredLookup !== undefined && !this.#coversStored
-    return this.clientToken(lacksStored ? joinHistories(this.history, UNCERTAIN_HISTORY) : this.causal.forToken)
+    if (lacksStored) return this.clientToken(joinHistories(this.history, UNCERTAIN_HISTORY))
+    return this.clientToken(this.causal.withExpired(this.causal.forToken))
   }
 
   /** The next request gets the store's floor anew. In a token, the floor would count as a write of the user. */
@@ -442,6 +477,7 @@ export class Session {
   #mergeSession({ bookmark, causal, history }: Session): void {
     this.bookmark.include(bookmark)
     this.causal.joinAsOf(causal.grewAt, history, causal.isInDoubt)
+    this.causal.expired = laterOf(this.causal.expired, causal.expired)
     this.#noteUnsure(history)
   }
 

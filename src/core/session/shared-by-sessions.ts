@@ -2,6 +2,7 @@ import type { Position } from '../position/position.js'
 import type { Clock } from '../support/clock.js'
 import type { TokenCodec } from '../token/codec.js'
 import type { Guarantee } from '../token/history.js'
+import type { PositionAfter } from './expired-writes.js'
 import type { IgnoredTokens } from './ignored-tokens.js'
 import type { StoredPositions } from './stored-positions.js'
 
@@ -28,6 +29,8 @@ export interface SharedBySessions<S> {
   keptOf?(position: Position): Promise<Position>
   /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
   latestPosition?(): Promise<Position | undefined>
+  /** @internal See `PrimarySamples.after`. Default: no position is known. */
+  readonly positionAfter?: PositionAfter | undefined
   /**
    * Set if no secret is configured, because the guarantee `latest` needs none. To be called for a session that relies on
    * tokens after all. Warns, or throws `ConfigurationError`, as the start without a secret does otherwise.
@@ -39,4 +42,6 @@ export interface SharedBySessions<S> {
   warn?(message: string): void
   /** Whether other regions take writes, too. Default false. */
   readonly hasRegions?: boolean | undefined
+  /** @internal The region of this process. */
+  readonly region?: string | undefined
 }

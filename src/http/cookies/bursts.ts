@@ -11,8 +11,11 @@
  * **What is sound.** The shared token announces late writes until its period is over, and every token that replaces it
  * inherits that time (`late-writes.ts`), also in 0.5.0. It names the timelines too, so a failover reports a possible loss.
  *
+ * **Monotonic reads** each bring a token, and an ordinary page sends more than four. So the process remembers their tokens,
+ * and a response removes the earlier ones that it includes, although its request has not brought them.
+ *
  * No guarantee depends on recognising the browser. Two browsers that look alike read `latest` for a few seconds, and the
- * cookies of a browser that is not recognised expire (`lasting-cookies.ts`).
+ * cookies of a browser that is not recognised expire (`expired-cookies.ts`).
  */
 import { hash } from 'node:crypto'
 import type { Position } from '../../core/position/position.js'
@@ -20,34 +23,64 @@ import type { Session } from '../../core/session/session.js'
 import { RecentMap } from '../../core/support/recent-map.js'
 import { allWrites } from '../../core/token/history.js'
 import { placeholdersFor } from '../../core/token/overflow.js'
+import { isIncluded, readToken, sameAudience } from '../protocol/carrier.js'
 import type { HeaderReader } from '../protocol/headers.js'
 import { TOKEN_COOKIE_SECONDS, type TokenCookies } from './cookies.js'
 
 /** A token cookie has about 100 bytes, so 16 processes stay below nginx's 8 kB. */
 export const MAX_CONCURRENT_TOKENS = 4
+/** Counts replaced tokens too, because the browser keeps one whose removal arrives first. */
+export const MAX_CONCURRENT_READS = 16
 const PERIOD_MS = 5_000
 const MAX_BROWSERS = 10_000
 const MAX_TIMELINES = 2
 
+export interface Admission {
+  /** Whether the response may add a token cookie. */
+  readonly isAdmitted: boolean
+  /** The tokens of concurrent reads that the response removes. */
+  readonly replaces: readonly string[]
+}
+
+interface Issued {
+  /** When the request began, in milliseconds since 1970. */
+  readonly beganAt: number
+  /** Only the token of a monotonic read is kept. */
+  readonly token: string | undefined
+  isReplaced: boolean
+}
+
 export class Bursts {
-  /** For each browser, when the last requests began that got a token of their own. Milliseconds since 1970. */
-  readonly #issued = new RecentMap<string, readonly number[]>(MAX_BROWSERS)
+  /** For each browser, the last requests that got a token of their own, newest first. */
+  readonly #issued = new RecentMap<string, readonly Issued[]>(MAX_BROWSERS)
 
   /**
-   * Whether a request that began at `beganAt` may add a token cookie. If so, it is counted. The browser had received the
-   * response to a request of `receivedUntil`, so earlier tokens are not concurrent with this one.
+   * Decides whether a request that began at `beganAt` may add a token cookie, and counts it if so. The browser had received the
+   * response to a request of `receivedUntil`, so earlier tokens are not concurrent with this one. `ofRead`: the token, if it
+   * adds only a monotonic read.
    */
-  admit(browser: string, beganAt: number, receivedUntil: number): boolean {
+  admit(browser: string, beganAt: number, receivedUntil: number, ofRead?: string): Admission {
     const since = Math.max(receivedUntil, beganAt - TOKEN_COOKIE_SECONDS * 1_000)
     const issued = this.#issued.get(browser) ?? []
-    const concurrent = issued.filter(time => time > since)
-    if (concurrent.length >= MAX_CONCURRENT_TOKENS) return false
+    const concurrent = issued.filter(each => each.beganAt > since)
 
+    const remaining = concurrent.filter(each => !each.isReplaced)
+    const replaced = remaining.filter(each => includes(ofRead, each.token))
+    const hasRoom = remaining.length - replaced.length < MAX_CONCURRENT_TOKENS && concurrent.length < MAX_CONCURRENT_READS
+    if (!hasRoom) return { isAdmitted: false, replaces: [] }
+
+    for (const each of replaced) each.isReplaced = true
     // Tokens that this request has received still count for the requests that were queued before it.
-    const newestFirst = [beganAt, ...issued].sort((a, b) => b - a)
-    this.#issued.set(browser, newestFirst.slice(0, MAX_CONCURRENT_TOKENS))
-    return true
+    const newestFirst = [{ beganAt, token: ofRead, isReplaced: false }, ...issued].sort((a, b) => b.beganAt - a.beganAt)
+    this.#issued.set(browser, newestFirst.slice(0, MAX_CONCURRENT_READS))
+    return { isAdmitted: true, replaces: replaced.flatMap(({ token }) => (token === ofRead ? [] : [token!])) }
   }
+}
+
+function includes(token: string | undefined, earlier: string | undefined): boolean {
+  if (token === undefined || earlier === undefined) return false
+  const [stays, old] = [readToken(token)!, readToken(earlier)!]
+  return sameAudience(old, stays) && isIncluded(old, stays)
 }
 
 const ofDatabases = new WeakMap<object, Bursts>()

@@ -85,7 +85,7 @@ const OPTIONS: Kinds<CookieOptions> = {
 
 const LONGEST_MAX_AGE_SECONDS = 400 * 24 * 60 * 60
 
-/** How long a cookie lives that is named after its token: see `lasting-cookies.ts`. */
+/** How long a cookie lives that is named after its token: see `expired-cookies.ts`. */
 export const TOKEN_COOKIE_SECONDS = 60
 
 /** One of our cookies. `name` is the part after `<cookie.name>.`. */
@@ -166,8 +166,9 @@ export class TokenCookies {
   /** The `Set-Cookie` value that adds a token to the tokens in the browser. */
   add(token: string, overTls: boolean): string {
     const seconds = Math.min(TOKEN_COOKIE_SECONDS, this.#maxAgeSeconds)
-    // When a site has too many cookies, Chromium evicts those of low priority before the login's.
-    return this.#line(`${tokenName(token)}=${token}; Max-Age=${seconds}; Priority=Low`, overTls)
+    // When a site has too many cookies, Chromium evicts those of low priority before the login's. That attribute must come
+    // last, because Python's parser takes an unknown attribute for the next cookie, and gives it the remaining attributes.
+    return `${this.#line(`${tokenName(token)}=${token}; Max-Age=${seconds}`, overTls)}; Priority=Low`
   }
 
   /** The `Set-Cookie` value of a lasting cookie. */

@@ -1,45 +1,22 @@
 /**
- * Lets token cookies expire after a minute without losing a write.
+ * Reads and makes the cookies that outlast the token cookies. Their names are fixed, so their number is bounded.
+ * `expired-cookies.ts` explains what they prove.
  *
- * **The danger.** Each concurrent response adds a token cookie (`carrier.ts`). nginx refuses a request with 8 kB of
- * cookies, so no response of ours can remove them. `bursts.ts` limits what one process adds, but in a large fleet each
- * process sees only one request of a burst. So every cookie with a unique name must expire soon.
- *
- * **Why the obvious ways fail.** Expiry alone forgets a write that a replica may still lack. One lasting cookie with a
- * fixed name keeps the response that arrives last, which may not know the latest write.
- *
- * **What is sound.** Three cookies last, and their names are fixed for each secret:
- *
- * - `last` comes with every token cookie. It has a copy of the token, and a unique stamp with the time of the request.
- * - `seen` comes from a later request, and repeats the stamp that this request brought. The request also brought every
- *   token that had arrived before that stamp, so the token in `seen` includes them all, or is uncertain.
- * - The fallback is a constant uncertain token. It counts only without the other two, which 0.5.0 cannot read.
- *
- * A request is then in one of three states:
- *
- * 1. *Confirmed:* the stamps match. No token has arrived since, because it would have changed `last`. A late response
- *    can overwrite either cookie, but that only breaks the match.
- * 2. *Recent:* the stamp is younger than {@link RECENT_MS}. A token that `last` does not include arrived after that
- *    request was made, so its cookie is still there.
- * 3. *Lapsed:* a token may have expired. The session is uncertain, and the primary's position goes into `seen`.
- *
- * Time only says whether a cookie can have expired. It never stands for a replica's progress.
- *
- * **Known limits.** A lapsed session reports a loss in a failover only for the tokens that are left. And a replica that
- * lags by more than a minute may serve without an expired token in these cases:
- *
- * - A concurrent request took over 30 seconds from the browser to the middleware, including the hosts' clock difference.
- * - A concurrent response of 0.5.0 removed the fallback, and 0.5.0 serves the read.
- * - Another user used the same browser in the minute after concurrent writes.
+ * - `last-<key>` comes with every token cookie, and has a stamp (`stamps.ts`) and a copy of the token.
+ * - The fallback is a constant uncertain token. It counts only without `last`, which 0.5.0 cannot read.
+ * - `late-<seconds>` has a token that announces late writes.
+ * - `region-<hash>` has an empty token, whose issue time is when that region last set a token cookie.
+ * - `seen-<key>` is set only by 0.6.0. It repeats the stamp of `last`, with a token that includes all earlier ones.
  */
-import { randomUUID } from 'node:crypto'
+import { hash } from 'node:crypto'
 import type { Session } from '../../core/session/session.js'
 import type { TokenCodec } from '../../core/token/codec.js'
-import { UNCERTAIN_HISTORY } from '../../core/token/history.js'
+import { isUnsignedMarker, UNSIGNED_OVERFLOW } from '../../core/token/cookie-value.js'
+import { EMPTY_HISTORY, UNCERTAIN_HISTORY } from '../../core/token/history.js'
 import { readToken, TOKEN_PATTERN, tokenName } from '../protocol/carrier.js'
-import { type Cookie, TOKEN_COOKIE_SECONDS } from './cookies.js'
+import type { Cookie } from './cookies.js'
+import { parseStamp, type Stamp } from './stamps.js'
 
-const RECENT_MS = (TOKEN_COOKIE_SECONDS * 1_000) / 2
 /** How many other databases or retired secrets may keep lasting cookies under our cookie name. */
 const MAX_OTHER_KEYS = 3
 /** A client may send any number of cookies, and each token costs a signature check. */
@@ -47,19 +24,21 @@ const MAX_COOKIES = 32
 
 const STAMPED_NAME = /^(last|seen)-([\w-]{5})$/
 const STAMPED_VALUE = new RegExp(String.raw`^([\w-]{1,100})\.(${TOKEN_PATTERN})$`)
+const LATE_NAME = /^late-\d+$/
+const REGION_NAME = /^region-[\w-]{5}$/
 /** An uncertain token without a user, issued at time 0. */
 const FALLBACK = /^AQ[E-H][\w-]{5}A{8}[\w-]{1,40}$/
-
-/**
- * The middlewares for Django and Rails cannot sign, so they use words that make the proxy's session uncertain. The second
- * replaces a token cookie in a burst. Only expiry removes it, and until then no request counts as recent.
- */
-const UNSIGNED_FALLBACK = 'unknown-fallback'
-const UNSIGNED_OVERFLOW = 'unknown-overflow'
 
 interface Stamped {
   readonly stamp: string
   readonly token: string
+}
+
+/** The content of a cookie `last`. */
+export interface Last extends Stamp {
+  readonly token: string
+  /** The token is that of a matching `seen`. */
+  readonly isConfirmed: boolean
 }
 
 /** The lasting cookies of one secret. A browser sends a name twice after `cookie.domain` or `cookie.path` has changed. */
@@ -69,57 +48,70 @@ class Group {
   readonly seen: Stamped[] = []
   readonly names = new Set<string>()
   fallback: string | undefined
+  #newest: Last | undefined
 
   constructor(key: string) {
     this.key = key
   }
 
-  /** The stamp that `seen` must repeat. Empty without `last`. */
-  get stamp(): string {
-    const stamps = this.last.map(({ stamp }) => stamp)
-    return stamps.sort().join('_')
+  /** Oldest first. Call this after all cookies have been added. */
+  get lasts(): readonly Last[] {
+    const stamps = this.last.map(({ stamp }) => stamp).sort()
+    const confirmed = this.seen.find(({ stamp }) => stamp === stamps.join('_'))
+
+    const lasts = this.last.map(({ stamp, token }) => ({
+      ...parseStamp(stamp),
+      token: confirmed?.token ?? token,
+      isConfirmed: confirmed !== undefined,
+    }))
+    return lasts.sort((a, b) => a.beganAt - b.beganAt)
   }
 
   get time(): number {
-    return Math.max(0, ...this.last.map(timeOf))
+    return this.newest?.beganAt ?? 0
   }
 
-  get confirmation(): Stamped | undefined {
-    return this.seen.find(({ stamp }) => stamp === this.stamp)
+  get newest(): Last | undefined {
+    this.#newest ??= this.lasts.at(-1)
+    return this.#newest
   }
 
+  /** No response can overwrite an older `last`, so its token would report a lost write for ever. The floor covers it. */
   get tokens(): readonly string[] {
-    const { confirmation } = this
-    if (confirmation !== undefined) return [confirmation.token]
-    if (this.last.length > 0) return this.last.map(({ token }) => token)
+    if (this.newest !== undefined) return [this.newest.token]
     return this.fallback === undefined ? this.seen.map(({ token }) => token) : [this.fallback]
   }
 
   /** Whether the session's database has this secret. */
-  isKnownTo({ accepted, codec }: Session): boolean {
-    return this.tokens.some(token => {
-      if (accepted.includes(token)) return true
-      const content = readToken(token)
-      return content !== undefined && codec.hasKey(content.keyId)
-    })
+  isKnownTo(session: Session): boolean {
+    return this.tokens.some(token => session.accepted.includes(token) || isSignedFor(session, token))
   }
 }
 
-/** The lasting cookies of one request. */
+/** The lasting cookies of one request. Their signatures are not checked here. */
 export class LastingCookies {
+  /** The middleware for Django or Rails has left out the token cookies of a burst. */
+  readonly isOverflowing: boolean
   readonly #groups: Group[] = []
-  readonly #isOverflowing: boolean
+  readonly #late: Cookie[] = []
+  readonly #regions: Cookie[] = []
 
   constructor(cookies: readonly Cookie[]) {
-    this.#isOverflowing = cookies.some(({ value }) => value === UNSIGNED_OVERFLOW)
+    this.isOverflowing = cookies.some(({ value }) => value === UNSIGNED_OVERFLOW)
     for (const cookie of cookies.filter(isLasting).slice(-MAX_COOKIES)) this.#add(cookie)
   }
 
-  #add({ name, value }: Cookie): void {
+  #add(cookie: Cookie): void {
+    const { name, value } = cookie
     const [, kind, key] = STAMPED_NAME.exec(name) ?? []
     const [, stamp, token] = STAMPED_VALUE.exec(value) ?? []
+
     if (key !== undefined && stamp !== undefined && token !== undefined) {
       this.#groupWith(name, key)[kind === 'last' ? 'last' : 'seen'].push({ stamp, token })
+    } else if (LATE_NAME.test(name)) {
+      this.#late.push(cookie)
+    } else if (REGION_NAME.test(name)) {
+      this.#regions.push(cookie)
     } else if (FALLBACK.test(value) && name === tokenName(value)) {
       this.#groupWith(name, keyOf(value)).fallback = value
     }
@@ -135,7 +127,7 @@ export class LastingCookies {
     return group
   }
 
-  /** The tokens that count beside those of the token cookies. Their signatures are not checked yet. */
+  /** The tokens that count beside those of the token cookies. */
   get tokens(): readonly string[] {
     return this.#groups.flatMap(group => group.tokens)
   }
@@ -145,45 +137,38 @@ export class LastingCookies {
     return Math.max(0, ...this.#groups.map(group => group.time))
   }
 
-  /** Whether the client may have had a token that the session lacks. `held`: the tokens of its token cookies. */
-  haveLapsed(session: Session, held: readonly string[], now: number): boolean {
-    // Otherwise forged cookies could direct reads to the primary.
-    if (session.accepted.length === 0) return false
-
-    const isRecent = (last: Stamped) => !this.#isOverflowing && now - timeOf(last) < RECENT_MS && held.includes(last.token)
-    return this.#groupsOf(session).some(group => {
-      const isOfAnotherUser = group.tokens.some(token => !session.accepted.includes(token))
-      return isOfAnotherUser || (group.confirmation === undefined && !group.last.every(isRecent))
-    })
+  /** When the announced windows for late writes end, in milliseconds since 1970. */
+  get lateWindows(): readonly number[] {
+    return this.#late.flatMap(({ value }) => readToken(value)?.history.lateUntil ?? [])
   }
 
-  /** Whether a token has arrived that no request has confirmed. */
-  awaitConfirmation(session: Session): boolean {
-    return this.#groupsOf(session).some(group => group.last.length > 0 && group.confirmation === undefined)
+  /** When another region than this one last set a token cookie, in milliseconds since 1970. 0: never. */
+  issuedOutside(region: string): number {
+    const own = regionCookieName(region)
+    const others = this.#regions.filter(({ name }) => name !== own)
+    return Math.max(0, ...others.map(({ value }) => readToken(value)?.issuedAt ?? 0))
   }
 
-  /** One stamp per secret of the session's database. It is empty without `last`. */
-  stampsOf(session: Session): readonly string[] {
-    return this.#groupsOf(session).map(group => group.stamp)
+  /** The cookies `last` of the session's database. */
+  lastsOf(session: Session): readonly Last[] {
+    return this.#groupsOf(session).flatMap(group => (group.last.length === 1 ? group.newest! : group.lasts))
   }
 
-  /** The `seen` cookies. `token` must include every token that the client had, or be uncertain. */
-  confirmedBy(session: Session, token: string): readonly Cookie[] {
-    const stamped = this.#groupsOf(session).filter(group => group.last.length > 0)
-    return stamped.map(({ key, stamp }) => ({ name: `seen-${key}`, value: `${stamp}.${token}` }))
-  }
-
-  /** The names to remove when `token` is issued: those of the database's other secrets, and of the oldest unknown ones. */
+  /** The names to remove when `token` is issued: `seen`, those of the database's other secrets, and of the oldest unknown ones. */
   replacedBy(session: Session, token: string): readonly string[] {
-    const others = this.#groups.filter(group => group.key !== keyOf(token))
+    const key = keyOf(token)
+    const others = this.#groups.filter(group => group.key !== key)
     const unknown = others.filter(group => !group.isKnownTo(session))
     const staying = unknown.sort((a, b) => b.time - a.time).slice(0, MAX_OTHER_KEYS)
-    return others.filter(group => !staying.includes(group)).flatMap(group => [...group.names])
+
+    const seen = this.#groups.some(group => group.key === key && group.seen.length > 0) ? [`seen-${key}`] : []
+    return [...seen, ...others.filter(group => !staying.includes(group)).flatMap(group => [...group.names])]
   }
 
   /** The names of the lasting cookies of the session's database. */
   namesOf(session: Session): readonly string[] {
-    return this.#groupsOf(session).flatMap(group => [...group.names])
+    const notes = [...this.#late, ...this.#regions].filter(({ value }) => isSignedFor(session, value))
+    return [...this.#groupsOf(session).flatMap(group => [...group.names]), ...notes.map(({ name }) => name)]
   }
 
   #groupsOf(session: Session): readonly Group[] {
@@ -191,18 +176,33 @@ export class LastingCookies {
   }
 }
 
-/** Whether {@link LastingCookies} reads this cookie, so that it is no token cookie. */
-export function isLasting({ name, value }: Cookie): boolean {
-  return STAMPED_NAME.test(name) || FALLBACK.test(value) || value === UNSIGNED_FALLBACK || value === UNSIGNED_OVERFLOW
+/** Whether the token names a secret of the session's database. */
+export function isSignedFor({ codec }: Session, token: string): boolean {
+  const content = readToken(token)
+  return content !== undefined && codec.hasKey(content.keyId)
 }
 
-/** A unique stamp for a request that began at `time`, in milliseconds since 1970. */
-export function newStamp(time: number): string {
-  return `${time}-${randomUUID().slice(0, 8)}`
+/** Whether {@link LastingCookies} reads this cookie, so that it is no token cookie. */
+export function isLasting({ name, value }: Cookie): boolean {
+  if (STAMPED_NAME.test(name) || LATE_NAME.test(name) || REGION_NAME.test(name)) return true
+  return FALLBACK.test(value) || isUnsignedMarker(value)
 }
 
 export function lastCookie(stamp: string, token: string): Cookie {
   return { name: `last-${keyOf(token)}`, value: `${stamp}.${token}` }
+}
+
+/** Announces writes in a window of `windowMs` that ends at `lateUntil`. It counts for all users of the browser. */
+export function lateCookie(codec: TokenCodec, windowMs: number, lateUntil: number): Cookie {
+  return { name: `late-${Math.ceil(windowMs / 1_000)}`, value: codec.encode({ ...UNCERTAIN_HISTORY, lateUntil }) }
+}
+
+export function regionCookie(codec: TokenCodec, region: string): Cookie {
+  return { name: regionCookieName(region), value: codec.encode(EMPTY_HISTORY) }
+}
+
+function regionCookieName(region: string): string {
+  return `region-${hash('sha256', region, 'base64url').slice(0, 5)}`
 }
 
 const fallbacks = new WeakMap<TokenCodec, Cookie>()
@@ -221,8 +221,4 @@ export function fallbackCookie(codec: TokenCodec): Cookie {
 /** The characters of a token that encode nothing but its key id. */
 function keyOf(token: string): string {
   return token.slice(3, 8)
-}
-
-function timeOf({ stamp }: Stamped): number {
-  return Number.parseInt(stamp, 10) || 0
 }

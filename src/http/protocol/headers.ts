@@ -8,3 +8,6 @@ export interface HeaderWriter extends HeaderReader {
   set(name: string, value: string): void
   append(name: string, value: string): void
 }
+
+/** One header of a response. */
+export type Line = readonly [name: string, value: string]

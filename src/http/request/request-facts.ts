@@ -30,7 +30,6 @@ export class HttpRequestFacts implements RequestFacts {
   /** The value of one credential: see `credentials.ts`. */
   readonly credentials: string | undefined
   mayWrite: boolean
-  hasExpiredTokens = false
   readonly #line: RequestLine
   #isOver: boolean
   #response: HeaderReader | undefined

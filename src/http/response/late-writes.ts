@@ -12,6 +12,8 @@
  * Such a token is also uncertain. So the first request after that time asks the primary once more, and gets an ordinary
  * token. Time only ends the *writing* that is covered. It never stands for a replica's progress.
  *
+ * A browser's token cookie expires before a long window ends, so a lasting cookie keeps the time too (`expired-cookies.ts`).
+ *
  * An older release sees only the uncertainty. It asks the primary once, and forgets the time.
  */
 import type { Session } from '../../core/session/session.js'
@@ -22,6 +24,8 @@ const ADVICE = 'Write before the response begins, configure a token store, or us
 
 /** Watches the writes of one request's session. Warns at most once. */
 export class LateWrites {
+  /** The length of the window that this response announces. `undefined`: it announces none. */
+  announcedMs: number | undefined
   readonly #session: Session
   readonly #request: RequestLine
   #hasWritten = false
@@ -49,7 +53,11 @@ export class LateWrites {
 
   /** Makes the session's token cover the writes of the next `ms` milliseconds. `option` is the setting that `ms` comes from. */
   expect(ms: number, option: string): void {
-    if (this.#session.reliesOnToken) this.#session.expectLateWrites(ms)
+    if (this.#session.reliesOnToken) {
+      this.#session.expectLateWrites(ms)
+      this.announcedMs = ms
+    }
+
     this.#mayHaveWritten = true
     this.#coveredUntil = performance.now() + ms
     this.#problem = `more than ${ms} ms ${TOO_LATE}`

@@ -4,13 +4,13 @@
  * A token makes the response `private`. So a response that shared caches may store gets one only if the client needs it.
  */
 import { MAX_OFFSET } from '../../core/position/position.js'
-import { allWrites, type History, sameHistory } from '../../core/token/history.js'
+import { allWrites, type History } from '../../core/token/history.js'
 import type { CookieExchange } from '../cookies/cookie-exchange.js'
-import type { HeaderReader, HeaderWriter } from '../protocol/headers.js'
+import type { HeaderReader, HeaderWriter, Line } from '../protocol/headers.js'
 import { combinedToken } from '../protocol/replaced-tokens.js'
 import { isCacheable, isForSharedCaches, keepFromSharedCaches } from './cache-control.js'
 import type { LateWrites } from './late-writes.js'
-import { type Carrier, carriersOf, type Line, linesFor, logoutLines, type Reply } from './token-headers.js'
+import { type Carrier, carriersOf, linesFor, logoutLines, type Reply } from './token-headers.js'
 
 interface TokenContext extends Reply {
   readonly request: HeaderReader
@@ -56,14 +56,8 @@ export class ResponseTokens {
     return carriersOf(carrier, received, status).cookie
   }
 
-  /** Call this when the response has ended: see `confirmations.ts`. */
-  finish(): void {
-    const { session, browser } = this.#context
-    if (browser.hasLapsed && !sameHistory(session.history, this.#historyAtStart)) browser.remember()
-  }
-
   #lines(response: HeaderReader, status: number): readonly Line[] {
-    const { session, received, carrier, browser } = this.#context
+    const { session, received, carrier } = this.#context
     const hasChanged = session.changed || this.#hasNewUncertainty
     if (!hasChanged && received.tokens.length === 0) return []
 
@@ -71,11 +65,11 @@ export class ResponseTokens {
     if (this.#staysCacheable(response, purpose)) return []
 
     const token = hasChanged ? session.clientToken() : combinedToken(session, received.tokens)
-    if (token === undefined) return browser.confirm()
+    if (token === undefined) return []
 
     const by = carriersOf(carrier, received, status)
     const headerLines = by.header ? linesFor(token, this.#context) : []
-    const cookieLines = by.cookie ? this.#cookieLines(token, purpose) : browser.confirm()
+    const cookieLines = by.cookie ? this.#cookieLines(token, purpose) : []
     return [...cookieLines, ...headerLines]
   }
 
@@ -101,14 +95,10 @@ export class ResponseTokens {
   }
 
   #cookieLines(token: string, purpose: Purpose): readonly Line[] {
-    const { session, received, browser } = this.#context
-    const isOptional = purpose === 'optional'
-
-    // A new token cookie would expire too, so an infrequent visitor would never return to the replicas.
-    if (isOptional && browser.hasLapsed && received.cookies.length <= 1) return browser.confirm()
-
-    const onlyDropsWrites = purpose === 'loss' && session.guarantee !== 'monotonic-reads'
-    return browser.issue(token, isOptional || onlyDropsWrites)
+    const { session, browser, late } = this.#context
+    // Apart from a monotonic read, the token after a loss only drops writes.
+    const afterLoss = session.guarantee === 'monotonic-reads' ? 'write' : 'optional'
+    return browser.issue(token, { kind: purpose === 'loss' ? afterLoss : purpose, lateWritesMs: late.announcedMs })
   }
 }
 

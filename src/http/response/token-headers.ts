@@ -4,7 +4,7 @@ import { tokensInBaggage } from '../client/baggage.js'
 import type { Cookie, TokenCookies } from '../cookies/cookies.js'
 import { isLasting, LastingCookies } from '../cookies/lasting-cookies.js'
 import { isMark, isTokenText, listItems, MAX_TOKENS, REPLACES_SUFFIX, tokenName } from '../protocol/carrier.js'
-import type { HeaderReader } from '../protocol/headers.js'
+import type { HeaderReader, Line } from '../protocol/headers.js'
 import { tokensEndedBy, tokensReplacedBy } from '../protocol/replaced-tokens.js'
 
 /** Everything that the token headers of one response depend on. */
@@ -30,9 +30,6 @@ export function logoutLines({ session, received, header }: Reply): readonly Line
 function replaces(header: string, tokens: readonly string[]): readonly Line[] {
   return tokens.length === 0 ? [] : [[header + REPLACES_SUFFIX, tokens.map(tokenName).join(', ')]]
 }
-
-/** One header of a response. */
-export type Line = readonly [name: string, value: string]
 
 /** The tokens that came with a request. */
 export interface Received {

@@ -4,6 +4,7 @@
  */
 import { randomUUID } from 'node:crypto'
 import { Session } from '../../core/session/session.js'
+import type { History } from '../../core/token/history.js'
 import type { Context } from '../backend/context.js'
 import type { ServerConnection } from '../backend/server-connection.js'
 import { TOKEN } from '../sql/own-settings.js'
@@ -16,6 +17,11 @@ const LATEST = 'latest'
 const UNSURE = 'unsure'
 /** Begins the mark that an HTTP client sends for tokens that it had to drop. It counts only beside a genuine one. */
 const DROPPED = 'uncertain-'
+/**
+ * Beside the tokens: others may have expired, whose writes were acknowledged before this time, in milliseconds since 1970.
+ * Older proxies take it for a mark of dropped tokens, and ask the primary.
+ */
+const EXPIRED = /^uncertain-before-(\d{1,15})$/
 /** Each is shorter than a token, so a middleware does not pass it on from a client. */
 const WORDS: readonly string[] = [NONE, LATEST, UNSURE]
 /** A client may send any text. Each token costs a signature check. */
@@ -31,6 +37,7 @@ export class Tokens {
   session: Session | undefined
   readonly #context: Context
   #reported = ''
+  #shown: { readonly of: History; readonly doubts: number; readonly text: string } | undefined
 
   constructor(context: Context) {
     this.#context = context
@@ -39,7 +46,7 @@ export class Tokens {
   /** No tokens bring the default guarantee back. */
   set(tokens: readonly string[]): void {
     const hasWord = (word: string) => tokens.some(token => token.toLowerCase() === word)
-    const hasMark = (start: string) => tokens.some(token => token.startsWith(start))
+    const hasMark = (start: string) => tokens.some(token => token.startsWith(start) && !EXPIRED.test(token))
     const real = tokens.filter(
       token => !WORDS.includes(token.toLowerCase()) && !token.startsWith(UNKNOWN) && !token.startsWith(DROPPED),
     )
@@ -47,6 +54,11 @@ export class Tokens {
     // As the session's own option, the guarantee would turn the rule for `mayWrite` off.
     const shared = { ...this.#context.database.sessions, ...OPTIONS }
     this.session = tokens.length === 0 ? undefined : new Session(shared, real.slice(0, MAX_TOKENS), { request })
+    this.#shown = undefined
+
+    const expiredBefore = tokens.map(token => Number(EXPIRED.exec(token)?.[1] ?? 0)).reduce((a, b) => Math.max(a, b), 0)
+    if (expiredBefore > 0) this.session!.allowForExpiredTokens(expiredBefore)
+
     // The doubt must show in the token: a pooler, or a second SET, carries nothing else on.
     const lacksTokens = this.session?.accepted.length ? hasMark(DROPPED) : request.hasCredentials
     if (lacksTokens || real.length > MAX_TOKENS || hasMark(UNKNOWN)) this.session!.causal.doubt()
@@ -57,7 +69,7 @@ export class Tokens {
    * primary's present position. Never rejects.
    */
   async show(primary: ServerConnection): Promise<string> {
-    if (this.session !== undefined) return textOf(this.session)
+    if (this.session !== undefined) return this.#textOf(this.session)
     const session = new Session(this.#context.database.sessions, undefined, OPTIONS)
     await this.capture(primary, session)
     return session.token()
@@ -78,10 +90,21 @@ export class Tokens {
   /** A ParameterStatus, if the token has changed. By that, a pooler in front keeps each token with its client. */
   report(): Buffer | undefined {
     const start = this.session?.needs.mayWrite ? `${LATEST},` : ''
-    const value = this.session === undefined ? '' : start + textOf(this.session)
+    const value = this.session === undefined ? '' : start + this.#textOf(this.session)
     if (value === this.#reported) return undefined
     this.#reported = value
     return wire.parameterStatus(TOKEN, value.length > MAX_REPORTED ? start + UNKNOWN + randomUUID() : value)
+  }
+
+  /** The floor for expired tokens may move. The text must not, because a middleware takes a new text for a new write. */
+  #textOf(session: Session): string {
+    const { expired, history, doubts } = session.causal
+    if (expired === undefined) return textOf(session)
+
+    if (this.#shown?.of !== history || this.#shown.doubts !== doubts) {
+      this.#shown = { of: history, doubts, text: expired.areCoveredBy(history) ? textOf(session) : session.token() }
+    }
+    return this.#shown.text
   }
 }
 

@@ -1,0 +1,51 @@
+/**
+ * Keeps a floor from failing a read, because it is only Tidemark's own precaution. A floor comes from the token store
+ * (`session/store-mark.ts`), or stands for expired tokens (`session/expired-writes.ts`).
+ */
+import type { Cluster } from '../cluster/cluster.js'
+import type { Node } from '../node/node.js'
+import { lineageIn, originPart } from '../position/executed.js'
+import { parseLineage } from '../position/lineage.js'
+import type { Position, PositionEntry } from '../position/position.js'
+import { type Fence, fenceOf, opens } from '../routing/fence.js'
+import { isReadable } from '../routing/pick-replica.js'
+import type { Session } from '../session/session.js'
+import { neededBy } from '../token/history.js'
+import type { ScopeId } from '../token/scope.js'
+
+/** Sets `Fence.floor` if a replica has the user's known writes, but none has the floor. */
+export function withFloor(fence: Fence, session: Session, cluster: Cluster, scopes: readonly ScopeId[] | undefined): Fence {
+  const { causal, guarantee } = session
+  const withoutFloor = causal.withoutFloor ?? (causal.expired && causal.history)
+  if (withoutFloor === undefined || fence.kind === 'possibly-lost' || opensOnReplica(fence, cluster)) return fence
+
+  const history = causal.inThisRegion(withoutFloor)
+  const known = fenceOf(history, guarantee, cluster, scopes)
+  const isProven = opensOnReplica(known, cluster)
+  if (cluster.writable) return isProven ? { ...fence, floor: 'blocks' } : fence
+
+  const mayGuess = !isProven && causal.expired !== undefined && !history.uncertain
+  if (mayGuess && allReplicasSeemToHave(neededBy(history, guarantee, scopes), cluster)) return { kind: 'none', floor: 'dropped' }
+  return known.kind === 'at' || known.kind === 'none' ? { ...known, floor: 'dropped' } : fence
+}
+
+/**
+ * A process that starts during an outage cannot learn the replicas' timeline, so no replica is proven to have any write. The
+ * outcome says `eventual` anyway, so it is enough that their numbers have reached the position.
+ */
+function allReplicasSeemToHave({ entries }: Position, { nodes, system }: Cluster): boolean {
+  const replicas = nodes.filter(node => isReadable(node, undefined))
+  return replicas.length > 0 && replicas.every(node => entries.every(entry => seemsToHave(node, entry, system)))
+}
+
+function seemsToHave(node: Node, { lineage, offset }: PositionEntry, system: string | undefined): boolean {
+  if (node.lineage !== undefined || node.balanced) return node.hasApplied(lineage, offset)
+  if (node.executed === undefined) return parseLineage(lineage)?.system === system && (node.reported ?? -1n) >= offset
+
+  const isOrigin = (uuid: string) => originPart(lineageIn(uuid, '')) === originPart(lineage)
+  return [...node.executed.applied].some(([uuid, number]) => isOrigin(uuid) && number >= offset)
+}
+
+function opensOnReplica(fence: Fence, { nodes }: Cluster): boolean {
+  return nodes.some(node => isReadable(node, undefined) && opens(fence, node))
+}

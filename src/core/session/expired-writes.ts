@@ -1,0 +1,57 @@
+/**
+ * Covers writes whose tokens may have expired in the client. Only a time is known: they were all acknowledged before it.
+ * `http/cookies/expired-cookies.ts` finds that time, and has the argument.
+ *
+ * Any position that the primary reported after that time includes these writes. The oldest such position is the session's
+ * *floor*. Healthy replicas have long applied it, so it costs no query and no wait.
+ *
+ * **The floor is not part of the session's history.** It is looked up for each read, on the present primary's timeline. So it
+ * survives `identify()`, the client needs no new token for it, and a failover does not report it as a lost write.
+ *
+ * **Without a sample,** the read asks the primary. If there is none, the read is served with the tokens that are left, and
+ * its outcome says `eventual` (`execution/floors.ts`).
+ */
+import type { Position } from '../position/position.js'
+import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '../token/history.js'
+
+export type PositionAfter = (time: number) => Position | undefined
+
+export class ExpiredWrites {
+  /** Milliseconds since 1970. Never later than the beginning of the session. */
+  readonly before: number
+  /** The primary's answer to a query that the session has sent. */
+  asked: Position | undefined
+  readonly #positionAfter: PositionAfter | undefined
+  #joined: { readonly of: History; readonly floor: Position | undefined; readonly history: History } | undefined
+
+  constructor(before: number, positionAfter: PositionAfter | undefined) {
+    this.before = before
+    this.#positionAfter = positionAfter
+  }
+
+  /** `undefined`: no position is known to include the writes. */
+  get floor(): Position | undefined {
+    return this.#positionAfter?.(this.before) ?? this.asked
+  }
+
+  /** Whether a token with this history makes its reader see the writes, even if that reader knows nothing of the floor. */
+  areCoveredBy({ uncertain, writes }: History): boolean {
+    const { floor } = this
+    return uncertain || (floor !== undefined && writes.includes(floor))
+  }
+
+  /** `history` with the floor. It is uncertain if no floor is known. */
+  addTo(history: History): History {
+    const { floor } = this
+    if (this.#joined?.of !== history || this.#joined.floor !== floor) {
+      const added = floor === undefined ? UNCERTAIN_HISTORY : { ...EMPTY_HISTORY, writes: floor }
+      this.#joined = { of: history, floor, history: this.areCoveredBy(history) ? history : joinHistories(history, added) }
+    }
+    return this.#joined.history
+  }
+}
+
+/** The one of two that covers both. */
+export function laterOf(a: ExpiredWrites | undefined, b: ExpiredWrites | undefined): ExpiredWrites | undefined {
+  return a === undefined || (b !== undefined && b.before > a.before) ? b : a
+}

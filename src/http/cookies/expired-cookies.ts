@@ -1,0 +1,121 @@
+/**
+ * Lets token cookies expire after a minute without losing a write.
+ *
+ * **The danger.** Each concurrent response adds a token cookie (`carrier.ts`). nginx refuses a request with 8 kB of
+ * cookies, so no response of ours can remove them. `bursts.ts` limits what one process adds, but in a large fleet each
+ * process sees only one request of a burst. So every cookie with a unique name must expire soon.
+ *
+ * **Why the obvious ways fail.** Expiry alone forgets a write that a replica may still lack. The lasting cookie `last` keeps
+ * the response that arrives last, which may not know the latest write. And asking the primary after each pause makes an
+ * ordinary user depend on it.
+ *
+ * **What is sound.** This file finds a time before which all writes of expired cookies were acknowledged. Reads then need a
+ * position that the primary reported after that time (`core/session/expired-writes.ts`). Time only chooses that position. It
+ * never stands for a replica's progress. Two bounds hold, and the earlier one counts:
+ *
+ * 1. A cookie that has expired was set a minute ago, after its write. A response that removes a cookie sets one that includes
+ *    it, for a new minute.
+ * 2. Every response with a token overwrites `last`. So all tokens had arrived when `last` did. This bound stands still, so
+ *    the floor of a user who wrote yesterday is a day old, and holds in a long outage and on a replica that lags by hours.
+ *
+ * No floor is needed while `last` is *recent*: its token includes everything that the browser had when that request was
+ * made, and a cookie that arrived since then is too young to have expired.
+ *
+ * **Where the bounds do not hold:**
+ *
+ * - *Evicted cookies.* If the cookie of the token in `last` is gone too early, others may be too. The first bound is dropped.
+ * - *Late writes* happen after their cookie was set, and a concurrent response may overwrite their announcement in `last`. So
+ *   the cookie `late-<seconds>` keeps the end of their window, and the time is never earlier than that, or than now. Responses
+ *   that overwrite it announce a window of the same length. Only a logout removes it, because a removal could arrive after a
+ *   new announcement.
+ * - *Other regions.* A position of this primary says nothing about writes elsewhere. So each region notes in a cookie when it
+ *   last issued a token. If another one did so after the request of `last`, or shortly before it, the session is uncertain and
+ *   asks all regions. The token that results ends this. A user who stays in one region never asks another.
+ *
+ * **Older releases.** 0.6.0 reads the same `last`, and asks the primary unless it is recent. It then sets `seen`, whose token
+ * is complete as long as the stamps match. 0.5.0 reads only the fallback cookie, which makes it ask the primary.
+ *
+ * **Known limits.** A failover reports a loss only for the tokens that are left. And a lagging replica may serve without one of
+ * several concurrent writes in these cases:
+ *
+ * - A request or a response took longer than {@link TRANSIT_MS}, and the replica lags by more than that.
+ * - The browser has evicted that write's cookie, but not the one of the token in `last`.
+ * - A concurrent response of 0.5.0 removed the fallback, and 0.5.0 serves the read.
+ */
+import type { Session } from '../../core/session/session.js'
+import { readToken, sameAudience } from '../protocol/carrier.js'
+import { TOKEN_COOKIE_SECONDS } from './cookies.js'
+import { fallbackCookie, type Last, type LastingCookies } from './lasting-cookies.js'
+import { TRANSIT_MS } from './stamps.js'
+
+/** A cookie that has expired is at least this old. The margin allows for a clock that is adjusted. */
+const EXPIRED_MS = TOKEN_COOKIE_SECONDS * 1_000 - 15_000
+
+export interface BrowserState {
+  readonly lasting: LastingCookies
+  /** The tokens of the browser's token cookies. */
+  readonly held: readonly string[]
+  /** When the request began, in milliseconds since 1970. */
+  readonly now: number
+}
+
+/** Makes the session's reads see the writes whose cookies may have expired. */
+export function allowForExpiredCookies(session: Session, browser: BrowserState): void {
+  const lasts = browser.lasting.lastsOf(session)
+  const lapsed = lasts.filter(last => !isComplete(last, session, browser))
+  const bounds = [...lapsed.map(last => expiredBefore(last, browser)), ...lateWindows(lasts, browser)]
+  if (bounds.length === 0 || session.accepted.length === 0) return
+
+  const covered = lapsed.filter(last => hasEnded(last, browser)).map(({ token }) => token)
+  session.allowForExpiredTokens(Math.max(...bounds), covered)
+
+  // The fallback token makes the session uncertain.
+  if (lapsed.some(last => mayLackRemoteWrites(last, session, browser))) session.merge(fallbackCookie(session.codec).value)
+}
+
+/** Whether `last` and the token cookies together include all writes of the session's user. */
+function isComplete(last: Last, session: Session, browser: BrowserState): boolean {
+  const isRecent = !last.isPartial && browser.now - last.beganAt < TRANSIT_MS && isHeld(last, browser)
+  return (last.isConfirmed || isRecent) && isOnlyUser(last.token, session)
+}
+
+/** A token says nothing about the expired tokens of another user of the browser. */
+function isOnlyUser(token: string, { accepted }: Session): boolean {
+  if (!accepted.includes(token)) return false
+  return accepted.every(other => other === token || sameAudience(readToken(other)!, readToken(token)!))
+}
+
+function isHeld({ token }: Last, { held, lasting }: BrowserState): boolean {
+  return held.includes(token) && !lasting.isOverflowing
+}
+
+/** A time before which the writes of all missing cookies were acknowledged. */
+function expiredBefore(last: Last, browser: BrowserState): number {
+  const expiredAt = browser.now - EXPIRED_MS
+  const mayBeEvicted = !isHeld(last, browser) && (last.answeredAt ?? last.beganAt) > expiredAt
+
+  const arrivedAt = (last.answeredAt ?? Number.POSITIVE_INFINITY) + TRANSIT_MS
+  const lateUntil = readToken(last.token)?.history.lateUntil ?? 0
+  return Math.min(mayBeEvicted ? browser.now : expiredAt, Math.max(arrivedAt, lateUntil))
+}
+
+/** The ends of the announced windows, unless the token in `last` includes their writes. */
+function lateWindows(lasts: readonly Last[], { lasting }: BrowserState): readonly number[] {
+  const isIncluded = (end: number) =>
+    lasts.length > 0 &&
+    lasts.every(({ beganAt, answeredAt, isPartial }) => answeredAt !== undefined && !isPartial && end < beganAt)
+  return lasting.lateWindows.filter(end => !isIncluded(end))
+}
+
+/** Whether the writes that make this token uncertain, such as those of a WebSocket, are older than the floor. */
+function hasEnded(last: Last, { held, now }: BrowserState): boolean {
+  const content = readToken(last.token)
+  if (content === undefined || !content.history.uncertain || held.includes(last.token)) return false
+  return Math.max(content.issuedAt, content.history.lateUntil ?? 0) <= now - EXPIRED_MS
+}
+
+/** 0.6.0 does not note its region, so its token may come from any. */
+function mayLackRemoteWrites({ beganAt, answeredAt }: Last, { region }: Session, { lasting }: BrowserState): boolean {
+  if (region === undefined) return false
+  return answeredAt === undefined || lasting.issuedOutside(region) + TRANSIT_MS > beganAt
+}

@@ -1,0 +1,203 @@
+/** What a browser gets after its token cookies have expired, on simulated servers: failovers, outages and regions. */
+import { describe, expect, test } from 'vitest'
+import { primary } from '../../src/core/routing/primary.js'
+import { replica } from '../../src/core/routing/replica.js'
+import {
+  SimulatedCluster,
+  type SimulatedDatabase,
+  type SimulatedSession,
+  simulatedDatabase,
+} from '../../src/engines/simulated/index.js'
+import { tokenExchange } from '../../src/http/exchange.js'
+import { twoRegions } from '../engines/regions-kit.js'
+import { simulatedWorld } from '../engines/simulated-kit.js'
+import { SECRET } from './kit.js'
+
+const MINUTE = 60_000
+
+type World = Pick<ReturnType<typeof simulatedWorld>, 'simulation' | 'during'>
+
+function browserIn({ simulation, during }: World) {
+  const jar = new Map<string, { readonly pair: string; readonly until: number }>()
+  const pairs = () => [...jar.values()].filter(({ until }) => until > simulation.now()).map(({ pair }) => pair)
+
+  /** The browser has the response's cookies only after `arrive()`. */
+  async function send<T>(db: SimulatedDatabase, method: string, work: (session: SimulatedSession) => Promise<T>, status = 200) {
+    const open = tokenExchange({ session: (...args) => Object.assign(db.session(...args), { run: <R>(fn: () => R) => fn() }) })
+    const { session, apply } = open(new Headers({ cookie: pairs().join('; ') }), { method })
+    const result = await during(() => work(session))
+    const headers = new Headers()
+    apply(headers, status)
+
+    const setCookies = headers.getSetCookie()
+    const arrive = () => {
+      for (const line of setCookies) {
+        const until = simulation.now() + Number(/Max-Age=(\d+)/.exec(line)![1]) * 1_000
+        jar.set(line.split('=')[0], { pair: line.split(';')[0], until })
+      }
+      return { result, setCookies, ...session.lastOutcome }
+    }
+    return { arrive }
+  }
+
+  const post = (db: SimulatedDatabase, key: string) => send(db, 'POST', session => session.write([[key, 'written']]))
+  return {
+    pairs,
+    send,
+    post,
+    write: async (db: SimulatedDatabase, key: string) => (await post(db, key)).arrive(),
+    read: async (db: SimulatedDatabase, key: string) =>
+      (await send(db, 'GET', async session => (await session.read([key]))[0].value)).arrive(),
+  }
+}
+
+const FOUND_AT_NO_COST = { result: 'written', rung: 'replica', possiblyLost: false, setCookies: [] }
+
+describe.each([
+  ['LSNs', undefined],
+  ['GTIDs', {}],
+])('with %s', (_name, numbered) => {
+  async function begin() {
+    const world = simulatedWorld(simulation => new SimulatedCluster(simulation, { numbered }))
+    const start = (from: string) => {
+      const config = { from, clock: world.simulation.clock(from), secret: SECRET, idleAfterMs: 60 * MINUTE }
+      return world.during(() => simulatedDatabase(world.cluster, config))
+    }
+    const db = await start('app')
+    const othersWrite = () => world.during(() => db.write([['other', String(world.simulation.now())]]))
+    const pauseReplicas = () => {
+      for (const id of ['b', 'c']) world.cluster.pauseReplay(id)
+    }
+    return { ...world, db, start, othersWrite, pauseReplicas, browser: browserIn(world) }
+  }
+
+  test('a long outage keeps the guarantee, and a new process says that it cannot prove it', async () => {
+    const { cluster, db, start, pass, browser } = await begin()
+    await browser.write(db, 'k')
+    await pass(2 * MINUTE)
+    cluster.stop('a')
+    await pass(5 * MINUTE)
+
+    expect(await browser.read(db, 'k')).toMatchObject({ ...FOUND_AT_NO_COST, guarantee: 'read-your-writes' })
+    expect(await browser.read(await start('new'), 'k')).toMatchObject({ ...FOUND_AT_NO_COST, guarantee: 'eventual' })
+  })
+
+  test('an outage that begins right after a write is served with the token that is left', async () => {
+    const { cluster, db, pass, browser } = await begin()
+    await browser.write(db, 'k')
+    await pass(2_000)
+    cluster.stop('a')
+    await pass(2 * MINUTE)
+
+    expect(await browser.read(db, 'k')).toMatchObject({ ...FOUND_AT_NO_COST, guarantee: 'eventual' })
+  })
+
+  test('no process serves from replicas that lack the token that is left', async () => {
+    const { cluster, db, start, pass, pauseReplicas, browser } = await begin()
+    pauseReplicas()
+    await browser.write(db, 'k')
+    cluster.stop('a')
+    await pass(2 * MINUTE)
+
+    for (const each of [db, await start('new')]) {
+      await expect(browser.read(each, 'k')).rejects.toMatchObject({ code: expect.stringMatching(/^TIDEMARK_/) })
+    }
+  })
+
+  test('a WebSocket whose window has ended does not need the primary', async () => {
+    const { cluster, db, pass, browser } = await begin()
+    const handshake = await browser.send(db, 'GET', async session => session.expectLateWrites(MINUTE))
+    handshake.arrive()
+    await pass(3 * MINUTE)
+    cluster.stop('a')
+    await pass(5_000)
+
+    expect(await browser.read(db, 'k')).toMatchObject({ rung: 'replica', guarantee: 'read-your-writes', setCookies: [] })
+  })
+
+  test("a failover that loses only the writes of others reports no loss, even if a new process's floor is lost", async () => {
+    const { cluster, db, start, pass, othersWrite, browser } = await begin()
+    await browser.write(db, 'k')
+    await pass(2 * MINUTE)
+    for (const id of ['b', 'c']) cluster.detach(id)
+    await othersWrite()
+    const young = await start('new')
+    expect(await browser.read(young, 'k')).toMatchObject({ result: 'written', rung: 'primary', setCookies: [] })
+
+    cluster.crash('a')
+    cluster.promote('b')
+    cluster.follow('c', 'b')
+    await pass(20_000)
+    for (const each of [young, db]) {
+      expect(await browser.read(each, 'k')).toMatchObject({
+        result: 'written',
+        possiblyLost: false,
+        guarantee: 'read-your-writes',
+      })
+    }
+  })
+
+  test("a fork and a job's token cover an expired write", async () => {
+    const { db, pass, during, pauseReplicas, browser } = await begin()
+    const early = await browser.post(db, 'early')
+    await pass(1_000)
+    pauseReplicas()
+    await browser.write(db, 'late')
+    early.arrive()
+    await pass(2 * MINUTE)
+
+    const { result: session } = (await browser.send(db, 'GET', async session => session)).arrive()
+    const ladder = [replica({ maxLagMs: 60 * MINUTE }), primary()]
+    const read = async (each: SimulatedSession) => (await during(() => each.read(['late'], { ladder })))[0].value
+    expect(await read(db.session(session.accepted))).toBe(null)
+    for (const each of [session.fork(), db.session(session.token()), db.session().merge(session)]) {
+      expect(await read(each)).toBe('written')
+    }
+  })
+
+  test("the dashboard's explanation accepts every cookie", async () => {
+    const { db, browser } = await begin()
+    ;(await browser.send(db, 'GET', session => session.write([['k', 'written']]), 101)).arrive()
+
+    const values = browser.pairs().map(pair => pair.split('=')[1])
+    expect(values).toHaveLength(4)
+    for (const value of [...values, 'unknown-fallback']) expect(db.core.explain(value).needs).not.toContain('rejected')
+  })
+})
+
+describe('with regions', () => {
+  test('a user who stays in one region never waits for another', async () => {
+    const world = await twoRegions()
+    const browser = browserIn(world)
+    await browser.write(world.eu, 'k')
+    world.replication['us to eu'].isPaused = true
+    await world.write(world.us.session(), 'other', 'x')
+
+    for (const pauseMs of [40_000, 2 * MINUTE]) {
+      await world.pass(pauseMs)
+      expect(await browser.read(world.eu, 'k')).toMatchObject({ ...FOUND_AT_NO_COST, guarantee: 'read-your-writes', waitedMs: 0 })
+    }
+  })
+
+  test('an expired write in another region is not missed silently, and that region is asked only once', async () => {
+    const world = await twoRegions()
+    const { eu, us, pass, replication } = world
+    const browser = browserIn(world)
+    await pass(2_000)
+    replication['us to eu'].isPaused = true
+    for (const response of [await browser.post(us, 'there'), await browser.post(eu, 'here')]) response.arrive()
+    await pass(2 * MINUTE)
+
+    const { result, guarantee } = await browser.read(eu, 'there')
+    expect(result === 'written' || guarantee === 'eventual').toBe(true)
+
+    replication['us to eu'].isPaused = false
+    await pass(5_000)
+    expect(await browser.read(eu, 'there')).toMatchObject({ result: 'written', guarantee: 'read-your-writes' })
+
+    await pass(2 * MINUTE)
+    replication['us to eu'].isPaused = true
+    await world.write(us.session(), 'other', 'x')
+    expect(await browser.read(eu, 'there')).toMatchObject({ ...FOUND_AT_NO_COST, guarantee: 'read-your-writes' })
+  })
+})
