@@ -1,0 +1,165 @@
+/** An application with several processes on simulated servers. Everything about it follows from the seed. */
+
+import { primary } from '../../../src/core/routing/primary.js'
+import { replica } from '../../../src/core/routing/replica.js'
+import {
+  type ProcessClock,
+  type Random,
+  SimulatedCluster,
+  type SimulatedDatabase,
+  type SimulatedSession,
+  Simulation,
+  simulatedDatabase,
+} from '../../../src/engines/simulated/index.js'
+import { tokenExchange } from '../../../src/http/exchange.js'
+import { SECRET } from '../kit.js'
+
+export const MINUTE = 60_000
+export const DAY = 24 * 60 * MINUTE
+export const SOCKET_WRITES_MS = DAY
+export const LATE_WRITES_MS = 30_000
+
+const IDLE_AFTER_MS = 15_000
+const PRIMARY = 'a'
+const REPLICAS = ['b', 'c']
+/** With the default limit on lag, the primary would take over from a paused replica, and hide a forgotten write. */
+const LADDER = [replica({ maxLagMs: 400 * DAY }), primary()]
+
+export interface Request {
+  readonly method: 'GET' | 'POST'
+  readonly cookie: string
+  readonly user: string | undefined
+}
+
+export class Site {
+  readonly simulation: Simulation
+  readonly random: Random
+  readonly guarantee: 'read-your-writes' | 'monotonic-reads'
+  /** How the application names its users: not at all, by the option `user`, or later by `identify()`. */
+  readonly login: 'none' | 'option' | 'identify'
+  readonly hasGtids: boolean
+  readonly processCount: number
+  /** Until when a process may believe that there is no primary. */
+  outageUntil = Number.NEGATIVE_INFINITY
+  readonly #cluster: SimulatedCluster
+  readonly #processes: SimulatedDatabase[] = []
+  /** The first one is the browser's. */
+  readonly #clocks: ProcessClock[]
+  readonly #middlewares = new Map<SimulatedDatabase, Middleware>()
+  #skippedMs = 0
+  #names = 0
+
+  constructor(seed: number) {
+    this.simulation = new Simulation(seed)
+    this.random = this.simulation.random('site')
+    this.guarantee = this.random.chance(0.2) ? 'monotonic-reads' : 'read-your-writes'
+    this.login = this.random.pick(['none', 'option', 'identify'])
+    this.hasGtids = this.random.chance(0.25)
+    this.processCount = this.random.pick([1, 2, 3, 5])
+    this.#cluster = new SimulatedCluster(this.simulation, { numbered: this.hasGtids ? {} : undefined })
+    this.#clocks = [this.simulation.clock('browser')]
+  }
+
+  /** The true time, in milliseconds since 1970. The processes' clocks are up to two seconds off. */
+  get now(): number {
+    return this.#clocks[0].wallNow()
+  }
+
+  get isDown(): boolean {
+    return this.outageUntil === Number.POSITIVE_INFINITY
+  }
+
+  sleep(ms: number): Promise<void> {
+    return this.simulation.sleep(ms)
+  }
+
+  /** Nothing happens once the processes are idle, so the rest of a long pause only moves the wall clocks. */
+  async pause(ms: number): Promise<void> {
+    const sleptMs = Math.min(ms, IDLE_AFTER_MS + 5_000)
+    await this.sleep(sleptMs)
+
+    this.#skippedMs += ms - sleptMs
+    for (const clock of this.#clocks) clock.jumpWall(ms - sleptMs)
+  }
+
+  uniqueName(): string {
+    return `name-${this.#names++}`
+  }
+
+  async start(): Promise<void> {
+    while (this.#processes.length < this.processCount) this.#processes.push(await this.#startProcess())
+  }
+
+  async restartProcess(): Promise<void> {
+    const index = this.random.below(this.processCount)
+    await this.#processes[index].close()
+    this.#processes[index] = await this.#startProcess()
+  }
+
+  async close(): Promise<void> {
+    await Promise.all(this.#processes.map(db => db.close()))
+  }
+
+  #startProcess(): Promise<SimulatedDatabase> {
+    const from = this.uniqueName()
+    const clock = this.simulation.clock(from, { wallOffsetMs: this.#skippedMs + this.random.between(-2_000, 2_000) })
+    this.#clocks.push(clock)
+
+    // Polls are most of a seed's cost.
+    const polling = { pollIntervalMs: 2_000, idleAfterMs: this.random.pick([3_000, IDLE_AFTER_MS]) }
+    return simulatedDatabase(this.#cluster, {
+      from,
+      clock,
+      secret: SECRET,
+      guarantee: this.guarantee,
+      ladder: LADDER,
+      ...polling,
+    })
+  }
+
+  /** Passes a request through the middleware of a random process. */
+  open({ method, cookie, user }: Request) {
+    const db = this.random.pick(this.#processes)
+    const session = (...args: Parameters<SimulatedDatabase['session']>) =>
+      Object.assign(db.session(...args), { run: <T>(work: () => T) => work() })
+
+    const headers = new Headers({ cookie, 'user-agent': 'Mozilla/5.0' })
+    const exchange = this.#middlewareOf(db, session)(headers, { method, user: this.login === 'option' ? user : undefined })
+    if (this.login === 'identify') void exchange.session.identify(user)
+    return { ...exchange, isRunning: () => this.#processes.includes(db) }
+  }
+
+  #middlewareOf(db: SimulatedDatabase, session: () => RequestSession): Middleware {
+    const middleware = this.#middlewares.get(db) ?? tokenExchange({ session })
+    this.#middlewares.set(db, middleware)
+    return middleware
+  }
+
+  /** Moves the primary's position without a write of any browser. */
+  async writeInBackground(): Promise<void> {
+    if (!this.isDown) await this.#cluster.connect('job', PRIMARY).request({ kind: 'write', values: [['job', this.uniqueName()]] })
+  }
+
+  pauseReplicas(): void {
+    for (const id of REPLICAS) this.#cluster.pauseReplay(id)
+  }
+
+  /** Resolves when the replicas have everything, and all processes have had the time to notice. */
+  async catchUp(): Promise<void> {
+    for (const id of REPLICAS) this.#cluster.resumeReplay(id)
+    await this.sleep(Math.max(5_000, this.outageUntil - this.now))
+  }
+
+  stopPrimary(): void {
+    this.outageUntil = Number.POSITIVE_INFINITY
+    this.#cluster.stop(PRIMARY)
+  }
+
+  startPrimary(): void {
+    this.#cluster.restart(PRIMARY)
+    this.outageUntil = this.now + 10_000
+  }
+}
+
+type RequestSession = SimulatedSession & { run<T>(work: () => T): T }
+type Middleware = ReturnType<typeof tokenExchange<RequestSession>>
