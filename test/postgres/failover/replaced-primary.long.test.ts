@@ -53,6 +53,9 @@ test('a frozen primary is replaced: reads move on, everything else says that its
   expect(await cursor.read(1)).toHaveLength(1)
   await db.pool.query(COUNT, ['known from now on'])
   await warmUp(10)
+  // With more of the log than the promoted server, replica-2 could not follow it, and the takeover would need three polls.
+  await cluster.pauseReceiver('replica-2')
+  await cluster.caughtUp('replica-1')
 
   await cluster.freeze('primary')
   const author = db.session()
@@ -73,6 +76,7 @@ test('a frozen primary is replaced: reads move on, everything else says that its
   const answers = Object.entries(reads).map(async ([name, read]) => [name, (await settled(read, name)).rows])
   const errors = Object.entries(others).map(async ([name, work]) => [name, await settled(failure(work), name)])
   await cluster.promote('replica-1')
+  await cluster.resumeReceiver('replica-2')
 
   const served = Object.fromEntries(await Promise.all(answers))
   expect(served).toEqual(Object.fromEntries(Object.keys(reads).map(name => [name, [{ n: 1 }]])))
