@@ -8,7 +8,6 @@ const ONLY_GAINS = overloaded('timed reads: only the statement that gains leaves
 const HALF_POOL = simulated(
   'a request finds no slot while moved transactions hold half of the pool, and then stays on the replicas',
 )
-const besideOwn = (held: string) => simulated(`a request reads beside its own transaction, which holds the only ${held}`)
 const NEW_PROCESS = real('PostgreSQL status warns, and a new process knows at once, but leaves the last connection to writes')
 
 export const SICK_REPLICA_MUTANTS: readonly SourceMutant[] = [
@@ -17,7 +16,7 @@ export const SICK_REPLICA_MUTANTS: readonly SourceMutant[] = [
       'request-returns-to-stuck',
       "this.#depart(walk, replica, 'replica-stuck', DECISION_MS)",
       'void 0',
-      simulated('a request that has left waits for a slot, within half of the pool'),
+      simulated('a request that lives on returns only after a replica has recovered'),
     ],
     [
       'request-returns-to-overloaded',
@@ -33,9 +32,6 @@ export const SICK_REPLICA_MUTANTS: readonly SourceMutant[] = [
       'false &&',
       simulated('a stuck replica serves at once the reads for which the primary has no place'),
     ],
-  ]),
-  ...mutantsOf('src/core/routing/walk.ts', [
-    ['read-awaits-own-connection', 'if (mayDeadlock)', 'if (false)', besideOwn('connection')],
   ]),
   ...mutantsOf('src/core/node/read-times.ts', [
     ['report-moves-without-gain', 'tookMs >= slow.fastestMs / 2', 'false', ONLY_GAINS],
@@ -85,13 +81,12 @@ export const SICK_REPLICA_MUTANTS: readonly SourceMutant[] = [
       'releaseSlot()',
       [
         'test/postgres/overload.long.test.ts',
-        'the proxy runs 16 moved reads at a time, and a client that has left a stuck replica waits for them',
+        'in the proxy, clients that have left a stuck replica do not wait, and 16 of their reads keep a newcomer there',
       ],
     ],
   ]),
   ...mutantsOf('src/core/routing/free-slot.ts', [
     ['moved-reads-fill-pool', 'poolSizeOf(primary) / 2', 'poolSizeOf(primary)', HALF_POOL],
-    ['read-awaits-own-slot', 'return mayDeadlock &&', 'return false &&', besideOwn('slot')],
     [
       'read-takes-last-connection',
       '? 1 : 2',

@@ -120,7 +120,7 @@ test('the proxy times a moved read by its own answer, and not by that of its BEG
   expect(log.filter(line => line.includes('is overloaded'))).toEqual([])
 })
 
-test('the proxy runs 16 moved reads at a time, and a client that has left a stuck replica waits for them', async () => {
+test('in the proxy, clients that have left a stuck replica do not wait, and 16 of their reads keep a newcomer there', async () => {
   const proxy = await openProxy({ ...PATIENT, nodes: cluster.urls, port: 0, waitForCatalog: true, logger: { warn() {} } })
   const config = { connectionString: proxy.url, options: '-c tidemark.guarantee=eventual' }
   const clients = Array.from({ length: 18 }, () => new pg.Client(config))
@@ -144,12 +144,10 @@ test('the proxy runs 16 moved reads at a time, and a client that has left a stuc
   await locker.query('BEGIN; LOCK pages')
   const reads = Promise.all(moved.map(client => isMoved(client)))
   const blocked = async () => (await locker.query("SELECT FROM pg_locks WHERE NOT granted AND mode = 'AccessShareLock'")).rowCount
-  await expect.poll(blocked).toBeGreaterThanOrEqual(16)
+  await expect.poll(blocked).toBe(moved.length)
   const isNewcomerMoved = await isMoved(newcomer, 'notes')
-  const running = await blocked()
   await locker.query('COMMIT')
 
   expect(await reads).not.toContain(false)
-  expect(running).toBe(16)
   expect(isNewcomerMoved).toBe(false)
 })

@@ -1,6 +1,6 @@
 /**
  * One caller's reads never go backwards. A caller is a session, a checked-out client, or a client of the proxy. The proxy's
- * transactions follow this rule also without commit wait.
+ * transactions follow this rule also without commit wait, and so do HTTP requests (`read/request-order.ts`).
  *
  * **The race.** With commit wait, a commit shows on one server before the others have it. A page reads a post there, and
  * then its author on another replica. Both servers satisfy the fence, and the author is missing.
@@ -114,7 +114,7 @@ export class Callers {
   allows({ seen, fenced }: CallerRead, source: Source): boolean {
     const needed = neededOn(source, seen)
     if (needed === undefined || needed === fenced || source.node === this.#context.cluster.primary) return true
-    const position = this.#positionOf(needed)
+    const position = this.positionOf(needed)
     return position !== undefined && hasApplied(source.node, position)
   }
 
@@ -130,14 +130,14 @@ export class Callers {
     const pays = leaves !== undefined || Math.max(bookmark.run, bookmark.lastRun) >= LONG_RUN
     // Behind a balanced address, a wait helps only a caller whose own socket keeps it on one server.
     const isOfUse = !source.node.balanced || (source.incarnation !== undefined && needed === seen!.all)
-    if (isRecent && pays && isOfUse) await this.#wait(bookmark, source.node, needed, signal)
+    if (isRecent && pays && isOfUse) await this.wait(bookmark, source.node, needed, signal)
     read.leaves = undefined
     const hasAll = this.allows(read, source)
     if (!hasAll && leaves !== undefined) {
       bookmark.replica = leaves
       return fence
     }
-    const position = this.#positionOf(needed)
+    const position = this.positionOf(needed)
     const joins = isRecent && position !== undefined && cluster.isWritten(fence.lineage) && (hasAll || !latestByTable)
     if (!joins || needed === seen!.all) read.seen = undefined
     read.fenced = needed
@@ -145,24 +145,31 @@ export class Callers {
     return { ...fence, ...splitPosition(Position.of([...entriesOf(fence), ...entriesOf(position)])) }
   }
 
-  async #wait(bookmark: Bookmark, node: Node, ceiling: Ceiling, signal: AbortSignal | undefined): Promise<void> {
-    const { clock, cluster, router, commitWaitMs = 0 } = this.#context
+  /** Asks for the ceiling if it is not known, and waits up to `limitMs` until `node` has it, unless that would be in vain. */
+  async wait(
+    bookmark: Bookmark,
+    node: Node,
+    ceiling: Ceiling,
+    signal: AbortSignal | undefined,
+    limitMs = this.#context.commitWaitMs ?? 0,
+  ): Promise<void> {
+    const { clock, cluster, router } = this.#context
     if (clock.now() < bookmark.waitsFrom) return
-    if (this.#positionOf(ceiling) === undefined) {
+    if (this.positionOf(ceiling) === undefined) {
       const answer = await untilAborted(this.#queries.ask(), signal)
-      if (this.#positionOf(ceiling) === undefined) ceiling.position = answer
+      if (this.positionOf(ceiling) === undefined) ceiling.position = answer
     }
-    const position = this.#positionOf(ceiling)
+    const position = this.positionOf(ceiling)
     if (position === undefined || hasApplied(node, position)) return
     const { lineage, offset, others } = position
     const expectedMs = node.balanced ? 0 : cluster.expectedWaitMs(node, lineage, offset, clock.now(), others)
-    const budgetMs = Math.min(commitWaitMs, 2 * expectedMs + SLACK_MS)
+    const budgetMs = Math.min(limitMs, 2 * expectedMs + SLACK_MS)
     if (expectedMs <= budgetMs) await router.waitingRoom.waitForAll(entriesOf(position), budgetMs, signal, replicaTarget(node.id))
     if (!hasApplied(node, position)) bookmark.waitsFrom = clock.now() + PATIENCE * budgetMs
   }
 
   /** A position of an earlier primary, or from before a crash, says nothing of the present log. */
-  #positionOf({ position }: Ceiling): FencePosition | undefined {
+  positionOf({ position }: Ceiling): FencePosition | undefined {
     const { cluster } = this.#context
     const counts = position && position.incarnation === cluster.primary?.incarnation && cluster.isWritten(position.lineage)
     return counts ? position : undefined

@@ -25,6 +25,7 @@ import type { ReadOptions, RouteOptions } from '../read/read-options.js'
 import { ladderFor } from '../read/read-request.js'
 import type { Reading } from '../read/reading.js'
 import { type Read, type ReadAttempt, Reads, type SendRead } from '../read/reads.js'
+import { isBoundToRequest } from '../read/request-order.js'
 import type { OtherRegion } from '../regions/regions.js'
 import type { Ladder } from '../routing/ladder.js'
 import { Reroute } from '../routing/reroute.js'
@@ -204,10 +205,10 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   async begin<K extends L>(scope: Scope, options: BeginOptions, link: TransactionLink<L, K>): Promise<Transaction<L, K>> {
     const session = typeof scope === 'object' ? scope : undefined
     if (!options.readOnly || scope === 'primary') {
-      return this.#beginOnPrimary(session, link, this.acquirePrimary(options.signal, session))
+      return new Transaction(this, link, await this.acquirePrimary(options.signal, session))
     }
     const needs = needsOf(scope, options)
-    if (needs.primary === 'only') return this.#beginOnPrimary(session, link, this.#primaryToRead(session!, options.signal))
+    if (needs.primary === 'only') return new Transaction(this, link, await this.#primaryToRead(session!, options.signal))
     const attempt: ReadAttempt<L, Transaction<L, K>> = async (lease, node, fence) => {
       // With several servers behind one address, the server's position would have to be checked inside the transaction.
       // That is too late: the snapshot has been taken by then.
@@ -220,28 +221,15 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     let slot: (() => void) | undefined
     const routing: RouteOptions = { ...options, onMoved: releaseSlot => (slot = releaseSlot) }
     const { result, outcome } = await this.#route(scope, { needs, options: routing, attempt, isUncounted: true })
-    if (result.onPrimary || slot) result.onRelease = this.context.router.moves.slots.enterTransaction(session?.bookmark, slot)
+    result.onRelease = slot
+    result.scopes = options.scopes
     result.reads.routed(outcome)
     result.isForReplicasOnly = isForReplicasOnly(options.on, ladderFor({ session, options, needs }, this.context))
     result.bookmark = options.bookmark ?? session?.bookmark
+    result.isBoundToRequest = isBoundToRequest({ session, needs, options }, this.context)
     result.needsLatest = isTokenless(outcome.guarantee) && !result.onPrimary
     result.isRecentEnough = outcome.guarantee === 'commit-wait'
     return result
-  }
-
-  /** The transaction counts while it still waits for its connection, because later reads of its request queue behind it. */
-  async #beginOnPrimary<K extends L>(
-    session: Session | undefined,
-    link: TransactionLink<L, K>,
-    connecting: Promise<NodeLease<L>>,
-  ): Promise<Transaction<L, K>> {
-    const onRelease = this.context.router.moves.slots.enterTransaction(session?.bookmark)
-    try {
-      return Object.assign(new Transaction(this, link, await connecting), { onRelease })
-    } catch (error) {
-      onRelease()
-      throw error
-    }
   }
 
   /** A connection for a read-only transaction. The primary needs no fence, but computing it reports a lost write. */

@@ -43,7 +43,7 @@ export interface WantedRead {
   outcome?: Outcome
 }
 
-interface Ladders {
+export interface Ladders {
   readonly ladder: Ladder
   readonly configuredLadder?: Ladder
   readonly useReplicas?: boolean | undefined
@@ -78,6 +78,7 @@ export function requestFor(
   context: Ladders,
   bookmark: Bookmark | undefined,
   cached: CacheEntry | undefined,
+  order: ReadRequest['order'],
 ): ReadRequest {
   const { session, options, needs } = read
   const isBlockedByFloor = fence.floor === 'blocks'
@@ -95,6 +96,7 @@ export function requestFor(
     statement: options.statement,
     isStream: options.isStream,
     prefers: bookmark,
+    order,
     quiet: session?.quiet,
     mayRetry: read.retry !== undefined,
     isUncounted: read.isUncounted ?? options.isUncounted,

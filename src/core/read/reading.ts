@@ -30,7 +30,8 @@
  * 1. This file, then `reads.ts`, which calls both halves.
  * 2. `read-request.ts` (step 1), `still-serves.ts` (step 4) and `attempt.ts` (step 5).
  * 3. `read-form.ts`: which position queries travel with the read.
- * 4. The special cases: `gather.ts` (quorums), `own-values.ts` (the session cache), `read-on-primary.ts`.
+ * 4. `request-order.ts`: what an HTTP request's earlier reads add to the fence.
+ * 5. The special cases: `gather.ts` (quorums), `own-values.ts` (the session cache), `read-on-primary.ts`.
  */
 
 import type { CallerRead } from '../commit-wait/callers.js'
@@ -41,6 +42,7 @@ import type { FailoverRetry } from '../execution/failover-retry.js'
 import { rerouted } from '../execution/node-errors.js'
 import { isForReplicasOnly, type PrimaryRetry } from '../execution/replica-errors.js'
 import type { Node } from '../node/node.js'
+import { NotReadyError } from '../routing/degrade.js'
 import { type Fence, isOvertaken } from '../routing/fence.js'
 import type { Cached, CacheEntry, Gather } from '../routing/ladder.js'
 import { NotServedError } from '../routing/not-served-error.js'
@@ -57,6 +59,7 @@ import { askServerIfDue, leaveIfUnfit } from './balanced-connection.js'
 import { gatherFreshest } from './gather.js'
 import { enterRead, formOf, type ReadAnswer, readFloor } from './read-form.js'
 import { fenceFor, ladderFor, type ReadingParts, requestFor, type WantedRead } from './read-request.js'
+import { beginRequestRead, type RequestRead } from './request-order.js'
 import { stillServes } from './still-serves.js'
 
 export type { Pass, ReadingParts, WantedRead }
@@ -75,6 +78,8 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   #attempt: Attempt<L> | undefined
   /** The timeline of the primary that the read has waited for as its last resort. */
   #awaitedTimeline: string | undefined
+  /** Set for a read of an HTTP request with sessions. */
+  #requestRead: RequestRead | undefined
   /** Set once a replica has answered with an error that the primary may not have. */
   #primaryRetry: PrimaryRetry | undefined
 
@@ -102,6 +107,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     for (;;) {
       const hasFailedOver = this.#awaitedTimeline !== undefined && this.#awaitedTimeline !== cluster.lineage
       if (hasFailedOver) return this.#recomputeFence(walk)
+      if (this.#requestRead?.mayLackPrimary) return this.#lowerFence(walk, this.#requestRead)
 
       const stop = this.#attempt?.stop ?? router.next(walk)
       if (stop instanceof Promise) return stop.then(known => this.#beginAttempt(walk, known))
@@ -110,6 +116,10 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       const awaitsPrimary = walk.isLastResort && fenceOfAttempt(attempt).kind !== 'possibly-lost'
       if (awaitsPrimary) this.#awaitedTimeline = cluster.lineage
       if (stop.to.kind === 'cached') return stop.to
+
+      // Checked before connecting, so that the read does not queue for a replica that it cannot use.
+      const raising = stop.to.kind === 'node' && !attempt.connection && this.#raiseForRequest(attempt, sourceOf(stop.to, stop.to))
+      if (raising) return raising
 
       try {
         const connection = attempt.connection ?? this.#connect(attempt, stop.to)
@@ -137,10 +147,16 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       }
     }
 
+    if (pass !== undefined) this.#requestRead?.saw(pass.source)
     if (stop.keepSlot !== undefined) this.#read.options.onMoved?.(stop.keepSlot())
     if (this.#primaryRetry && pass?.node.role === 'primary') this.#parts.replicaErrors.logSuccess(this.#primaryRetry)
     this.#endAttempt(attempt)
     return this.#reportOutcome(attempt)
+  }
+
+  /** @internal For a read whose rows reach the caller before its `answer` is whole. */
+  stream<R>({ bookmark, source }: Pass<L>, answer: Promise<R>): Promise<R> {
+    return this.#parts.latest.callers.stream(bookmark, source, this.#requestRead?.stream(source, answer) ?? answer)
   }
 
   /** For the proxy: times a read, to detect an overloaded replica. Call it on sending, and the returned function at the end. */
@@ -166,10 +182,12 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     return error instanceof NotServedError && this.#primaryRetry !== undefined ? this.#primaryRetry.cause : error
   }
 
-  /** @internal Whether the read needed the primary only for a floor, and the primary has failed since. */
+  /** @internal Whether the read needed the primary only for a floor or its request's order, and the primary has failed since. */
   mayDropFloor(error: unknown): boolean {
-    const wasBlocked = this.#walk?.request.fence.floor === 'blocks'
-    return wasBlocked && error instanceof NotServedError && !this.#parts.context.cluster.writable
+    const isNotServed = error instanceof NotServedError
+    const wasBlocked = isNotServed && this.#walk?.request.fence.floor === 'blocks'
+    const wasRaised = (isNotServed || error instanceof NotReadyError) && this.#requestRead?.ownFence !== undefined
+    return (wasBlocked || wasRaised) && !this.#parts.context.cluster.writable
   }
 
   /** @internal After an error that has ended the read: resolves when it may start over on the next primary, or else rejects. */
@@ -204,14 +222,17 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const { context, latest } = this.#parts
     if (this.#callerRead !== undefined) latest.callers.prepare(this.#callerRead, fence)
 
-    const walk = new Walk(requestFor(this.#read, fence, context, this.#callerRead?.bookmark, this.#cached))
+    this.#requestRead = beginRequestRead(this.#read, this.#parts)
+
+    const walk = new Walk(requestFor(this.#read, fence, context, this.#callerRead?.bookmark, this.#cached, this.#requestRead))
     walk.slotWaitMs = this.#read.retry?.spentMs ?? 0
     this.#walk = walk
     this.#skipFailedSetups(walk)
 
     if (context.useReplicas === false) {
       const withReplicas = { ...walk.request, ladder: ladderFor(this.#read, context, true) }
-      walk.primaryReason = reasonWithoutReplicas(withReplicas, context.router, context.commitWaitMs)
+      const reason = reasonWithoutReplicas(withReplicas, context.router, context.commitWaitMs)
+      walk.primaryReason = this.#requestRead?.predict(reason) ?? reason
     }
     return walk
   }
@@ -231,15 +252,35 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
    * writes it has.
    */
   async #recomputeFence(walk: Walk): Promise<void> {
-    this.#awaitedTimeline = undefined
-    if (this.#attempt !== undefined) {
-      this.#attempt.connection?.lease.release()
-      this.#endAttempt(this.#attempt)
-    }
+    this.#abandonAttempt()
+    this.#requestRead?.lower()
 
     const fence = await untilAborted(Promise.resolve(fenceFor(this.#read, this.#parts)), this.#read.options.signal)
     walk.request = { ...walk.request, fence, cached: undefined }
     walk.restartAt(0)
+  }
+
+  /** If `source` may lack something that the read's HTTP request has seen, starts the read again with a higher fence. */
+  #raiseForRequest(attempt: Attempt<L>, source: Source): Promise<void> | undefined {
+    const { walk, stop } = attempt
+    if (!stop.rung.fenced || this.#requestRead?.allows(source) !== false) return undefined
+
+    this.#abandonAttempt()
+    return this.#requestRead.raise(walk, source)
+  }
+
+  #lowerFence(walk: Walk, requestRead: RequestRead): Promise<void> {
+    this.#abandonAttempt()
+    return requestRead.restoreFence(walk)
+  }
+
+  /** Gives up the present destination, if any, before the read has been sent there. */
+  #abandonAttempt(): void {
+    this.#awaitedTimeline = undefined
+    if (this.#attempt === undefined) return
+
+    this.#attempt.connection?.lease.release()
+    this.#endAttempt(this.#attempt)
   }
 
   /** Step 2 has found a destination. */
@@ -314,9 +355,8 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const { clock, engine, router } = this.#parts.context
     const { walk, stop } = attempt
     const askedAt = clock.now()
-    const isMoved = stop.keepSlot !== undefined
 
-    return pool.acquired(undefined, signal, stop.caller, walk.leftMsOn(node, isMoved)).catch(error => {
+    return pool.acquired(undefined, signal, stop.caller, walk.leftMsOn(node)).catch(error => {
       const isBusy = stop.mayMove && !signal.aborted && engine.rerouteReasonOf(error, true) === 'busy'
       if (isBusy && router.overload.asksAgain(node, askedAt, walk.request.ladder))
         return this.#acquire(attempt, node, pool, signal)
@@ -366,6 +406,9 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       return this.#raiseFence(attempt.walk, callerRead, source).finally(() => this.#endAttempt(attempt))
     }
 
+    const raising = this.#raiseForRequest(attempt, source)
+    if (raising !== undefined) return raising
+
     attempt.pass = this.#issuePass(connection, fence, source)
     return attempt.pass
   }
@@ -401,6 +444,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     walk.waitedMs += context.clock.now() - startedAt
 
     const fence = raised ?? (await untilAborted(Promise.resolve(latest.of(session, options, request.ladder)), options.signal))
+    this.#requestRead?.lower()
     walk.request = { ...request, fence }
     walk.restartAt(0)
   }
@@ -438,8 +482,12 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   /** Throws unless another node may serve. It looks the attempt up, because the read may have moved while it waited. */
   #failAttempt(error: unknown): void {
     const attempt = this.#currentAttempt()
+    const { cluster, router } = this.#parts.context
     this.#endAttempt(attempt)
-    this.#parts.context.router.failed(attempt.walk, attempt.stop, error)
+
+    const isUnreachable = error instanceof Reroute && error.reason === 'unreachable'
+    if (isUnreachable && attempt.stop.to === cluster.primary) this.#requestRead?.doubtPrimary()
+    router.failed(attempt.walk, attempt.stop, error)
   }
 
   /** Stops counting the read as in flight, and frees its slot. Does not release the connection. */

@@ -14,7 +14,7 @@ import { isTokenless } from '../token/history.js'
 import { type OwnValue, ownResult, readOwn } from './own-values.js'
 import type { ReadAnswer, ReadForm } from './read-form.js'
 import type { ReadOptions } from './read-options.js'
-import { type Pass, Reading, type ReadingParts, type WantedRead } from './reading.js'
+import { Reading, type ReadingParts, type WantedRead } from './reading.js'
 
 const WITHOUT_PRIMARY =
   'the primary is not available, so a replica has served a GET that has credentials and no token. Its reads may be stale, and ' +
@@ -84,7 +84,8 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     try {
       if (send === undefined)
         return Promise.resolve(attempt!(to.lease, to.node, to.fence)).then(result => accept({ result }), fail)
-      return this.#send(send, to, options).then(accept, fail)
+      const sending = Promise.resolve(send(to.lease, to.node, to.form, to.fence))
+      return (options.isStream ? reading.stream(to, sending) : sending).then(accept, fail)
     } catch (error) {
       return Promise.reject(error).catch(fail)
     }
@@ -101,11 +102,6 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     const usesCache = session !== undefined && own !== undefined && !isTokenless(needs.guarantee)
     const reading = usesCache ? this.#readOwn(session, own, read) : this.read(read)
     return needs.fallsBack ? reading.catch(error => this.#fallBack(read, error)) : reading
-  }
-
-  #send<R>(send: SendRead<L, R>, pass: Pass<L>, { isStream }: ReadOptions<R>): Promise<ReadAnswer<R>> {
-    const sending = Promise.resolve(send(pass.lease, pass.node, pass.form, pass.fence))
-    return isStream ? this.#parts.latest.callers.stream(pass.bookmark, pass.source, sending) : sending
   }
 
   /** Starts a read over on the next primary, with a new fence and without its cached value. Otherwise rejects with `error`. */

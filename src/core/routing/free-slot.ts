@@ -19,40 +19,26 @@
  *
  * A read that a hint or `on` has sent to replicas takes no free slot. It may be a report that would harm the primary.
  */
-import { FairQueue, type Leave } from '../fairness/fair-queue.js'
+import type { Leave } from '../fairness/fair-queue.js'
 import type { Node } from '../node/node.js'
-import type { Clock, Timer } from '../support/clock.js'
-import { inBackground } from '../support/in-background.js'
 import type { Rung, Situation } from './ladder.js'
 import { usesPrimary } from './primary.js'
-import type { ReadRequest, Requester } from './walk.js'
+import type { ReadRequest } from './walk.js'
 
 /** Without a pool size, as in the proxy, the primary counts as full at this many requests in progress. */
 const SLOTS_WITHOUT_POOL = 32
-/** How often the waiting reads check whether they still need a slot. */
-const RECHECK_MS = 250
 
 const poolSizeOf = (primary: Node) => primary.connectionsFor(undefined) || SLOTS_WITHOUT_POOL
 const maxMovedTo = (primary: Node) => Math.max(1, Math.floor(poolSizeOf(primary) / 2))
 
-/** Counts the moved reads on the primary. These slots are a second limit, in addition to the router's (`primary.ts`). */
+/** Counts the moved reads and transactions on the primary. The count limits which requests may leave; no read waits for it. */
 export class MovedSlots {
-  readonly #clock: Clock
-  readonly #queue: FairQueue
-  #recheck: Timer | undefined
-  /** The transactions on the primary, and those of them that hold a slot. A transaction may wait for another read. */
-  #transactions = 0
-  #movedTransactions = 0
-
-  constructor(clock: Clock) {
-    this.#clock = clock
-    this.#queue = new FairQueue(clock)
-  }
+  #taken = 0
 
   /** The rung that gives this read a free slot on the primary. `undefined`: there is none. True only within this tick. */
   rungWithFreeSlot({ ladder, staysOnReplicas, isUncounted }: ReadRequest, situation: Situation): Rung | undefined {
     const { primary } = situation.cluster
-    if (staysOnReplicas || primary?.usable !== true || this.#queue.taken >= maxMovedTo(primary)) return undefined
+    if (staysOnReplicas || primary?.usable !== true || this.#taken >= maxMovedTo(primary)) return undefined
 
     const size = poolSizeOf(primary)
     const free = primary.freeConnections() ?? size - primary.inFlight
@@ -62,55 +48,13 @@ export class MovedSlots {
     return ladder.find(rung => usesPrimary(rung) && rung.step(forPrimary) === primary)
   }
 
-  take(requester: Requester | undefined): Leave {
-    return this.#queue.enter(requester ?? this)
-  }
-
-  /**
-   * Waits for a slot, for a read whose request has moved before. Resolves to `undefined` after `budgetMs`.
-   *
-   * If transactions hold every slot or every connection, and each awaits another read of its request, no slot would ever
-   * become free. So such reads may exceed the limit. So may a read whose slot `isNeeded` no longer: it frees the slot at once.
-   */
-  wait(
-    requester: Requester,
-    primary: Node,
-    isNeeded: () => boolean,
-    budgetMs: number,
-    signal: AbortSignal | undefined,
-  ): Promise<Leave | undefined> {
-    const hasRoom = (taken: number, own: number) => {
-      if (taken < maxMovedTo(primary) || !isNeeded()) return true
-      const mayDeadlock = taken <= this.#movedTransactions || (own === 0 && this.#transactions >= poolSizeOf(primary))
-      return mayDeadlock && requester.primaryTransactions > 0
-    }
-    const waiting = this.#queue.wait(requester, hasRoom, budgetMs, signal)
-    this.#recheckLater()
-    return waiting
-  }
-
-  #recheckLater(): void {
-    if (this.#queue.waitingCount === 0) return
-    const recheck = () => {
-      this.#recheck = undefined
-      this.#queue.move()
-      this.#recheckLater()
-    }
-    this.#recheck ??= inBackground(() => this.#clock.setTimer(recheck, RECHECK_MS))
-  }
-
-  /** Counts a transaction on the primary until the result is called. A moved transaction keeps its `slot` that long. */
-  enterTransaction(requester: Requester | undefined, slot?: Leave): Leave {
-    const count = (change: number) => {
-      if (requester !== undefined) requester.primaryTransactions += change
-      if (slot !== undefined) this.#movedTransactions += change
-      this.#transactions += change
-    }
-    count(1)
-    this.#queue.move()
+  /** Counts a moved read until the result is first called. */
+  take(): Leave {
+    let isTaken = true
+    this.#taken++
     return () => {
-      count(-1)
-      slot?.()
+      if (isTaken) this.#taken--
+      isTaken = false
     }
   }
 }

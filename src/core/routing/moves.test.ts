@@ -134,13 +134,20 @@ describe('a request', () => {
     return { ...world, primary, times, read, moved }
   }
 
-  test('that has left waits for a slot, within half of the pool', async () => {
-    const { cluster, during, pass, primary, times, read, moved } = await withPool(10)
+  test('that has left queues for the primary like any other, and meanwhile no further request leaves', async () => {
+    const { cluster, db, during, pass, primary, times, read, moved } = await withPool(10)
+    const second = db.session()
+    await during(() => read(second))
     cluster.server('a').readDelayMs = 3_000
     const reads = times(20, () => read(moved.fork()))
     await pass(100)
     expect(primary.freeConnections()).toBe(5)
+    const others = times(3, () => read(second))
+    await pass(100)
+    expect(primary.freeConnections()).toBeLessThan(5)
+    expect(await during(() => read())).not.toBe('a')
 
+    expect(await during(() => others)).toEqual(Array(3).fill('a'))
     expect(await during(() => reads)).toEqual(Array(20).fill('a'))
   })
 
@@ -157,57 +164,11 @@ describe('a request', () => {
     expect(await during(() => read())).toBe('a')
   })
 
-  test('that has left shares those slots with the others', async () => {
-    const { cluster, pass, primary, times, read, moved, during } = await withPool(10)
-    cluster.server('a').readDelayMs = 1_000
-    const reads = Promise.all([times(9, () => read()), read(moved)])
-    await pass(100)
-    expect(primary.freeConnections()).toBe(5)
-    await during(() => reads)
-  })
+  test('reads beside its own moved transaction', async () => {
+    const { during, times, read, moved } = await withPool(2)
+    const nodes = await during(() => moved.transaction(() => times(5, () => read(moved)), { readOnly: true }))
 
-  test.each([
-    ['slot', 2, true, /a/],
-    ['connection', 1, false, /b|c/],
-  ])('reads beside its own transaction, which holds the only %s', async (_, size, readOnly, server) => {
-    const { cluster, during, times, read, moved } = await withPool(size)
-    const startedAt = cluster.simulation.now()
-    const nodes = await during(() => moved.transaction(() => times(5, () => read(moved)), { readOnly }))
-
-    expect(nodes).toEqual(Array(5).fill(expect.stringMatching(server)))
-    expect(cluster.simulation.now() - startedAt).toBeLessThan(3_000)
-  })
-
-  test("stops waiting for a slot at its signal or the user's timeout, and leaves nothing behind", async () => {
-    const { cluster, during, pass, primary, read, moved } = await withPool(2)
-    cluster.server('a').readDelayMs = 1_000
-    primary.waitLimitMs = 200
-    const report = read()
-    const stop = new AbortController()
-    const aborted = moved.read(['k'], { signal: stop.signal }).catch(reason => reason)
-    await pass(50)
-    stop.abort('gone')
-    expect(await aborted).toBe('gone')
-    await expect(during(() => read(moved))).rejects.toThrow('has left an unhealthy replica')
-
-    await during(() => report)
-    expect(await during(() => read())).toBe('a')
-  })
-
-  test.each([
-    ['the primary is silent', (cluster: SimulatedCluster) => cluster.freeze('a')],
-    ['the replicas have recovered', (cluster: SimulatedCluster) => ['b', 'c'].map(id => cluster.resumeReplay(id))],
-  ])('stops waiting for a slot when %s', async (_, change) => {
-    const { cluster, db, during, pass, primary, read, moved } = await withPool(2)
-    primary.waitLimitMs = 15_000
-    const report = db.session().transaction(() => cluster.simulation.sleep(20_000), { readOnly: true })
-    report.catch(() => {})
-    await pass(100)
-    const waiting = read(moved)
-    await pass(100)
-
-    change(cluster)
-    expect(await during(() => waiting)).toMatch(/b|c/)
+    expect(nodes).toEqual(Array(5).fill('a'))
   })
 
   test('reads beside its own stream, which holds the only slot', async () => {
@@ -228,6 +189,18 @@ describe('a request', () => {
     const { cluster, during, times, read, moved } = await withPool(10)
     cluster.crash('a')
     expect(await during(() => times(8, () => read(moved)))).not.toContain('a')
+  })
+
+  test('goes back if the primary dies while its reads queue there', async () => {
+    const { cluster, during, pass, times, read, moved } = await withPool(4)
+    cluster.server('a').readDelayMs = 3_000
+    const reads = times(8, () => read(moved))
+    await pass(100)
+
+    cluster.crash('a')
+
+    // The first two reads have their answers already.
+    expect((await during(() => reads)).slice(2)).not.toContain('a')
   })
 
   test('that lives on returns only after a replica has recovered', async () => {

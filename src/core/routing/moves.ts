@@ -5,12 +5,11 @@
  * without a free slot would run on the stuck replica, which lacks the authors.
  *
  * **The rule.** The first read decides for its request. With a free slot (`free-slot.ts`) the request leaves, and its later
- * reads wait for a slot rather than go back. Without one it stays on the stuck replica. Reads with `latest` or commit wait
+ * reads queue for the primary like any other. Without one it stays on the stuck replica. Reads with `latest` or commit wait
  * decide for themselves, because they never go backwards anyway.
  *
  * **Exceptions.** A session may live for days, so the decision lapses, but not while the replica is too far behind. And a
- * request goes back if the primary cannot serve it: the primary is down, or its pool stays full while the request holds one
- * of the connections, which may be a deadlock (`Walk.leftMsOn`).
+ * request goes back if the primary is down. An HTTP request is also bound by `read/request-order.ts`.
  */
 
 import type { Cluster } from '../cluster/cluster.js'
@@ -30,13 +29,8 @@ import type { ReadRequest, Requester, Walk } from './walk.js'
 const DECISION_MS = LAG_DEFAULTS.maxLagMs
 /** A probe's replica may be healthy, so its request stays away only for the replica's lag and this margin. */
 const PROBE_MARGIN_MS = 250
-/** Without a timeout of the user's, a read that has waited this long for a slot goes ahead. The others may await its locks. */
-const SLOT_WAIT_MS = 30_000
 /** In the proxy, a slow replica keeps so many reads at a time. */
 const ROOM_WITHOUT_POOL = 2
-
-export const NO_SLOT =
-  "its request has left an unhealthy replica, and such reads kept half of the primary's pool busy until the connection timeout"
 
 /** What moves need of `router.ts`. */
 interface Router {
@@ -44,18 +38,16 @@ interface Router {
   situation(request: ReadRequest, walk: Walk, roundRobin?: number): Situation
   next(walk: Walk): Stop | Promise<Stop>
   stopAt(walk: Walk, rung: Rung, node: Node): Stop
-  notServed(walk: Walk, why: string): Error
 }
 
 export const isFull = (node: Node): boolean => (node.freeConnections() ?? 1) <= 0
 
 export class Moves {
-  readonly slots: MovedSlots
+  readonly slots = new MovedSlots()
   readonly #router: Router
   readonly #clock: Clock
 
   constructor(router: Router, clock: Clock) {
-    this.slots = new MovedSlots(clock)
     this.#router = router
     this.#clock = clock
   }
@@ -66,7 +58,7 @@ export class Moves {
     if (requester?.departure !== undefined && !fence.isLatest) {
       const { reason, until } = requester.departure
       if (this.#avoids(walk, rung, replica))
-        return this.#toReplica(walk, rung, () => true) ?? this.#follow(walk, requester, reason, rung, replica)
+        return this.#toReplica(walk, rung, () => true) ?? this.#follow(walk, requester, reason)
       if (now >= until) requester.departure = undefined
     }
 
@@ -122,7 +114,8 @@ export class Moves {
   #toReplica(walk: Walk, rung: Rung, hasRoom: (node: Node) => boolean): Stop | undefined {
     const excluded = new Set(walk.excluded)
     for (const node of this.#router.cluster.nodes) {
-      if (node.role === 'replica' && (this.#avoids(walk, rung, node) || !hasRoom(node))) excluded.add(node)
+      const isOlder = walk.request.order?.allows(node) === false
+      if (node.role === 'replica' && (isOlder || this.#avoids(walk, rung, node) || !hasRoom(node))) excluded.add(node)
     }
 
     const to = rung.step({ ...this.#router.situation(walk.request, walk, walk.roundRobin), excluded, hasWaited: true })
@@ -137,56 +130,38 @@ export class Moves {
     const { primary } = this.#router.cluster
     if (rung === undefined || primary === undefined) return undefined
     walk.moveTo(rung, reason)
-    return this.#withSlot(walk, this.#router.stopAt(walk, rung, primary), this.slots.take(walk.request.requester))
+    return withSlot(this.#router.stopAt(walk, rung, primary), this.slots.take())
   }
 
   /** Sends a later read of a request that has left to the primary. `undefined`: the primary cannot serve it. */
-  #follow(walk: Walk, requester: Requester, reason: PrimaryReason, from: Rung, replica: Node): Promise<Stop> | undefined {
+  #follow(walk: Walk, requester: Requester, reason: PrimaryReason): Promise<Stop> | undefined {
     const rung = walk.request.ladder.find(each => usesPrimary(each) && !each.pins)
-    const findPrimary = () => usablePrimary(this.#router.situation(walk.request, walk))
-    const primary = findPrimary()
+    const primary = usablePrimary(this.#router.situation(walk.request, walk))
     if (primary === undefined) requester.departure = undefined
     if (primary === undefined || rung === undefined) return undefined
 
-    // Long reports may hold the slots while the primary fails or the replica recovers.
-    const mustFollow = () => requester.departure !== undefined && primary.usable && this.#avoids(walk, from, replica)
-    return this.#waitForSlot(walk, requester, primary, mustFollow).then(slot => {
-      if (mustFollow() && findPrimary() !== undefined) return this.#toPrimary(walk, rung, reason, slot)
-      slot()
+    return this.#toPrimary(walk, rung, reason).then(stop => {
+      if (stop !== undefined) return stop
+      walk.restartAt(0)
       return this.#router.next(walk)
     })
   }
 
-  async #waitForSlot(walk: Walk, requester: Requester, primary: Node, mustFollow: () => boolean): Promise<Leave> {
-    const startedAt = this.#clock.now()
-    const budgetMs = walk.leftMsOn(primary, false) ?? primary.waitLimitMs ?? SLOT_WAIT_MS
-    walk.freeSlot()
-    const slot = await this.slots.wait(requester, primary, mustFollow, budgetMs, walk.request.signal)
-
-    const waitedMs = this.#clock.now() - startedAt
-    walk.waitedMs += waitedMs
-    walk.slotWaitMs += waitedMs
-    if (slot === undefined && primary.waitLimitMs !== undefined && mustFollow()) throw this.#router.notServed(walk, NO_SLOT)
-    return slot ?? this.slots.take(requester)
-  }
-
-  /** The read takes the ladder's usual way to the primary, so the user's limits hold. */
-  async #toPrimary(walk: Walk, rung: Rung, reason: PrimaryReason, slot: Leave): Promise<Stop> {
+  /** The read takes the ladder's usual way to the primary, so the user's limits hold. `undefined`: the primary has failed. */
+  async #toPrimary(walk: Walk, rung: Rung, reason: PrimaryReason): Promise<Stop | undefined> {
+    const { cluster } = this.#router
     walk.moveTo(rung, reason)
     walk.needsPrimary = true
     try {
-      return this.#withSlot(walk, await this.#router.next(walk), slot)
+      const stop = await this.#router.next(walk)
+      if (cluster.writable) return withSlot(stop, this.slots.take())
+      stop.leave()
     } catch (error) {
-      slot()
-      throw error
+      if (cluster.writable) throw error
     } finally {
       walk.needsPrimary = false
     }
-  }
-
-  /** A stream counts as a transaction, because its consumer may pause it while another read runs. */
-  #withSlot({ request }: Walk, stop: Stop, slot: Leave): Stop {
-    return withSlot(stop, request.isStream ? this.slots.enterTransaction(request.requester, slot) : slot)
+    return undefined
   }
 }
 

@@ -30,7 +30,8 @@ export class NotServedError extends TidemarkError {
 }
 
 /** The error for a read that has reached the end of its ladder. */
-export function notServed(walk: Walk, cluster: Cluster, why = whyNotPrimary(walk, cluster)): NotServedError {
+export function notServed(walk: Walk, cluster: Cluster): NotServedError {
+  const why = whyNotPrimary(walk, cluster)
   const required = requiredBy(walk.request.fence)
   const nodes = cluster.nodes.map(node => {
     const where = node.lineage === undefined ? 'position not known' : `at ${node.lineage}@${node.applied}`

@@ -129,7 +129,7 @@ export class Overload {
 
   /**
    * Not within this tick, so that a page's parallel reads all get a place in the queue. Once one of them has left, any
-   * further reads must follow it (`moves.ts`), and could time out on the primary's few slots.
+   * further reads must follow it (`moves.ts`), and would all queue for the primary.
    */
   #skipQueueSoon(): void {
     const skip = () => {

@@ -80,8 +80,9 @@ export class Router {
     const [rung, step] = this.#choose(walk, situation)
 
     if (step.kind === 'node') {
-      const moved = mayLeave(walk, step) ? this.moves.insteadOf(walk, rung, step, situation.now) : undefined
-      return moved ?? this.stopAt(walk, rung, step)
+      const node = replicaInOrder(walk, rung, step, situation) ?? step
+      const moved = mayLeave(walk, node) ? this.moves.insteadOf(walk, rung, node, situation.now) : undefined
+      return moved ?? this.stopAt(walk, rung, node)
     }
 
     // The read may have waited for a slot on the primary. It goes elsewhere now, so it gives the slot back.
@@ -106,8 +107,8 @@ export class Router {
   }
 
   /** @internal Counts the read as refused, and returns its error. */
-  notServed(walk: Walk, why?: string): TidemarkError {
-    return this.#refused(walk, notServed(walk, this.cluster, why))
+  notServed(walk: Walk): TidemarkError {
+    return this.#refused(walk, notServed(walk, this.cluster))
   }
 
   /** Call this when a read was served by `node`, or by the session cache (no `node`). Publishes the outcome and returns it. */
@@ -332,6 +333,19 @@ export class Router {
   publishRefusal({ wait, waitedMs, request }: Walk, error: TidemarkError): void {
     if (request.quiet !== true) publish('tidemark:refused', () => ({ db: this.cluster.name, code: error.code, wait, waitedMs }))
   }
+}
+
+/**
+ * If `chosen` may be older than what the read's request has seen, returns another replica that the rung accepts and that is
+ * not. Otherwise a request would end up on the primary whenever the rung's choice changes, as between two stuck replicas.
+ */
+function replicaInOrder({ request: { order } }: Walk, rung: Rung, chosen: Node, situation: Situation): Node | undefined {
+  if (order === undefined || order.allows(chosen)) return undefined
+
+  const older = situation.cluster.nodes.filter(node => !order.allows(node))
+  const excluded = new Set([...(situation.excluded ?? []), ...older])
+  const other = rung.step({ ...situation, excluded })
+  return other?.kind === 'node' && other.role === 'replica' && !excluded.has(other) ? other : undefined
 }
 
 /** Asks a rung again when no rung has served the read: see `primary.ts`. */

@@ -9,17 +9,12 @@ import type { Guarantee } from '../token/history.js'
 import type { Fence } from './fence.js'
 import type { CacheEntry, Ladder, Rung } from './ladder.js'
 
-/** How long a read waits for the primary's full pool while its request holds a connection of that pool: see `moves.ts`. */
-const BESIDE_TRANSACTION_MS = 1_000
-
 /** @internal What all reads of one request share: a session with its forks, or a client of the proxy. */
 export interface Requester {
   /** The unhealthy replicas that the request has left. */
   departure: { readonly replicas: Set<Node>; readonly reason: PrimaryReason; readonly until: number } | undefined
   /** The request has found no free slot, and stays on stuck replicas until this time. */
   staysUntil: number
-  /** How many of its transactions hold or await a connection to the primary. */
-  primaryTransactions: number
 }
 
 /** A read as the router sees it. */
@@ -39,6 +34,8 @@ export interface ReadRequest {
   readonly staysOnReplicas?: boolean | undefined
   /** @internal */
   readonly requester?: Requester | undefined
+  /** @internal Says which servers are known to have all that the read's HTTP request has seen (`read/request-order.ts`). */
+  readonly order?: { allows(node: Node): boolean } | undefined
   /** @internal The application may pause the read between its rows. */
   readonly isStream?: boolean | undefined
   /** @internal Set if the read is timed. */
@@ -121,9 +118,7 @@ export class Walk {
     return (balanced ? this.serverBehindMs : undefined) ?? servers.behindMs
   }
   /** @internal What the wait for a slot has left of the user's time limit for a connection to `node`. `undefined`: all of it. */
-  leftMsOn({ role, waitLimitMs, freeConnections }: Node, isMoved: boolean): number | undefined {
-    const mayDeadlock = isMoved && this.request.requester?.primaryTransactions && (freeConnections() ?? 1) <= 0
-    if (mayDeadlock) return BESIDE_TRANSACTION_MS
+  leftMsOn({ role, waitLimitMs }: Node): number | undefined {
     return role === 'primary' && waitLimitMs && this.slotWaitMs > 0 ? Math.max(1, waitLimitMs - this.slotWaitMs) : undefined
   }
   freeSlot(): void {

@@ -39,6 +39,11 @@ export class TransactionReads<L extends Lease> {
     return this.#routed
   }
 
+  /** Why the statement runs on the primary. `undefined`: it runs on a replica. */
+  reasonOf(step: Step): PrimaryReason | undefined {
+    return this.#routed === undefined ? (step.reason ?? this.#reason ?? 'transaction') : this.#routed.reason
+  }
+
   /** Whether the replica may lack a write that the session has made since the transaction began, on another connection. */
   lacksWritesOf(session: Session | undefined): boolean {
     const routed = this.#routed?.guarantee

@@ -35,11 +35,13 @@ import type { InFlight, Use } from '../execution/in-flight.js'
 import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
 import { noteLackingRead } from '../read/read-on-primary.js'
+import { RequestRead, requestBookmarkOf, requestSourceOf } from '../read/request-order.js'
 import { NotServedError } from '../routing/not-served-error.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import { type Bookmark, type Seen, type Source, sourceOf } from '../session/bookmark.js'
 import type { LastWrite } from '../session/last-write.js'
 import type { Session } from '../session/session.js'
+import type { ScopeId } from '../token/scope.js'
 import type { Commits } from '../write/commits.js'
 import { TransactionReads } from './transaction-reads.js'
 import { TransactionRecord } from './transaction-record.js'
@@ -113,6 +115,10 @@ export class Transaction<L extends Lease, K extends L = L> {
   isForReplicasOnly = false
   /** @internal Whether those reads have commit wait, so that a recent position of the primary is enough. */
   isRecentEnough = false
+  /** @internal Whether its reads must see what their HTTP request has seen elsewhere (`read/request-order.ts`). */
+  isBoundToRequest = false
+  /** @internal The only scopes that a read-only transaction reads. */
+  scopes: readonly ScopeId[] | undefined
   /** @internal The bookmark of the caller that has begun a read-only transaction. */
   bookmark: Bookmark | undefined
   /**
@@ -204,6 +210,13 @@ export class Transaction<L extends Lease, K extends L = L> {
     return mustSee && this.#link.statusOf(this.lease) === 'open' ? this.#catchUp(canMove, signal) : undefined
   }
 
+  /** @internal Whether this server may lack something that the session's HTTP request has seen on another one meanwhile. */
+  isBehindRequest(session: Session | undefined): boolean {
+    const { callers, context } = this.#host
+    const bookmark = this.isBoundToRequest ? requestBookmarkOf(session) : undefined
+    return bookmark !== undefined && !new RequestRead(context, callers, bookmark, true).allows(this.#source)
+  }
+
   /**
    * Runs one statement, once. `send` must not reject: an error is a part of the answer. Rejects with
    * `ConfigurationError`, before anything is sent, if the statement's write policy cannot work.
@@ -220,7 +233,7 @@ export class Transaction<L extends Lease, K extends L = L> {
       asks: (sentStep.expectsEnd && this.#needsEndPosition) || needsBound(step, false),
       policy: sentStep.expectsEnd && mayHaveWritten && this.isOpen ? policy : undefined,
     })
-    const sent = await (step.isStream ? this.#host.callers.stream(sentStep.bookmark, this.#source, sending) : sending)
+    const sent = await (step.isStream ? this.#noteStream(sentStep, sending) : sending)
     if (use !== undefined) inFlight.leave(use)
 
     const replaced = this.#replaced()
@@ -247,7 +260,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     const sending = send(() => {
       if (!this.isOpen && this.#needsEndPosition) this.#record.doubt(this.lease)
     })
-    const answer = await this.#host.callers.stream(sentStep.bookmark, this.#source, sending)
+    const answer = await this.#noteStream(sentStep, sending)
 
     const outcome = await this.#end(sentStep, answer, true)
     await this.held
@@ -414,7 +427,21 @@ export class Transaction<L extends Lease, K extends L = L> {
     }
   }
 
-  #noteSeen({ bookmark, seen }: SentStep, commit: Position | undefined): void {
+  /** The bookmark of the statement's HTTP request, if Tidemark has chosen this server. */
+  #requestBookmarkOf(step: Step): Bookmark | undefined {
+    return requestBookmarkOf(step.session, this.scopes, this.reads.reasonOf(step))
+  }
+
+  #noteStream<R>({ step, bookmark }: SentStep, answer: Promise<R>): Promise<R> {
+    const { callers } = this.#host
+    const noted = callers.stream(this.#requestBookmarkOf(step), requestSourceOf(this.#source), answer)
+    return callers.stream(bookmark, this.#source, noted)
+  }
+
+  #noteSeen({ step, bookmark, seen }: SentStep, commit: Position | undefined): void {
+    const ofRequest = step.statement.kind === 'end' ? undefined : this.#requestBookmarkOf(step)
+    if (ofRequest !== undefined) this.#host.callers.saw(ofRequest, requestSourceOf(this.#source))
+
     if (bookmark === undefined) return
     // A read-only transaction did not need the primary, even if the ladder has sent it there.
     if (this.bookmark !== undefined && commit === undefined) this.#host.callers.saw(bookmark, this.#source)

@@ -40,7 +40,9 @@ import { Position } from '../position/position.js'
 import { keepWritten, type OwnValue } from '../read/own-values.js'
 import { needsPosition, noteRead } from '../read/read-on-primary.js'
 import type { SendRead } from '../read/reads.js'
+import { requestBookmarkOf } from '../read/request-order.js'
 import { type Fence, NO_FENCE } from '../routing/fence.js'
+import { primaryReasonFor } from '../routing/outcome-of.js'
 import type { KeptWrite } from '../routing/session-cache.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import { type Bookmark, type Seen, type Source, sourceOf } from '../session/bookmark.js'
@@ -211,7 +213,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
 
     // 2. Send the statement.
     const attempt = this.#beginAttempt(request, leased)
-    const sending = this.#send(request, attempt, send)
+    const sending = this.#noteForRequest(request, attempt, this.#send(request, attempt, send))
     const sent = await (options.isStream ? this.#callers.stream(attempt.bookmark, attempt.source, sending) : sending)
     if (sent === undefined) return this.write(scope, options, send, retry)
 
@@ -339,6 +341,16 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
 
     await sent.release()
     return undefined
+  }
+
+  /** If Tidemark has sent a read here, as after a replica's failure, the later reads of its HTTP request must see as much. */
+  #noteForRequest<R, S>(
+    { options, session, isRead }: WriteRequest<R, L>,
+    { source }: Attempt<L>,
+    answer: Promise<S>,
+  ): Promise<S> {
+    const { scopes, fallback, reason = primaryReasonFor(fallback) } = options
+    return this.#callers.stream(isRead ? requestBookmarkOf(session, scopes, reason) : undefined, source, answer)
   }
 
   /** Notes that the caller has seen the primary's data. Returns a promise if commit wait holds the answer. */

@@ -656,9 +656,14 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     const isUnreachable = this.isClosed || !transaction.node.reachable
     if (canMove && isUnreachable) return this.#reroute(statement, new Reroute('unreachable')).catch(() => statement)
 
-    const lacksOwn = canMove && takesSnapshot(classified.statement) && transaction.reads.lacksWritesOf(sessionOf(scope))
+    const mayMoveForRead = canMove && takesSnapshot(classified.statement)
+    const lacksOwn = mayMoveForRead && transaction.reads.lacksWritesOf(sessionOf(scope))
     const isBehind = lacksOwn || (await transaction.waitForLatest(classified.statement, canMove, options.signal)) === false
-    return isBehind ? this.#reroute(statement, new Reroute('not-caught-up')).catch(abort) : statement
+    if (isBehind) return this.#reroute(statement, new Reroute('not-caught-up')).catch(abort)
+
+    // The order of a request's reads is no reason to fail if the primary cannot be reached.
+    const goesBack = mayMoveForRead && transaction.isBehindRequest(sessionOf(scope))
+    return goesBack ? this.#reroute(statement, new Reroute('not-caught-up')).catch(() => statement) : statement
   }
 
   /**

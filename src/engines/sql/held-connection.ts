@@ -274,12 +274,23 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     const reason = sent.reason ?? (this.onPrimary && !this.inTransaction ? primaryReasonOf(sent, true, text) : undefined)
     const { writePolicy, cache } = options
     const guarantee = options.guarantee ?? (scope === 'latest' || scope === 'commit-wait' ? scope : undefined)
-    const step = { statement, standby, session: sessionOf(scope), scopes, writePolicy, cache, reason, guarantee, isOwn, canMove }
+    const step = {
+      statement,
+      standby,
+      session: sessionOf(scope),
+      scopes,
+      writePolicy,
+      cache,
+      reason,
+      guarantee,
+      isOwn,
+      canMove,
+      isStream: isStream(sent.input),
+    }
     const waits = text !== undefined && this.#statements.executor.commitWait !== undefined
     return waits
       ? {
           ...step,
-          isStream: isStream(sent.input),
           onlySets: statement.onlyChangesSession,
           ...this.factsForCommitWait(classified, text),
         }

@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
 import { markConnectError } from '../../core/execution/connect-errors.js'
-import { NO_SLOT } from '../../core/routing/moves.js'
 import { NotServedError } from '../../core/routing/not-served-error.js'
 import { connectFailureOf } from './connect-failure.js'
 
@@ -16,9 +15,6 @@ test("a driver's error counts only if it arose while connecting", () => {
   expect(failureOf(new NotServedError('the primary', [], 0, { cause: error }))).toEqual({ error, isTimeout: true })
 })
 
-test('a read that found no slot on the primary has timed out, unlike one that found no server', () => {
-  const notServed = (why: string) => new NotServedError('the primary', [], 0, { why })
-
-  expect(failureOf(notServed(NO_SLOT))?.isTimeout).toBe(true)
-  expect(failureOf(notServed('no primary is known'))?.isTimeout).toBe(false)
+test('a read that found no server has not timed out', () => {
+  expect(failureOf(new NotServedError('the primary', [], 0))?.isTimeout).toBe(false)
 })

@@ -1,6 +1,5 @@
 import { isConnectError } from '../../core/execution/connect-errors.js'
 import { NoPrimaryError } from '../../core/execution/errors.js'
-import { NO_SLOT } from '../../core/routing/moves.js'
 import { NotServedError } from '../../core/routing/not-served-error.js'
 
 /** Why a statement got no connection. */
@@ -12,9 +11,6 @@ export interface ConnectFailure {
 /** `undefined`: the error is the statement's own. `isTimeout` judges the driver's errors. */
 export function connectFailureOf(thrown: unknown, isTimeout: (error: Error) => boolean): ConnectFailure | undefined {
   const isNotServed = thrown instanceof NotServedError
-  // A read that has left its replica spends the acquire timeout in Tidemark's queue, and not in the driver's.
-  if (isNotServed && thrown.message.includes(NO_SLOT)) return { error: thrown, isTimeout: true }
-
   const error = isNotServed ? thrown.cause : thrown
   if (isConnectError(error)) return { error, isTimeout: isTimeout(error) }
 

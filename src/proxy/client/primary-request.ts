@@ -75,7 +75,7 @@ class PrimaryRequest {
       if (startsStatement(step)) this.#noteStep(step, shape)
     }
 
-    if (this.#showsData) bookmarks.expectPrimary(why.isCounted === true && why.reason === 'behind')
+    if (this.#showsData) bookmarks.expectPrimary(why.reason, why.isCounted === true)
     if (this.#pins) transaction.leave()
   }
 

@@ -30,6 +30,8 @@ const MAX_TOKENS = 100
 const MAX_REPORTED = 120
 /** Is reported in place of a long token. Its SET makes the session uncertain, and the primary's position settles that. */
 const UNKNOWN = 'unknown-'
+/** Each SET begins a request. A client that keeps its token for longer is taken for a worker, whose reads are not ordered. */
+const LONGEST_REQUEST_MS = 10_000
 const OPTIONS = Object.freeze({ guarantee: 'read-your-writes' } as const)
 
 export class Tokens {
@@ -55,6 +57,7 @@ export class Tokens {
     const shared = { ...this.#context.database.sessions, ...OPTIONS }
     this.session = tokens.length === 0 ? undefined : new Session(shared, real.slice(0, MAX_TOKENS), { request })
     this.#shown = undefined
+    if (this.session !== undefined) this.session.bookmark.isLongLived = this.#outlastsRequest()
 
     const expiredBefore = tokens.map(token => Number(EXPIRED.exec(token)?.[1] ?? 0)).reduce((a, b) => Math.max(a, b), 0)
     if (expiredBefore > 0) this.session!.allowForExpiredTokens(expiredBefore)
@@ -62,6 +65,12 @@ export class Tokens {
     // The doubt must show in the token: a pooler, or a second SET, carries nothing else on.
     const lacksTokens = this.session?.accepted.length ? hasMark(DROPPED) : request.hasCredentials
     if (lacksTokens || real.length > MAX_TOKENS || hasMark(UNKNOWN)) this.session!.causal.doubt()
+  }
+
+  #outlastsRequest(): () => boolean {
+    const { clock } = this.#context.database.executor
+    const setAt = clock.now()
+    return () => clock.now() - setAt > LONGEST_REQUEST_MS
   }
 
   /**

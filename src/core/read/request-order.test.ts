@@ -1,0 +1,194 @@
+/** What the rule costs, and when it yields, in virtual time. `test/rules/request-order` has each path on real servers. */
+import { describe, expect, test, vi } from 'vitest'
+import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { SimulatedCluster } from '../../engines/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../engines/simulated/simulated-database.js'
+import type { ReadOptions, SimulatedSession } from '../../engines/simulated/simulated-session.js'
+import { fastest } from '../routing/fastest.js'
+import { primary } from '../routing/primary.js'
+import { replica } from '../routing/replica.js'
+import { singleReplica } from '../routing/single-replica.js'
+
+const ALONE = [{ id: 'a' }, { id: 'b' }]
+const BALANCED = [{ id: 'a' }, { id: 'reader', balanced: true }]
+
+/** The primary is `a`. */
+async function newWorld(config: Partial<SimulatedDatabaseConfig> = { nodes: ALONE }) {
+  const { cluster, simulation, during, pass } = simulatedWorld(simulation => new SimulatedCluster(simulation))
+  cluster.balance('reader', ['b', 'c'])
+  const own = { from: 'web', clock: simulation.clock('web'), secret: 'a secret for simulated tokens', logger: { warn() {} } }
+  const db = await during(() => simulatedDatabase(cluster, { ...own, ...config }))
+  const asks = vi.spyOn(db.core.executor.targetOf(db.core.cluster.node('a')), 'latest')
+
+  let newest = 0
+  const write = () => during(() => db.write([['k', String(++newest)]]))
+  const request = (token?: string, facts = { isOver: false }) =>
+    db.session(token, { request: Object.assign(facts, { mayWrite: false, hasCredentials: false }) })
+  async function read(session: SimulatedSession, options?: ReadOptions) {
+    const [row] = await during(() => session.read(['k'], options))
+    return { value: Number(row?.value), ...session.lastOutcome }
+  }
+
+  /** A request that has read the value 2 on the primary. The replicas have its user's write now, but are paused at 1. */
+  async function pageFromPrimary(first?: ReadOptions, facts?: { isOver: boolean }) {
+    await write()
+    await pass(1_000)
+    for (const id of ['b', 'c']) cluster.pauseReplay(id)
+    await write()
+    const page = request(undefined, facts)
+    expect(await read(page, first ?? { ladder: [...singleReplica('a', 0), primary()] })).toMatchObject({ node: 'a', value: 2 })
+    return page
+  }
+  return { cluster, db, during, pass, asks, write, request, read, pageFromPrimary }
+}
+
+describe.each([
+  ['b', ALONE],
+  ['reader', BALANCED],
+])('a request that has read on the primary, beside %s,', (node, nodes) => {
+  test('stays there, asks for its position at most once, and gets no token for that', async () => {
+    const { db, asks, request, read, write, pageFromPrimary } = await newWorld({ nodes })
+    const page = await pageFromPrimary()
+
+    for (let value = 2; value < 12; value++) {
+      expect(await read(page.fork())).toMatchObject({ node: 'a', value, reason: 'behind', guarantee: 'read-your-writes' })
+      expect(await read(page)).toMatchObject({ value })
+      await write()
+    }
+
+    expect(asks.mock.calls.length).toBeLessThanOrEqual(1)
+    expect([page.changed, page.history]).toEqual([false, db.session().history])
+    expect(await read(request(page.token()))).toMatchObject({ node, value: 1 })
+  })
+
+  test('returns when the replica has caught up, and then asks no more', async () => {
+    const { cluster, asks, pass, read, write, pageFromPrimary } = await newWorld({ nodes })
+    const page = await pageFromPrimary()
+    for (const id of ['b', 'c']) cluster.resumeReplay(id)
+    await pass(1_000)
+
+    for (let i = 0; i < 5; i++) {
+      expect(await read(page)).toMatchObject({ node })
+      await write()
+    }
+    expect(asks).toHaveBeenCalledTimes(1)
+  })
+})
+
+test('a long request leaves the primary under steady writes', async () => {
+  const { cluster, pass, request, read, write } = await newWorld()
+  cluster.delayReplay('b', 40)
+  const page = request()
+  await write()
+  let last = await read(page, { ladder: [...singleReplica('a', 0), primary()] })
+
+  for (let i = 0; i < 200; i++) {
+    await write()
+    const next = await read(page)
+    expect(next.value).toBeGreaterThanOrEqual(last.value)
+    last = next
+    await pass(10)
+  }
+  expect(last.node).toBe('b')
+})
+
+test('a request whose replica fails does not move to an older one', async () => {
+  const { cluster, asks, pass, request, read, write } = await newWorld({})
+  await write()
+  await pass(1_000)
+  cluster.pauseReplay('c')
+  await write()
+  await pass(500)
+  const page = request()
+  expect(await read(page, { ladder: [...singleReplica('b', 0), primary()] })).toMatchObject({ node: 'b', value: 2 })
+
+  cluster.crash('b')
+
+  expect(await read(page)).toMatchObject({ node: 'a', value: 2 })
+  expect(asks.mock.calls.length).toBeLessThanOrEqual(1)
+})
+
+test('between two lagging replicas, a request stays on its own one rather than end up on the primary', async () => {
+  const { cluster, pass, request, read, write } = await newWorld({})
+  await write()
+  await pass(1_000)
+  cluster.pauseReplay('c')
+  await write()
+  await pass(1_000)
+  cluster.pauseReplay('b')
+  await write()
+  await pass(3_000)
+  const page = request()
+  expect(await read(page, { ladder: singleReplica('c', 0) })).toMatchObject({ node: 'c' })
+
+  expect(await read(page, { ladder: [{ ...replica({ maxLagMs: 1_000 }), stuckMs: 60_000 }, primary()] })).toMatchObject({
+    node: 'c',
+  })
+})
+
+test.each([
+  ['its first read has asked for the primary', { ladder: [primary()] }, undefined],
+  ['its first read is scoped', { scope: 'k', ladder: [...singleReplica('a', 0), primary()] }, undefined],
+  ['its later read is scoped', undefined, { scope: 'k' }],
+  ['the ladder of its later read omits the primary', undefined, { ladder: [replica()] }],
+])('a request keeps the replica if %s', async (_, first, later) => {
+  const { read, pageFromPrimary } = await newWorld()
+  expect(await read(await pageFromPrimary(first), later)).toMatchObject({ node: 'b', value: 1 })
+})
+
+test('a session that outlives its request is not bound', async () => {
+  const { read, pageFromPrimary } = await newWorld()
+  const facts = { isOver: false }
+  const socket = await pageFromPrimary(undefined, facts)
+  facts.isOver = true
+  socket.setGuarantee('read-your-writes')
+
+  expect(await read(socket)).toMatchObject({ node: 'b', value: 1 })
+})
+
+describe('no read fails for the rule', () => {
+  test.each([
+    ['has just crashed', 'crash', 0],
+    ['is known to be down', 'crash', 5_000],
+    ['is known to be silent', 'freeze', 5_000],
+  ] as const)('if the primary %s', async (_, fault, ms) => {
+    const { cluster, pass, read, pageFromPrimary } = await newWorld()
+    const page = await pageFromPrimary()
+    await read(page)
+    cluster[fault]('a')
+    await pass(ms)
+
+    expect(await read(page)).toMatchObject({ node: 'b', value: 1, possiblyLost: false })
+  })
+
+  test('if the primary dies while reads queue for it', async () => {
+    const { cluster, during, pass, pageFromPrimary } = await newWorld({ nodes: ALONE, ladder: [fastest({ maxInFlight: 2 })] })
+    const page = await pageFromPrimary()
+    cluster.server('a').readDelayMs = 3_000
+    const reads = Promise.all(Array.from({ length: 8 }, () => page.read(['k'])))
+    await pass(100)
+
+    cluster.crash('a')
+
+    // The first read has its answer already.
+    expect((await during(() => reads)).slice(1)).toMatchObject(Array(7).fill([{ value: '1' }]))
+  })
+})
+
+test('a dry run predicts the reads that stay on the primary, and those that return', async () => {
+  const { cluster, db, asks, during, pass, request, read, write } = await newWorld({ nodes: ALONE, useReplicas: false })
+  const author = db.session()
+  cluster.delayReplay('b', 2_000)
+  await during(() => author.write([['own', '1']]))
+  await pass(1_500)
+  await write()
+  const page = request(author.token())
+  expect(await read(page)).toMatchObject({ reason: 'behind' })
+  await pass(1_000)
+
+  expect(await read(request(author.token()))).toMatchObject({ reason: 'replicas-off' })
+  expect(await read(page)).toMatchObject({ reason: 'behind' })
+  await pass(3_000)
+  expect(await read(page)).toMatchObject({ reason: 'replicas-off' })
+  expect(asks).not.toHaveBeenCalled()
+})

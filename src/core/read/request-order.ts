@@ -1,0 +1,235 @@
+/**
+ * With sessions, the reads of one HTTP request never go back in time.
+ *
+ * **The race.** A page lists orders on the primary, because the replica lacks the user's last write. That write arrives, and
+ * the page loads the buyers from the replica. Both servers satisfy the fence, but the newest order's buyer is missing.
+ *
+ * **The rule** is commit wait's (`commit-wait/callers.ts`): a request may always stay on its server or go to the primary. Any
+ * other server must have the *ceiling* of what the request has seen. The ceiling is in a bookmark, and not in the session's
+ * positions, because a token would pass it on to the user's later requests.
+ *
+ * **Why commit wait's procedure is not enough.** With sessions, no position queries are sent anyway. Under steady writes each
+ * read would ask for its ceiling, find the replica behind it, and then run on the primary after all. So a request asks at most
+ * once per second, and reads from the primary in between.
+ *
+ * **Exceptions.**
+ *
+ * - A read that the application has sent to the primary binds no later read. Otherwise one check of a login would keep every
+ *   page on the primary. Scoped reads are exempt too, since their purpose is to ignore other writes.
+ * - A read that the application keeps off the primary is not bound, nor is any read while the primary is down. Both could fail.
+ * - The servers behind a balanced address count as one. To tell them apart, each read would need a position query.
+ * - Sessions without a request, and those that outlive it, are not bound. They could stay on the primary for days.
+ */
+import type { CallerRead, Callers } from '../commit-wait/callers.js'
+import type { CommitWaitContext } from '../commit-wait/context.js'
+import type { PrimaryReason } from '../events/primary-reason.js'
+import type { Node } from '../node/node.js'
+import { Position } from '../position/position.js'
+import { entriesOf, type Fence, opens, splitPosition } from '../routing/fence.js'
+import { isReadable } from '../routing/pick-replica.js'
+import { usesPrimary } from '../routing/primary.js'
+import type { Walk } from '../routing/walk.js'
+import { Bookmark, type Ceiling, neededOn, type Source } from '../session/bookmark.js'
+import type { Session } from '../session/session.js'
+import { untilAborted } from '../support/until-aborted.js'
+import type { ScopeId } from '../token/scope.js'
+import { type Ladders, ladderFor, type WantedRead } from './read-request.js'
+
+interface Parts {
+  readonly context: CommitWaitContext & Ladders
+  readonly latest: { readonly callers: Callers }
+}
+
+const ASK_EVERY_MS = 1_000
+/** From its second attempt on, a request may wait for a replica. So a short page never waits, and a wait at most doubles the time. */
+const LONG_REQUEST_WAIT_MS = ASK_EVERY_MS
+
+/** With the other reasons, the application's statement, option or method has asked for the primary. */
+const CHOSEN_BY_TIDEMARK: ReadonlySet<PrimaryReason> = new Set([
+  'behind',
+  'no-replica',
+  'replica-failed',
+  'replica-overloaded',
+  'replica-stuck',
+  'replica-promoted',
+  'no-token',
+  'late-writes',
+  'catalog-pending',
+  'not-understood',
+])
+
+/**
+ * The bookmark in which a read is noted for its request. `undefined`: the read binds no later one. `reason`: why it runs on
+ * the primary, if that is known.
+ */
+export function requestBookmarkOf(
+  session: Session | undefined,
+  scopes?: readonly ScopeId[],
+  reason?: PrimaryReason,
+): Bookmark | undefined {
+  if (session?.guarantee !== 'read-your-writes') return undefined
+  if (session.needs.request?.isOver !== false || session.bookmark.isLongLived?.()) return undefined
+  if (scopes !== undefined || (reason !== undefined && !CHOSEN_BY_TIDEMARK.has(reason))) return undefined
+
+  session.bookmark.ofRequest ??= new Bookmark()
+  return session.bookmark.ofRequest
+}
+
+/** A server as a request's bookmark knows it. */
+export function requestSourceOf({ node, incarnation }: Source): Source {
+  return { node, incarnation: node.balanced ? node.id : incarnation }
+}
+
+/** Whether a read must see what its request has seen. A `latest` read does so anyway. */
+export function isBoundToRequest(read: WantedRead, ladders: Ladders): boolean {
+  const { needs, options } = read
+  if (needs.guarantee !== 'read-your-writes' || options.scopes !== undefined || options.on === 'replica') return false
+  return ladderFor(read, ladders, true).some(rung => usesPrimary(rung) && !rung.pins)
+}
+
+/** Begins a read that the ladder routes. `undefined`: it neither binds nor is bound. */
+export function beginRequestRead(read: WantedRead, { context, latest }: Parts): RequestRead | undefined {
+  const bookmark = requestBookmarkOf(read.session, read.options.scopes)
+  if (bookmark === undefined) return undefined
+
+  const asksForPrimary = ladderFor(read, context, true).every(({ fallback }) => fallback)
+  return asksForPrimary ? undefined : new RequestRead(context, latest.callers, bookmark, isBoundToRequest(read, context))
+}
+
+/** One read of a request. */
+export class RequestRead {
+  /** The read's own fence, while a higher one replaces it. */
+  ownFence: Fence | undefined
+  readonly #context: CommitWaitContext
+  readonly #callers: Callers
+  readonly #read: CallerRead
+  /** In a dry run: the primary only stands in for a replica. */
+  #standsIn = false
+  #doubtsPrimary = false
+
+  /** Without `isBound`, the read may go to any server, and only binds later reads. */
+  constructor(context: CommitWaitContext, callers: Callers, bookmark: Bookmark, isBound: boolean) {
+    this.#context = context
+    this.#callers = callers
+    this.#read = callers.beginRead(bookmark, isBound)
+  }
+
+  /** Whether a server that satisfies the read's present fence may serve it. A `Node` stands for its last known incarnation. */
+  allows(server: Source | Node): boolean {
+    const { seen, fenced } = this.#read
+    if (seen === undefined || fenced === seen.all || !this.#context.cluster.writable) return true
+
+    const node = 'node' in server ? server.node : server
+    return this.#callers.allows(this.#read, requestSourceOf({ node, incarnation: server.incarnation }))
+  }
+
+  /** For a read that {@link allows} has kept from `source`: starts it again with a higher fence. Rejects only at its signal. */
+  async raise(walk: Walk, source: Source): Promise<void> {
+    const { clock } = this.#context
+    const { request } = walk
+    const needed = neededOn(requestSourceOf(source), this.#read.seen)!
+
+    const startedAt = clock.now()
+    await this.#askIfDue(source.node, needed, request.signal)
+    walk.waitedMs += clock.now() - startedAt
+
+    this.ownFence ??= request.fence
+    this.#read.fenced = needed
+    walk.request = { ...request, fence: this.#join(request.fence, needed) }
+    walk.restartAt(0)
+  }
+
+  /** Call it when the read's connection to the primary has broken, or could not be opened. */
+  doubtPrimary(): void {
+    this.#doubtsPrimary = true
+  }
+
+  /** Whether the read has a raised fence, and the primary is or may be down. Call {@link restoreFence} then. */
+  get mayLackPrimary(): boolean {
+    return this.ownFence !== undefined && (this.#doubtsPrimary || !this.#context.cluster.writable)
+  }
+
+  /**
+   * Starts the read again with its own fence. A broken connection does not prove that the primary is down, so the monitor
+   * checks that first. If the primary answers, the fence is raised again, and the primary gets another attempt.
+   */
+  async restoreFence(walk: Walk): Promise<void> {
+    const { cluster } = this.#context
+    const { request } = walk
+    await this.#checkPrimary(request.signal)
+
+    this.#doubtsPrimary = false
+    if (cluster.writable) walk.excluded?.delete(cluster.primary!)
+    walk.request = { ...request, fence: this.ownFence ?? request.fence }
+    walk.restartAt(0)
+    this.lower()
+  }
+
+  /** Call it when the read gets a fence that {@link raise} has not made. */
+  lower(): void {
+    this.ownFence = undefined
+    this.#read.fenced = undefined
+  }
+
+  /** In a dry run: corrects the `reason` that the read's own fence predicts. It sends no position query. */
+  predict(reason: PrimaryReason): PrimaryReason {
+    const { bookmark, seen } = this.#read
+    if (reason !== 'replicas-off') return reason
+    if (seen !== undefined && !this.#mayHaveArrived(seen.all)) return 'behind'
+
+    if (seen !== undefined) bookmark.seen = undefined
+    this.#standsIn = true
+    return reason
+  }
+
+  /** Notes the read's answer. */
+  saw(source: Source): void {
+    if (!this.#standsIn) this.#callers.saw(this.#read.bookmark, requestSourceOf(source))
+  }
+
+  /** See `Callers.stream`. */
+  stream<R>(source: Source, answer: Promise<R>): Promise<R> {
+    return this.#standsIn ? answer : this.#callers.stream(this.#read.bookmark, requestSourceOf(source), answer)
+  }
+
+  async #askIfDue(replica: Node, ceiling: Ceiling, signal: AbortSignal | undefined): Promise<void> {
+    const { clock, cluster } = this.#context
+    const { bookmark } = this.#read
+    if (clock.now() < bookmark.waitsFrom) return
+
+    const waits = bookmark.waitsFrom > Number.NEGATIVE_INFINITY && !replica.balanced
+    const isInVain = !waits && !replica.balanced && cluster.isBehind(replica)
+    if (!isInVain) await this.#callers.wait(bookmark, replica, ceiling, signal, waits ? LONG_REQUEST_WAIT_MS : 0)
+    bookmark.waitsFrom = clock.now() + ASK_EVERY_MS
+
+    // If the primary has just gone silent, the read must not be sent there.
+    const isUnanswered = !isInVain && this.#callers.positionOf(ceiling) === undefined
+    if (isUnanswered) await this.#checkPrimary(signal)
+  }
+
+  /** Brings `cluster.writable` up to date. */
+  async #checkPrimary(signal: AbortSignal | undefined): Promise<void> {
+    const { cluster, monitor } = this.#context
+    if (cluster.writable) await untilAborted(monitor.ask(cluster.primary!), signal)
+  }
+
+  #join(fence: Fence, ceiling: Ceiling): Fence {
+    // The other kinds need the primary anyway. And after a failover during the read, only its own fence can reveal a lost write.
+    const isJoinable = fence.kind === 'none' || (fence.kind === 'at' && this.#context.cluster.isWritten(fence.lineage))
+    if (!isJoinable) return fence
+
+    const own = fence.kind === 'at' ? entriesOf(fence) : []
+    const position = this.#callers.positionOf(ceiling)
+    if (position !== undefined) return { ...fence, kind: 'at', ...splitPosition(Position.of([...own, ...entriesOf(position)])) }
+
+    // Without `isLatest`, the read would fetch the primary's position for the session, and so for its token.
+    return { ...fence, kind: 'primary', position: Position.of(own), because: 'behind', isLatest: true }
+  }
+
+  #mayHaveArrived(ceiling: Ceiling): boolean {
+    const { cluster } = this.#context
+    const position = this.#callers.positionOf(ceiling)
+    const hasIt = (node: Node) => (position === undefined ? !cluster.isBehind(node) : opens({ kind: 'at', ...position }, node))
+    return cluster.nodes.some(node => isReadable(node, undefined) && hasIt(node))
+  }
+}
