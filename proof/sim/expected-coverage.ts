@@ -21,7 +21,7 @@ const OTHERS = [
   'write not acknowledged in time', 'loss reported', 'loss by a commit that nobody can tell', 'token store fails: never',
   'token store fails: gets', 'token store fails: raises', 'cached value served', 'known user without a token', 'scoped action',
   'action read', 'action write', 'action transaction', 'action snapshot', 'action cached', 'error gave up', 'membership change refused',
-  'request to an idle router',
+  'request to an idle router', 'request stayed', 'request moved',
 ] // biome-ignore format: a list of words
 
 const LATEST = [

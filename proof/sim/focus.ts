@@ -19,6 +19,8 @@ export interface Focus {
   readonly store?: boolean
   /** Some reads have the guarantee `latest`. `by table`: with that option. `plain`: without it. */
   readonly latest?: 'plain' | 'by table'
+  /** Some requests are pages (`request-pages.ts`). */
+  readonly pages?: true
   /** Faults that must all happen. */
   readonly faults?: readonly Fault['name'][]
 }
@@ -33,6 +35,7 @@ export function isInFocus({ world, steps }: Schedule, focus: Focus): boolean {
   if (latePositions && world.positionLagMs < 1) return false
   if (monotonic && !world.devices.some(({ guarantee }) => guarantee === 'monotonic-reads')) return false
   if (focus.latest !== undefined && world.latest?.byTable !== (focus.latest === 'by table')) return false
+  if (focus.pages && !steps.some(({ kind }) => kind === 'request-page')) return false
   if (store !== undefined && (world.store !== undefined) !== store) return false
   return faults.every(name => steps.some(step => step.kind === 'fault' && step.fault.name === name))
 }

@@ -13,6 +13,7 @@
  * - **Clients** with several devices, cookies and headers, forged tokens and parallel work. Requests and
  *   responses are lost, late or doubled.
  * - **Routers** with every preset, random ladders, write policies and balanced addresses.
+ * - **Pages** of requests with sessions, whose reads must not go back in time, in every eighth seed.
  * - **`latest`**, in three seeds of ten, also by table and beside outside writers.
  * - **Commit wait**, in every fourth seed, with drifting clocks, stopped processes and
  *   rebuilt replicas.

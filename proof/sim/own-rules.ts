@@ -24,6 +24,7 @@ export const OWN_RULES = Object.freeze({
   'lost-stays-lost': 'A replica that has a lost write serves no session that has written after the loss',
   'own-cache-of-its-author': "An author's cache shows only values that this author has written or read",
   'one-database': 'With commit wait, a session never reads an older value than it has read before',
+  'request-in-order': 'With sessions, a request never reads an older value than it has read before, while there is a primary',
   'errors-wait': 'A read with commit wait shows the rows that an earlier error or rollback has told of',
   'everything-ends': 'Every request gets an answer, whatever fails, and a closed router leaves nothing behind',
 })

@@ -56,7 +56,8 @@ export async function readPage({ router, keys, pauseMs, servers }: PageStep, wor
 /** A value that a failover has lost is not owed. */
 export function judgePages(facts: Facts, violations: Violations): void {
   const { operations, truth, excuse } = facts
-  for (const read of operations.filter(({ achieved }) => achieved === 'commit-wait')) {
+  for (const read of operations.filter(({ achieved, earlier }) => earlier !== undefined && achieved !== 'eventual')) {
+    const rule = read.asked === 'commit-wait' ? 'one-database' : 'request-in-order'
     const shown = new Map(read.reads?.map(([key, value]) => [key, value]))
     for (const by of read.earlier ?? []) {
       for (const [key, value] of by.reads!) {
@@ -64,8 +65,8 @@ export function judgePages(facts: Facts, violations: Violations): void {
           continue
         if (mayMiss(read, { by, key, value }, 'nothing', facts)) continue
         if (truth.shownAt(key, value) > by.end! && excuse('commit-under-way')) continue
-        const words = `${OWN_RULES['one-database']}; but operation ${read.id} lacks ${value}, which operation ${by.id} had read`
-        violations.add('one-database', words, [read.id, by.id])
+        const words = `${OWN_RULES[rule]}; but operation ${read.id} lacks ${value}, which operation ${by.id} had read`
+        violations.add(rule, words, [read.id, by.id])
       }
     }
   }

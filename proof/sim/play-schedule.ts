@@ -9,6 +9,7 @@ import { judgeWorld } from './judge-world.js'
 import { observeEvents } from './observe-events.js'
 import { readSessionless, writeOutside } from './outsiders.js'
 import { readPage } from './pages.js'
+import { requestPage } from './request-pages.js'
 import { request } from './requests.js'
 import { mendAll } from './roles.js'
 import type { Schedule } from './schedule.js'
@@ -77,6 +78,7 @@ async function play({ steps, endMs }: Schedule, world: SimWorld): Promise<void> 
       else if (step.kind === 'outside-write') begin(writeOutside(step, world))
       else if (step.kind === 'sessionless-read') begin(readSessionless(step, world))
       else if (step.kind === 'page') begin(readPage(step, world))
+      else if (step.kind === 'request-page') begin(requestPage(step, world))
       else if (step.kind === 'held-write') begin(writeAndLook(step, world))
       else begin(applyFault(step.fault, world))
     })

@@ -57,6 +57,8 @@ export interface Noted {
   outside?: boolean
   /** The earlier reads of the same page. */
   earlier?: readonly Noted[]
+  /** The node that served a read of a page. */
+  node?: string
 }
 
 /** One value, and the operation that wrote it. */
@@ -96,6 +98,7 @@ const UNTOLD: ReadonlySet<keyof Noted> = new Set([
   'primaries',
   'outside',
   'earlier',
+  'node',
   'unpinnedBehind',
   'overlooked',
   'unheard',

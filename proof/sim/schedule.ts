@@ -104,7 +104,7 @@ export interface DevicePlan {
   readonly guarantee: Guarantee
 }
 
-export type Step = RequestStep | FaultStep | OutsideWriteStep | SessionlessReadStep | HeldWriteStep | PageStep
+export type Step = RequestStep | FaultStep | OutsideWriteStep | SessionlessReadStep | HeldWriteStep | PageStep | RequestPageStep
 
 /** Reads of one session with commit wait, one after the other. Each tries one of `servers` first; a number names a node. */
 export interface PageStep {
@@ -114,6 +114,22 @@ export interface PageStep {
   readonly keys: readonly string[]
   readonly pauseMs: number
   readonly servers: readonly ('any' | 'primary' | number)[]
+}
+
+/** A GET without a token, which reads the keys several times. */
+export interface RequestPageStep {
+  readonly kind: 'request-page'
+  readonly at: number
+  readonly router: number
+  readonly keys: readonly string[]
+  readonly reads: readonly PageRead[]
+}
+
+export interface PageRead {
+  /** The index of the only replica that may serve. `undefined`: any. */
+  readonly server: number | undefined
+  readonly isTransaction: boolean
+  readonly pauseMs: number
 }
 
 /** A write of a router with commit wait. When it has been answered, the router `reader` reads the keys. */

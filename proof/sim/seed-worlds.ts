@@ -8,6 +8,8 @@ import { type Focus, isInFocus } from './focus.js'
 import { type Played, playSchedule } from './play-schedule.js'
 import { drawRegions } from './regions/draw-regions.js'
 import { playRegions } from './regions/play-regions.js'
+import { drawRequestPages } from './request-pages.js'
+import type { Schedule } from './schedule.js'
 
 /** A world that is drawn and not played yet. */
 export interface SeedWorld {
@@ -35,7 +37,7 @@ const REGIONS_EVERY = 4
 export function worldsToPlay(seed: number, ops: number, focus: Focus | undefined): readonly SeedWorld[] {
   if (focus?.regions) return [severalRegions(seed)]
   if (focus?.commitWait) return [withCommitWait(seed, ops)]
-  const schedule = drawStoreCuts(drawOverload(drawSchedule(seed, ops)))
+  const schedule = drawOneCluster(seed, ops)
   if (focus !== undefined && !isInFocus(schedule, focus)) return []
   const world = seedWorld(schedule, playSchedule, false)
   if (focus === undefined && seed % REGIONS_EVERY === 2) return [world, withCommitWait(seed, ops)]
@@ -43,7 +45,11 @@ export function worldsToPlay(seed: number, ops: number, focus: Focus | undefined
 }
 
 export function oneCluster(seed: number, ops: number): SeedWorld {
-  return seedWorld(drawStoreCuts(drawOverload(drawSchedule(seed, ops))), playSchedule, false)
+  return seedWorld(drawOneCluster(seed, ops), playSchedule, false)
+}
+
+function drawOneCluster(seed: number, ops: number): Schedule {
+  return drawRequestPages(drawStoreCuts(drawOverload(drawSchedule(seed, ops))))
 }
 
 export function withCommitWait(seed: number, ops: number): SeedWorld {

@@ -16,4 +16,12 @@ export const CALLER_MUTANTS: readonly Mutant[] = [
     find: 'this.#queries.upcoming',
     replace: '{ position: this.#queries.known }',
   }),
+  {
+    name: 'request-goes-back',
+    breaks: 'with sessions, a request may use any server that satisfies the fence',
+    edits: [
+      { file: 'src/core/read/request-order.js', find: 'beginRead(bookmark, isBound)', replace: 'beginRead(bookmark, false)' },
+    ],
+    focus: { pages: true },
+  },
 ]
