@@ -8,7 +8,7 @@ import { entriesOf, type Fence } from './fence.js'
 import { usesPrimary } from './primary.js'
 import type { Walk } from './walk.js'
 
-/** No server could serve the read. The message says what the read needed and why each node could not serve it. */
+/** No server could serve the read. The message says what the read needed, and why each server could not provide it. */
 export class NotServedError extends TidemarkError {
   declare readonly code: 'TIDEMARK_NOT_SERVED'
   /** What a node must have applied to serve the read, in words. */
