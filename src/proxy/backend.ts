@@ -51,6 +51,7 @@ import { keepAliveFor } from '../core/support/keep-alive.js'
 import { withDefaults } from '../core/support/options.js'
 import type { TokenlessGuarantee } from '../core/token/history.js'
 import { DEFAULTS, type TidemarkConfig } from '../engines/postgres/config.js'
+import { watchCollations } from '../engines/postgres/connections/watch-collations.js'
 import { nodeSpecs } from '../engines/postgres/node-specs.js'
 import { postgresEngine } from '../engines/postgres/postgres-engine.js'
 import { statusOf } from '../engines/postgres/server/status.js'
@@ -190,6 +191,11 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     throw error
   })
   giveWay = new GiveWay(database, catalogs, driver)
+  watchCollations(
+    database.cluster,
+    node => database.executor.context.nodes.get(node)?.own,
+    message => database.warn(message),
+  )
   const warn = (message: string) => database.warn(message)
   return {
     db: observed(context),

@@ -65,7 +65,7 @@ export interface TidemarkConfig extends SqlConfig<NodeAddress> {
    * The database user for Tidemark's own queries: which position has a server reached, and which writes has a
    * failover preserved? They need privileges (`npx --no tidemark grants`). With this option the application's user
    * needs them only for replicas behind a pooler. If it lacks them, monotonic reads go to the primary more often.
-   * Default: the user of each node.
+   * Behind a pooler it also reads the catalog and uses Tidemark's tables, if it may. Default: the user of each node.
    */
   readonly monitor?: MonitorOptions
   /**

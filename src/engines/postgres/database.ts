@@ -34,6 +34,7 @@ import type { QueryOptions } from '../sql/session-options.js'
 import type { NodeAddress, TidemarkConfig } from './config.js'
 import { NamedSettings } from './connections/named-settings.js'
 import type { PostgresNode } from './connections/postgres-node.js'
+import { watchCollations } from './connections/watch-collations.js'
 import { type Driver, loadDriver, type QueryInput, requireDriver } from './driver/driver.js'
 import { configOfRegion, joiningSpec, nodeSpecs } from './node-specs.js'
 import { Checkout } from './pool/checkout.js'
@@ -164,7 +165,9 @@ export class Tidemark extends SqlDatabase<Types> {
 
   protected override async afterStart(): Promise<void> {
     const { core } = this
-    tellDifferences(core.cluster, message => core.warn(message))
+    const warn = (message: string) => core.warn(message)
+    tellDifferences(core.cluster, warn)
+    watchCollations(core.cluster, node => core.executor.targetOf(node), warn)
     if (this.#others.length > 0) await checkRegions(core, this.#others.length + 1)
     // A region that cannot be reached now is taken in when it answers.
     for (const other of this.#others) other.#open()

@@ -1,11 +1,13 @@
 /** Runs the statements for Tidemark's own tables: the tables of a token store, and the table for regions. */
 import type { Database } from '../../core/database/database.js'
+import type { NodeLease } from '../../core/execution/execution-context.js'
 import { onPrimaryForStore } from '../sql/store-connection.js'
 import type { PostgresNodeSpec } from './config.js'
 import type { Lease } from './connections/lease.js'
 import type { PostgresNode } from './connections/postgres-node.js'
 import { OWN_TYPES } from './driver/driver.js'
 import type { Statements } from './send/statements.js'
+import { offerMonitorUser } from './tables/monitor-first.js'
 import type { PrimaryQuery } from './tables/postgres-token-store.js'
 
 /** The names of the prepared statements, by text. All tables share connections, so a name must mean the same for all. */
@@ -26,10 +28,22 @@ export function storeQuery(
     NAMES.set(text, name)
     return pooler === undefined ? { name } : {}
   }
-  return (text, values) =>
-    onPrimaryForStore(executor, ready, (on, signal) => {
-      // A text without parameters may hold several statements, which cannot be prepared.
-      const input = { text, types: OWN_TYPES, ...(values.length > 0 && prepared(text, on.lease)) }
-      return statements.runOwn(input, values, on, signal)
-    })
+  const queryAs =
+    (asMonitor: boolean): PrimaryQuery =>
+    (text, values) => {
+      const send = (on: NodeLease<Lease>, signal: AbortSignal) => {
+        // A text without parameters may hold several statements, which cannot be prepared.
+        const input = { text, types: OWN_TYPES, ...(values.length > 0 && prepared(text, on.lease)) }
+        return statements.runOwn(input, values, on, signal)
+      }
+      return onPrimaryForStore(executor, ready, send, target => target.acquiredForStore(asMonitor))
+    }
+
+  const { cluster, clock } = executor
+  return offerMonitorUser(queryAs(false), {
+    query: queryAs(true),
+    clock,
+    isPreferred: () => cluster.primary !== undefined && executor.targetOf(cluster.primary).prefersMonitorUser,
+    warn: message => executor.warn(message),
+  })
 }

@@ -19,12 +19,13 @@ export async function onPrimaryForStore<L extends Lease, N extends EngineNode<L>
   executor: Executor<L, N>,
   ready: () => Promise<unknown>,
   work: (on: NodeLease<L>, signal: AbortSignal) => Promise<R>,
+  acquire = (target: N) => target.acquiredForStore(),
 ): Promise<R> {
   const { cluster, clock } = executor
   await ready()
   const node = cluster.primary
   if (node === undefined) throw new NoPrimaryError(cluster)
-  const lease = await executor.targetOf(node).acquiredForStore()
+  const lease = await acquire(executor.targetOf(node))
   if (node !== cluster.primary || lease.writes === undefined || lease.writes !== cluster.lineage) {
     lease.release()
     throw new NoPrimaryError(cluster)

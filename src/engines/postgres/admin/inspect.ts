@@ -4,6 +4,7 @@ import { describeError } from '../../../core/support/describe-error.js'
 import type { ConnectionFailure } from '../../sql/admin/connection-problem.js'
 import type { PostgresNodeSpec } from '../config.js'
 import type { Driver } from '../driver/driver.js'
+import { type CollationRow, type CollationVersions, collationsQuery, versionsIn } from '../server/collations.js'
 import { entriesIn, SHOWN_ENTRIES } from '../server/entries.js'
 import { FUNCTION_SCHEMA, type FunctionSchema, OWNER, serverFunction } from '../server/grants.js'
 import { failureKindOf } from './failure-kind.js'
@@ -31,6 +32,8 @@ export interface ServerFacts {
   readonly incarnation?: string
   /** The entries of commit wait that busy processes show on this server. */
   readonly entries?: readonly ShownEntry[]
+  /** Empty if the server does not report them. */
+  readonly collations?: CollationVersions
 }
 
 /** Why the server gave no facts. */
@@ -145,6 +148,7 @@ async function ask(client: pg.Client): Promise<ServerFacts> {
     settings: row.settings,
     incarnation: `${row.system}/${row.started}`,
     entries: entriesIn(row.shown),
+    collations: versionsIn((await client.query<CollationRow>(collationsQuery(versionNumber)).catch(() => ({ rows: [] }))).rows),
     region: await askRegion(client, versionNumber, row.recovering),
   }
 }

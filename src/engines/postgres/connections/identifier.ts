@@ -20,6 +20,7 @@ import { OWN_TYPES } from '../server/own-types.js'
 import { identifyPlainly } from '../server/plain-queries.js'
 import { type CheckRow, isSameStart, startOf } from '../server/position-query.js'
 import { RememberedCheck } from '../server/remembered-check.js'
+import type { SearchPath } from '../statement/index.js'
 import type { SettingsWatch } from './settings-watch.js'
 
 /** Identifies the server behind a pool's connection. `isNew`: nobody has used the connection yet. */
@@ -38,6 +39,8 @@ export const REFUSALS = new Set([
 export class Identifier {
   /** Gets a line for the operator. */
   warn: (message: string) => void = () => {}
+  /** The search path of the application's newest connection. `undefined`: it has had none. */
+  applicationPath: SearchPath | undefined
   readonly #node: Node
   readonly #cluster: Cluster
   readonly #asMonitor: AsMonitor | undefined
@@ -71,6 +74,7 @@ export class Identifier {
     if (isNew) {
       await this.#askSettings('application', ask)
       this.noteView('application', server.row)
+      this.applicationPath = server.row.search_path
     }
     return this.#completed(await asLoginRole(server, processID, ask))
   }

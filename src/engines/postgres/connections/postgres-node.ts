@@ -20,7 +20,8 @@ import { SharedConnection } from '../driver/shared-connection.js'
 import type { Reply } from '../driver/steps.js'
 import { planPositionQuery } from '../send/plan.js'
 import { isFlushed } from '../server/flushed-lsn.js'
-import { observationOf, type PositionRow } from '../server/position-query.js'
+import { observationOf, type PositionRow, type ServerIdentity } from '../server/position-query.js'
+import { withSearchPath } from '../statement/catalog-query.js'
 import type { AskCatalog, CatalogQuery } from '../statement/index.js'
 import { Connections, PIPELINED } from './connections.js'
 import { DecisionKeeper } from './decision-keeper.js'
@@ -45,6 +46,11 @@ const STORE_CONNECTIONS = 4
 /** The entry of commit wait ends with its connection. So the limits of the application's pool do not apply to that one. */
 const LASTING = { idleTimeoutMillis: 10_000, maxUses: Number.POSITIVE_INFINITY, maxLifetimeSeconds: 0 }
 
+/** The application's hooks may need its own user, as `SET ROLE` does. */
+const NO_HOOKS: object = { onConnect: undefined, verify: undefined }
+
+type OwnPurpose = 'store' | 'store as monitor' | 'latest'
+
 export class PostgresNode implements EngineNode<Lease> {
   readonly spec: PostgresNodeSpec
   readonly node: Node
@@ -57,7 +63,7 @@ export class PostgresNode implements EngineNode<Lease> {
   readonly #connections: Connections
   readonly #turns: PoolTurns<Lease>
   /** Tidemark's own connections, by their purpose. Each kind is opened when it is first needed. */
-  readonly #own = new Map<'store' | 'latest', Connections>()
+  readonly #own = new Map<OwnPurpose, Connections>()
   readonly #connectTimeoutMs: number
   readonly #identifier: Identifier
   #closed: Promise<void> | undefined
@@ -66,6 +72,7 @@ export class PostgresNode implements EngineNode<Lease> {
   readonly #decisions: DecisionKeeper
   readonly #prober: Prober
   readonly #lookUps: SharedConnection
+  #lookUpsAsMonitor: SharedConnection | undefined
 
   constructor(spec: PostgresNodeSpec, cluster: Cluster, driver: Driver, clock: Clock, limit: ConnectLimit) {
     const connectTimeoutMs = limit.timeoutMs
@@ -138,6 +145,19 @@ export class PostgresNode implements EngineNode<Lease> {
     return this.spec.pool === undefined
   }
 
+  /** @internal The server that the monitor is connected to, if any. */
+  get monitoredServer(): ServerIdentity | undefined {
+    return this.#monitor.current?.identity
+  }
+
+  /**
+   * @internal Whether internal queries should use the monitor's user. A pooler has one queue per user, so a connection of our
+   * own does not avoid the application's queue. Without a pooler it does.
+   */
+  get prefersMonitorUser(): boolean {
+    return this.spec.hasMonitorUser && this.#connections.pooler !== undefined && this.node.limitation === undefined
+  }
+
   get pool(): pg.Pool {
     return this.#connections.pool
   }
@@ -174,12 +194,13 @@ export class PostgresNode implements EngineNode<Lease> {
 
   /**
    * Resolves to a checked connection for the token store, which has a few of its own. So a lock on the store's table
-   * takes no connection from the application. And the store never waits behind the application's statements.
+   * takes no connection from the application. Behind a pooler, see {@link prefersMonitorUser}.
    */
-  acquiredForStore(): Promise<Lease> {
+  acquiredForStore(asMonitor = false): Promise<Lease> {
     return new Promise((resolve, reject) => {
       const settle: LeaseCallback = (error, lease) => (lease === undefined ? reject(error) : resolve(lease))
-      this.#acquireFor('store', STORE_CONNECTIONS, this.spec.clientConfig, settle)
+      if (asMonitor) this.#acquireFor('store as monitor', STORE_CONNECTIONS, this.#monitorConfig, settle)
+      else this.#acquireFor('store', STORE_CONNECTIONS, this.spec.clientConfig, settle)
     })
   }
 
@@ -207,15 +228,15 @@ export class PostgresNode implements EngineNode<Lease> {
   }
 
   #onOwnPool<T>(timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
-    return onLease(
-      callback => this.#acquireFor('latest', 1, this.spec.monitorConfig ?? this.spec.clientConfig, callback),
-      this.#clock,
-      timeoutMs,
-      work,
-    )
+    return onLease(callback => this.#acquireFor('latest', 1, this.#monitorConfig, callback), this.#clock, timeoutMs, work)
   }
 
-  #acquireFor(purpose: 'store' | 'latest', max: number, config: pg.PoolConfig, callback: LeaseCallback): Withdraw | undefined {
+  get #monitorConfig(): pg.PoolConfig {
+    const { monitorConfig, clientConfig } = this.spec
+    return monitorConfig === undefined ? clientConfig : { ...monitorConfig, ...NO_HOOKS }
+  }
+
+  #acquireFor(purpose: OwnPurpose, max: number, config: pg.PoolConfig, callback: LeaseCallback): Withdraw | undefined {
     if (this.#closed !== undefined) return void callback(new Error('closed'), undefined)
     if (!this.#own.has(purpose))
       this.#own.set(purpose, this.#ownPool(max, purpose === 'latest' ? { ...config, ...LASTING } : config))
@@ -253,6 +274,7 @@ export class PostgresNode implements EngineNode<Lease> {
   rest(): void {
     this.#prober.rest()
     void this.#lookUps.rest()
+    void this.#lookUpsAsMonitor?.rest()
     this.endOwn()
   }
 
@@ -277,7 +299,12 @@ export class PostgresNode implements EngineNode<Lease> {
 
   /** As {@link ask}, for several queries, on a connection that calls in quick succession share. */
   askMany<T>(work: (ask: AskCatalog) => Promise<T>, timeoutMs: number, options?: OwnQueryOptions): Promise<T> {
-    const done = this.#lookUps.run(client => work(text => lastRows(client, text)), timeoutMs, options?.signal)
+    const asMonitor = this.prefersMonitorUser
+    if (asMonitor) this.#lookUpsAsMonitor ??= new SharedConnection(this.#driver, this.#monitorConfig, this.#clock)
+
+    const connection = asMonitor ? this.#lookUpsAsMonitor! : this.#lookUps
+    const path = asMonitor ? this.#identifier.applicationPath : undefined
+    const done = connection.run(client => work(withSearchPath(text => lastRows(client, text), path)), timeoutMs, options?.signal)
     return options?.keepAlive === false ? done : keepAliveFor(this.#clock, done)
   }
 
@@ -393,6 +420,7 @@ export class PostgresNode implements EngineNode<Lease> {
     this.#monitor.close()
     this.#decisions.close()
     void this.#lookUps.rest()
+    void this.#lookUpsAsMonitor?.rest()
     this.#closed ??= Promise.all([this.#connections, ...this.#own.values(), this.direct].map(each => each?.close())).then(
       () => {},
     )

@@ -5,6 +5,7 @@
 import { arrivedOf, type RegionRows } from '../../../core/regions/region-rows.js'
 import { formatLsn, parseLsn } from '../server/lsn.js'
 import type { PostgresSession } from '../session.js'
+import { monitorFirst } from '../tables/monitor-first.js'
 import type { PrimaryQuery } from '../tables/postgres-token-store.js'
 
 /** Creates the table and its publication. To be run on the primary of every region, before the regions subscribe. */
@@ -50,10 +51,11 @@ const ANSWER_MS = 5_000
 const ARRIVED = `SELECT lineage, max(position)::text AS position FROM tidemark_regions GROUP BY lineage HAVING min(position) = '${FIRST}'`
 
 /**
- * Returns the functions that read and write the table `tidemark_regions`. `query` runs a statement on the primary.
+ * Returns the functions that read and write the table `tidemark_regions`. `onPrimary` runs a statement on the primary.
  * `openSession` opens a session without a user.
  */
-export function regionTable(query: PrimaryQuery, openSession: () => PostgresSession): RegionRows {
+export function regionTable(onPrimary: PrimaryQuery, openSession: () => PostgresSession): RegionRows {
+  const query = monitorFirst(onPrimary, { name: 'tidemark_regions', advice: 'Grant it SELECT, INSERT and DELETE on that table' })
   let marks = 0
   return {
     async begin(lineage) {

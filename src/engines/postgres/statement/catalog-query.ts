@@ -2,7 +2,7 @@
 import { catalogSettings, EVERY, literal, type NameList, nameTables } from './name-list.js'
 import { REMOTE, SEQUENCE, UNLOGGED } from './obstacles.js'
 import { familyFacts, type ScopeKind, scopeFacts } from './scope-query.js'
-import { searchPath } from './search-path.js'
+import { type SearchPath, searchPath } from './search-path.js'
 
 /** Runs a text of several statements on a server, and resolves to the rows of the last one. */
 export type AskCatalog = <Row>(text: string) => Promise<readonly Row[]>
@@ -238,3 +238,10 @@ from (
   table called union all select *, null, null, null, null, null, null, null from fact
   union all select 'path', 11, 'search_path', null, ${searchPath("(select reset_val from pg_settings where name = 'search_path')")}, null, null, null, null, null, null, null, null
 ) f join pg_namespace n on n.oid = f.namespace`
+
+/** Reports `path` in place of the connection's own, for a lookup by another user than the application's. */
+export function withSearchPath(ask: AskCatalog, path: SearchPath | undefined): AskCatalog {
+  if (path === undefined) return ask
+  return async <Row>(text: string) =>
+    (await ask<Row>(text)).map(row => ((row as Partial<CatalogRow>).kind === 'path' ? { ...row, uses: path } : row))
+}

@@ -7,6 +7,7 @@ import { type PrimaryQuery, type TableSetUp, withTable } from '../../sql/table-t
 import { codeOf, INSUFFICIENT_PRIVILEGE, UNDEFINED_TABLE } from '../driver/driver-errors.js'
 import { CALLER } from '../server/grants.js'
 import { CREATE_MARK_TABLE, LACKS_MARK_TABLE, MARK_SCHEMA, MARK_TABLE, PUBLISH_MARK_TABLE } from '../server/mark-schema.js'
+import { monitorFirst } from './monitor-first.js'
 import { CREATED_BY_ANOTHER } from './postgres-token-store.js'
 
 const READ_ONLY_TRANSACTION = '25006'
@@ -50,13 +51,16 @@ function refuseIfReadOnly(cause: unknown): never {
 }
 
 export function markTable(query: PrimaryQuery): MarkTable {
-  const run = withTable(query, SETUP)
+  // Every role may read the mark, so a refused write must not affect the reads.
+  const table = { name: MARK_TABLE, advice: 'Run the SQL of "npx --no tidemark grants ROLE" for it', isContextFree: true }
+  const run = withTable(monitorFirst(query, table), SETUP)
+  const read = withTable(monitorFirst(query, table), SETUP)
   return {
     name: SETUP.name,
     advice: SETUP.advice,
     checkPrivileges: () => run(SET, ['', false]),
     set: writer => run(SET, [writer, true]),
-    read: () => run(READ, [1]),
+    read: () => read(READ, [1]),
     saveFloor: (version, floor) => run(SAVE_FLOOR, [version, floor]),
   }
 }

@@ -17,6 +17,7 @@ import {
   withTable,
 } from '../../sql/table-token-store.js'
 import { codeOf, INSUFFICIENT_PRIVILEGE, UNDEFINED_TABLE } from '../driver/driver-errors.js'
+import { monitorFirst } from './monitor-first.js'
 import { type PositionTable, positionTable } from './position-table.js'
 
 export type { PrimaryQuery }
@@ -59,7 +60,8 @@ export function postgresTokenStore(options: PostgresTokenStoreOptions = {}): Pos
   // update).
   const touchEveryMs = Math.min(3_600_000, retainMs / 100)
   return query => {
-    const run = withTable(query, setUpOf(sql))
+    const advice = `Grant it SELECT, INSERT, UPDATE, DELETE and TRUNCATE on ${sql.name} and ${sql.missing}`
+    const run = withTable(monitorFirst(query, { name: sql.name, advice }), setUpOf(sql))
     /** `expire` walks through the users by time. The next call continues behind this row. */
     let lookedUpTo = START
     return tableTokenStore({
