@@ -1,0 +1,268 @@
+import type * as mysql from 'mysql2'
+import type pg from 'pg'
+import { expect, test } from 'vitest'
+import { postgresAdmin } from '../../src/engines/postgres/admin/postgres-admin.js'
+import { tidemark } from '../../src/engines/postgres/index.js'
+import { portOf, SECRET, until } from '../support/database.js'
+import { startPgBouncer } from '../support/pgbouncer.js'
+import { DRIVERS } from './table/drivers.js'
+import {
+  type Cell,
+  describeRule,
+  type Exception,
+  REPLICA,
+  type Servers,
+  Table,
+  WHERE,
+  withoutReplicaReads,
+} from './table/index.js'
+
+const APP = { username: 'app', password: 'app' }
+const PATIENTLY = { timeout: 45_000, interval: 300 }
+
+const COMMON = [
+  'CREATE TABLE pair (id int)',
+  'INSERT INTO pair VALUES (1), (2)',
+  'CREATE TABLE many (id int)',
+  'INSERT INTO many WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 900) SELECT i FROM n',
+  'CREATE ROLE staff',
+]
+
+const SCHEMA = {
+  postgres: [
+    ...COMMON,
+    "CREATE USER app PASSWORD 'app' IN ROLE pg_monitor, staff",
+    'GRANT ALL ON ALL TABLES IN SCHEMA public TO staff',
+    `CREATE FUNCTION times_out_at(port int) RETURNS int STABLE LANGUAGE plpgsql
+       AS $$ BEGIN IF port = inet_server_port() THEN RAISE query_canceled; END IF; RETURN 1; END $$`,
+
+    // Another C library would need another system image, so only its version number is imitated.
+    "CREATE TABLE replica_library AS SELECT '2.36' AS version",
+    'GRANT SELECT ON replica_library TO PUBLIC',
+    'ALTER FUNCTION pg_database_collation_actual_version RENAME TO real_collation_version',
+    `CREATE FUNCTION pg_catalog.pg_database_collation_actual_version(oid) RETURNS text STABLE LANGUAGE sql
+       AS $$ SELECT CASE WHEN pg_is_in_recovery() THEN version ELSE '2.36' END FROM public.replica_library $$`,
+  ],
+  mysql: [
+    ...COMMON,
+    "CREATE USER app IDENTIFIED BY 'app'",
+    'GRANT SELECT, DELETE, SHOW VIEW, TRIGGER, REPLICATION CLIENT ON *.* TO app',
+    'GRANT staff TO app',
+  ],
+}
+
+/** A read that fails wherever `condition` is true, because its subquery returns two rows. */
+const failsIf = (condition: string, from = 'here') => `SELECT port, (SELECT id FROM pair WHERE ${condition}) AS id FROM ${from}`
+const TWO_ROWS = /more than (one|1) row/
+
+const linesOf = (cell: Cell, pattern: RegExp) => cell.application.log.filter(line => pattern.test(line))
+
+/** Repeats a read until it fails. On a busy machine the primary may serve a few reads for other reasons. */
+async function expectError(read: () => Promise<unknown>, message: RegExp): Promise<void> {
+  const outcome = () => read().then(() => 'no error', String)
+  await expect.poll(outcome, { ...PATIENTLY, timeout: 20_000 }).toMatch(message)
+}
+
+const options = { schema: (engine: Servers['engine']) => SCHEMA[engine], pooler: { users: { app: 'app' } } }
+
+describeRule("a replica's failure never reaches the application", options, servers => {
+  test('the primary retries a failed read, unless it timed out, has delivered rows, or is for replicas only', async () => {
+    await using table = await Table.open(servers, { except: withoutReplicaReads })
+    const port = portOf(servers.cluster.url(REPLICA, { direct: true }))
+    const onReplica = failsIf(`port = ${port}`)
+    const afterManyRows = failsIf(`port = ${port} AND many.id = 900`, 'here, many')
+    const LOGGED = /failed a read that then succeeded on the primary/
+
+    await table.each(async (cell, together) => {
+      await cell.untilOnReplica(`${failsIf('port = 0', 'here, many')} LIMIT 1`)
+
+      // The application's own errors are not held against the replica.
+      await expect(cell.read(failsIf('port > 0'))).rejects.toThrow(TWO_ROWS)
+      await expect(cell.read('SELECT port FROM here WHERE')).rejects.toThrow(/syntax/)
+      await cell.untilOnReplica()
+      expect(linesOf(cell, /failed a read|could not be/)).toEqual([])
+      await together(() => {})
+
+      await expect
+        .poll(async () => {
+          expect(cell.nodeOf(await cell.read(onReplica).catch(() => []))).toBe('primary')
+          return linesOf(cell, LOGGED)
+        }, PATIENTLY)
+        .toEqual([expect.stringMatching(TWO_ROWS)])
+      for (let i = 0; i < 3; i++) expect(cell.nodeOf(await cell.read(onReplica))).toBe('primary')
+      expect(linesOf(cell, LOGGED)).toHaveLength(1)
+
+      await expectError(() => cell.read(timesOutAt(port, servers)), /query_canceled|execution time exceeded/)
+      // The proxy's hint only declares a statement safe for replicas.
+      if (cell.path !== 'proxy') await expectError(() => cell.read(`/* tidemark: replica */ ${onReplica}`), TWO_ROWS)
+      if (cell.path !== 'cursor') return
+
+      await expectError(() => cell.read(afterManyRows), TWO_ROWS)
+      await expectError(() => streamInTransaction(cell, afterManyRows, servers), TWO_ROWS)
+      expect(cell.nodeOf(await streamInTransaction(cell, onReplica, servers))).toBe('primary')
+    })
+  })
+
+  test('a restart fails no read and emits no error, and a new collation version is logged', async () => {
+    await using table = await Table.open(servers, { except: withoutReplicaReads })
+    const { cluster, engine } = servers
+    const COLLATION = /sort text differently/
+
+    async function restartWithNewLibrary(): Promise<void> {
+      if (engine === 'postgres') await cluster.query('primary', "UPDATE replica_library SET version = '2.99'")
+      await cluster.caughtUp()
+      await cluster.restart(REPLICA)
+      await servers.pooler(REPLICA)?.command('KILL postgres')
+      await servers.pooler(REPLICA)?.command('RESUME postgres')
+    }
+
+    await table.each(async (cell, together) => {
+      const errors: unknown[] = []
+      if (cell.path !== 'proxy') cell.application.db.pool.on('error', error => errors.push(error.message))
+      await cell.untilOnReplica()
+      expect(linesOf(cell, COLLATION)).toEqual([])
+
+      await together(restartWithNewLibrary)
+      await cell.untilOnReplica()
+      expect(errors).toEqual([])
+
+      // MySQL's collations are part of the server, and have no versions.
+      if (engine === 'mysql') return
+      await expect.poll(() => linesOf(cell, COLLATION), PATIENTLY).toEqual([expect.stringMatching(/2\.99.*2\.36/)])
+    })
+  })
+
+  test('a hook may switch roles, and one that fails is logged once and retried with a backoff', async () => {
+    const READS = 20
+    // In transaction mode, a role would stay on a server connection that other clients share.
+    const setRole = servers.kind === 'PgBouncer' ? 'SELECT 1' : 'SET ROLE staff'
+    let writes = true
+    let failures = 0
+
+    async function hook(connection: unknown): Promise<void> {
+      const client = servers.engine === 'mysql' ? (connection as mysql.Connection).promise() : connection
+      const query = (sql: string) => (client as pg.Client).query(sql)
+      await query(setRole)
+      if (!writes) return
+      await query('DELETE FROM notes WHERE id < 0').catch(error => {
+        failures++
+        throw error
+      })
+    }
+
+    await using table = await Table.open(servers, { login: APP, except: withoutHooks(servers), ...hooksOf(hook) })
+    const LOGGED = /could not be set up/
+
+    await table.each(async (cell, together) => {
+      await expect.poll(() => cell.read(WHERE).then(() => linesOf(cell, LOGGED)), PATIENTLY).not.toEqual([])
+      await together(() => (failures = 0))
+
+      for (let i = 0; i < READS; i++) expect(cell.nodeOf(await cell.read(WHERE))).toBe('primary')
+      expect(await together(() => failures)).toBeLessThan((table.cells.length * READS) / 2)
+      expect(linesOf(cell, LOGGED)).toEqual([expect.stringMatching(/read-only/)])
+
+      await together(() => (writes = false))
+      await cell.untilOnReplica()
+    })
+  })
+
+  if (servers.kind !== 'PostgreSQL') return
+
+  test('status reports the collation version', async () => {
+    const { cluster } = servers
+    async function findings(version: string): Promise<string[]> {
+      await cluster.query('primary', `UPDATE replica_library SET version = '${version}'`)
+      await cluster.caughtUp()
+      const [group] = await postgresAdmin(cluster.urls, {
+        secret: SECRET,
+        connectTimeoutMs: 30_000,
+        pollTimeoutMs: 20_000,
+      }).examine()
+      const db = await group!.open()
+      const problems = group!.servers.flatMap((server, at) => server.problems(db.status()[at]!, true))
+      await db.close()
+      return problems.map(({ found }) => found).filter(found => /collation/.test(found))
+    }
+
+    expect(await findings('2.99')).toEqual([expect.stringMatching(/2\.99.*2\.36/)])
+    expect(await findings('2.36')).toEqual([])
+  })
+
+  test("the primary's idle connection emits an error only without failoverWaitMs", async () => {
+    async function errorsWith(failoverWaitMs: number): Promise<unknown[]> {
+      const pool = { application_name: 'idle', idleTimeoutMillis: 60_000 }
+      await using db = await tidemark({
+        nodes: servers.cluster.urls,
+        secret: SECRET,
+        pollTimeoutMs: 20_000,
+        pool,
+        failoverWaitMs,
+      })
+      const errors: unknown[] = []
+      db.pool.on('error', error => errors.push(error))
+      const { rows } = await db.background.pool.query('SELECT pg_backend_pid() AS pid')
+      await until(() => db.pool.idleCount === db.pool.totalCount, 'the connection is idle')
+
+      await servers.cluster.query('primary', `SELECT pg_terminate_backend(${rows[0].pid})`)
+      await until(() => db.pool.totalCount === 0, 'the connection is closed')
+      return errors
+    }
+
+    expect(await errorsWith(0)).not.toEqual([])
+    expect(await errorsWith(5_000)).toEqual([])
+  })
+
+  test("a hook's role stays in effect behind PgBouncer in session mode", async () => {
+    const { cluster } = servers
+    const settings = { pool_mode: 'session', default_pool_size: 20 }
+    const poolers = await Promise.all(cluster.urls.map(url => startPgBouncer(url, { settings, users: { app: 'app' } })))
+    const nodes = poolers.map(({ url }) => Object.assign(new URL(url), APP).href)
+    const pool = { onConnect: (client: pg.ClientBase) => client.query('SET ROLE staff') }
+
+    try {
+      await using db = await tidemark({ nodes, secret: SECRET, pollTimeoutMs: 20_000, pool, logger: { warn() {} } })
+      const session = db.session()
+      await session.query('INSERT INTO pair SELECT 3 WHERE false')
+      const read = async () => (await session.query('SELECT current_user AS role, pg_is_in_recovery() AS replica')).rows
+      await expect.poll(read, PATIENTLY).toEqual([{ role: 'staff', replica: true }])
+    } finally {
+      await Promise.all(poolers.map(pooler => pooler.close()))
+    }
+  })
+})
+
+function timesOutAt(port: number, { engine }: Servers): string {
+  if (engine === 'postgres') return `SELECT port, times_out_at(${port}) FROM here`
+  const endless = `SELECT count(*) FROM many a, many b, many c, many d WHERE a.id + b.id + c.id + d.id > port`
+  return `SELECT /*+ MAX_EXECUTION_TIME(50) */ port, IF(port = ${port}, (${endless}), 0) FROM here`
+}
+
+function streamInTransaction(cell: Cell, sql: string, { engine }: Servers) {
+  return cell.request(async () => {
+    const client = await DRIVERS[engine].checkOut(cell.application.db.pool)
+    try {
+      await client.query('START TRANSACTION READ ONLY')
+      return await client.stream(sql)
+    } finally {
+      await client.query('ROLLBACK').finally(client.release)
+    }
+  })
+}
+
+function withoutHooks({ engine }: Servers): Exception {
+  return cell => {
+    if (cell.path === 'proxy') return "a client's connection hook is an ordinary statement to the proxy"
+    const hasOwnHook = cell.path === 'Knex' || cell.path === 'Sequelize'
+    return engine === 'mysql' && !hasOwnHook ? "mysql2's `connection` event cannot fail a connection" : withoutReplicaReads(cell)
+  }
+}
+
+/** Installs `hook` in the way that each application offers. */
+function hooksOf(hook: (connection: unknown) => Promise<void>) {
+  const afterCreate = (connection: unknown, done: (error?: unknown) => void) => void hook(connection).then(() => done(), done)
+  const ofOrms: Record<string, object> = { Knex: { pool: { afterCreate } }, Sequelize: { hooks: { afterConnect: hook } } }
+  return {
+    options: (application: string) => (/library|TypeORM/.test(application) ? { pool: { onConnect: hook } } : {}),
+    ormOptions: (application: string) => ofOrms[application] ?? {},
+  }
+}
