@@ -64,7 +64,7 @@ export interface Eventual {
   ): Promise<pg.QueryResult<R>>
 }
 
-/** Work that belongs to no session on purpose. No token covers its writes, and they are not logged. */
+/** Work that intentionally runs outside of a session. No token covers its writes, and they cause no warning. */
 export interface Background extends SqlBackground<RoutedPool> {}
 
 interface Types extends PostgresSessionTypes {
@@ -88,9 +88,9 @@ interface Types extends PostgresSessionTypes {
  * })
  * ```
  *
- * Resolves when every node has been asked once. Logs a warning for a node that cannot be used, and takes it in when
- * it answers. Rejects with {@link ConfigurationError} when the configuration cannot work, or when no node can be
- * used. If all nodes are silent, it asks them five times before that, each for `pollTimeoutMs`.
+ * Resolves once every server has responded or failed. An unusable server causes a warning, and is used as soon as it
+ * recovers. Rejects with {@link ConfigurationError} if the configuration is invalid or no server is usable. If all servers
+ * time out, it makes five attempts of `pollTimeoutMs` each before it rejects.
  */
 export async function tidemark(config: TidemarkConfig): Promise<Tidemark> {
   return whenStarted(new Tidemark(config, await loadDriver()))
@@ -99,7 +99,7 @@ export async function tidemark(config: TidemarkConfig): Promise<Tidemark> {
 /** A primary and its replicas, used as one database. {@link tidemark} returns it. */
 export class Tidemark extends SqlDatabase<Types> {
   /**
-   * As {@link tidemark}, but returns at once. For code that cannot wait, such as a module that exports `db.pool`.
+   * Like {@link tidemark}, but returns immediately. Use it where you cannot await, as in a module that exports `db.pool`.
    *
    * ```ts
    * import { Tidemark } from 'tidemark/postgres'
@@ -111,15 +111,15 @@ export class Tidemark extends SqlDatabase<Types> {
    * })
    * ```
    *
-   * Statements wait until every node has been asked. Servers that cannot be reached yet are taken in when they answer,
-   * as with a plain pool, and a warning is logged.
+   * Statements wait until every server has responded or failed. An unreachable server causes a warning, and is used as soon
+   * as it responds.
    *
-   * With a `primary` and no other node, statements do not wait. Then Tidemark asks the server only after the first
-   * statements, or when `ready`, `wake()` or `status()` is used. Until then it resets a connection after most
-   * statements, and `explain()` does not work.
+   * If `primary` is the only server, statements do not wait. Tidemark then inspects the server after the first statements,
+   * or when you use `ready`, `wake()` or `status()`. Until then it resets the connection after most statements, and
+   * `explain()` does not work.
    *
-   * Throws {@link ConfigurationError} when the configuration cannot work. Some errors show only when the servers
-   * answer: too few different servers for a quorum, for example. Then `ready` and all statements reject.
+   * Throws {@link ConfigurationError} if the configuration is invalid. Errors that depend on the servers, such as too few
+   * distinct servers for a quorum, instead reject `ready` and all statements.
    */
   static open(config: TidemarkConfig): Tidemark {
     return new Tidemark(config, requireDriver()).#open()
