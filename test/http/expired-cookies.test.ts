@@ -59,8 +59,8 @@ describe.each([
 ])('with %s', (_name, numbered) => {
   async function begin() {
     const world = simulatedWorld(simulation => new SimulatedCluster(simulation, { numbered }))
-    const start = (from: string) => {
-      const config = { from, clock: world.simulation.clock(from), secret: SECRET, idleAfterMs: 60 * MINUTE }
+    const start = (from: string, idleAfterMs = 60 * MINUTE) => {
+      const config = { from, clock: world.simulation.clock(from), secret: SECRET, idleAfterMs }
       return world.during(() => simulatedDatabase(world.cluster, config))
     }
     const db = await start('app')
@@ -80,6 +80,18 @@ describe.each([
 
     expect(await browser.read(db, 'k')).toMatchObject({ ...FOUND_AT_NO_COST, guarantee: 'read-your-writes' })
     expect(await browser.read(await start('new'), 'k')).toMatchObject({ ...FOUND_AT_NO_COST, guarantee: 'eventual' })
+  })
+
+  test('a process that wakes during an outage serves a user whose write it has never seen on a replica', async () => {
+    const { cluster, db, start, pass, browser } = await begin()
+    const idle = await start('idle', 1_000)
+    await pass(5_000)
+    await browser.write(db, 'k')
+    await pass(2 * MINUTE)
+    cluster.stop('a')
+    await pass(5_000)
+
+    expect(await browser.read(idle, 'k')).toMatchObject({ ...FOUND_AT_NO_COST, guarantee: 'eventual' })
   })
 
   test('an outage that begins right after a write is served with the token that is left', async () => {

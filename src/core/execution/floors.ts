@@ -30,8 +30,8 @@ export function withFloor(fence: Fence, session: Session, cluster: Cluster, scop
 }
 
 /**
- * A process that starts during an outage cannot learn the replicas' timeline, so no replica is proven to have any write. The
- * outcome says `eventual` anyway, so it is enough that their numbers have reached the position.
+ * A process that starts or wakes during an outage cannot learn the replicas' timeline, so their present positions prove nothing.
+ * The outcome says `eventual` anyway, so it is enough that their numbers have reached the position.
  */
 function allReplicasSeemToHave({ entries }: Position, { nodes, system }: Cluster): boolean {
   const replicas = nodes.filter(node => isReadable(node, undefined))
@@ -39,11 +39,13 @@ function allReplicasSeemToHave({ entries }: Position, { nodes, system }: Cluster
 }
 
 function seemsToHave(node: Node, { lineage, offset }: PositionEntry, system: string | undefined): boolean {
-  if (node.lineage !== undefined || node.balanced) return node.hasApplied(lineage, offset)
-  if (node.executed === undefined) return parseLineage(lineage)?.system === system && (node.reported ?? -1n) >= offset
+  if (node.executed !== undefined) {
+    const isOrigin = (uuid: string) => originPart(lineageIn(uuid, '')) === originPart(lineage)
+    return [...node.executed.applied].some(([uuid, number]) => isOrigin(uuid) && number >= offset)
+  }
 
-  const isOrigin = (uuid: string) => originPart(lineageIn(uuid, '')) === originPart(lineage)
-  return [...node.executed.applied].some(([uuid, number]) => isOrigin(uuid) && number >= offset)
+  const mayFollow = node.lineage === undefined ? parseLineage(lineage)?.system === system : node.lineage === lineage
+  return mayFollow && !node.balanced && (node.reported ?? -1n) >= offset
 }
 
 function opensOnReplica(fence: Fence, { nodes }: Cluster): boolean {
