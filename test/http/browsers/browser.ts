@@ -1,6 +1,7 @@
 /** A browser with a real cookie jar. It checks each response: no write is missed silently, and the cookies stay small. */
+import assert from 'node:assert/strict'
 import { Cookie, CookieJar } from 'tough-cookie'
-import { expect, vi } from 'vitest'
+import { vi } from 'vitest'
 import type { Outcome } from '../../../src/core/events/outcome.js'
 import { TidemarkError } from '../../../src/core/support/errors.js'
 import type { SimulatedSession } from '../../../src/engines/simulated/index.js'
@@ -35,6 +36,8 @@ export class Browser {
   changedAt = Number.NEGATIVE_INFINITY
   /** A burst keeps no exact positions, so a new timeline makes its writes count as possibly lost (docs/limits.md). */
   mayReportLoss = false
+  /** Why the last failed statement has failed. */
+  lastError = ''
   readonly counts = { pages: 0, writes: 0, socketWrites: 0, readsOnReplicas: 0 }
   readonly #site: Site
   readonly #jar = new CookieJar()
@@ -69,21 +72,21 @@ export class Browser {
 
   #checkRead({ guarantee, possiblyLost, rung }: Outcome, rows: readonly { key: string; value: unknown }[]): void {
     if (rung === 'replica') this.counts.readsOnReplicas++
-    if (!this.mayReportLoss) expect(possiblyLost, 'false report of a lost write').toBe(false)
+    assert(!possiblyLost || this.mayReportLoss, 'false report of a lost write')
 
     const missed = rows.filter(({ value }) => value === null).map(({ key }) => key)
-    if (guarantee !== 'eventual' || possiblyLost) expect(missed, 'silently missed writes').toEqual([])
-    else expect(this.#site.now, 'weaker guarantee without an outage').toBeLessThan(this.#site.outageUntil)
+    if (guarantee !== 'eventual' || possiblyLost) assert(missed.length === 0, `silently missed writes: ${missed}`)
+    else assert(this.#site.isDown, 'weaker guarantee without an outage')
   }
 
-  /** `busyMs`: how long the handler works after its write. A scoped write makes only reads of that scope wait. */
-  async post({ busyMs = 0, isScoped = false } = {}): Promise<void> {
+  /** `whileBusy`: what happens between the write and the response. A scoped write makes only reads of that scope wait. */
+  async post({ whileBusy = async () => {}, isScoped = false } = {}): Promise<void> {
     const request = this.#request('POST')
     await this.#travel()
 
     const { session, apply, finish } = this.#site.open(request)
     const key = await this.#write(session, isScoped)
-    await this.#site.sleep(busyMs)
+    await whileBusy()
     const setCookies = headersOf(apply)
     finish()
 
@@ -100,7 +103,7 @@ export class Browser {
     this.announce(LATE_WRITES_MS)
     await this.#receive(headersOf(headers => apply(headers, 200, { streams: true })))
 
-    await this.#site.sleep(this.#site.random.between(0, LATE_WRITES_MS - 2_000))
+    await this.#site.pause(this.#site.random.between(0, LATE_WRITES_MS - 4_000))
     this.#acknowledge(request.user, await this.#write(session))
     finish()
   }
@@ -119,7 +122,7 @@ export class Browser {
   /** Does nothing without an open socket. */
   async writeOnSocket(): Promise<void> {
     const { now, random } = this.#site
-    this.#sockets = this.#sockets.filter(({ openedAt, isRunning }) => isRunning() && now < openedAt + SOCKET_WRITES_MS - 2_000)
+    this.#sockets = this.#sockets.filter(({ openedAt, isRunning }) => isRunning() && now < openedAt + SOCKET_WRITES_MS - 4_000)
     if (this.#sockets.length === 0) return
 
     const { session, user } = random.pick(this.#sockets)
@@ -153,12 +156,12 @@ export class Browser {
 
   /** A statement may fail only during an outage. */
   async #unlessDown<T>(statement: Promise<T>): Promise<T | undefined> {
-    const mayFail = this.#site.now < this.#site.outageUntil
     try {
       return await statement
     } catch (error) {
-      if (mayFail && error instanceof TidemarkError) return undefined
-      throw error
+      if (!this.#site.isDown || !(error instanceof TidemarkError)) throw error
+      this.lastError = error.message
+      return undefined
     }
   }
 
@@ -169,12 +172,12 @@ export class Browser {
     const cookie = this.#jar.getCookieStringSync(URL)
 
     const limit = now > this.changedAt + MINUTE ? MAX_BYTES_AFTER_A_MINUTE : NGINX_REQUEST_BYTES
-    expect(cookie.length, `too many bytes in a request: ${cookie}`).toBeLessThan(limit)
+    assert(cookie.length < limit, `too many bytes in a request: ${cookie}`)
     return { method, cookie, user: this.user }
   }
 
   async #receive(setCookies: readonly string[]): Promise<void> {
-    expect(setCookies.join().length, 'too many bytes in a response').toBeLessThan(MAX_RESPONSE_BYTES)
+    assert(setCookies.join().length < MAX_RESPONSE_BYTES, 'too many bytes in a response')
     await this.#travel()
 
     const { now } = this.#site
@@ -192,7 +195,7 @@ export class Browser {
   /** Messages overtake each other. */
   #travel(): Promise<void> {
     const { random } = this.#site
-    return this.#site.sleep(random.between(5, random.chance(0.1) ? 1_500 : 100))
+    return this.#site.sleep(random.between(5, random.chance(0.1) ? 500 : 100))
   }
 }
 

@@ -19,7 +19,7 @@ export const DAY = 24 * 60 * MINUTE
 export const SOCKET_WRITES_MS = DAY
 export const LATE_WRITES_MS = 30_000
 
-const IDLE_AFTER_MS = 15_000
+const POLL_INTERVAL_MS = 500
 const PRIMARY = 'a'
 const REPLICAS = ['b', 'c']
 /** With the default limit on lag, the primary would take over from a paused replica, and hide a forgotten write. */
@@ -39,8 +39,8 @@ export class Site {
   readonly login: 'none' | 'option' | 'identify'
   readonly hasGtids: boolean
   readonly processCount: number
-  /** Until when a process may believe that there is no primary. */
-  outageUntil = Number.NEGATIVE_INFINITY
+  /** Whether a process may find no primary. */
+  isDown = false
   readonly #cluster: SimulatedCluster
   readonly #processes: SimulatedDatabase[] = []
   /** The first one is the browser's. */
@@ -55,7 +55,7 @@ export class Site {
     this.guarantee = this.random.chance(0.2) ? 'monotonic-reads' : 'read-your-writes'
     this.login = this.random.pick(['none', 'option', 'identify'])
     this.hasGtids = this.random.chance(0.25)
-    this.processCount = this.random.pick([1, 2, 3, 5])
+    this.processCount = this.random.pick([1, 2, 2, 3, 4])
     this.#cluster = new SimulatedCluster(this.simulation, { numbered: this.hasGtids ? {} : undefined })
     this.#clocks = [this.simulation.clock('browser')]
   }
@@ -65,21 +65,24 @@ export class Site {
     return this.#clocks[0].wallNow()
   }
 
-  get isDown(): boolean {
-    return this.outageUntil === Number.POSITIVE_INFINITY
-  }
-
   sleep(ms: number): Promise<void> {
     return this.simulation.sleep(ms)
   }
 
-  /** Nothing happens once the processes are idle, so the rest of a long pause only moves the wall clocks. */
+  /**
+   * Polls are most of a seed's cost, so a long pause mainly moves the wall clocks. It does so in steps, between which the
+   * processes that are not idle can sample the primary.
+   */
   async pause(ms: number): Promise<void> {
-    const sleptMs = Math.min(ms, IDLE_AFTER_MS + 5_000)
-    await this.sleep(sleptMs)
+    const end = this.now + ms
+    for (const stepMs of [20_000, 20_000, ms]) {
+      await this.sleep(Math.min(POLL_INTERVAL_MS, end - this.now))
 
-    this.#skippedMs += ms - sleptMs
-    for (const clock of this.#clocks) clock.jumpWall(ms - sleptMs)
+      const skippedMs = Math.min(stepMs, end - this.now)
+      if (skippedMs <= 0) return
+      this.#skippedMs += skippedMs
+      for (const clock of this.#clocks) clock.jumpWall(skippedMs)
+    }
   }
 
   uniqueName(): string {
@@ -105,8 +108,7 @@ export class Site {
     const clock = this.simulation.clock(from, { wallOffsetMs: this.#skippedMs + this.random.between(-2_000, 2_000) })
     this.#clocks.push(clock)
 
-    // Polls are most of a seed's cost.
-    const polling = { pollIntervalMs: 2_000, idleAfterMs: this.random.pick([3_000, IDLE_AFTER_MS]) }
+    const polling = { pollIntervalMs: POLL_INTERVAL_MS, idleAfterMs: this.random.pick([500, 3_000]) }
     return simulatedDatabase(this.#cluster, {
       from,
       clock,
@@ -137,7 +139,7 @@ export class Site {
 
   /** Moves the primary's position without a write of any browser. */
   async writeInBackground(): Promise<void> {
-    if (!this.isDown) await this.#cluster.connect('job', PRIMARY).request({ kind: 'write', values: [['job', this.uniqueName()]] })
+    await this.#cluster.connect('job', PRIMARY).request({ kind: 'write', values: [['job', this.uniqueName()]] })
   }
 
   pauseReplicas(): void {
@@ -147,17 +149,19 @@ export class Site {
   /** Resolves when the replicas have everything, and all processes have had the time to notice. */
   async catchUp(): Promise<void> {
     for (const id of REPLICAS) this.#cluster.resumeReplay(id)
-    await this.sleep(Math.max(5_000, this.outageUntil - this.now))
+    await this.sleep(2 * POLL_INTERVAL_MS)
   }
 
   stopPrimary(): void {
-    this.outageUntil = Number.POSITIVE_INFINITY
+    this.isDown = true
     this.#cluster.stop(PRIMARY)
   }
 
-  startPrimary(): void {
+  /** Resolves when all processes have had the time to notice. */
+  async startPrimary(): Promise<void> {
     this.#cluster.restart(PRIMARY)
-    this.outageUntil = this.now + 10_000
+    await this.sleep(4 * POLL_INTERVAL_MS)
+    this.isDown = false
   }
 }
 

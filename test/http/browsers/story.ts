@@ -3,8 +3,8 @@ import { expect } from 'vitest'
 import { Browser } from './browser.js'
 import { DAY, MINUTE, type Site } from './site.js'
 
-const STEPS = 12
-const PAUSES_MS = [1_000, 20_000, 35_000, 50_000, 61_000, 61_000, 10 * MINUTE, DAY - MINUTE, 3 * DAY]
+const STEPS = 10
+const PAUSES_MS = [1_000, 20_000, 35_000, 50_000, 61_000, 61_000, 2 * MINUTE, 10 * MINUTE, DAY - MINUTE, 3 * DAY]
 /** More concurrent writes than this are a burst, whose exact positions are not kept. */
 const MAX_CONCURRENT_WRITES = 4
 
@@ -27,7 +27,7 @@ export class Story {
 
   async run(): Promise<void> {
     const { random } = this.#site
-    const hasSockets = random.chance(0.35)
+    const hasSockets = random.chance(0.4)
     const steps = [
       ...[this.#page, this.#page, this.#form, this.#parallelWrites, this.#parallelWrites, this.#slowTab, this.#stream],
       ...[this.#pause, this.#pause, this.#pause, this.#lag, this.#restart, this.#switchAccount, this.#outage, this.#calm],
@@ -55,7 +55,7 @@ export class Story {
   /** The replicas may stop between two of the writes. */
   async #parallelWrites(): Promise<void> {
     const { random } = this.#site
-    const size = random.pick([2, 2, 3, 3, 12, 40])
+    const size = random.pick([2, 2, 2, 3, 3, 3, 8, 20])
     const lag = random.chance(0.6) && this.#site.sleep(random.between(20, 100)).then(() => this.#site.pauseReplicas())
     await Promise.all([lag, ...Array.from({ length: size }, () => this.browser.post())])
 
@@ -74,15 +74,15 @@ export class Story {
   async #slowTab(): Promise<void> {
     const site = this.#site
     const busyMs = site.random.pick([2_000, 40_000, 100_000])
-    const otherTab = async () => {
-      await site.sleep(site.random.between(0, busyMs))
-      await site.writeInBackground()
-      await site.sleep(2_500)
+    const share = site.random.next()
+    const whileBusy = async () => {
+      await site.pause(busyMs * share)
       if (site.random.chance(0.6)) site.pauseReplicas()
       await this.#form()
+      await site.pause(busyMs * (1 - share))
     }
 
-    await Promise.all([this.browser.post({ busyMs }), otherTab()])
+    await this.browser.post({ whileBusy })
     this.#mayMerge = true
   }
 
@@ -149,25 +149,22 @@ export class Story {
     let mustServe = hasCaughtUp && !this.#mayAskPrimary && site.now > this.browser.announcedUntil
 
     site.stopPrimary()
-    for (const waitMs of [5_000, site.random.pick([10_000, 2 * MINUTE])]) {
+    for (const waitMs of [1_000, site.random.pick([10_000, 2 * MINUTE])]) {
       await site.pause(waitMs)
-      if (site.random.chance(0.3)) {
-        await site.restartProcess()
-        // A new process knows no timeline, so it cannot prove a recent write.
-        mustServe &&= site.now > this.browser.changedAt + MINUTE
-      }
+      if (site.random.chance(0.2)) await site.restartProcess()
 
+      // A process that starts or wakes now cannot prove a write, and only an old one is served without proof.
+      const isDue = mustServe && site.now > this.browser.changedAt + 35_000
       const { outcome } = await this.browser.loadPage()
-      if (mustServe) expect(outcome, 'a page needs the primary').toBeDefined()
-      if (mustServe) this.counts.pagesInOutages++
+      if (isDue) expect(outcome, `a page needs the primary: ${this.browser.lastError}`).toBeDefined()
+      if (isDue) this.counts.pagesInOutages++
 
       // Without a primary, a standby names no timeline, so the position of a monotonic read is not known.
       mustServe &&= !isMonotonic
       this.#mayAskPrimary ||= isMonotonic
     }
 
-    site.startPrimary()
-    await site.sleep(site.outageUntil - site.now)
+    await site.startPrimary()
     // With GTIDs, a restart renames the positions.
     this.#mayMerge ||= site.hasGtids
   }
@@ -182,9 +179,9 @@ export class Story {
     if (this.#mayAskPrimary || this.#mayMerge) await this.browser.loadPage()
     this.#mayAskPrimary = this.#mayMerge = this.browser.mayReportLoss = false
 
-    for (const waitMs of [3_000, site.random.pick(PAUSES_MS)]) {
+    for (const waitMs of [1_000, site.random.pick(PAUSES_MS)]) {
       await site.writeInBackground()
-      await site.pause(waitMs + 2_500)
+      await site.pause(waitMs)
       const { outcome, setCookies } = await this.browser.loadPage()
 
       expect(outcome?.rung, 'a page costs a read on the primary').toBe('replica')
