@@ -418,9 +418,9 @@ export class Session {
 
   /** Whether the client needs a new token: what the session's reads must see has changed since the session began. */
   get changed(): boolean {
-    // No other process could read the token, and none needs it.
-    if (this.#context.missSecret !== undefined && !this.needs.usesTokens) return false
-    return this.#hasNewHistory
+    // No other process could read the token, and none needs it. But the token of an in-doubt commit must be replaced.
+    const needsNoToken = this.#context.missSecret !== undefined && !this.needs.usesTokens && this.accepted.length === 0
+    return !needsNoToken && this.#hasNewHistory
   }
 
   get #hasNewHistory(): boolean {

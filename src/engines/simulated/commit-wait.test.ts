@@ -4,6 +4,7 @@ import { primary } from '../../core/routing/primary.js'
 import { replica } from '../../core/routing/replica.js'
 import { COMMITTED } from '../../core/routing/write-policy.js'
 import { memoryTokenStore } from '../../core/session/token-store.js'
+import { tokenExchange } from '../../http/exchange.js'
 import { SimulatedCluster } from './cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from './simulated-database.js'
 import type { SimulatedSession } from './simulated-session.js'
@@ -150,6 +151,26 @@ describe('a known user without a token, while others write steadily', () => {
 
     const sessions = [ann.fork(), reader.session().merge(ann), reader.session(ann.token(), { user: 'ann' }), ann]
     for (const session of sessions) expect(await readIn(session)).toEqual(['acknowledged', 'primary'])
+  })
+
+  test('gets a cookie without a secret only after an in-doubt commit, and the next read replaces it', async () => {
+    const { reader, during, readIn } = await busy({ secret: undefined })
+    const request = (headers = new Headers()) => tokenExchange(reader)(headers, { user: 'ann' })
+    const cookiesOf = ({ apply }: ReturnType<typeof request>) => {
+      const response = new Headers()
+      apply(response)
+      return response.getSetCookie().map(line => line.split(';')[0])
+    }
+
+    const written = request()
+    await during(() => written.session.write([['k', 'own']]))
+    expect(cookiesOf(written)).toEqual([])
+
+    const inDoubt = request()
+    inDoubt.session.causal.doubt()
+    const next = request(new Headers({ cookie: cookiesOf(inDoubt).join('; ') }))
+    expect(await readIn(next.session)).toEqual(['own', 'primary'])
+    expect(cookiesOf(next)).not.toEqual([])
   })
 
   test('sees a write that skipped the wait before identify(), also without a secret', async () => {

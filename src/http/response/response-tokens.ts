@@ -76,9 +76,11 @@ export class ResponseTokens {
   /**
    * A new reason to be uncertain, such as a write of unknown position, needs a new token even if the session was
    * uncertain before. A concurrent request may make the session certain without knowing of that write.
+   * A session that does not rely on tokens needs one only for an in-doubt commit.
    */
   get #hasNewUncertainty(): boolean {
-    return this.#context.session.causal.doubts !== this.#doubtsAtStart
+    const { causal, needs } = this.#context.session
+    return causal.doubts !== this.#doubtsAtStart && (needs.usesTokens || causal.isInDoubt)
   }
 
   #purposeOfChange(): Purpose {
